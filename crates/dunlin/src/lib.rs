@@ -130,7 +130,7 @@ mod timer;
 pub use app::{
     Admission, Admitted, App, CallError, CallOptions, Cluster, ConnectError, ExpectError, GateConfig,
     GateStats, LocalClient, LocalEnd, Node, NodeAnswer, NotReady, Push, Refusal, Resume, Resumed, ServeError,
-    StartError, Stopped, UpgradeHeaders,
+    StartError, StopSignals, Stopped, UpgradeHeaders,
 };
 #[cfg(feature = "cluster")]
 pub use cluster::{LinkState, MovedRooms, Operator, RunningRoom, TestCluster};

@@ -113,3 +113,20 @@ fn a_reload_keeps_the_log_level_of_the_environment() {
     await_line("stopped");
     assert!(await_end(&mut node).success());
 }
+
+#[test]
+fn one_signal_never_counts_as_two() {
+    let settings = ["clients.listen=127.0.0.1:0", "admin.listen=off"].map(str::to_owned);
+    for signal in [Signal::TERM, Signal::INT].into_iter().cycle().take(30) {
+        let mut node = command(&settings, Stdio::piped()).spawn().unwrap();
+        let mut log = BufReader::new(node.stderr.take().unwrap()).lines().map_while(Result::ok);
+        assert!(log.any(|line| line.contains("serving")));
+        kill_process(Pid::from_child(&node), signal).unwrap();
+        let ended = await_end(&mut node);
+        let log: Vec<String> = log.collect();
+        assert!(
+            ended.success() && log.iter().any(|line| line.contains("is_clean=true")),
+            "{ended}: {log:#?}"
+        );
+    }
+}

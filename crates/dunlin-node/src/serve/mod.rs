@@ -1,10 +1,9 @@
 //! `serve` runs a node with the services of the program; `check-config` checks its settings without starting it.
 //!
-//! `args.rs` has the flags, `signals.rs` catches signals from the start on, `reload.rs` applies changed settings.
+//! `args.rs` has the flags, `reload.rs` applies changed settings.
 
 mod args;
 mod reload;
-mod signals;
 
 use std::io::{Write, stderr, stdout};
 use std::process::ExitCode;
@@ -12,15 +11,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dunlin::{App, ClusterConfig, Node};
+use dunlin::{App, ClusterConfig, Node, StopSignals};
 use dunlin_admin::{Admin, LABEL};
 use dunlin_api::Api;
 use sd_notify::NotifyState;
 use tokio::runtime::Runtime;
+use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::args::{CheckConfigArgs, ServeArgs};
 use self::reload::Reload;
-use self::signals::Signals;
 use crate::cli::{EXIT_USAGE, OutputClosed};
 use crate::config::{
     AdminSection, ApiSection, Config, ConfigArgs, Configured, Problem, Severity, Sources, apply,
@@ -136,7 +135,10 @@ fn placed(sources: &Sources, problem: &Problem) -> String {
 }
 
 async fn serve(config: Config, app: App, args: ConfigArgs, log: LogHandle) -> Result<()> {
-    let signals = Signals::catch().context("cannot catch signals")?;
+    // Signals are caught before the node starts: the first process of a container receives only those that it catches, and an uncaught SIGHUP would end a
+    // node that has just started.
+    let mut signals = StopSignals::catch().context("cannot catch SIGINT and SIGTERM")?;
+    let hangups = signal(SignalKind::hangup()).context("cannot catch SIGHUP")?;
     let admin = start_admin(&config.admin, &log).await?;
     let Configured { mut app, name, cluster, limit } = apply(&config, app)?;
     if let Some(mut cluster) = cluster {
@@ -147,12 +149,11 @@ async fn serve(config: Config, app: App, args: ConfigArgs, log: LogHandle) -> Re
     }
     let node = tokio::select! {
         started = app.start() => Arc::new(started.context("cannot start the node")?),
-        () = signals.stop() => {
+        () = signals.first() => {
             tracing::info!("stopped by a signal while starting");
             return Ok(());
         }
     };
-    let hangups = signals.hand_over(&node);
     if let Some(admin) = &admin {
         admin.watch(&name, &node);
     }
@@ -161,7 +162,7 @@ async fn serve(config: Config, app: App, args: ConfigArgs, log: LogHandle) -> Re
     report_started(&name, &node, admin.as_ref(), api.as_ref());
     let reload = Reload::new(args, config, log.clone(), limit);
     let reloading = tokio::spawn(reload.run(node.clone(), hangups));
-    let served = node.run_until_signal().await;
+    let served = node.run_until(signals).await;
     reloading.abort();
     if let Some(api) = api {
         api.stop().await;

@@ -2,6 +2,7 @@
 //!
 //! - `builder.rs`: [`App`]. `config.rs`: limits and times. `page.rs`: pages on the client port. `hooks.rs`: hooks on the life of sessions.
 //! - `start.rs`: how an application starts. `node.rs`: a running application, and how it stops. `health.rs`: its health checks.
+//! - `signals.rs`: the signals that stop it.
 //! - `shared.rs`: settings and tables that all parts of a running application use. `stats.rs`: its counters.
 //! - `calls.rs`: calls that the application makes itself.
 //! - `admission.rs`, `welcome.rs`, `resume.rs`: admitting clients, the handshake response, and settings for sessions that can be resumed.
@@ -23,6 +24,7 @@ mod node;
 mod page;
 mod resume;
 mod shared;
+mod signals;
 mod start;
 mod stats;
 mod welcome;
@@ -44,6 +46,7 @@ pub use node::{Node, ServeError, Stopped};
 pub(crate) use resume::ResumeLimits;
 pub use resume::{Resume, Resumed};
 pub(crate) use shared::Shared;
+pub use signals::StopSignals;
 pub use start::StartError;
 pub(crate) use start::unix_ms;
 pub use stats::GateStats;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::local::{ConnectError, LocalClient};
 use super::start::{StartError, deadline_in};
-use super::{Cluster, GateStats, Shared};
+use super::{Cluster, GateStats, Shared, StopSignals};
 use crate::edge::{ConnectionLimiter, MemoryConnector, ServerTls, TlsError};
 use crate::group::Groups;
 use crate::login::LoginStats;
@@ -303,7 +303,19 @@ impl Node {
     ///
     /// If the future is dropped early, the node continues to serve, and signals do not stop it.
     pub async fn run_until_signal(&self) -> Result<(), ServeError> {
-        let mut signals = Signals::new().map_err(ServeError::Signals)?;
+        self.run_until(StopSignals::catch().map_err(ServeError::Signals)?).await
+    }
+
+    /// As [`run_until_signal`](Self::run_until_signal), with signals that were caught earlier.
+    ///
+    /// # Errors
+    ///
+    /// As [`run_until_signal`](Self::run_until_signal).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`run_until_signal`](Self::run_until_signal).
+    pub async fn run_until(&self, mut signals: StopSignals) -> Result<(), ServeError> {
         let mut ended = self.parts.ended.clone();
         let voter_failed = async {
             match self.shared().cluster.get() {
@@ -312,7 +324,7 @@ impl Node {
             }
         };
         let outcome = tokio::select! {
-            () = signals.next() => Ok(()),
+            () = signals.first() => Ok(()),
             () = self.stop_asked() => {
                 tracing::info!("this node was asked to stop");
                 Ok(())
@@ -326,7 +338,7 @@ impl Node {
         tracing::info!("stopping; a second signal stops at once");
         tokio::select! {
             stopped = self.stop() => tracing::info!(is_clean = stopped.is_clean, "stopped"),
-            () = signals.next() => {
+            () = signals.second() => {
                 tracing::warn!("stopped at once by a second signal");
                 self.abort();
             }
@@ -369,25 +381,5 @@ impl std::fmt::Debug for Node {
             .field("addrs", &self.parts.addrs)
             .field("stats", &self.stats())
             .finish_non_exhaustive()
-    }
-}
-
-/// SIGINT and SIGTERM.
-struct Signals {
-    interrupt: tokio::signal::unix::Signal,
-    terminate: tokio::signal::unix::Signal,
-}
-
-impl Signals {
-    fn new() -> io::Result<Self> {
-        use tokio::signal::unix::{SignalKind, signal};
-        Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-        }
     }
 }
