@@ -1,15 +1,17 @@
 //! A network inside the process for tests: pipes that can be cut, and time that can be paused.
 //!
-//! Invariant: faults look like those of a real network. A cut connection transfers nothing until it is healed or its ends close it; an address without a
-//! listener refuses connections.
+//! Invariant: faults look like those of a real network. A cut connection transfers nothing until it is healed or its ends close it; a reset one
+//! loses the bytes that were not read yet; an address without a listener refuses connections.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
 use futures_util::future::BoxFuture;
+use futures_util::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 use tokio::sync::mpsc;
 
@@ -35,6 +37,30 @@ struct Inner {
     waiting: Vec<Waker>,
     /// Names of nodes by their addresses.
     names: HashMap<String, String>,
+    /// Both ends of all connections.
+    ends: Vec<Weak<End>>,
+}
+
+/// The part of a [`Pipe`] that the network can reset.
+#[derive(Debug, Default)]
+struct End {
+    me: String,
+    peer: String,
+    is_reset: AtomicBool,
+    reader: AtomicWaker,
+    writer: AtomicWaker,
+}
+
+impl End {
+    /// Fails if the connection was reset. Otherwise a later reset wakes the task.
+    fn check(&self, task: &AtomicWaker, cx: &Context<'_>) -> io::Result<()> {
+        task.register(cx.waker());
+        if self.is_reset.load(Ordering::Acquire) {
+            Err(io::ErrorKind::ConnectionReset.into())
+        } else {
+            Ok(())
+        }
+    }
 }
 
 impl MemoryNetwork {
@@ -71,12 +97,42 @@ impl MemoryNetwork {
 
     /// Ends all cuts. Bytes that were sent meanwhile arrive now.
     pub fn heal(&self) {
+        self.heal_where(|_, _| true);
+    }
+
+    /// Ends the cuts between two nodes, in both directions.
+    pub fn heal_between(&self, one: &str, other: &str) {
+        self.heal_where(|from, to| [from, to] == [one, other] || [to, from] == [one, other]);
+    }
+
+    fn heal_where(&self, is_meant: impl Fn(&str, &str) -> bool) {
         let waiting = {
             let mut inner = self.lock();
-            inner.cut.clear();
+            inner.cut.retain(|(from, to)| !is_meant(from, to));
             std::mem::take(&mut inner.waiting)
         };
         waiting.into_iter().for_each(Waker::wake);
+    }
+
+    /// Breaks the connections between two nodes. Both ends get an error at once, and bytes that were not read yet are lost: after a [`cut`](Self::cut), all
+    /// that were sent since. The nodes can connect again, unless they are cut.
+    pub fn reset(&self, one: &str, other: &str) {
+        let ends: Vec<Arc<End>> = self.lock().ends.iter().filter_map(Weak::upgrade).collect();
+        for end in ends {
+            if [&*end.me, &*end.peer] == [one, other] || [&*end.peer, &*end.me] == [one, other] {
+                end.is_reset.store(true, Ordering::Release);
+                end.reader.wake();
+                end.writer.wake();
+            }
+        }
+    }
+
+    fn pipe(&self, stream: DuplexStream, me: &str, peer: &str) -> Pipe {
+        let end = Arc::new(End { me: me.to_owned(), peer: peer.to_owned(), ..End::default() });
+        let mut inner = self.lock();
+        inner.ends.retain(|end| end.strong_count() > 0);
+        inner.ends.push(Arc::downgrade(&end));
+        Pipe { stream, network: self.clone(), end }
     }
 
     /// Whether the direction is cut. If so, `waker` is called when it may no longer be.
@@ -121,15 +177,10 @@ impl Network for MemoryNetwork {
             })
             .await;
             let (near, far) = duplex(PIPE_LEN);
-            let pipe = |stream, peer: &str, me: &str| Pipe {
-                stream,
-                network: self.clone(),
-                peer: peer.to_owned(),
-                me: me.to_owned(),
-            };
-            let accepted = listener.send(pipe(far, &from, &to)).await;
+            let (near, far) = (self.pipe(near, &from, &to), self.pipe(far, &to, &from));
+            let accepted = listener.send(far).await;
             accepted.map_err(|_| io::Error::from(io::ErrorKind::ConnectionRefused))?;
-            Ok(Box::new(pipe(near, &to, &from)) as Box<dyn Io>)
+            Ok(Box::new(near) as Box<dyn Io>)
         })
     }
 }
@@ -157,8 +208,7 @@ impl Listening for MemoryListener {
 struct Pipe {
     stream: DuplexStream,
     network: MemoryNetwork,
-    peer: String,
-    me: String,
+    end: Arc<End>,
 }
 
 impl AsyncRead for Pipe {
@@ -167,7 +217,8 @@ impl AsyncRead for Pipe {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.network.is_cut(&self.peer, &self.me, cx.waker()) {
+        self.end.check(&self.end.reader, cx)?;
+        if self.network.is_cut(&self.end.peer, &self.end.me, cx.waker()) {
             return Poll::Pending;
         }
         Pin::new(&mut self.stream).poll_read(cx, buf)
@@ -176,6 +227,7 @@ impl AsyncRead for Pipe {
 
 impl AsyncWrite for Pipe {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.end.check(&self.end.writer, cx)?;
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
@@ -214,6 +266,31 @@ mod tests {
         network.heal();
         far.read_exact(&mut received).await.unwrap();
         assert_eq!(&received, b"lost?");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reset_loses_the_bytes_in_flight_and_spares_other_pairs_and_later_connections() {
+        let network = MemoryNetwork::new();
+        let addr = network.addr_of("far");
+        let mut listening = network.listen(&addr).await.unwrap();
+        let mut connect =
+            async |from| (network.dial(from, &addr).await.unwrap(), listening.accept().await.unwrap());
+        let ((mut near, mut far), (mut other, mut far_of_other)) =
+            (connect("near").await, connect("other").await);
+        network.cut("near", "far");
+        network.cut("other", "far");
+        near.write_all(b"1").await.unwrap();
+        other.write_all(b"2").await.unwrap();
+        let (read, ()) = tokio::join!(far.read_u8(), async { network.reset("far", "near") });
+        assert_eq!(read.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+        assert!(near.write_all(b"1").await.is_err());
+        network.heal_between("far", "near");
+        let (mut near, mut far) = connect("near").await;
+        near.write_all(b"3").await.unwrap();
+        assert_eq!(far.read_u8().await.unwrap(), b'3');
+        assert!(timeout(Duration::from_secs(60), far_of_other.read_u8()).await.is_err(), "still cut");
+        network.heal();
+        assert_eq!(far_of_other.read_u8().await.unwrap(), b'2');
     }
 
     #[tokio::test]

@@ -93,6 +93,7 @@ pub(super) fn deadline_in(time: Duration) -> Instant {
 pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, StartError> {
     let shard_count = if with_sockets { parts.config.shard_count() } else { 1 };
     let listens = std::mem::take(&mut parts.listens);
+    warn_of_unbound(&listens, with_sockets);
     let (start_timeout, stop_timeout) = (parts.config.start_timeout, parts.config.stop_timeout);
     let cluster = std::mem::take(&mut parts.cluster);
     let descriptors_max = with_sockets.then(descriptors::raise_limit).flatten();
@@ -147,6 +148,16 @@ pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, 
     node.follow_tls_files();
     node.shared().hooks.started(&node);
     Ok(node)
+}
+
+/// An application inside the process, as in `TestCluster`, opens no socket. Without this line, a client of such an address finds no cause for its failure.
+fn warn_of_unbound(listens: &[Listen], with_sockets: bool) {
+    for Listen { addr, .. } in listens.iter().filter(|_| !with_sockets) {
+        tracing::warn!(
+            addr,
+            "the address is not bound, because the application runs inside the process; `App::start` binds it"
+        );
+    }
 }
 
 /// Stops the parts that have started, because another part has failed, and returns the error.

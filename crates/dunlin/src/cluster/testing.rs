@@ -1,6 +1,8 @@
 //! Several nodes in one process, for tests: links are pipes that a test can interrupt, the registry is in memory, and time can be paused.
 
-use std::collections::HashMap;
+mod registry;
+
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +11,7 @@ use dunlin_registry::nodes::key_of;
 use dunlin_registry::{Consistency, MemoryRegistry, RegistryError, RegistryExt as _};
 use tokio::time::{sleep, timeout};
 
+use self::registry::{Cuts, NodeRegistry};
 use crate::app::{App, ConnectError, LocalClient, Node, StartError};
 
 /// Time limit for the nodes to connect with each other.
@@ -36,6 +39,8 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct TestCluster {
     network: MemoryNetwork,
     registry: MemoryRegistry,
+    /// Names of the nodes that do not reach the registry.
+    registry_cuts: Cuts,
     timing: Timing,
     nodes: HashMap<String, (App, Arc<Node>)>,
 }
@@ -53,6 +58,7 @@ impl TestCluster {
         Self {
             network: MemoryNetwork::new(),
             registry: MemoryRegistry::new(),
+            registry_cuts: Cuts::default(),
             timing: Timing::default(),
             nodes: HashMap::new(),
         }
@@ -67,6 +73,9 @@ impl TestCluster {
 
     /// Starts a node, and waits until all nodes are connected.
     ///
+    /// The node opens no socket, so that time can be paused and several nodes can run the same program. Addresses of [`App::listen`] are not bound, and a
+    /// warning names them: clients come from [`connect`](Self::connect).
+    ///
     /// # Errors
     ///
     /// [`StartError`].
@@ -76,7 +85,7 @@ impl TestCluster {
     /// Not cancel safe, see [`App::start`].
     pub async fn start(&mut self, name: &str, app: App) -> Result<(), StartError> {
         let config = ClusterConfig::new(name, self.network.addr_of(name))
-            .registry(self.registry.clone())
+            .registry(NodeRegistry::new(name, self.registry.clone(), self.registry_cuts.clone()))
             .network(self.network.clone())
             .timing(self.timing);
         let app = app.cluster(config);
@@ -191,8 +200,30 @@ impl TestCluster {
         self.network.cut_one_way(from, to);
     }
 
-    /// Delivers all data again, including what was sent in the meantime.
+    /// Breaks the connections between two nodes. Data on its way is lost: after a [`cut`](Self::cut), all that was sent since. The nodes connect again,
+    /// unless they are cut.
+    pub fn reset(&self, one: &str, other: &str) {
+        self.network.reset(one, other);
+    }
+
+    /// Separates a node from the registry, while its links to other nodes work. Its record expires with its lease, and it learns of no changes.
+    pub fn cut_registry(&self, name: &str) {
+        self.registry_cuts.send_if_modified(|names| names.insert(name.to_owned()));
+    }
+
+    /// Ends [`cut_registry`](Self::cut_registry) for a node.
+    pub fn heal_registry(&self, name: &str) {
+        self.registry_cuts.send_if_modified(|names| names.remove(name));
+    }
+
+    /// Delivers data between two nodes again, including what was sent in the meantime.
+    pub fn heal_between(&self, one: &str, other: &str) {
+        self.network.heal_between(one, other);
+    }
+
+    /// Ends all cuts, also those from the registry. Data that was sent in the meantime is delivered.
     pub fn heal(&self) {
         self.network.heal();
+        self.registry_cuts.send_modify(HashSet::clear);
     }
 }
