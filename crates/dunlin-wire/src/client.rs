@@ -39,6 +39,7 @@ pub use event::{ClientError, ClientEvent, ErrorBody, SendError};
 use crate::dictionary::RouteDictionary;
 use crate::handshake::HandshakeRequest;
 use crate::limits::{PACKET_BODY_LEN_MAX, PACKET_HEADER_LEN};
+use crate::login::put_manual;
 use crate::message::{MessageHead, Route, data_packet_len, encode_data_packet};
 use crate::packet::{HEARTBEAT_PACKET, PacketDecoder, PacketError, PacketKind, encode_packet};
 use crate::resume::put_client;
@@ -156,6 +157,11 @@ impl ClientProtocol {
     /// itself.
     pub fn set_client(&mut self, client: u64, connection: u64) {
         put_client(&mut self.config.sys, client, connection);
+    }
+
+    /// Sets whether the next handshakes are manual logins or automatic reconnects, see [`crate::login::is_manual`].
+    pub fn set_manual(&mut self, is_manual: bool) {
+        put_manual(&mut self.config.sys, is_manual);
     }
 
     /// Whether the server may still have the client's session after the end of the connection. If so, unanswered requests wait

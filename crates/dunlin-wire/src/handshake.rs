@@ -14,7 +14,9 @@ mod response;
 #[cfg(test)]
 mod tests;
 
-pub use abilities::{CAP_AWAY, CAP_ERROR, CAP_RESUME, CAP_UTF8, CAP_ZLIB, ClientAbilities, ClientKind};
+pub use abilities::{
+    CAP_AWAY, CAP_ERROR, CAP_RENEW, CAP_RESUME, CAP_UTF8, CAP_ZLIB, ClientAbilities, ClientKind,
+};
 pub use request::{ClientSys, HandshakeRequest};
 pub use response::{EncodedSys, HandshakeResponse, ServerSys};
 

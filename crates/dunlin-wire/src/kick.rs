@@ -2,25 +2,67 @@
 //!
 //! Encoded with a JSON body, because some clients fail on an empty one. All known forms are decoded.
 
+use serde_json::{Map, Value, json};
+
 use crate::limits::{KICK_REASON_LEN_MAX, PACKET_HEADER_LEN};
 use crate::packet::{PacketError, PacketKind, packet_header};
 use crate::text::{fold_cesu8, push_ascii_json_string};
 
 /// Reason of a kick: up to [`KICK_REASON_LEN_MAX`] bytes, empty if the server sent none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Hash)]
-pub struct KickReason(String);
+pub struct KickReason {
+    text: String,
+    code: Option<Box<str>>,
+}
 
 impl KickReason {
+    /// The [code](Self::code) for a connection whose session continues on a newer one.
+    pub const MOVED: &str = "moved";
+    /// The code for a session whose user has logged in elsewhere.
+    pub const REPLACED: &str = "replaced";
+    /// The code for a session whose login has expired.
+    pub const EXPIRED: &str = "expired";
+
+    /// A reason, with a code for programs if there is one. Long texts are truncated between two characters.
+    #[must_use]
+    pub fn new(code: Option<&str>, text: &str) -> Self {
+        Self { text: cut(text).to_owned(), code: code.map(|code| cut(code).into()) }
+    }
+
+    /// The code for programs, such as [`Self::EXPIRED`]. `None` for a kick of the application.
+    #[must_use]
+    pub fn code(&self) -> Option<&str> {
+        self.code.as_deref()
+    }
+
     /// The reason as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.text
     }
 
     /// Converts the reason into a string.
     #[must_use]
     pub fn into_string(self) -> String {
-        self.0
+        self.text
+    }
+
+    /// Reads the fields of a kick's body.
+    pub(crate) fn of_fields(fields: &Map<String, Value>) -> Self {
+        let code = fields.get("code").and_then(Value::as_str);
+        match fields.get("reason") {
+            Some(Value::String(reason)) => Self::new(code, reason),
+            Some(Value::Null) | None => Self::new(code, ""),
+            Some(other) => Self::new(code, &other.to_string()),
+        }
+    }
+
+    /// The body of the kick.
+    pub(crate) fn to_json(&self) -> Value {
+        match self.code() {
+            Some(code) => json!({ "code": code, "reason": self.text }),
+            None => json!({ "reason": self.text }),
+        }
     }
 }
 
@@ -28,19 +70,19 @@ impl std::ops::Deref for KickReason {
     type Target = str;
 
     fn deref(&self) -> &str {
-        &self.0
+        &self.text
     }
 }
 
 impl AsRef<str> for KickReason {
     fn as_ref(&self) -> &str {
-        &self.0
+        &self.text
     }
 }
 
 impl std::fmt::Display for KickReason {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(&self.0)
+        formatter.write_str(&self.text)
     }
 }
 
@@ -107,8 +149,7 @@ pub fn encode_kick(reason: &str, out: &mut Vec<u8>) -> Result<(), PacketError> {
     encode_reason(b"{\"reason\":", reason, out)
 }
 
-/// Appends a kick packet with a code for programs: `{"code":"...","reason":"..."}`. Only for dunlin clients. The code must not
-/// need escaping in JSON.
+/// Appends a kick packet with a code for programs: `{"code":"...","reason":"..."}`. The code must not need escaping in JSON.
 ///
 /// # Errors
 ///
@@ -137,17 +178,12 @@ pub fn parse_kick(body: &[u8]) -> KickReason {
         Ok(text) => text,
         Err(_) => String::from_utf8_lossy(body),
     };
-    let reason = match serde_json::from_str::<serde_json::Value>(&text) {
-        Ok(serde_json::Value::Object(mut fields)) => match fields.remove("reason") {
-            Some(serde_json::Value::String(reason)) => reason,
-            Some(serde_json::Value::Null) | None => String::new(),
-            Some(other) => other.to_string(),
-        },
-        Ok(serde_json::Value::String(reason)) => reason,
-        Ok(serde_json::Value::Null) => String::new(),
-        Ok(_) | Err(_) => text.into_owned(),
-    };
-    KickReason(cut(&reason).to_owned())
+    match serde_json::from_str::<Value>(&text) {
+        Ok(Value::Object(fields)) => KickReason::of_fields(&fields),
+        Ok(Value::String(reason)) => KickReason::new(None, &reason),
+        Ok(Value::Null) => KickReason::default(),
+        Ok(_) | Err(_) => KickReason::new(None, &text),
+    }
 }
 
 fn cut(reason: &str) -> &str {
@@ -192,7 +228,7 @@ mod tests {
         encode_kick_code("moved", "taken over", &mut out).expect("it fits");
         let body = &out[PACKET_HEADER_LEN..];
         assert_eq!(body, br#"{"code":"moved","reason":"taken over"}"#);
-        assert_eq!(parse_kick(body).as_str(), "taken over");
+        assert_eq!(parse_kick(body), KickReason::new(Some(KickReason::MOVED), "taken over"));
     }
 
     #[test]

@@ -13,6 +13,7 @@
 //! - [`handshake`], [`kick`]: the JSON bodies of the other packets.
 //! - [`server`], [`client`]: both ends of a connection as state machines.
 //! - [`resume`]: counts and buffers for a session that continues over a new connection.
+//! - [`login`]: manual logins, and logins that expire.
 //! - [`text`], [`compress`], [`dictionary`]: encodings of text, payloads and routes, also for old clients.
 //! - [`proxy`]: the PROXY protocol, in which a load balancer sends the address of a client.
 //! - [`ws`]: WebSocket framing and the HTTP upgrade.
@@ -30,6 +31,7 @@ pub mod dictionary;
 pub mod handshake;
 pub mod kick;
 pub mod limits;
+pub mod login;
 pub mod message;
 pub mod packet;
 pub mod proxy;
@@ -43,8 +45,8 @@ pub use client::{ClientConfig, ClientError, ClientEvent, ClientProtocol, ClientS
 pub use compress::{InflateError, deflate_if_smaller, inflate};
 pub use dictionary::{DictionaryError, RouteDictionary};
 pub use handshake::{
-    CAP_AWAY, CAP_ERROR, CAP_RESUME, CAP_UTF8, CAP_ZLIB, ClientAbilities, ClientKind, ClientSys, EncodedSys,
-    HandshakeError, HandshakeRequest, HandshakeResponse, ServerSys,
+    CAP_AWAY, CAP_ERROR, CAP_RENEW, CAP_RESUME, CAP_UTF8, CAP_ZLIB, ClientAbilities, ClientKind, ClientSys,
+    EncodedSys, HandshakeError, HandshakeRequest, HandshakeResponse, ServerSys,
 };
 pub use kick::{
     KickReason, encode_away, encode_away_with_session, encode_kick, encode_kick_code, parse_away, parse_kick,

@@ -17,7 +17,9 @@ mod sent;
 mod tests;
 
 pub use ack::{ACK_KIND, AckDecoder, AckError, encode_ack};
-pub use fields::{ResumeAnswer, ResumeOutcome, ResumeReason, ResumeRequest, Returned, client_of, put_client};
+pub use fields::{
+    ResumeAnswer, ResumeOutcome, ResumeReason, ResumeRequest, Returned, client_of, missed_kick, put_client,
+};
 pub use received::ReceivedPackets;
 pub use sent::{Kept, Replay, ReplayError, SentPackets, SentState};
 

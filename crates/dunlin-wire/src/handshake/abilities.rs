@@ -17,6 +17,10 @@ pub const CAP_AWAY: &str = "away/1";
 /// The client can resume its session over a new connection, see [`crate::resume`].
 pub const CAP_RESUME: &str = "resume/1";
 
+/// The client gets the remaining time of its login, see [`crate::login`]. It is not among the [`ClientAbilities`], which gates of all versions
+/// compare when a session moves.
+pub const CAP_RENEW: &str = "renew/1";
+
 /// Family of a client library.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ClientKind {

@@ -4,12 +4,15 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
-use crate::handshake::{CAP_RESUME, ClientSys, ServerSys};
+use crate::handshake::{CAP_RESUME, ClientSys, HandshakeResponse, ServerSys};
+use crate::kick::KickReason;
 
 /// The fields of `sys` that both sides use for it.
 const CLIENT: &str = "client";
 const CONNECTION: &str = "connection";
 const RESUME: &str = "resume";
+/// The field of `sys.resume` for a missed kick.
+const KICK: &str = "kick";
 
 /// Fields in the handshake of a client that can resume sessions: `sys.client`, `sys.connection` and `sys.resume`.
 #[derive(Clone, PartialEq, Eq)]
@@ -40,6 +43,8 @@ pub struct ResumeAnswer {
     /// Address of this gate alone, which a returning client tries first. `None` if it has none; the client then uses the address
     /// that it has.
     pub url: Option<String>,
+    /// The kick that the client has missed, with the outcome [`ResumeOutcome::Ended`].
+    pub kick: Option<KickReason>,
 }
 
 /// Result of a client's attempt to resume its session.
@@ -146,6 +151,8 @@ words! {
         Replaced = "replaced",
         /// A newer connection has the session.
         Moved = "moved",
+        /// The session belongs to another user than the one of this handshake.
+        OtherUser = "other_user",
     }
 }
 
@@ -162,6 +169,16 @@ pub fn client_of(sys: &ClientSys) -> Option<(u64, u64)> {
 pub fn put_client(sys: &mut ClientSys, client: u64, connection: u64) {
     sys.other.insert(CLIENT.to_owned(), Value::from(format!("{client:016x}")));
     sys.other.insert(CONNECTION.to_owned(), Value::from(connection));
+}
+
+/// The kick that a client has missed while it was away, from the refusal of its return. `None` for other refusals, and from older servers.
+#[must_use]
+pub fn missed_kick(response: &HandshakeResponse) -> Option<KickReason> {
+    kick_of(response.sys.as_ref()?.other.get(RESUME)?.as_object()?)
+}
+
+fn kick_of(resume: &Map<String, Value>) -> Option<KickReason> {
+    resume.get(KICK)?.as_object().map(KickReason::of_fields)
 }
 
 impl ResumeRequest {
@@ -224,7 +241,8 @@ impl ResumeAnswer {
         });
         let token = word("token").unwrap_or_default().to_owned();
         let url = word("url").map(str::to_owned);
-        Some(Self { token, grace_ms: number("grace_ms"), ack_ms: number("ack_ms"), returned, url })
+        let kick = kick_of(&fields);
+        Some(Self { token, grace_ms: number("grace_ms"), ack_ms: number("ack_ms"), returned, url, kick })
     }
 
     /// Adds the fields to a server's handshake.
@@ -238,6 +256,9 @@ impl ResumeAnswer {
             if let Some(url) = &self.url {
                 put("url", Value::from(url.as_str()));
             }
+        }
+        if let Some(kick) = &self.kick {
+            put(KICK, kick.to_json());
         }
         if let Some(returned) = &self.returned {
             put("outcome", Value::from(returned.outcome.as_str()));
@@ -296,6 +317,7 @@ impl fmt::Debug for ResumeAnswer {
             .field("ack_ms", &self.ack_ms)
             .field("returned", &self.returned)
             .field("url", &self.url)
+            .field("kick", &self.kick)
             .finish_non_exhaustive()
     }
 }

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::handshake::{ClientSys, HandshakeRequest, HandshakeResponse, ServerSys};
+use crate::kick::KickReason;
 use crate::packet::{Packet, PacketDecoder, PacketKind, encode_packet};
 
 #[test]
@@ -158,6 +159,7 @@ fn answer_to_a_return_is_written_as_documented() {
         ack_ms: 5000,
         returned: Some(Returned::with_session(212, replay, None)),
         url: None,
+        kick: None,
     };
     let mut response =
         HandshakeResponse { code: 200, sys: Some(ServerSys::default()), ..HandshakeResponse::default() };
@@ -219,4 +221,17 @@ fn replay_buffer_continues_in_another_process_and_an_inconsistent_state_is_refus
     assert_eq!(moved.kept_len(), sent.kept_len());
     assert!(SentPackets::from_state(SentState { sent: 3, ..state.clone() }).is_none());
     assert!(SentPackets::from_state(SentState { acked: 2, ..state }).is_none());
+}
+
+#[test]
+fn missed_kick_arrives_with_its_code_and_its_reason() {
+    for kick in [None, Some(KickReason::new(None, "é 😀")), Some(KickReason::new(Some("replaced"), "why"))]
+    {
+        let (mut sys, mut body) = (ServerSys::default(), Vec::new());
+        ResumeAnswer { kick: kick.clone(), ..Default::default() }.put_into(&mut sys);
+        HandshakeResponse { code: 410, sys: Some(sys), ..HandshakeResponse::default() }.encode(&mut body);
+        let response = HandshakeResponse::parse(&body).unwrap();
+        assert_eq!(missed_kick(&response), kick);
+        assert_eq!(ResumeAnswer::take_from(&mut response.sys.unwrap()).unwrap().kick, kick);
+    }
 }
