@@ -19,8 +19,8 @@ use crate::placement::Placement;
 pub struct KeyDirectory {
     node: NodeId,
     now: Time,
-    /// `None` until the list of owners was read. It may be empty.
-    placement: Option<Arc<Placement>>,
+    /// Without owners until the cluster has its first view.
+    placement: Arc<Placement>,
     /// Nodes to which this one has a link, itself included.
     linked: BTreeSet<NodeId>,
     keeper: Keeper,
@@ -55,7 +55,7 @@ impl KeyDirectory {
         Self {
             node,
             now: Time::ZERO,
-            placement: None,
+            placement: Arc::default(),
             linked: BTreeSet::from([node]),
             keeper: Keeper::default(),
             claims: Claims::default(),
@@ -92,13 +92,13 @@ impl KeyDirectory {
         search
     }
 
-    /// Takes a new view, or the default before the first view. Earlier views are ignored.
+    /// Takes a new view. Earlier views are ignored.
     pub fn handle_view(&mut self, now: Time, placement: &Arc<Placement>) {
         self.now = now;
-        if self.placement.as_ref().is_some_and(|known| known.view() >= placement.view()) {
+        if placement.view() <= self.view() {
             return;
         }
-        self.placement = Some(placement.clone());
+        self.placement = placement.clone();
         self.owner.handle_view(placement);
         self.claims.repeat_where(|_| true);
         self.report(|_| true);
@@ -181,19 +181,16 @@ impl KeyDirectory {
     }
 
     fn view(&self) -> u64 {
-        self.placement.as_ref().map_or(0, |placement| placement.view())
+        self.placement.view()
     }
 
-    /// Sends a claim to the owner, if there is one and a link to it.
+    /// Sends a claim to the owner, if there is one and a link to it. Otherwise the claim is repeated, also while a new cluster has no view yet.
     fn claim(&mut self, id: u64) {
-        let Some(placement) = self.placement.clone() else { return };
-        if placement.nodes().is_empty() {
-            return self.finish(id, None);
-        }
         let Some(key) = self.claims.key(id) else { return };
-        if let Some(owner) = placement.owner(key.partition()).filter(|owner| self.linked.contains(owner)) {
+        if let Some(owner) = self.placement.owner(key.partition()).filter(|owner| self.linked.contains(owner))
+        {
             self.claims.set_owner(id, Some(owner));
-            self.send(owner, KeyMessage::Claim { id, view: placement.view(), key });
+            self.send(owner, KeyMessage::Claim { id, view: self.view(), key });
         }
     }
 
@@ -229,7 +226,7 @@ impl KeyDirectory {
 
     /// Sends owners the keys that this node keeps in their partitions.
     fn report(&mut self, is_meant: impl Fn(NodeId) -> bool) {
-        let (Some(placement), view) = (self.placement.clone(), self.view()) else { return };
+        let (placement, view) = (self.placement.clone(), self.view());
         let mut by_owner = self.by_owner(self.keeper.keys());
         for owner in placement.nodes().iter().copied().filter(|owner| is_meant(*owner)) {
             let keys = by_owner.remove(&owner).unwrap_or_default();
@@ -248,9 +245,7 @@ impl KeyDirectory {
     fn by_owner(&self, keys: impl Iterator<Item = CallKey>) -> BTreeMap<NodeId, Vec<CallKey>> {
         let mut by_owner: BTreeMap<NodeId, Vec<CallKey>> = BTreeMap::new();
         for key in keys {
-            if let Some(owner) =
-                self.placement.as_ref().and_then(|placement| placement.owner(key.partition()))
-            {
+            if let Some(owner) = self.placement.owner(key.partition()) {
                 by_owner.entry(owner).or_default().push(key);
             }
         }

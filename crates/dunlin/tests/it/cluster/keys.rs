@@ -77,6 +77,21 @@ async fn keys_stay_where_they_are_when_a_node_starts_and_when_one_restarts_that_
 }
 
 #[tokio::test(start_paused = true)]
+async fn keys_that_are_used_in_the_first_moment_of_a_cluster_stay() {
+    let (mut cluster, seen) = (TestCluster::new(), Arc::default());
+    cluster.start("gate", by_body()).await.unwrap();
+    cluster.start("one", room("one", &seen)).await.unwrap();
+    cluster.start("two", room("two", &seen)).await.unwrap();
+    let ann = cluster.connect("gate").await.unwrap();
+    let before = places(&ann).await;
+    cluster.start("three", room("three", &seen)).await.unwrap();
+    for _ in 0..3 {
+        assert_eq!(places(&ann).await, before);
+        sleep(Duration::from_secs(2)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_the_keys_of_a_node_that_stops_or_dies_begin_again_elsewhere() {
     let seen = Arc::default();
     let mut cluster = with_two(&seen).await;
