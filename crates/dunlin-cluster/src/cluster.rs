@@ -30,7 +30,7 @@ use crate::missing::Reporter;
 use crate::net::{Connector, Listening};
 use crate::peers::{PeerUpdater, SharedPeers};
 use crate::port::Port;
-use crate::retry::retry;
+use crate::retry::{patiently, retry};
 use crate::tls::Tls;
 use crate::{sole, voter};
 
@@ -154,7 +154,7 @@ impl Cluster {
         let sole_services = options.sole_services;
         sole::claim(config, &registry, sole_services, &node.stop, &node.tasks).await?;
         let announced = announce(&node, &registry, voter.as_ref()).await?;
-        let nodes = Nodes::watch(registry.clone()).await?;
+        let nodes = patiently(config, || Nodes::watch(registry.clone())).await?;
         warn_of_shared_name(&nodes.table(), &announced.record());
         if let Some(bridge) = &bridge {
             bridge.start(registry.clone(), nodes.subscribe());
@@ -166,7 +166,8 @@ impl Cluster {
         wait_for_links(&peers.all()).await;
         tasks.spawn(updater.run(nodes.subscribe()));
         tasks.spawn(Reporter::new(config.timing, &registry, &announced, &peers).run(stop.clone()));
-        announced.change(|record| record.set_state(NodeState::Up)).await?;
+        let up = patiently(config, || announced.change(|record| record.set_state(NodeState::Up)));
+        up.await.map_err(AnnounceError::from)?;
         stop_guard.disarm();
         let (record, renewals) = (announced.record(), announced.renewals());
         let announced = tokio::sync::Mutex::new(Some(announced));

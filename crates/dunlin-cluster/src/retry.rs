@@ -1,7 +1,10 @@
 //! Repeats requests to the registry while it has no leader or cannot be reached.
 
-use tokio::time::sleep;
+use dunlin_registry::RegistryError;
+use dunlin_registry::store::StoreError;
+use tokio::time::{Instant, sleep};
 
+use crate::config::ClusterConfig;
 use crate::limits::ANNOUNCE_PAUSE;
 
 /// Repeats a request until it succeeds, or fails with an error that is not temporary.
@@ -15,6 +18,22 @@ where
             result => return result,
         }
     }
+}
+
+/// Repeats a request of a starting node that is announced, for `join_timeout` at most. If its lease has expired, the node is announced again meanwhile.
+pub(crate) async fn patiently<T, F>(
+    config: &ClusterConfig,
+    request: impl Fn() -> F,
+) -> Result<T, RegistryError>
+where
+    F: Future<Output = Result<T, RegistryError>>,
+{
+    let began = Instant::now();
+    let is_temporary = |error: &RegistryError| {
+        let has_expired = matches!(error, RegistryError::Store(StoreError::LeaseUnknown { .. }));
+        (error.is_retryable() || has_expired) && began.elapsed() < config.timing.join_timeout
+    };
+    retry(request, is_temporary).await
 }
 
 #[cfg(test)]

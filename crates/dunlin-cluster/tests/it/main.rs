@@ -5,4 +5,5 @@ mod identity;
 mod links;
 mod restored;
 mod rig;
+mod starts;
 mod voters;

@@ -1,0 +1,28 @@
+//! Nodes that start while the registry is slow.
+
+use std::time::Duration;
+
+use dunlin_registry::nodes::{NodeState, key_of};
+use dunlin_registry::{Consistency, RegistryExt as _};
+use tokio::time::sleep;
+
+use crate::rig::{Rig, until};
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_lease_expires_during_its_start_is_announced_again() {
+    let rig = Rig::new();
+    let first = rig.node("first", &["Echo"]).await;
+    // The second node is announced, and then waits for a link to the first one.
+    rig.network.cut("first", "second");
+    let expiring = async {
+        let second = || first.cluster.nodes().iter().find(|node| node.name == "second").map(|node| node.id);
+        let key = key_of(until(second).await);
+        // Just before it stops waiting, and after its last renewal before that.
+        sleep(Duration::from_millis(2_900)).await;
+        let record = rig.registry.get(key, Consistency::Linearizable).await.unwrap().unwrap();
+        rig.registry.revoke_lease(record.lease).await.unwrap();
+    };
+    let (second, ()) = tokio::join!(rig.node("second", &[]), expiring);
+    let state = || first.cluster.nodes().get(second.cluster.node_id()).map(|node| node.state());
+    until(|| state().filter(|state| *state == NodeState::Up)).await;
+}
