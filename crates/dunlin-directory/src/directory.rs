@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dunlin_ids::{NodeId, SessionId};
 
-use crate::local_logins::{LocalLogins, LocalOutput};
+use crate::local_logins::{Lease, LocalLogins, LocalOutput};
 use crate::login::{Login, LoginKey, LoginOptions, Outcome, Time};
 use crate::message::Message;
 use crate::owner::Owner;
@@ -86,6 +86,32 @@ impl Directory {
             logins: LocalLogins::new(node),
             owner: Owner::new(node),
         }
+    }
+
+    /// A node of a cluster whose logins are strict: a token is greater than those of the user's earlier logins, also while the network is split.
+    ///
+    /// As a gate, the node accepts tokens only under a lease, see [`handle_renewed`](Self::handle_renewed). As an owner, it gives tokens only after all gates
+    /// in the registry have reported for its view. So a gate that could still ask the previous owner has lost its lease by then.
+    #[must_use]
+    pub fn strict(node: NodeId) -> Self {
+        let mut directory = Self::new(node);
+        directory.logins.lease = Some(Lease::default());
+        directory.owner.is_strict = true;
+        directory
+    }
+
+    /// The record of a [`strict`](Self::strict) node in the registry was renewed: its sessions may log in until `until`, which has to be before the record
+    /// could expire. If the node [`is_cut_off`](Self::is_cut_off), `view` is the number of the view that the registry had after the renewal; otherwise it
+    /// may be 0.
+    pub fn handle_renewed(&mut self, now: Time, until: Time, view: u64) {
+        self.now = now;
+        self.logins.handle_renewed(now, until, view);
+    }
+
+    /// Whether this node is [`strict`](Self::strict) and has no lease, so that its sessions cannot log in.
+    #[must_use]
+    pub fn is_cut_off(&self, now: Time) -> bool {
+        self.logins.is_cut_off(now)
     }
 
     /// Starts the login of a session. [`Output::Finished`] reports the outcome.

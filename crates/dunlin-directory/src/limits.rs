@@ -20,6 +20,9 @@ pub const VIEW_WAIT: Duration = Duration::from_secs(1);
 /// How long an owner keeps a login while gates have not reported the sessions of its partition.
 pub const COMPLETE_WAIT: Duration = Duration::from_millis(500);
 
+/// The same for a strict login, which then fails: the answer has to reach the gate within [`LOGIN_TIMEOUT`].
+pub(crate) const STRICT_COMPLETE_WAIT: Duration = Duration::from_secs(2);
+
 /// How long a gate waits before it asks again for a session that was admitted without an owner.
 pub const REPEAT_PAUSE: Duration = Duration::from_secs(5);
 

@@ -47,7 +47,18 @@ pub(crate) struct LocalLogins {
     due: BTreeSet<(Time, SessionId)>,
     check_at: Time,
     sums: Sums,
+    /// `None` if this node accepts tokens at any time.
+    pub(crate) lease: Option<Lease>,
     pub(crate) out: VecDeque<LocalOutput>,
+}
+
+/// The condition under which a strict node accepts tokens.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Lease {
+    /// A time before which the record of this node cannot expire.
+    until: Time,
+    /// The oldest view that this node may use. Owners of later ones did not wait for it while its record was missing.
+    view: u64,
 }
 
 /// A session that logs in or is logged in.
@@ -142,6 +153,20 @@ impl LocalLogins {
         self.ask_where(now, |_| true);
     }
 
+    /// Extends the lease.
+    pub(crate) fn handle_renewed(&mut self, now: Time, until: Time, view: u64) {
+        let was_cut_off = self.is_cut_off(now);
+        let Some(lease) = &mut self.lease else { return };
+        *lease = Lease { until: lease.until.max(until), view: lease.view.max(view) };
+        if was_cut_off && !self.is_cut_off(now) {
+            self.ask_where(now, |_| true);
+        }
+    }
+
+    pub(crate) fn is_cut_off(&self, now: Time) -> bool {
+        self.lease.is_some_and(|lease| now >= lease.until || self.placement.view() < lease.view)
+    }
+
     /// A link to an owner has begun or ended.
     pub(crate) fn handle_owner(&mut self, now: Time, owner: NodeId, is_up: bool) {
         if is_up {
@@ -190,12 +215,14 @@ impl LocalLogins {
         due.into_iter().chain(check).min()
     }
 
-    /// Sends a request for a session to its owner, if there is a link to it.
+    /// Sends a request for a session to its owner, if there is a link to it and this node could accept the token.
     fn ask(&mut self, now: Time, session: SessionId) {
+        let may_ask = !self.is_cut_off(now);
         let Some(local) = self.logins.get_mut(&session) else { return };
         forget(&mut self.requests, local);
         let latest = local.since + local.delayed + LOGIN_TIMEOUT;
-        let owner = self.placement.owner(local.partition).filter(|owner| self.owners.contains(owner));
+        let owner =
+            self.placement.owner(local.partition).filter(|owner| may_ask && self.owners.contains(owner));
         let is_waiting = local.until.is_some();
         local.until =
             local.until.map(|_| if owner.is_some() { latest } else { latest.min(now + OWNER_WAIT) });
@@ -230,10 +257,12 @@ impl LocalLogins {
     fn handle_result(&mut self, now: Time, result: &LoginResult) {
         // The answer to an earlier request may come from an owner of an earlier view.
         let Some(session) = self.requests.remove(&result.id) else { return };
+        // Without a lease, the owner may have been replaced.
+        let status = if self.is_cut_off(now) { LoginStatus::Unavailable } else { result.status };
         let Some(local) = self.logins.get_mut(&session) else { return };
         debug_assert_eq!(local.request, Some(result.id), "only the newest request of a session counts");
         local.request = None;
-        match result.status {
+        match status {
             LoginStatus::Ok(token) => self.admit(now, session, Some(token)),
             LoginStatus::Replaced => self.replace(session),
             // The request is repeated with that view.

@@ -16,7 +16,7 @@ use dunlin_ids::{NodeId, SessionId};
 
 use self::early::EarlyReports;
 use self::slot::{Holder, LoginSlot, since_ms};
-use crate::limits::{COMPLETE_WAIT, DISPLACE_TIMEOUT, VIEW_WAIT};
+use crate::limits::{COMPLETE_WAIT, DISPLACE_TIMEOUT, STRICT_COMPLETE_WAIT, VIEW_WAIT};
 use crate::login::{LoginId, LoginKey, Time};
 use crate::message::{Check, LoginRequest, LoginResult, LoginStatus, Message, Report, ReportEntry};
 use crate::placement::{Partition, Placement};
@@ -36,6 +36,8 @@ pub(crate) struct Owner {
     leaving: BTreeSet<(Time, LoginKey)>,
     newest: LoginToken,
     sums: Sums,
+    /// Whether logins fail instead of succeeding while a gate has not reported.
+    pub(crate) is_strict: bool,
     pub(crate) repairs: u64,
     pub(crate) displaced: u64,
     /// Messages to gates.
@@ -79,6 +81,7 @@ impl Owner {
             leaving: BTreeSet::new(),
             newest: LoginToken::new(0, 0),
             sums: Sums::default(),
+            is_strict: false,
             repairs: 0,
             displaced: 0,
             out: VecDeque::new(),
@@ -204,6 +207,10 @@ impl Owner {
             Standing::IsNoOwner => return Decision::Answer(LoginStatus::Unavailable),
             Standing::IsComplete => return Decision::Admit,
             Standing::IsBehind => (waiting.arrived + VIEW_WAIT, Decision::Answer(LoginStatus::Unavailable)),
+            // The gate that has not reported may still get tokens from the previous owner.
+            Standing::IsIncomplete if self.is_strict => {
+                (waiting.arrived + STRICT_COMPLETE_WAIT, Decision::Answer(LoginStatus::Unavailable))
+            }
             Standing::IsIncomplete => (waiting.arrived + COMPLETE_WAIT, Decision::Admit),
         };
         if now >= until { late } else { Decision::Wait(until) }

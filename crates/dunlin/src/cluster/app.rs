@@ -144,7 +144,7 @@ impl ClusterSettings {
         host.set_links(links);
         host.begin_keys();
         if let Some(logins) = &shared.logins {
-            host.begin_logins(logins);
+            host.begin_logins(logins, config.timing.lease_ttl);
         }
         if has_rooms {
             host.begin_rooms(config.timing.lease_ttl);

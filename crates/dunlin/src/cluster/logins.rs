@@ -11,7 +11,9 @@ use dunlin_directory::{
     Report, ReportEntry, Sum,
 };
 use dunlin_ids::NodeId;
+use tokio::time::Instant;
 
+use super::lease::{self, Leased};
 use super::{ClusterHost, owners};
 use crate::app::unix_ms;
 use crate::login::LoginDirectory;
@@ -24,10 +26,13 @@ impl ClusterHost {
     }
 
     /// Lets the directory of logins decide together with those of the other nodes.
-    pub(super) fn begin_logins(self: &Arc<Self>, logins: &Arc<LoginDirectory>) {
+    pub(super) fn begin_logins(self: &Arc<Self>, logins: &Arc<LoginDirectory>, lease_ttl: Duration) {
         let Some(links) = self.links() else { return };
         logins.begin_in(self);
         links.spawn(owners::follow(links.registry(), links.subscribe(), Arc::downgrade(logins), unix_ms()));
+        if logins.is_strict() {
+            links.spawn(lease::keep(logins.clone(), links.registry(), links.renewals(), lease_ttl));
+        }
     }
 
     /// Nodes to which this one has a link.
@@ -61,6 +66,16 @@ impl ClusterHost {
     /// A session of this gate: one of which other nodes have copies, or that is logged in.
     pub(super) fn session(&self, id: SessionId) -> Option<Session> {
         self.copied.get(id).or_else(|| self.logins()?.session(id))
+    }
+}
+
+impl Leased for LoginDirectory {
+    fn is_cut_off(&self) -> bool {
+        Self::is_cut_off(self)
+    }
+
+    fn handle_renewed(&self, until: Instant, view: u64) {
+        Self::handle_renewed(self, until, view);
     }
 }
 

@@ -17,7 +17,7 @@
 //! - `handover.rs`: sessions that move from gate to gate.
 //! - `calls.rs`: calls that a node makes itself. `users.rs`: users on any gate.
 //! - `logins.rs`: messages about logins as frames. `rooms.rs` and its folder: rooms on several nodes. `keys.rs` and its folder: keys of calls that stay on their nodes.
-//!   `owners.rs`: the lists of nodes that decide on these three.
+//!   `owners.rs`: the lists of nodes that decide on these three. `lease.rs`: the lease of strict rooms and logins.
 //! - `operators.rs`: requests of operators.
 //! - `convert.rs`: errors, reasons and changes of sessions as frames.
 //! - `target.rs`: the node to which a call goes.
@@ -39,6 +39,7 @@ mod gate_link;
 mod handover;
 mod host;
 mod keys;
+mod lease;
 mod logins;
 mod node;
 mod operators;

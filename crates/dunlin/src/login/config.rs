@@ -54,6 +54,9 @@ impl Logins {
 
     /// Refuses logins with code 503 when no node can decide on them. By default such logins are admitted, and as soon as a node can decide again it
     /// ends the earlier of two sessions.
+    ///
+    /// In a cluster, logins are also refused on a gate that cannot renew its record in the registry. So the tokens of a user grow even while the
+    /// network is split.
     #[must_use]
     pub const fn strict(mut self) -> Self {
         self.options.is_strict = true;

@@ -13,6 +13,7 @@ mod room_moves;
 mod rooms;
 mod sessions;
 mod stored_rooms;
+mod strict_logins;
 mod strict_rooms;
 mod users;
 

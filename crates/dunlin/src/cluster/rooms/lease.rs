@@ -1,15 +1,10 @@
 //! The lease of strict rooms: they run while this node renews its record in the registry, and stop before the record can expire.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use dunlin_files::chain;
-use dunlin_registry::{Registry, RegistryError};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::node::RoomNode;
-use crate::cluster::{ClusterHost, owners};
+use crate::cluster::ClusterHost;
+use crate::cluster::lease::Leased;
 use crate::service::Room;
 
 impl ClusterHost {
@@ -29,34 +24,13 @@ impl ClusterHost {
     }
 }
 
-impl RoomNode {
-    /// Extends the lease whenever the record of this node was renewed, until the node stops.
-    pub(super) async fn keep_lease(
-        self: Arc<Self>,
-        registry: Arc<dyn Registry>,
-        mut renewals: watch::Receiver<Instant>,
-    ) {
-        loop {
-            let renewed = *renewals.borrow_and_update();
-            if let Err(error) = self.extend_lease(&registry, renewed).await {
-                let error = chain(&error);
-                tracing::warn!(error, "strict rooms stay paused, because the list of owners cannot be read");
-            }
-            if renewals.changed().await.is_err() {
-                return;
-            }
-        }
+impl Leased for RoomNode {
+    fn is_cut_off(&self) -> bool {
+        self.lock().directory.is_cut_off(self.began.elapsed())
     }
 
-    async fn extend_lease(
-        &self,
-        registry: &Arc<dyn Registry>,
-        renewed: Instant,
-    ) -> Result<(), RegistryError> {
-        let is_cut_off = self.lock().directory.is_cut_off(self.began.elapsed());
-        let view = if is_cut_off { owners::read_view::<Self>(registry).await?.number } else { 0 };
-        let until: Duration = (renewed + self.lease_ttl * 4 / 5).saturating_duration_since(self.began);
+    fn handle_renewed(&self, until: Instant, view: u64) {
+        let until = until.saturating_duration_since(self.began);
         self.with(|state, now| state.directory.handle_renewed(now, until, view));
-        Ok(())
     }
 }

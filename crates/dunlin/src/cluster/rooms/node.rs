@@ -18,6 +18,7 @@ use tokio::time::{Instant, interval, sleep_until};
 
 use super::frames::{error_of, frame_of, message_of, refusal};
 use crate::app::unix_ms;
+use crate::cluster::lease;
 use crate::cluster::owners::{self, HasOwners};
 use crate::cluster::{ClusterHost, convert, logins};
 use crate::error::Result;
@@ -98,7 +99,7 @@ impl ClusterHost {
         links.spawn(owners::follow(links.registry(), links.subscribe(), Arc::downgrade(node), unix_ms()));
         links.spawn(node.clone().run());
         if links.record().rooms.iter().any(|service| service.is_strict) {
-            links.spawn(node.clone().keep_lease(links.registry(), links.renewals()));
+            links.spawn(lease::keep(node.clone(), links.registry(), links.renewals(), lease_ttl));
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use dunlin_directory::{Directory, Located, LoginKey, Message, Placement, View};
 
 use dunlin_ids::NodeId;
+use tokio::time::Instant;
 
 use super::{LoginDirectory, SessionEntry, Waiters};
 use crate::cluster::ClusterHost;
@@ -15,7 +16,8 @@ impl LoginDirectory {
     /// Lets this node decide on logins together with the other nodes of its cluster.
     pub(crate) fn begin_in(&self, cluster: &Arc<ClusterHost>) {
         self.with(|state, now| {
-            state.directory = Directory::new(cluster.id());
+            let directory = if self.is_strict() { Directory::strict } else { Directory::new };
+            state.directory = directory(cluster.id());
             state.cluster = Some(Arc::downgrade(cluster));
             // Under the lock, so that no link begins between the two and is forgotten.
             for peer in cluster.linked_peers() {
@@ -25,6 +27,21 @@ impl LoginDirectory {
                 state.directory.handle_gate_link(now, gate, true);
             }
         });
+    }
+
+    pub(crate) const fn is_strict(&self) -> bool {
+        self.settings.options.is_strict
+    }
+
+    /// Whether strict logins fail, because this node could not renew its record in the registry.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.lock().directory.is_cut_off(self.began.elapsed())
+    }
+
+    /// Extends the lease of strict logins.
+    pub(crate) fn handle_renewed(&self, until: Instant, view: u64) {
+        let until = until.saturating_duration_since(self.began);
+        self.with(|state, now| state.directory.handle_renewed(now, until, view));
     }
 
     pub(crate) fn handle_view(&self, view: View) {
