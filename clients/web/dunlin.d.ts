@@ -26,6 +26,8 @@ export type ClientErrorCode =
   | "connect_timeout"
   /** The connection ended before the answer. `details.reason` is the code of the cause. */
   | "dropped"
+  /** The login has expired. A client with `reconnect` and a function as `user` logs in again; others are `kicked`. */
+  | "expired"
   /** The body cannot be sent as JSON. */
   | "invalid"
   /** The server kicked this client. `details` is the body of the kick. */
@@ -42,6 +44,8 @@ export type ClientErrorCode =
   | "protocol"
   /** The server refused the handshake. `details` is its response. */
   | "refused"
+  /** The login could not be renewed. `cause` is the error of the function `user`, or of the server. */
+  | "renewal"
   /** No data arrived for two heartbeat intervals, or no answer to a check. */
   | "silent"
   /** No answer arrived within the timeout. */
@@ -90,7 +94,7 @@ export interface ReconnectOptions {
 }
 
 export interface Options {
-  /** Application data for the handshake: a JSON value, or a function that is called before each connection. */
+  /** Application data for the handshake: a JSON value, or a function that is called before each connection, and to renew a login before it expires. */
   user?: unknown | (() => unknown | Promise<unknown>);
   /** WebSocket class, for runtimes without one. Default `globalThis.WebSocket`. */
   WebSocket?: new (url: string) => SocketLike;
@@ -103,7 +107,7 @@ export interface Options {
   resume?: boolean;
   /**
    * Storage for the session's secret, so that the session survives a page reload: `sessionStorage`. The login, groups and pushes continue on the new page,
-   * with the outcome `gap` and the reason `reloaded`. Only with `resume`. Default: none, and closing the page ends the session.
+   * with the outcome `gap` and the reason `reloaded`, if the gate admits the same user. Only with `resume`. Default: none, and closing the page ends the session.
    */
   store?: Pick<Storage, "getItem" | "setItem" | "removeItem">;
   /**
@@ -139,6 +143,13 @@ export interface ListenOptions {
   binary?: boolean;
 }
 
+export interface StayOptions<Answer = any> {
+  /** For a call that must not be repeated, such as one that creates a room: gets each answer, and returns the route and the body for the repetitions. */
+  again?: (answer: Answer) => [route: string, body?: unknown];
+  /** Called when the server ends the repetition: the room was `closed`, or the session was `removed`, or `replaced` by a later one of its user. */
+  ended?: (reason: "closed" | "removed" | "replaced" | (string & {})) => void;
+}
+
 export interface Resume {
   /** `resumed`: the session continues. `gap`: it continues, but `lost` pushes are missing. `new`: a new session began. */
   outcome: "resumed" | "gap" | "new";
@@ -165,9 +176,11 @@ export interface ClientEvents {
   drop: { reason: string; error: DunlinError; retryIn: number | null };
   /** The client reconnected with a new session, so it has to join its rooms again. */
   reconnect: { attempts: number; downtime: number };
+  /** The session continues, but pushes may be missing. Each `stay` repeats its call. */
+  gap: { reason: string | null };
   /** The server kicked this client, which is closed permanently. */
   kick: { reason: string; [key: string]: unknown };
-  /** An attempt to connect failed, a push was malformed or undeliverable, `stay` was refused, or a listener threw an error. */
+  /** An attempt to connect failed, a push was malformed or undeliverable, `stay` or a renewal failed, or a listener threw an error. */
   error: DunlinError;
 }
 
@@ -208,7 +221,8 @@ export class Client<A extends Api = Api> {
   ): Promise<A["requests"][R]["out"]>;
 
   /**
-   * Sends a notification. Returns `false` if it was not sent: not connected, or too many unsent bytes.
+   * Sends a notification. With `resume` it waits for the next connection, as requests do. Returns `false` if it was neither sent nor queued: not
+   * connected, or too many unsent bytes.
    * Throws a `DunlinError` if the message cannot be encoded ("too_long", "invalid").
    */
   notify<R extends Key<A["notifies"]>>(
@@ -217,14 +231,16 @@ export class Client<A extends Api = Api> {
   ): boolean;
 
   /**
-   * Enters a room, and enters it again when a new session begins, or when the room is lost or ends with its node. `entered` gets the answer each time.
-   * Temporary errors are retried after a growing pause; others, such as 409 for a full room, are reported by the event `error`.
+   * Makes a call that enters a room or subscribes to something else, and repeats it when a new session begins, when pushes may be missing, and when the
+   * room is lost or ends with its node. `entered` gets the answer each time. Temporary errors are retried after a growing pause; the event `error` reports
+   * others, and temporary ones that last.
    * Returns a function that ends this. The session remains in the room.
    */
   stay<R extends Key<A["requests"]>>(
     route: R,
     body: A["requests"][R]["in"] | Uint8Array | ArrayBuffer,
     entered: (answer: A["requests"][R]["out"]) => void,
+    options?: StayOptions<A["requests"][R]["out"]>,
   ): () => void;
 
   /** Measures the round-trip time and resolves with it in milliseconds. */

@@ -37,7 +37,8 @@ describe("the handshake", () => {
     const { sys, user } = parse(hello.body);
     const { client: id, ...rest } = sys;
     assert.match(id, /^[0-9a-f]{16}$/);
-    assert.deepEqual(rest, { type: "dunlin-js", version: VERSION, caps: ["away/1", "err/1", "utf8/1"], connection: 1 });
+    const caps = ["away/1", "err/1", "utf8/1", "zlib/1"];
+    assert.deepEqual(rest, { type: "dunlin-js", version: VERSION, caps, manual: true, connection: 1 });
     assert.deepEqual(user, { token: "t" });
     assert.deepEqual([ack.type, ack.body.length, beat.type], [2, 0, 3]);
     assert.equal(await client.ready(), client);
@@ -46,7 +47,7 @@ describe("the handshake", () => {
   test("calls an async user function before the socket is opened", async () => {
     let release;
     const token = new Promise((resolve) => (release = resolve));
-    const client = connect("ws://gate.test/", { WebSocket, user: async () => ({ t: await token }) });
+    connect("ws://gate.test/", { WebSocket, user: async () => ({ t: await token }) });
     assert.equal(WebSocket.sockets.length, 0);
     release("late");
     while (WebSocket.sockets.length === 0) await null;
@@ -398,5 +399,5 @@ test("the module has the size that its README names", () => {
   const code = read("dunlin.js").replace(/\/\*\*[^]*?\*\/|^\s*\/\/.*$|^\s+/gm, "").replace(/\n+/g, "\n");
   const [, size] = read("README.md").match(/Without its comments it has ([\d.]+) kB compressed/);
   const length = gzipSync(code, { level: 9 }).length / 1000;
-  assert.ok(length.toFixed(1) === size && length < 9.55, `${length} kB`);
+  assert.ok(length.toFixed(1) === size && length < 12.5, `${length} kB`);
 });

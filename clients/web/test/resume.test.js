@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { connect } from "../dunlin.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
+import { storage } from "../testing/fake-page.js";
 
 let WebSocket;
 let time;
@@ -130,16 +131,61 @@ test("acknowledged packets are not sent again, and an impossible count ends the 
   client.close();
 });
 
-/** A store like `sessionStorage`. */
-function storage() {
-  const items = new Map();
-  return {
-    items,
-    getItem: (key) => items.get(key) ?? null,
-    setItem: (key, value) => items.set(key, value),
-    removeItem: (key) => items.delete(key),
-  };
-}
+test("requests that were given up are not sent again", async () => {
+  const { client } = connected();
+  const abort = new AbortController();
+  const failed = [client.request("A.late", 1, { timeout: 10 }), client.request("A.aborted", 2, { signal: abort.signal })];
+  const awaited = client.request("A.awaited", 3);
+  client.notify("A.note", 4);
+  abort.abort();
+  time.tick(10);
+  time.tick(1);
+  assert.deepEqual((await Promise.allSettled(failed)).map(({ reason }) => reason.code), ["timeout", "aborted"]);
+  comeBack(RESUMED);
+  assert.deepEqual(WebSocket.last.takeMessages().map(({ route }) => route), ["A.awaited", "A.note"]);
+  // The packets that were left out have no numbers.
+  comeBack({ ...RESUMED, received: 1 });
+  assert.deepEqual(WebSocket.last.takeMessages().map(({ route }) => route), ["A.note"]);
+  WebSocket.last.answer(3, "three");
+  assert.equal(await awaited, "three");
+  client.close();
+});
+
+test("notifications wait with the requests for the next connection, in order and within a limit", () => {
+  const { client } = open({ maxBuffered: 100 });
+  WebSocket.last.welcome({ heartbeat: 30, resume: GRANT });
+  client.on("state", ({ resume }) => resume && client.notify("A.d"));
+  WebSocket.last.lose();
+  assert.equal(client.notify("A.a"), true);
+  client.request("A.b").catch(() => {});
+  assert.deepEqual([client.notify("A.long", "x".repeat(90)), client.notify("A.c")], [false, true]);
+  time.tick(1_000);
+  WebSocket.last.welcome({ heartbeat: 30, resume: RESUMED });
+  assert.deepEqual(WebSocket.last.takeMessages().map(({ route }) => route), ["A.a", "A.b", "A.c", "A.d"]);
+  client.close();
+  assert.equal(client.notify("A.e"), false);
+});
+
+test("the session after one that a stopping gate has ended is reported as new", () => {
+  const { client, events } = connected();
+  WebSocket.last.packet(5, { reason: "the server is stopping", away_ms: 100 });
+  time.tick(100);
+  WebSocket.last.welcome({ heartbeat: 30, resume: GRANT });
+  assert.deepEqual([events[0].outcome, events[0].reason, events[1]], ["new", "stopped", "reconnect"]);
+  client.close();
+});
+
+test("a kick that the client has missed is emitted", () => {
+  const { client } = connected();
+  const kicks = [];
+  client.on("kick", (kick) => kicks.push(kick));
+  WebSocket.last.lose();
+  time.tick(1_000);
+  WebSocket.last.onopen({});
+  const kick = { code: "replaced", reason: "logged in elsewhere" };
+  WebSocket.last.packet(1, { code: 410, sys: { resume: { outcome: "ended", reason: "replaced", kick } } });
+  assert.deepEqual([kicks, client.state, client.reason.code], [[kick], "closed", "kicked"]);
+});
 
 function open(options) {
   const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), reconnect: true, resume: true, ...options });

@@ -8,6 +8,8 @@ let WebSocket;
 let time;
 const GRANT = { token: "T1", grace_ms: 60_000, ack_ms: 5_000 };
 const RESUMED = { ...GRANT, outcome: "resumed", received: 1, sent: 1, lost: 0, replayed: 0 };
+const NEW = { ...GRANT, outcome: "new", reason: "expired" };
+const IS_ERROR = 0x20;
 
 beforeEach((t) => {
   WebSocket = fakeWebSocket();
@@ -17,11 +19,11 @@ beforeEach((t) => {
 });
 
 /** A client that stays in a room, with the answers that it gets and its errors. */
-function stay() {
+function stay(options) {
   const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), reconnect: true, resume: true });
   const [answers, errors] = [[], []];
   client.on("error", ({ code }) => errors.push(code));
-  const end = client.stay("Table.join", "pond", (answer) => answers.push(answer));
+  const end = client.stay("Table.join", "pond", (answer) => answers.push(answer), options);
   WebSocket.last.welcome({ heartbeat: 30, resume: GRANT });
   return { client, answers, errors, end };
 }
@@ -61,11 +63,10 @@ test("a client enters its room again after a new session and after a gap, and no
   client.close();
 });
 
-test("a client enters its room again when the room is lost with its node, and not when the service has closed it", async () => {
+test("a client enters its room again when the room is lost or ends with its node", async () => {
   const { client, answers } = stay();
   await answer(1);
   WebSocket.last.push("$room.lost", { service: "Chat", room: "pond" });
-  WebSocket.last.push("$room.ended", { service: "Table", room: "pond", reason: "closed" });
   assert.equal(await answer(2), 0);
   WebSocket.last.push("$room.lost", { service: "Table", room: "pond" });
   assert.equal(await answer(3), 1);
@@ -75,13 +76,114 @@ test("a client enters its room again when the room is lost with its node, and no
   client.close();
 });
 
+for (const [route, reason] of [["$room.ended", "closed"], ["$room.left", "removed"], ["$room.left", "replaced"]]) {
+  test(`a client does not enter its room with the next session after ${route} with ${reason}`, async () => {
+    const ends = [];
+    const { client, answers } = stay({ ended: (why) => ends.push(why) });
+    WebSocket.last.push(route, { service: "Table", room: "pond", reason }); // of an earlier visit
+    WebSocket.last.answer(WebSocket.last.takeMessages()[0].id, 1);
+    WebSocket.last.push(route, { service: "Table", room: "pond", reason });
+    await settled();
+    comeBack(NEW);
+    assert.deepEqual([await answer(2), answers, ends], [0, [1], [reason]]);
+    client.close();
+  });
+}
+
+test("events concern only the room that they name", async () => {
+  const { client, end } = stay();
+  await answer(1);
+  end();
+  const ends = [];
+  for (const room of ["a", "b", "c"]) client.stay("Table.join", { room }, () => {}, { ended: () => ends.push(room) });
+  for (const { id } of WebSocket.last.takeMessages()) WebSocket.last.answer(id, ["a", "b", "c", "d"]);
+  for (const room of ["a", "d"]) WebSocket.last.push("$room.ended", { service: "Table", room, reason: "closed" });
+  WebSocket.last.push("$room.lost", { service: "Table", room: "c" });
+  for (let turn = 0; turn < 4; turn += 1) await settled();
+  assert.deepEqual([ends, WebSocket.last.takeMessages().map(({ json }) => json)], [["a"], [{ room: "c" }]]);
+  client.close();
+});
+
+test("a gap between nodes is an event, and repeats the call", async () => {
+  const { client } = stay();
+  const gaps = [];
+  client.on("gap", ({ reason }) => gaps.push(reason));
+  await answer(1);
+  WebSocket.last.push("$session.gap", { reason: "link" });
+  assert.equal(await answer(2), 1);
+  comeBack({ ...RESUMED, received: 2, outcome: "gap", reason: "overflow" });
+  assert.deepEqual(gaps, ["link", "overflow"]);
+  client.close();
+});
+
+test("a room that is lost during the call is entered again after the answer", async () => {
+  const { client, answers } = stay();
+  WebSocket.last.push("$room.lost", { service: "Table", room: "pond" });
+  assert.deepEqual([await answer(1), await answer(2), await answer(3), answers], [1, 1, 0, [1, 2]]);
+  client.close();
+});
+
+test("a full room is retried if it was entered before", async () => {
+  const { client, answers, errors } = stay();
+  const full = { code: 409, details: { reason: "full" } };
+  await answer(full, IS_ERROR);
+  time.tick(20_000);
+  assert.deepEqual([await answer(0), errors], [0, [409]]);
+  comeBack(NEW);
+  await answer(1);
+  comeBack(NEW);
+  await answer(full, IS_ERROR);
+  time.tick(500);
+  await answer(2);
+  assert.deepEqual([answers, errors], [[1, 2], [409]]);
+  client.close();
+});
+
+for (const [code, reportedAt] of [[503, 5], [429, 0]]) {
+  test(`a lasting error ${code} is reported once while the retries continue`, async () => {
+    const { client, answers, errors } = stay();
+    for (let failure = 0; failure < 7; failure += 1) {
+      assert.equal(await answer({ code }, IS_ERROR), 1);
+      assert.deepEqual(errors, failure < reportedAt ? [] : [code]);
+      time.tick(Math.min(500 * 2 ** failure, 10_000));
+    }
+    await answer(1);
+    assert.deepEqual(answers, [1]);
+    client.close();
+  });
+}
+
+test("a created room is joined again, and its end is recognized", async () => {
+  const { client, end } = stay();
+  await answer(1);
+  end();
+  const [key, routes, ends] = ["0123456789abcdef".repeat(2), [], []];
+  const answerAll = () => {
+    for (const { id, route, json } of WebSocket.last.takeMessages()) {
+      routes.push([route, json]);
+      WebSocket.last.answer(id, { key });
+    }
+    return settled();
+  };
+  const leave = client.stay("Table.create", {}, () => {}, { again: (table) => ["Table.join", table.key] });
+  await answerAll();
+  comeBack(NEW);
+  await answerAll();
+  assert.deepEqual(routes, [["Table.create", {}], ["Table.join", key]]);
+  leave();
+  client.stay("Table.create", {}, () => {}, { ended: (reason) => ends.push(reason) });
+  await answerAll();
+  WebSocket.last.push("$room.ended", { service: "Table", room: key, reason: "closed" });
+  assert.deepEqual(ends, ["closed"]);
+  client.close();
+});
+
 test("temporary errors are retried after a pause, and others are reported", async () => {
   const { client, answers, errors } = stay();
-  const isError = 0x20;
-  assert.equal(await answer({ code: 503, message: "no node takes the room" }, isError), 1);
+  assert.equal(await answer({ code: 503, message: "no node takes the room" }, IS_ERROR), 1);
   assert.equal(await answer(1), 0);
   time.tick(500);
-  assert.equal(await answer({ code: 409, message: "full" }, isError), 1);
+  assert.equal(await answer({ code: 409, message: "full" }, IS_ERROR), 1);
   time.tick(29_000);
   assert.deepEqual([await answer(2), answers, errors], [0, [], [409]]);
   client.close();

@@ -26,7 +26,7 @@ export function fakeWebSocket() {
 
     constructor(url) {
       this.url = url;
-      this.constructor.sockets.push(this);
+      FakeWebSocket.sockets.push(this);
     }
 
     send(bytes) {

@@ -1,0 +1,79 @@
+// login.test.js: logins that expire, in mocked time.
+import assert from "node:assert/strict";
+import { beforeEach, test } from "node:test";
+import { connect } from "../dunlin.js";
+import { fakeWebSocket, parse } from "../testing/fake-socket.js";
+
+const EXPIRED = { code: "expired", reason: "the login has expired" };
+let WebSocket;
+let time;
+
+beforeEach((/** @type {any} */ t) => {
+  WebSocket = fakeWebSocket();
+  t.mock.timers.enable({ apis: ["setTimeout", "setInterval", "Date"] });
+  time = t.mock.timers;
+});
+
+/** Lets time pass, and returns the messages that the client has sent. */
+async function after(ms) {
+  time.tick(ms);
+  await new Promise((resolve) => setImmediate(resolve));
+  return WebSocket.last?.takeMessages();
+}
+
+async function connected(user) {
+  const client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), reconnect: true, user });
+  const events = [];
+  client.on("error", ({ code }) => events.push(code));
+  client.on("drop", ({ reason }) => events.push(reason));
+  client.on("kick", () => events.push("kick"));
+  await after(0);
+  WebSocket.last.welcome({});
+  return { client, events, caps: parse(WebSocket.last.take()[0].body).sys.caps };
+}
+
+function tokens() {
+  let count = 0;
+  return async () => ({ token: (count += 1) });
+}
+
+test("a login is renewed with fresh data before it expires, until it no longer expires", async () => {
+  const { client, caps, events } = await connected(tokens());
+  assert(caps.includes("renew/1"));
+  WebSocket.last.push("$login.expires", { in_ms: 3_600_000 });
+  assert.deepEqual(await after(3_479_999), []);
+  const [{ id, route, json }] = await after(1);
+  assert.deepEqual([route, json], ["$login.refresh", { user: { token: 2 } }]);
+  WebSocket.last.push("$login.expires", { in_ms: null });
+  WebSocket.last.answer(id, {});
+  await after(0);
+  assert.deepEqual([await after(3_600_000), events], [[], []]);
+  client.close();
+});
+
+test("a renewal without effect and a temporary failure are repeated, and a refusal is not", async () => {
+  const { client, events } = await connected(tokens());
+  WebSocket.last.push("$login.expires", { in_ms: 16_000 });
+  for (const [delay, body, flags] of [[8_000, {}, 0], [4_000, { code: 503 }, 0x20], [2_000, { code: 403 }, 0x20]]) {
+    const [{ id }] = await after(delay);
+    WebSocket.last.answer(id, body, flags);
+    await after(0);
+  }
+  assert.deepEqual([await after(2_000), events], [[], ["renewal", "renewal"]]);
+  client.close();
+});
+
+test("a client that can get a token logs in again after its login has expired", async () => {
+  const { client, events } = await connected(tokens());
+  WebSocket.last.packet(5, EXPIRED);
+  await after(500);
+  WebSocket.last.welcome({});
+  assert.deepEqual([parse(WebSocket.last.take()[0].body).user, client.state, events], [{ token: 2 }, "connected", ["expired"]]);
+  client.close();
+});
+
+test("a client with fixed data is closed when its login has expired", async () => {
+  const { client, caps, events } = await connected({ token: 1 });
+  WebSocket.last.packet(5, EXPIRED);
+  assert.deepEqual([caps.includes("renew/1"), client.state, events], [false, "closed", ["kick"]]);
+});
