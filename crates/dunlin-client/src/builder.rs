@@ -1,6 +1,7 @@
 //! Settings of a client before it connects.
 
 use std::fmt;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use tokio::sync::mpsc;
 use crate::client::{Client, Settings};
 use crate::client_shared::ClientShared;
 use crate::command::CommandQueues;
-use crate::connect::Connector;
+use crate::connect::{Connector, Dialer};
 use crate::connection::Connection;
 use crate::credentials::Credential;
 use crate::driver::Driver;
@@ -23,6 +24,7 @@ use crate::limits::{
     COMMAND_QUEUE_DEFAULT, CONNECT_TIMEOUT_DEFAULT, PUSH_QUEUE_DEFAULT, READ_LEN_DEFAULT,
     REQUEST_TIMEOUT_DEFAULT,
 };
+use crate::link::Io;
 use crate::push::{PushQueue, Pushes};
 use crate::reconnect::Reconnect;
 use crate::session::Identity;
@@ -42,6 +44,7 @@ pub struct ClientBuilder {
     reconnect: Option<Reconnect>,
     is_resumable: bool,
     tls: TlsSettings,
+    dialer: Option<Dialer>,
     headers: Vec<(String, Credential<String>)>,
     origin: Option<String>,
     command_queue: usize,
@@ -69,6 +72,7 @@ impl ClientBuilder {
             reconnect: None,
             is_resumable: false,
             tls: TlsSettings::default(),
+            dialer: None,
             headers: Vec::new(),
             origin: None,
             command_queue: COMMAND_QUEUE_DEFAULT,
@@ -225,6 +229,21 @@ impl ClientBuilder {
         self
     }
 
+    /// Opens the stream of every connection with `dial`, for example through a tunnel, or to a node inside the process. The address selects
+    /// WebSocket or plain packets; TLS is up to the stream.
+    pub fn dial_with<F, Fut, S>(mut self, dial: F) -> Self
+    where
+        F: Fn() -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = io::Result<S>> + Send + 'static,
+        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        self.dialer = Some(Arc::new(move || {
+            let dialing = dial();
+            Box::pin(async move { Ok(Box::new(dialing.await?) as Box<dyn Io>) })
+        }));
+        self
+    }
+
     /// Subscribes to the pushes of a route before connecting, so that a push right after the handshake is received too.
     pub fn subscribe(&mut self, route: &str) -> Pushes {
         self.shared.subscriptions.subscribe(Some(route), self.push_queue)
@@ -252,7 +271,7 @@ impl ClientBuilder {
     }
 
     /// Connects over an open stream, such as a Unix socket, a tunnel or a pipe in memory. The address selects WebSocket or plain packets;
-    /// TLS is up to the stream. Reconnects open a socket to the address.
+    /// TLS is up to the stream. Reconnects open a socket to the address, unless [`ClientBuilder::dial_with`] is set.
     ///
     /// # Errors
     ///
@@ -279,6 +298,7 @@ impl ClientBuilder {
         Ok(Connector {
             address,
             tls,
+            dialer: self.dialer.clone(),
             headers: self.headers.clone(),
             origin: self.origin.clone(),
             identity: (!self.has_own_protocol).then(Identity::new),

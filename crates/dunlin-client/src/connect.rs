@@ -3,6 +3,8 @@
 
 use std::fmt;
 use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_wire::ClientConfig;
@@ -20,11 +22,16 @@ use crate::session::{Identity, Session};
 use crate::tls::{TlsConfig, open_tls};
 use crate::url::Address;
 
+/// The program's replacement for TCP and TLS.
+pub(crate) type Dialer = Arc<dyn Fn() -> Dialing + Send + Sync>;
+type Dialing = Pin<Box<dyn Future<Output = io::Result<Box<dyn Io>>> + Send>>;
+
 /// Settings for all connections of a client.
 pub(crate) struct Connector {
     pub(crate) address: Address,
     /// `None` for addresses without TLS.
     pub(crate) tls: Option<TlsConfig>,
+    pub(crate) dialer: Option<Dialer>,
     pub(crate) headers: Vec<(String, Credential<String>)>,
     pub(crate) origin: Option<String>,
     /// Its `user` is replaced by `self.user`.
@@ -67,10 +74,14 @@ impl Connector {
             let address = gate.as_ref().unwrap_or(&self.address);
             let Address { host, port, .. } = address;
             let unreachable = |source| ConnectError::Tcp { host: host.clone(), port: *port, source };
-            let tcp = dial(host, *port).await.map_err(unreachable)?;
-            let io = match &self.tls {
-                None => Box::new(tcp),
-                Some(config) => open_tls(tcp, host, config).await?,
+            let io = if let Some(dialer) = &self.dialer {
+                dialer().await.map_err(unreachable)?
+            } else {
+                let tcp = dial(host, *port).await.map_err(unreachable)?;
+                match &self.tls {
+                    None => Box::new(tcp),
+                    Some(config) => open_tls(tcp, host, config).await?,
+                }
             };
             self.open(io, address, greeting, kept).await
         })
