@@ -147,7 +147,7 @@ impl ClusterHost {
         match *self {}
     }
 
-    pub(crate) async fn leave(&self, _: Instant) -> bool {
+    pub(crate) async fn leave(&self, _: Instant) {
         match *self {}
     }
 

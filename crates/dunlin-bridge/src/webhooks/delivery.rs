@@ -141,6 +141,24 @@ impl Delivery {
 
     /// Waits until all events are sent, and no longer pauses between attempts.
     pub(super) async fn finish(&self) {
+        /// Logs the events that are left when the stop no longer waits.
+        struct Unsent<'a>(&'a Delivery);
+
+        impl Drop for Unsent<'_> {
+            fn drop(&mut self) {
+                let (webhook, events) = (&*self.0.endpoint.name, *self.0.waiting.borrow());
+                if events > 0 {
+                    tracing::error!(
+                        webhook,
+                        events,
+                        "dropped events that were not accepted before the stop ended"
+                    );
+                    self.0.count("lost", events);
+                }
+            }
+        }
+
+        let _unsent = Unsent(self);
         self.is_stopping.send_replace(true);
         self.waiting.subscribe().wait_for(|len| *len == 0).await.ok();
     }

@@ -130,3 +130,22 @@ fn one_signal_never_counts_as_two() {
         );
     }
 }
+
+#[test]
+fn a_second_signal_aborts_a_stop_with_its_own_exit_code() {
+    let settings = ["clients.listen=127.0.0.1:0", "admin.listen=off", "clients.linger=9s"].map(str::to_owned);
+    let mut node = command(&settings, Stdio::piped()).spawn().unwrap();
+    let mut log = BufReader::new(node.stderr.take().unwrap()).lines().map_while(Result::ok);
+    let serving = log.find(|line| line.contains("serving")).unwrap();
+    let port =
+        serving.split("127.0.0.1:").nth(1).unwrap().split(|c: char| !c.is_ascii_digit()).next().unwrap();
+    // The node answers, and then waits for the client to close its side, which keeps the stop going.
+    let mut client = TcpStream::connect(format!("127.0.0.1:{port}")).unwrap();
+    client.write_all(b"GET /nowhere HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    BufReader::new(&client).read_line(&mut String::new()).unwrap();
+    kill_process(Pid::from_child(&node), Signal::TERM).unwrap();
+    assert!(log.any(|line| line.contains("stopping")));
+    kill_process(Pid::from_child(&node), Signal::INT).unwrap();
+    assert_eq!(await_end(&mut node).code(), Some(6));
+    assert!(log.any(|line| line.contains("the stop was aborted by a second signal")));
+}

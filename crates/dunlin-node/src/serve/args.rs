@@ -15,6 +15,8 @@ Signals:
   SIGHUP    reload log.level, clients.calls_per_second_max and certificates
   SIGTERM   finish running requests, send clients away and stop; again: stop at once
 
+Exit codes: 0 stopped, 1 failed, 2 invalid settings, 6 the stop was aborted or lost something.
+
 All settings: docs/configuration.md, or `dunlin check-config --keys`.")]
 pub struct ServeArgs {
     #[command(flatten)]

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dunlin::{App, ClusterConfig, Node, StopSignals};
+use dunlin::{App, ClusterConfig, Node, ServeError, StopSignals};
 use dunlin_admin::{Admin, LABEL};
 use dunlin_api::Api;
 use sd_notify::NotifyState;
@@ -29,6 +29,9 @@ use crate::logs::{self, Format, LogHandle};
 
 /// Time limit for the first answer from all shards of a node that has started.
 const FIRST_ECHO_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The exit code of a node whose stop was aborted or has lost something.
+const EXIT_UNCLEAN_STOP: u8 = 6;
 
 /// Serves until a signal or a request to stop.
 pub(crate) fn run(args: &ServeArgs, app: App) -> ExitCode {
@@ -50,7 +53,15 @@ pub(crate) fn run(args: &ServeArgs, app: App) -> ExitCode {
         log.fail(error);
     }
     log.finish();
-    if served.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    match served {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.downcast_ref().is_some_and(is_unclean_stop) => ExitCode::from(EXIT_UNCLEAN_STOP),
+        Err(_) => ExitCode::FAILURE,
+    }
+}
+
+const fn is_unclean_stop(error: &ServeError) -> bool {
+    matches!(error, ServeError::Unclean(_) | ServeError::Aborted)
 }
 
 /// Starts the runtime and the log of a node.
@@ -171,7 +182,10 @@ async fn serve(config: Config, app: App, args: ConfigArgs, log: LogHandle) -> Re
         admin.stop().await;
     }
     log.flush_traces();
-    served.context("the node stopped without a signal")
+    match served {
+        Err(error) if is_unclean_stop(&error) => Err(error.into()),
+        served => served.context("the node stopped without a signal"),
+    }
 }
 
 async fn start_admin(section: &AdminSection, log: &LogHandle) -> Result<Option<Admin>> {

@@ -1,8 +1,8 @@
 //! The application: [`App`] builds it, and [`Node`] is a running one.
 //!
 //! - `builder.rs`: [`App`]. `config.rs`: limits and times. `page.rs`: pages on the client port. `hooks.rs`: hooks on the life of sessions.
-//! - `start.rs`: how an application starts. `node.rs`: a running application, and how it stops. `health.rs`: its health checks.
-//! - `signals.rs`: the signals that stop it.
+//! - `start.rs`: how an application starts. `node.rs`: a running application. `health.rs`: its health checks.
+//! - `stop.rs`: how it stops. `signals.rs`: the signals that stop it.
 //! - `shared.rs`: settings and tables that all parts of a running application use. `stats.rs`: its counters.
 //! - `calls.rs`: calls that the application makes itself.
 //! - `admission.rs`, `welcome.rs`, `resume.rs`: admitting clients, the handshake response, and settings for sessions that can be resumed.
@@ -27,6 +27,7 @@ mod shared;
 mod signals;
 mod start;
 mod stats;
+mod stop;
 mod welcome;
 
 pub(crate) use admission::Validate;
@@ -42,7 +43,7 @@ pub(crate) use hooks::{Hooks, contain};
 pub use local::{CallError, ConnectError, ExpectError, LocalClient, LocalEnd, Push};
 #[cfg(test)]
 pub(crate) use logged::lines_of;
-pub use node::{Node, ServeError, Stopped};
+pub use node::{Node, ServeError};
 pub(crate) use resume::ResumeLimits;
 pub use resume::{Resume, Resumed};
 pub(crate) use shared::Shared;
@@ -51,4 +52,5 @@ pub use start::StartError;
 pub(crate) use start::unix_ms;
 pub use stats::GateStats;
 pub(crate) use stats::{Counter, ShardStats, Stats};
+pub use stop::Stopped;
 pub(crate) use welcome::{DictionaryFields, Wanted};

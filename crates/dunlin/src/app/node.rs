@@ -1,7 +1,4 @@
-//! [`Node`], a running application, and how it stops.
-//!
-//! A stop has these steps: new clients are refused; other nodes send no new calls; services run their `before_shutdown` hooks; running requests finish
-//! until a deadline; clients are disconnected; the node leaves its cluster; services shut down.
+//! [`Node`], a running application. `stop.rs` has the steps of its stop.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,10 +8,11 @@ use std::time::Duration;
 use dunlin_files::UsedCertificate;
 use dunlin_wire::ClientConfig;
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::local::{ConnectError, LocalClient};
-use super::start::{StartError, deadline_in};
+use super::start::StartError;
+use super::stop::{Ending, Stopped};
 use super::{Cluster, GateStats, Shared, StopSignals};
 use crate::edge::{ConnectionLimiter, MemoryConnector, ServerTls, TlsError};
 use crate::group::Groups;
@@ -22,10 +20,7 @@ use crate::login::LoginStats;
 use crate::service::{AppParts, FromApp, Lifecycle, Rooms, RouteInfo};
 use crate::session::{Sessions, Users};
 
-/// Time that shards, and then services, get after the deadline of a stop, when running calls have been aborted.
-const GRACE_TIME: Duration = Duration::from_secs(1);
-
-/// Why an application does not serve, or has stopped without a signal.
+/// Why an application does not serve, has stopped without a signal, or has lost something in its stop.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
@@ -44,14 +39,12 @@ pub enum ServeError {
         /// Why the voter stopped.
         cause: String,
     },
-}
-
-/// The result of a stop.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Stopped {
-    /// Whether all running calls finished before the deadline. If not, some were aborted.
-    pub is_clean: bool,
+    /// The stop has lost calls or rooms, or a hook has failed.
+    #[error("the stop was not clean: {0}")]
+    Unclean(Stopped),
+    /// A second signal has ended the node before its stop was complete.
+    #[error("the stop was aborted by a second signal")]
+    Aborted,
 }
 
 /// A running application.
@@ -76,21 +69,11 @@ pub(super) struct NodeParts {
     pub(super) stop_timeout: Duration,
 }
 
-/// The progress of a stop. The task that stops the node holds its lock, so a second stop waits for the first, and continues it if it was dropped
-/// half-way.
-struct Ending {
-    lifecycle: Lifecycle,
-    shards: Vec<oneshot::Receiver<()>>,
-    are_hooks_run: bool,
-    is_clean: bool,
-    stopped: Option<Stopped>,
-}
-
 impl Node {
     pub(super) fn new(mut parts: NodeParts, lifecycle: Lifecycle) -> Self {
         let shards = std::mem::take(&mut parts.shards);
         let services = lifecycle.parts().clone();
-        let ending = Ending { lifecycle, shards, are_hooks_run: false, is_clean: true, stopped: None };
+        let ending = Ending::new(lifecycle, shards);
         let is_stop_asked = watch::Sender::new(false);
         Self { parts, services, ending: tokio::sync::Mutex::new(ending), is_stop_asked }
     }
@@ -221,8 +204,8 @@ impl Node {
         }
     }
 
-    /// Stops the node: new clients are refused, running requests finish within [`GateConfig::stop_timeout`](crate::GateConfig::stop_timeout), clients are
-    /// disconnected, and services shut down. A second call waits for the first one and returns the same result.
+    /// Stops the node: new clients are refused, rooms move or are saved, running requests finish, clients are disconnected, and services shut down. Each
+    /// step has a share of [`GateConfig::stop_timeout`](crate::GateConfig::stop_timeout). A second call waits for the first one and returns the same result.
     ///
     /// # Cancel safety
     ///
@@ -232,34 +215,15 @@ impl Node {
         for inbox in &self.shared().inboxes {
             inbox.stop_accepting();
         }
-        let ending = &mut *self.ending.lock().await;
-        if let Some(stopped) = ending.stopped {
-            return stopped;
-        }
-        let deadline = deadline_in(self.parts.stop_timeout);
-        if let Some(cluster) = self.shared().cluster.get() {
-            // Calls that still run at the deadline are aborted.
-            timeout_at(deadline, cluster.drain(deadline)).await.ok();
-        }
-        if !std::mem::replace(&mut ending.are_hooks_run, true) {
-            ending.lifecycle.before_shutdown(deadline).await;
-        }
-        self.stop_shards(deadline);
-        ending.await_shards(deadline).await;
-        if let Some(cluster) = self.shared().cluster.get() {
-            ending.is_clean &= cluster.leave(deadline).await;
-        }
-        // Services can shut down even if requests have used all of the time.
-        ending.lifecycle.shutdown(deadline.max(deadline_in(GRACE_TIME))).await;
-        let stopped = Stopped { is_clean: ending.is_clean };
-        ending.stopped = Some(stopped);
-        stopped
+        self.ending.lock().await.run(self.shared(), self.parts.stop_timeout).await
     }
 
     /// Stops without waiting: connections, ticks and background tasks end at once, and the shutdown hooks of services do not run.
     pub fn abort(&self) {
         self.is_stop_asked.send_replace(true);
-        self.stop_shards(Instant::now());
+        for inbox in &self.shared().inboxes {
+            inbox.stop(Instant::now());
+        }
         self.services.abort();
         if let Some(cluster) = self.shared().cluster.get() {
             cluster.abort();
@@ -287,17 +251,12 @@ impl Node {
         }
     }
 
-    fn stop_shards(&self, deadline: Instant) {
-        for inbox in &self.shared().inboxes {
-            inbox.stop(deadline);
-        }
-    }
-
     /// Serves until SIGINT, SIGTERM or `dunlin drain`, then stops; a second signal stops at once. The node also stops when it cannot continue.
     ///
     /// # Errors
     ///
-    /// [`ServeError`] when signal handlers cannot be installed, or a shard or the node's voter has ended without being asked to.
+    /// [`ServeError`] when signal handlers cannot be installed, when a shard or the node's voter has ended without being asked to, and when the stop was
+    /// aborted or not [clean](Stopped::is_clean).
     ///
     /// # Cancel safety
     ///
@@ -336,35 +295,18 @@ impl Node {
             tracing::error!(%error, "the node cannot continue");
         }
         tracing::info!("stopping; a second signal stops at once");
-        tokio::select! {
-            stopped = self.stop() => tracing::info!(is_clean = stopped.is_clean, "stopped"),
+        let stopped = tokio::select! {
+            stopped = self.stop() => {
+                tracing::info!(is_clean = stopped.is_clean, "stopped");
+                if stopped.is_clean { Ok(()) } else { Err(ServeError::Unclean(stopped)) }
+            }
             () = signals.second() => {
                 tracing::warn!("stopped at once by a second signal");
                 self.abort();
+                Err(ServeError::Aborted)
             }
-        }
-        outcome
-    }
-}
-
-impl Ending {
-    /// Waits for the shards, [`GRACE_TIME`] longer than their deadline at most, and notes whether they met it.
-    async fn await_shards(&mut self, deadline: Instant) {
-        while let Some(shard) = self.shards.last_mut() {
-            match timeout_at(deadline, &mut *shard).await {
-                Ok(Ok(())) => {}
-                // The shard has panicked; the panic hook has reported it.
-                Ok(Err(_)) => self.is_clean = false,
-                Err(_) => {
-                    self.is_clean = false;
-                    let patience = deadline.max(deadline_in(GRACE_TIME));
-                    if timeout_at(patience, shard).await.is_err() {
-                        tracing::error!("a shard does not end: a handler blocks its thread");
-                    }
-                }
-            }
-            self.shards.pop();
-        }
+        };
+        outcome.and(stopped)
     }
 }
 

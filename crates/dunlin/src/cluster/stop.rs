@@ -1,10 +1,11 @@
 //! How a node leaves its cluster: it drains, then its links end.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use dunlin_cluster::Cluster as Links;
 use dunlin_files::UsedCertificate;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::ClusterHost;
 
@@ -16,13 +17,35 @@ const QUIET_TIME: Duration = Duration::from_millis(300);
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 impl ClusterHost {
-    /// Asks the other nodes to send no new calls, moves rooms to them, and waits until the calls of their clients are answered.
+    /// Asks the other nodes to send no new calls, moves rooms to them, and waits until the calls of their clients are answered. Each step has a share of the
+    /// time that is left until the deadline.
     pub(crate) async fn drain(&self, deadline: Instant) {
-        let (Some(links), Some(app)) = (self.links(), self.app.upgrade()) else { return };
-        if let Err(error) = links.drain().await {
-            tracing::warn!(%error, "could not announce to the other nodes that this node is draining");
+        let Some(links) = self.links() else { return };
+        let share = |parts: u32| deadline.saturating_duration_since(Instant::now()) / parts;
+        let announced = timeout(share(5), links.drain()).await;
+        let announced = announced.map_err(|_| "the registry did not answer in time".to_owned());
+        if let Err(error) = announced.and_then(|announced| announced.map_err(|error| error.to_string())) {
+            tracing::warn!(error, "could not announce to the other nodes that this node is draining");
         }
-        self.move_rooms(deadline).await;
+        let tried: BTreeSet<_> = self.movable_rooms().into_iter().collect();
+        self.move_rooms(tried.iter().cloned().collect(), share(2)).await;
+        // Members of rooms that stay here keep calling until their rooms end, which is the next step.
+        timeout(share(10).max(QUIET_TIME).min(share(2)), self.await_quiet()).await.ok();
+        // Calls that were on their way have opened these rooms.
+        let mut opened = self.movable_rooms();
+        opened.retain(|room| !tried.contains(room));
+        self.move_rooms(opened.clone(), share(5)).await;
+        if !opened.is_empty() {
+            // Their members have yet to follow them.
+            sleep(QUIET_TIME.min(share(10))).await;
+        }
+        let unmoved: BTreeSet<_> = self.movable_rooms().into_iter().collect();
+        self.router.parts().report_unmoved_rooms(|room| unmoved.contains(&room.id()));
+    }
+
+    /// Waits until no call of other gates' clients has arrived or run for [`QUIET_TIME`].
+    async fn await_quiet(&self) {
+        let Some(app) = self.app.upgrade() else { return };
         let received = || app.stats.forwarded_in_of_clients.get();
         let (mut quiet_since, mut count) = (Instant::now(), received());
         while quiet_since.elapsed() < QUIET_TIME {
@@ -33,16 +56,22 @@ impl ClusterHost {
         }
     }
 
-    /// Leaves the cluster when the calls of other nodes are answered, at the deadline at the latest. Returns whether all were answered.
-    pub(crate) async fn leave(&self, deadline: Instant) -> bool {
-        let Some(links) = self.links() else { return true };
+    /// Leaves the cluster when the calls of other nodes are answered, at the deadline at the latest.
+    pub(crate) async fn leave(&self, deadline: Instant) {
+        let Some(links) = self.links() else { return };
         while self.running() > 0 && Instant::now() < deadline {
             sleep(CHECK_INTERVAL).await;
         }
-        let is_clean = self.running() == 0;
+        let calls = self.running();
+        if calls > 0 {
+            tracing::warn!(
+                calls,
+                "cut off calls of other nodes that were still running at the end of the stop"
+            );
+            self.router.parts().losses.count(|losses| losses.calls += calls);
+        }
         links.stop().await;
         self.end_remote_sessions();
-        is_clean
     }
 
     /// Leaves the cluster at once, without telling the other nodes.

@@ -173,6 +173,11 @@ impl<T: Send + 'static, L: Unpin> PendingSet<T, L> {
         Self { futures: FuturesUnordered::new(), timeout }
     }
 
+    /// Number of futures that have not finished.
+    pub(crate) fn count(&self) -> usize {
+        self.futures.len()
+    }
+
     /// The next outcome. `None`: no future has finished; the task is woken when one does.
     pub(crate) fn poll_completed(&mut self, cx: &mut Context<'_>) -> Option<Completed<T, L>> {
         if self.futures.is_empty() {

@@ -1,11 +1,16 @@
 //! The lifecycle of the services of one application: every `init` in the order of registration, then every
 //! `after_init`; at the end every `before_shutdown` in reverse order, then every `shutdown`.
+//!
+//! At the end, a hook that takes too long does not use up the time of the others: the next one starts while it continues.
 
 use std::sync::Arc;
 
 use dunlin_files::chain;
-use tokio::time::{Instant, timeout_at};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use tokio::time::{Instant, timeout, timeout_at};
 
+use super::losses::LossCounter;
 use super::parts::AppParts;
 use super::{BoxFuture, contain};
 use crate::error::{Error, Result};
@@ -55,6 +60,11 @@ pub(super) trait Component: Send + 'static {
 
     /// Stops what `start` started. Called if [`Stage::Init`] failed; no other hook runs then.
     fn abandon(&mut self);
+
+    /// Whether the stages of a stop wait for rooms rather than for hooks. Rooms report their failures themselves.
+    fn has_rooms(&self) -> bool {
+        false
+    }
 }
 
 /// Starts and stops the services of one application.
@@ -136,15 +146,31 @@ impl Lifecycle {
         let aborted = self.parts.tasks.end(deadline).await;
         if aborted > 0 {
             tracing::warn!(aborted, "aborted background tasks that were still running at the deadline");
+            self.parts.losses.count(|losses| losses.tasks += aborted);
         }
     }
 
     async fn leave(&mut self, stage: Stage, deadline: Instant) {
-        for component in self.components.iter_mut().take(self.started).rev() {
-            if let Err(error) = enter(&mut **component, stage, deadline).await {
-                tracing::error!(error = %chain(&error), "cannot stop a service cleanly");
-            }
+        // Clients leave after half of the time, and `before_shutdown` hooks may want to push to them.
+        let thirds = if stage == Stage::BeforeShutdown { 1 } else { 2 };
+        let mut running = FuturesUnordered::new();
+        for (number, component) in self.components.iter_mut().take(self.started).enumerate().rev() {
+            running.push(leave(&mut **component, stage, deadline, &self.parts.losses).map(move |()| number));
+            let patience = deadline.saturating_duration_since(Instant::now()) / 3 * thirds;
+            let ended = async { while running.next().await.is_some_and(|ended| ended != number) {} };
+            timeout(patience, ended).await.ok();
         }
+        while running.next().await.is_some() {}
+    }
+}
+
+/// Runs a stage of a stop for one service, and reports its failure.
+async fn leave(component: &mut dyn Component, stage: Stage, deadline: Instant, losses: &LossCounter) {
+    if let Err(error) = enter(component, stage, deadline).await
+        && !component.has_rooms()
+    {
+        tracing::error!(error = %chain(&error), "cannot stop a service cleanly");
+        losses.count(|losses| losses.hooks += 1);
     }
 }
 

@@ -4,7 +4,7 @@
 //! `router.rs`). The function makes the arguments (`extract.rs`, `payload.rs`), awaits the handler and makes
 //! the answer (`output.rs`). `#[service]` and closures (`closure.rs`) both become such functions. Services
 //! with `&self` are in `shared.rs`, those with `&mut self` in `serial.rs`, those with a value for each room
-//! in `room.rs`. `lifecycle.rs` starts and stops them.
+//! in `room.rs`. `lifecycle.rs` starts and stops them, `losses.rs` counts what a stop has lost.
 //!
 //! This module knows nothing about connections: their owners poll the futures of calls and enforce deadlines.
 //! `call_order.rs` is the order of a session's calls, which they share.
@@ -18,6 +18,7 @@ mod extract;
 mod hooks;
 mod layer;
 mod lifecycle;
+mod losses;
 mod meter;
 mod mount;
 mod output;
@@ -54,6 +55,7 @@ pub use extract::{Extract, FromApp, Route, State, Uid};
 pub use layer::CallService;
 pub(crate) use lifecycle::Lifecycle;
 pub use lifecycle::{Stage, StartError};
+pub(crate) use losses::Losses;
 pub use meter::{MeterLayer, Metered};
 pub use mount::{Mount, RouteSpec, Service};
 pub use output::{NotifyOutput, RequestOutput};

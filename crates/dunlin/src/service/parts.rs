@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::RoomHosts;
+use super::losses::LossCounter;
 use super::tasks::Tasks;
 use crate::group::Groups;
 use crate::timer::{APP_TIMERS_MAX, Timers};
@@ -21,13 +22,14 @@ pub struct AppParts {
     pub(super) tasks: Tasks,
     pub(super) call_timeout: Duration,
     pub(crate) rooms: RoomHosts,
+    pub(crate) losses: LossCounter,
 }
 
 impl AppParts {
     pub(super) fn new(states: States, groups: Groups, call_timeout: Duration, rooms: RoomHosts) -> Self {
         let tasks = Tasks::default();
         let timers = Timers::new(APP_TIMERS_MAX, Some(tasks.clone()));
-        Self { states, groups, timers, tasks, call_timeout, rooms }
+        Self { states, groups, timers, tasks, call_timeout, rooms, losses: LossCounter::default() }
     }
 
     /// Ends all timers and background tasks at once.

@@ -13,7 +13,7 @@
 //! - `room/packed.rs`: a room as JSON, on its way to another node or in a store.
 //! - `room/store.rs`: the interface of stores. `room/file_store.rs`: a store in files. `room/storage.rs`: the store as rooms use it, with time limits.
 //!   `room/saves.rs`: the state machine that decides when a room is saved.
-//! - `room/mount.rs`: adds a service to the application. `room/rooms.rs`: calls from other services.
+//! - `room/mount.rs`: adds a service to the application. `room/rooms.rs`: calls from other services. `room/stopping.rs`: rooms that a stop has lost.
 //!
 //! A room is a serial service that the framework starts and stops: `serial.rs` has its mailbox, `ticks.rs` its ticks.
 
@@ -39,6 +39,7 @@ mod seats;
 mod session_rooms;
 mod state;
 mod stay;
+mod stopping;
 mod storage;
 mod store;
 mod table;

@@ -1,5 +1,7 @@
 //! Stopping a node: once, in order, in time, and without losing requests that have started.
 
+mod shares;
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dunlin_directory::{RoomId, RoomOutput};
 use futures_util::{StreamExt as _, stream};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::node::{RoomNode, change_node};
 use crate::cluster::ClusterHost;
@@ -24,38 +24,35 @@ const VIEW_TIME: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 impl ClusterHost {
-    /// Moves the rooms of this node to others, for half of the time until the deadline at most. The remaining rooms end with the node.
-    pub(in crate::cluster) async fn move_rooms(&self, deadline: Instant) {
-        let (Some(node), Some(app)) = (self.rooms.get(), self.app.upgrade()) else { return };
-        let Ok(routes) = app.own_routes() else { return };
-        let mut rooms = routes.parts().rooms.movable();
+    /// The rooms of this node that can move, and for which there is another node.
+    pub(in crate::cluster) fn movable_rooms(&self) -> Vec<RoomId> {
+        let mut rooms = self.router.parts().rooms.movable();
         rooms.retain(|room| self.has_other_host(&room.key.service));
-        if rooms.is_empty() {
-            return;
-        }
+        rooms
+    }
+
+    /// Moves rooms of this stopping node to others, for this time at most.
+    pub(in crate::cluster) async fn move_rooms(&self, rooms: Vec<RoomId>, time_max: Duration) {
+        let Some(node) = self.rooms.get().filter(|_| !rooms.is_empty()) else { return };
         let moving = async {
             let replaced = async {
                 while node.is_owner() {
                     sleep(CHECK_INTERVAL).await;
                 }
             };
-            timeout(VIEW_TIME, replaced).await.ok();
+            timeout(VIEW_TIME.min(time_max / 2), replaced).await.ok();
             node.move_all(rooms, |_| {}).await;
         };
-        let time = deadline.saturating_duration_since(Instant::now()) / 2;
-        if timeout(time, moving).await.is_err() {
+        if timeout(time_max, moving).await.is_err() {
             tracing::warn!("not all rooms could be moved to other nodes in time");
         }
     }
 
     /// Moves the rooms of this node to others for an operator, while the node goes on. Returns their number when all have moved or when the time is over.
     pub(in crate::cluster) async fn move_rooms_away(&self, time_max: Duration) -> usize {
-        let (Some(node), Some(app)) = (self.rooms.get(), self.app.upgrade()) else { return 0 };
-        let Ok(routes) = app.own_routes() else { return 0 };
-        let mut rooms = routes.parts().rooms.movable();
-        rooms.retain(|room| self.has_other_host(&room.key.service));
+        let Some(node) = self.rooms.get() else { return 0 };
         let moved = AtomicUsize::new(0);
-        let moving = node.move_all(rooms, |has_moved| {
+        let moving = node.move_all(self.movable_rooms(), |has_moved| {
             moved.fetch_add(has_moved.into(), Ordering::Relaxed);
         });
         timeout(time_max, moving).await.ok();

@@ -63,7 +63,7 @@ impl<N: Net> EventLoop<N> {
         }
     }
 
-    /// Whether the shard was asked to stop and has no connection left. At the deadline it closes those that remain.
+    /// Whether the shard was asked to stop and has no connection and no call left. At the deadline it ends those that remain.
     pub(super) fn is_stopped(&mut self, now: Millis) -> bool {
         let Some(deadline) = self.stop_by else { return false };
         if self.has_waiting && Instant::now() + WAIT_MARGIN >= deadline {
@@ -72,14 +72,20 @@ impl<N: Net> EventLoop<N> {
                 self.run_agent(key, now, |agent, ctx| agent.end_waiting(ctx));
             }
         }
-        if !self.table.is_empty() && Instant::now() >= deadline {
-            for key in self.table.keys() {
-                self.run_agent(key, now, |agent, ctx| {
-                    agent.close(&CloseReason::Shutdown, ctx);
-                    agent.abort(&CloseReason::Shutdown, ctx);
-                });
-            }
+        let calls = self.user.calls.count();
+        if Instant::now() < deadline {
+            return self.table.is_empty() && calls == 0;
         }
-        self.table.is_empty()
+        for key in self.table.keys() {
+            self.run_agent(key, now, |agent, ctx| {
+                agent.close(&CloseReason::Shutdown, ctx);
+                agent.abort(&CloseReason::Shutdown, ctx);
+            });
+        }
+        if calls > 0 {
+            tracing::warn!(calls, "cut off calls of clients that were still running at the end of the stop");
+            self.shard.router.parts().losses.count(|losses| losses.calls += calls);
+        }
+        true
     }
 }

@@ -334,7 +334,7 @@ impl<S: Send + 'static> Actor<S> {
     async fn end(&mut self, why: EndReason) {
         if why == EndReason::Stopped {
             let outcome = self.enter(Stage::BeforeShutdown).await;
-            log_hook(&self.host.table.name, outcome);
+            self.report_last_hook(why, outcome);
         }
         self.return_calls();
         self.instance.room.dismiss(why);
@@ -342,15 +342,26 @@ impl<S: Send + 'static> Actor<S> {
         if why != EndReason::Superseded || !self.instance.room.is_cut_off() {
             self.run_left_hooks().await;
             if !self.is_kept(why).await {
+                if why == EndReason::Stopped && self.saver.is_some() && self.instance.room.is_used() {
+                    self.parts.losses.count(|losses| losses.rooms += 1);
+                }
                 let outcome = timeout(SHUTDOWN_TIME, self.enter(Stage::Shutdown)).await;
                 let late = |_| Err(Error::timeout("the hook did not end in time"));
-                log_hook(&self.host.table.name, outcome.unwrap_or_else(late));
+                self.report_last_hook(why, outcome.unwrap_or_else(late));
             }
         }
         if why == EndReason::Closed {
             self.remove().await;
         }
         self.host.table.count(|meter: &RoomMeter| meter.ended(why));
+    }
+
+    /// Logs the failure of a hook at the end of the room. In a stop of the node it counts as a loss.
+    fn report_last_hook(&self, why: EndReason, outcome: Result<()>) {
+        if why == EndReason::Stopped && outcome.is_err() {
+            self.parts.losses.count(|losses| losses.hooks += 1);
+        }
+        log_hook(&self.host.table.name, outcome);
     }
 }
 

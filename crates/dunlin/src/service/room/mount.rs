@@ -236,4 +236,8 @@ impl<S: Send + 'static> Component for RoomComponent<S> {
     }
 
     fn abandon(&mut self) {}
+
+    fn has_rooms(&self) -> bool {
+        true
+    }
 }

@@ -1,0 +1,107 @@
+//! The steps of a stop, and their shares of `stop_timeout`.
+//!
+//! | step | share of the time that is left when it begins |
+//! |---|---|
+//! | other nodes learn of the stop, rooms move, forwarded calls end | see `cluster/stop.rs` |
+//! | `before_shutdown` hooks run; the remaining rooms end and are saved | a half; what takes longer continues during the next step |
+//! | clients leave, their sessions move, running calls end | all |
+//! | the node leaves its cluster | limits of its own |
+//! | `shutdown` hooks run | all, and at least a fifth of `stop_timeout` |
+//!
+//! Invariants: no step takes the whole time of a later one; the node leaves its cluster after its rooms have ended, or at the deadline.
+
+use std::fmt;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::maybe_done;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::Shared;
+use super::start::deadline_in;
+use crate::service::{AppParts, Lifecycle, Losses};
+
+/// Time that shards get after the deadline of a stop, and the least time for `shutdown` hooks.
+const GRACE_TIME: Duration = Duration::from_secs(1);
+
+/// The result of a stop. `Display` lists what was lost; the log has the details.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stopped {
+    /// Whether nothing was lost: all running calls have finished, all rooms that move or are saved have done so, and all hooks have succeeded.
+    pub is_clean: bool,
+    losses: Losses,
+}
+
+impl fmt::Display for Stopped {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.losses, f)
+    }
+}
+
+/// The progress of a stop. The task that stops the node holds its lock, so a second stop waits for the first, and continues it if it was dropped
+/// half-way.
+pub(super) struct Ending {
+    lifecycle: Lifecycle,
+    shards: Vec<oneshot::Receiver<()>>,
+    are_hooks_run: bool,
+    stopped: Option<Stopped>,
+}
+
+impl Ending {
+    pub(super) const fn new(lifecycle: Lifecycle, shards: Vec<oneshot::Receiver<()>>) -> Self {
+        Self { lifecycle, shards, are_hooks_run: false, stopped: None }
+    }
+
+    /// Takes the steps that are left.
+    pub(super) async fn run(&mut self, app: &Shared, stop_timeout: Duration) -> Stopped {
+        if let Some(stopped) = self.stopped {
+            return stopped;
+        }
+        let (deadline, parts) = (deadline_in(stop_timeout), self.lifecycle.parts().clone());
+        if let Some(cluster) = app.cluster.get() {
+            cluster.drain(deadline).await;
+        }
+        self.end_rooms_and_clients(app, &parts, deadline).await;
+        if let Some(cluster) = app.cluster.get() {
+            cluster.leave(deadline).await;
+        }
+        self.lifecycle.shutdown(deadline.max(deadline_in(GRACE_TIME.max(stop_timeout / 5)))).await;
+        let losses = parts.losses.get();
+        *self.stopped.insert(Stopped { is_clean: losses == Losses::default(), losses })
+    }
+
+    async fn end_rooms_and_clients(&mut self, app: &Shared, parts: &AppParts, deadline: Instant) {
+        let Self { lifecycle, shards, are_hooks_run, .. } = self;
+        let mut hooks = pin!(maybe_done(async {
+            if !std::mem::replace(are_hooks_run, true) {
+                lifecycle.before_shutdown(deadline).await;
+                parts.report_open_rooms();
+            }
+        }));
+        // Clients are still connected, so they receive what hooks and rooms push.
+        let share = deadline.saturating_duration_since(Instant::now()) / 2;
+        timeout_at(deadline_in(share), &mut hooks).await.ok();
+        for inbox in &app.inboxes {
+            inbox.stop(deadline);
+        }
+        tokio::join!(hooks, await_shards(shards, parts, deadline));
+    }
+}
+
+/// Waits for the shards, [`GRACE_TIME`] longer than their deadline at most.
+async fn await_shards(shards: &mut Vec<oneshot::Receiver<()>>, parts: &AppParts, deadline: Instant) {
+    let patience = deadline_in(deadline.saturating_duration_since(Instant::now()) + GRACE_TIME);
+    while let Some(shard) = shards.last_mut() {
+        let ended = timeout_at(patience, shard).await;
+        if ended.is_err() {
+            tracing::error!("a shard does not end: a handler blocks its thread");
+        }
+        // The panic hook has reported a shard that has panicked.
+        if !matches!(ended, Ok(Ok(()))) {
+            parts.losses.count(|losses| losses.tasks += 1);
+        }
+        shards.pop();
+    }
+}

@@ -1,0 +1,48 @@
+//! What a stop of the node has lost. Each part that loses something logs the details and counts it here.
+
+use std::fmt;
+use std::sync::{Mutex, PoisonError};
+
+/// Counts of what a stop has lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Losses {
+    /// Calls that were still running.
+    pub(crate) calls: usize,
+    /// Rooms that should have been moved or saved, and rooms that did not end in time.
+    pub(crate) rooms: usize,
+    /// Hooks of services and rooms that failed or did not end in time.
+    pub(crate) hooks: usize,
+    /// Background tasks that were aborted, and shards that were blocked or had panicked.
+    pub(crate) tasks: usize,
+}
+
+/// The losses of one application.
+#[derive(Debug, Default)]
+pub(crate) struct LossCounter(Mutex<Losses>);
+
+impl LossCounter {
+    pub(crate) fn count(&self, count: impl FnOnce(&mut Losses)) {
+        count(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    pub(crate) fn get(&self) -> Losses {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Display for Losses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let counts = [
+            ("calls cut off", self.calls),
+            ("rooms not moved or saved", self.rooms),
+            ("hooks failed", self.hooks),
+            ("tasks aborted", self.tasks),
+        ];
+        let mut separator = "";
+        for (name, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
+            write!(f, "{separator}{name}: {count}")?;
+            separator = ", ";
+        }
+        if separator.is_empty() { f.write_str("nothing was lost") } else { Ok(()) }
+    }
+}
