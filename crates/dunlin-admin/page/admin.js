@@ -1,7 +1,7 @@
 // The cluster page: follows the state, draws it, and sends the actions of its buttons.
 
 import { cut, Figures, short, span, time } from "./figures.js";
-import { act, follow, Locked, read, unlock } from "./feed.js";
+import { act, follow, Locked, read, steady, unlock } from "./feed.js";
 import { draw } from "./graph.js";
 import {
   applications, certificates, conditionOfLogins, conditionOfRooms, events, expiry, groups, leases, links, logins, nodes, rooms, routes, sessions,
@@ -122,7 +122,7 @@ async function run() {
   for (;;) {
     try {
       if (isStatic) return show(await read("api/state"));
-      await follow(show);
+      await follow(steady(show));
     } catch (error) {
       if (error instanceof Locked) return lock();
     }
