@@ -45,6 +45,11 @@ impl InFlight {
         }
     }
 
+    /// Whether a request is neither answered nor cancelled, and its deadline has not passed.
+    pub(super) fn is_awaited(&self, id: u64, now: Millis) -> bool {
+        self.deadlines.get(&id).is_some_and(|deadline| *deadline > now)
+    }
+
     pub(super) fn first_deadline(&self) -> Option<Millis> {
         self.by_deadline.first().map(|(deadline, _)| *deadline)
     }

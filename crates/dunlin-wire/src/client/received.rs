@@ -88,7 +88,7 @@ impl ClientProtocol {
         self.unsent.tail().extend_from_slice(&ACK_PACKET);
         match (returned, &mut self.resumption) {
             (Some(returned), Some(resumption)) if returned.continues() => {
-                resumption.replay(self.unsent.tail());
+                resumption.replay(self.unsent.tail(), |id| self.in_flight.is_awaited(id, now));
                 self.events.push_back(ClientEvent::Resumed { returned, response });
             }
             (returned, _) => {

@@ -2,12 +2,16 @@
 //!
 //! Events that were decoded stay with the protocol when a connection ends, so a packet counts as received once its event is queued.
 
+use std::collections::VecDeque;
+
 use super::unsent::UnsentPackets;
 use crate::handshake::{ClientSys, HandshakeResponse};
+use crate::limits::PACKET_HEADER_LEN;
+use crate::message::{Message, MessageHead, decode_message};
 use crate::packet::{PacketDecoder, PacketKind};
 use crate::resume::{
     AckDecoder, AckError, ReceivedPackets, ReplayError, ResumeAnswer, ResumeOutcome, ResumeReason,
-    ResumeRequest, Returned, SentPackets, client_of, encode_ack,
+    ResumeRequest, Returned, SentPackets, SentState, client_of, encode_ack,
 };
 use crate::time::Millis;
 
@@ -18,10 +22,8 @@ pub(super) struct Resumption {
     request: ResumeRequest,
     received: ReceivedPackets,
     sent: SentPackets<Box<[u8]>>,
-    /// Data packets that were never sent.
-    waiting: Vec<u8>,
-    /// Number of data packets at the front of the send queue that were already sent on an earlier connection.
-    replays: usize,
+    /// Data packets that the server does not have and that have no number: they were never sent, or the server has reported their loss.
+    waiting: VecDeque<Box<[u8]>>,
     acks: AckDecoder,
     ack_ms: u64,
     ack_at: Option<Millis>,
@@ -37,8 +39,7 @@ impl Resumption {
             request: ResumeRequest::new(client, 0),
             received: ReceivedPackets::default(),
             sent: SentPackets::default(),
-            waiting: Vec::new(),
-            replays: 0,
+            waiting: VecDeque::new(),
             acks: AckDecoder::default(),
             ack_ms: 0,
             ack_at: None,
@@ -60,12 +61,12 @@ impl Resumption {
     /// Drops the session: the server has ended it, or the client does not return.
     pub(super) fn forget(&mut self) {
         self.request.token = None;
-        self.waiting = Vec::new();
+        self.waiting = VecDeque::new();
     }
 
-    /// Length of the packets kept for the next connection, in bytes.
+    /// Length of the packets kept for the next connection, in bytes. None are waiting while the client is connected.
     pub(super) fn kept_len(&self) -> usize {
-        self.sent.kept_len() + self.waiting.len()
+        self.sent.kept_len()
     }
 
     /// Begins the next connection: adds the client, the connection and the session to its handshake.
@@ -87,12 +88,11 @@ impl Resumption {
     pub(super) fn end(&mut self, unsent: &mut UnsentPackets) {
         let mut packet = Vec::new();
         while unsent.pop(&mut packet) {
-            if is_data(&packet) && !self.is_replay() {
-                self.waiting.extend_from_slice(&packet);
+            if is_data(&packet) {
+                self.waiting.push_back(packet.as_slice().into());
             }
             packet.clear();
         }
-        self.replays = 0;
         self.ack_at = None;
     }
 
@@ -113,28 +113,34 @@ impl Resumption {
             Some(Returned { received, sent, .. }) => {
                 self.sent.replay_after(Some(received))?;
                 self.sent.resume_after(Some(received));
+                self.waiting = self.sent.kept().cloned().chain(self.waiting.drain(..)).collect();
+                let empty = SentState { sent: received, acked: received, missing: 0, kept: Vec::new() };
+                self.sent = SentPackets::from_state(empty).unwrap_or_default();
                 self.received = ReceivedPackets::from_count(sent);
             }
             None => {
                 self.sent = SentPackets::default();
                 self.received = ReceivedPackets::default();
-                self.waiting = Vec::new();
+                self.waiting = VecDeque::new();
             }
         }
         self.request.token = Some(answer.token).filter(|token| !token.is_empty());
         Ok(returned)
     }
 
-    /// Queues the packets that the server does not have, and then those that were never sent.
-    pub(super) fn replay(&mut self, out: &mut Vec<u8>) {
-        self.replays = self.sent.kept().len();
-        self.sent.kept().for_each(|packet| out.extend_from_slice(packet));
-        out.append(&mut self.waiting);
+    /// Queues the packets that the server does not have. Requests that the owner has given up are left out: they would run after their failure was
+    /// reported.
+    pub(super) fn replay(&mut self, out: &mut Vec<u8>, is_awaited: impl Fn(u64) -> bool) {
+        for packet in std::mem::take(&mut self.waiting) {
+            if request_id(&packet).is_none_or(&is_awaited) {
+                out.extend_from_slice(&packet);
+            }
+        }
     }
 
     /// Counts a packet that is being sent.
     pub(super) fn handle_transmit(&mut self, packet: &[u8]) {
-        if self.is_granted && is_data(packet) && !self.is_replay() {
+        if self.is_granted && is_data(packet) {
             // No limit here: the owner's limit is checked before a packet is queued.
             self.sent.record(packet.into(), false, usize::MAX);
         }
@@ -181,12 +187,12 @@ impl Resumption {
             encode_ack(count, unsent.tail());
         }
     }
+}
 
-    /// Whether the data packet that leaves the send queue was sent before.
-    fn is_replay(&mut self) -> bool {
-        let is_replay = self.replays > 0;
-        self.replays -= usize::from(is_replay);
-        is_replay
+fn request_id(packet: &[u8]) -> Option<u64> {
+    match decode_message(packet.get(PACKET_HEADER_LEN..)?) {
+        Ok(Message { head: MessageHead::Request { id, .. }, .. }) => Some(id),
+        _ => None,
     }
 }
 
