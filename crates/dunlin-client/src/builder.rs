@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_wire::{ClientConfig, ClientSys};
+use dunlin_wire::login::EXPIRES_ROUTE;
+use dunlin_wire::{CAP_RENEW, ClientConfig, ClientSys};
 #[cfg(feature = "tls")]
 use rustls_pki_types::CertificateDer;
 use serde_json::Value;
@@ -27,6 +28,7 @@ use crate::limits::{
 use crate::link::Io;
 use crate::push::{PushQueue, Pushes};
 use crate::reconnect::Reconnect;
+use crate::renewal::Renewal;
 use crate::session::Identity;
 use crate::tls::TlsSettings;
 use crate::url::Address;
@@ -90,6 +92,8 @@ impl ClientBuilder {
 
     /// As [`ClientBuilder::user`], from a function that is called before each connection, for tokens that expire. The call counts towards
     /// [`ClientBuilder::connect_timeout`]. Its error becomes [`ConnectError::Credentials`], after which a client that reconnects tries again.
+    ///
+    /// The function is also called to renew a login before it expires.
     ///
     /// ```
     /// # async fn fetch_token() -> std::io::Result<String> { Ok("t".to_owned()) }
@@ -295,6 +299,9 @@ impl ClientBuilder {
         let mut protocol = self.protocol.clone();
         // The connector has a timeout for all steps together; the protocol's own must not expire first.
         protocol.handshake_timeout_ms = u64::MAX;
+        if self.user.is_obtained() && !self.has_own_protocol && !protocol.sys.caps.is_empty() {
+            protocol.sys.caps.push(CAP_RENEW.to_owned());
+        }
         Ok(Connector {
             address,
             tls,
@@ -322,7 +329,13 @@ impl ClientBuilder {
         Driver::announce(&shared, &connection, 1);
         let queues = CommandQueues { commands, checks };
         let driver = Driver { connector, reconnect: self.reconnect, queues, shared: Arc::clone(&shared) };
+        let client = Client::new(command_sender, check_sender, Arc::clone(&shared), settings);
+        if self.user.is_obtained() {
+            let queue = PushQueue { len: PUSH_QUEUE_DEFAULT, has_backpressure: false };
+            let expiries = shared.subscriptions.subscribe(Some(EXPIRES_ROUTE), queue);
+            tokio::spawn(Renewal { client: client.downgrade(), user: self.user, expiries }.run());
+        }
         tokio::spawn(driver.run(connection));
-        Client::new(command_sender, check_sender, shared, settings)
+        client
     }
 }

@@ -1,6 +1,7 @@
 //! The handle of a client: requests, notifications, subscriptions, state.
 
 use std::borrow::Cow;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use crate::deadline::{deadline_after, within};
 use crate::error::{ConnectError, NotifyError, RequestError};
 use crate::push::{PushQueue, Pushes};
 use crate::state::{CloseReason, State, StateWatch};
+use crate::stay::{Place, Places};
 
 /// A client of one server. Clones are cheap and share the connection, which [`Client::close`] or dropping the last clone closes.
 #[derive(Debug, Clone)]
@@ -125,10 +127,7 @@ impl Client {
     {
         let payload = serde_json::to_vec(request).map_err(RequestError::Serialize)?;
         let answer = self.request_raw_timeout(route, payload, timeout).await?;
-        // Some servers send an empty body where others send null.
-        let answer: &[u8] = if answer.is_empty() { b"null" } else { &answer };
-        serde_json::from_slice(answer)
-            .map_err(|source| RequestError::Deserialize { route: route.to_owned(), source })
+        decode_answer(route, &answer)
     }
 
     /// Sends a request with any payload and waits for the answer, with the default timeout.
@@ -159,9 +158,29 @@ impl Client {
         payload: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<Bytes, RequestError> {
+        self.send_request(route, payload.into(), timeout, None).await
+    }
+
+    /// Makes the call of a `stay`.
+    pub(crate) async fn enter(
+        &self,
+        route: &str,
+        payload: Bytes,
+        place: Arc<Place>,
+    ) -> Result<Bytes, RequestError> {
+        self.send_request(route, payload, self.handle.settings.request_timeout, Some(place)).await
+    }
+
+    async fn send_request(
+        &self,
+        route: &str,
+        payload: Bytes,
+        timeout: Duration,
+        place: Option<Arc<Place>>,
+    ) -> Result<Bytes, RequestError> {
         let deadline = deadline_after(timeout);
         let (reply, outcome) = oneshot::channel();
-        let request = Request { route: route.to_owned(), payload: payload.into(), timeout, deadline, reply };
+        let request = Request { route: route.to_owned(), payload, timeout, deadline, reply, place };
         match within(deadline, self.handle.commands.send(Command::Request(request))).await {
             Some(Ok(())) => {}
             Some(Err(_)) => return Err(self.gone()),
@@ -174,8 +193,8 @@ impl Client {
         }
     }
 
-    /// Sends a message without an answer, in JSON. Returns when the message is queued; it is lost if the connection fails before the server
-    /// has received it.
+    /// Sends a message without an answer, in JSON. Returns when the message is queued; it is lost if the session ends before the server
+    /// has received it. While a client with [`ClientBuilder::resume`] reconnects, the message waits for the next connection.
     ///
     /// # Errors
     ///
@@ -261,11 +280,8 @@ impl Client {
     /// Subscribes to the pushes of a route. To receive the first ones too, use [`ClientBuilder::subscribe`].
     #[must_use]
     pub fn subscribe(&self, route: &str) -> Pushes {
-        self.subscribe_with(route, self.handle.settings.push_queue)
-    }
-
-    pub(crate) fn subscribe_with(&self, route: &str, queue: PushQueue) -> Pushes {
-        self.handle.shared.subscriptions.subscribe(Some(route), queue)
+        let Handle { shared, settings, .. } = &*self.handle;
+        shared.subscriptions.subscribe(Some(route), settings.push_queue)
     }
 
     /// As [`Client::subscribe`], for all routes.
@@ -294,6 +310,13 @@ impl Client {
         self.handle.shared.resumed()
     }
 
+    /// The code that came with [`CloseReason::Kicked`]: `replaced` if the user has logged in elsewhere, `expired` if the login has. `None` for a kick by the
+    /// application, and while the client has a session.
+    #[must_use]
+    pub fn kick_code(&self) -> Option<String> {
+        self.handle.shared.kick_code()
+    }
+
     /// The current state.
     #[must_use]
     pub fn state(&self) -> State {
@@ -313,8 +336,9 @@ impl Client {
     /// Cancel safe: it has no effect on the client.
     pub async fn closed(&self) -> CloseReason {
         let mut states = self.handle.shared.state.subscribe();
-        // Cannot fail: this handle holds the sender.
-        let _closed = states.wait_for(|state| matches!(state, State::Closed { .. })).await;
+        // Cannot fail: this handle holds the sender. The result is a read lock and is dropped at once: a second one would wait behind a writer, which
+        // waits for the first.
+        states.wait_for(|state| matches!(state, State::Closed { .. })).await.ok();
         self.close_reason()
     }
 
@@ -333,10 +357,15 @@ impl Client {
         WeakClient(Arc::downgrade(&self.handle))
     }
 
+    pub(crate) fn places(&self) -> &Places {
+        &self.handle.shared.places
+    }
+
     fn check_notification(&self, route: &str, payload_len: usize) -> Result<(), NotifyError> {
         let Handle { shared, settings, .. } = &*self.handle;
         match &*shared.state.borrow() {
             State::Connected { .. } => {}
+            State::Reconnecting { .. } if shared.has_kept_session.load(Ordering::Relaxed) => {}
             State::Closed { reason } => return Err(NotifyError::Closed { reason: reason.clone() }),
             State::Connecting | State::Reconnecting { .. } => return Err(NotifyError::NotConnected),
         }
@@ -355,6 +384,18 @@ impl Client {
     fn close_reason(&self) -> CloseReason {
         self.handle.shared.close_reason().unwrap_or(CloseReason::RuntimeGone)
     }
+}
+
+/// Decodes an answer in JSON.
+pub(crate) fn decode_answer<Res: DeserializeOwned>(route: &str, answer: &[u8]) -> Result<Res, RequestError> {
+    // Some servers send an empty body where others send null.
+    let answer: &[u8] = if answer.is_empty() { b"null" } else { answer };
+    serde_json::from_slice(answer).or_else(|source| {
+        // dunlin sends `()` as an empty object.
+        let is_unit = size_of::<Res>() == 0 && answer == b"{}";
+        let unit = is_unit.then(|| serde_json::from_slice(b"null").ok()).flatten();
+        unit.ok_or_else(|| RequestError::Deserialize { route: route.to_owned(), source })
+    })
 }
 
 /// Checks the length of a notification. The task could only log the error.

@@ -1,6 +1,6 @@
 //! State that the handles of a client share with its task.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -10,16 +10,22 @@ use tokio::sync::{Notify, watch};
 
 use crate::push::Subscriptions;
 use crate::state::{CloseReason, State};
+use crate::stay::Places;
 
 /// State that the handles of a client share with its task.
 #[derive(Debug)]
 pub(crate) struct ClientShared {
     pub(crate) state: watch::Sender<State>,
     pub(crate) subscriptions: Subscriptions,
+    pub(crate) places: Places,
+    /// Whether the next connection may continue the session, so that notifications wait for it. Set before the state becomes `Reconnecting`.
+    pub(crate) has_kept_session: AtomicBool,
     /// Separate from the queue of commands, so that a close takes effect while the server reads nothing.
     pub(crate) close_requested: Notify,
     handshake: Mutex<Arc<HandshakeResponse>>,
     resumed: Mutex<Option<Returned>>,
+    /// Code of the kick that has ended the last session, until the next one begins.
+    kick_code: Mutex<Option<String>>,
     /// In microseconds; `u64::MAX` before the first measurement.
     round_trip_us: AtomicU64,
 }
@@ -29,9 +35,12 @@ impl ClientShared {
         Self {
             state: watch::Sender::new(State::Connecting),
             subscriptions: Subscriptions::default(),
+            places: Places::default(),
+            has_kept_session: AtomicBool::new(false),
             close_requested: Notify::new(),
             handshake: Mutex::default(),
             resumed: Mutex::default(),
+            kick_code: Mutex::default(),
             round_trip_us: AtomicU64::new(u64::MAX),
         }
     }
@@ -64,6 +73,14 @@ impl ClientShared {
         *self.resumed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn set_kick_code(&self, code: Option<&str>) {
+        *self.kick_code.lock().unwrap_or_else(PoisonError::into_inner) = code.map(str::to_owned);
+    }
+
+    pub(crate) fn kick_code(&self) -> Option<String> {
+        self.kick_code.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Reason of the client's end; `None` while it is open.
     pub(crate) fn close_reason(&self) -> Option<CloseReason> {
         match &*self.state.borrow() {
@@ -82,5 +99,6 @@ impl ClientShared {
             is_first
         });
         self.subscriptions.close();
+        self.places.close();
     }
 }

@@ -1,5 +1,6 @@
 //! Commands from the handles of a client to the task that owns its connection.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,6 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::error::{NotifyError, RequestError};
+use crate::stay::Place;
 
 /// A message to send, or a question about those sent before.
 #[derive(Debug)]
@@ -30,6 +32,8 @@ pub(crate) struct Request {
     pub(crate) timeout: Duration,
     pub(crate) deadline: Instant,
     pub(crate) reply: Reply,
+    /// Set for the call of a `stay`.
+    pub(crate) place: Option<Arc<Place>>,
 }
 
 /// Receives the one outcome of a request.

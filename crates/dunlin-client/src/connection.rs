@@ -19,7 +19,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_wire::resume::Returned;
+use dunlin_wire::resume::{Returned, missed_kick};
 use dunlin_wire::ws::code;
 use dunlin_wire::{ClientEvent, ClientProtocol, HandshakeResponse, Millis};
 use tokio::sync::mpsc;
@@ -32,7 +32,7 @@ use crate::error::{ConnectError, ProtocolFault};
 use crate::limits::{CATCH_UP, CHECKS_MAX, CLOSE_TIMEOUT};
 use crate::link::{Interest, Link, LinkEvent, ServerClose, fault_code};
 use crate::push::Push;
-use crate::session::{PendingRequest, Session, fail, millis_since};
+use crate::session::{PendingRequest, Session, fail, millis_since, remove_cancelled};
 use crate::state::{CloseReason, State};
 
 /// One connection, from its handshake to its end.
@@ -104,6 +104,7 @@ impl Connection {
             let event =
                 link.next(Interest { input: true, flush: false }).await.map_err(ConnectError::Lost)?;
             let now = millis_since(session.epoch);
+            remove_cancelled(&mut session.pending, &mut session.protocol);
             let fed = match event {
                 LinkEvent::Written => continue,
                 LinkEvent::Ended => return Err(ConnectError::Lost(io::ErrorKind::UnexpectedEof.into())),
@@ -117,7 +118,12 @@ impl Connection {
                         break Some((Some(returned), response));
                     }
                     Some(ClientEvent::SessionLost { .. }) => fail(&mut session.pending),
-                    Some(event) => return Err(refusal(event)),
+                    Some(event) => {
+                        if let ClientEvent::Refused { response, .. } = &event {
+                            session.missed_kick = missed_kick(response);
+                        }
+                        return Err(refusal(event));
+                    }
                     None => break None,
                 }
             };

@@ -25,6 +25,11 @@ impl<T: Clone> Credential<T> {
         Self::Obtained(Arc::new(move || Box::pin(obtain())))
     }
 
+    /// Whether the next value may differ from the previous one.
+    pub(crate) const fn is_obtained(&self) -> bool {
+        matches!(self, Self::Obtained(_))
+    }
+
     /// The value for the next connection.
     pub(crate) async fn get(&self) -> Result<T, ConnectError> {
         match self {

@@ -7,7 +7,10 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use dunlin_wire::KickReason;
+use dunlin_wire::resume::ResumeOutcome;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -40,13 +43,17 @@ impl Driver {
     /// Publishes the state of a new connection to the client's handles.
     pub(crate) fn announce(shared: &ClientShared, connection: &Connection, number: u64) {
         let mut handshake = connection.handshake();
-        if connection.resumed().is_some() {
-            // The application's own data is only in the answer that began the session.
+        if connection.resumed().is_some() && handshake.user.is_none() {
+            // The application's own data is only in an answer for which its validator has run.
             Arc::make_mut(&mut handshake).user.clone_from(&shared.handshake().user);
         }
         shared.set_handshake(handshake);
         shared.set_resumed(connection.resumed());
+        shared.set_kick_code(None);
         shared.set_round_trip(connection.handshake_round_trip());
+        if connection.resumed().is_none_or(|returned| returned.outcome != ResumeOutcome::Resumed) {
+            shared.places.repeat_all();
+        }
         shared.state.send_replace(State::Connected { connection: number });
     }
 
@@ -66,7 +73,7 @@ impl Driver {
             let began = Instant::now();
             let End { reason, reconnect_at, unfinished, session: mut kept } =
                 connection.run(&mut self.queues, &self.shared, self.reconnect.is_some()).await;
-            let Some(policy) = self.reconnect.filter(|_| reason.is_retryable()) else { return reason };
+            let Some(policy) = self.reconnect.filter(|_| self.is_retryable(&reason)) else { return reason };
             if policy.is_success(began.elapsed()) {
                 attempt = 0;
             }
@@ -87,6 +94,15 @@ impl Driver {
         }
     }
 
+    /// Whether the client connects again. An expired login is not final for a client that can get another token.
+    fn is_retryable(&self, reason: &CloseReason) -> bool {
+        let Connector { user, headers, .. } = &self.connector;
+        let is_expired = matches!(reason, CloseReason::Kicked { .. })
+            && self.shared.kick_code().as_deref() == Some(KickReason::EXPIRED);
+        let has_source = user.is_obtained() || headers.iter().any(|(_, value)| value.is_obtained());
+        reason.is_retryable() || (is_expired && has_source)
+    }
+
     /// Tries to connect until an attempt succeeds or fails permanently. A server that sent the client away has set the time of the first
     /// attempt. Any other delay ends early when a caller checks the connection.
     async fn reconnect(
@@ -96,9 +112,10 @@ impl Driver {
         attempt: &mut u32,
         kept: &mut Option<Session>,
     ) -> Result<Connection, CloseReason> {
-        let Loss { reason: lost, mut reconnect_at } = loss;
+        let Loss { reason: mut lost, mut reconnect_at } = loss;
         let is_sent_away = matches!(lost, CloseReason::SentAway { .. });
         let keeps_commands = is_sent_away || kept.is_some();
+        self.shared.has_kept_session.store(kept.is_some(), Ordering::Relaxed);
         let mut last_error: Option<ConnectError> = None;
         loop {
             let Some(delay) = policy.delay(*attempt, fastrand::f64()) else {
@@ -128,7 +145,16 @@ impl Driver {
                     tracing::debug!(%error, attempt = *attempt, "failed to reconnect");
                     last_error = Some(error);
                 }
-                Some(Err(error)) => return Err(CloseReason::from_connect(error, *attempt)),
+                Some(Err(error)) => {
+                    let Some(kick) = kept.as_mut().and_then(|session| session.missed_kick.take()) else {
+                        return Err(CloseReason::from_connect(error, *attempt));
+                    };
+                    self.shared.set_kick_code(kick.code());
+                    (lost, last_error) = (CloseReason::Kicked { reason: kick.into_string() }, None);
+                    if !self.is_retryable(&lost) {
+                        return Err(lost);
+                    }
+                }
             }
         }
     }

@@ -10,7 +10,7 @@
 //!   obtained for each connection) and `refusal.rs` (which refusals are temporary).
 //! - Running: `driver.rs` is the task of a client. It runs one `connection.rs` after another, each over a `link.rs` (the byte stream).
 //!   `session.rs` is the state kept between connections. `command.rs` and `client_shared.rs` connect the task with the handles.
-//! - `deadline.rs` handles pauses of the program, and `limits.rs` has all bounds.
+//! - `renewal.rs` renews logins, `deadline.rs` handles pauses of the program, and `limits.rs` has all bounds.
 
 mod builder;
 mod client;
@@ -28,6 +28,7 @@ mod link;
 mod push;
 mod reconnect;
 mod refusal;
+mod renewal;
 mod session;
 mod state;
 mod stay;
@@ -44,5 +45,5 @@ pub use error::{ConnectError, NotifyError, ProtocolFault, RequestError, ServerEr
 pub use push::{Push, Pushes};
 pub use reconnect::Reconnect;
 pub use state::{CloseReason, State, StateWatch};
-pub use stay::Stay;
+pub use stay::{Stay, StayEnd};
 pub use url::UrlError;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::reconnect::Reconnect;
+
 /// Commands that are queued for the task of the connection. Further callers wait, each until its own deadline.
 pub(crate) const COMMAND_QUEUE_DEFAULT: usize = 256;
 
@@ -36,6 +38,19 @@ pub(crate) const CHECKS_MAX: usize = 16;
 /// Timeout for closing a connection: long enough for a distant server to answer, and short enough for a user who waits for the
 /// program to end.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Pauses of `stay` after temporary errors. In a cluster it takes some seconds until a room of a lost node can be opened again.
+pub(crate) const STAY_PAUSES: Reconnect =
+    Reconnect::full_jitter(Duration::from_millis(500), Duration::from_secs(10));
+
+/// Temporary errors of `stay` are reported when they last this long, which is more than a cluster needs to replace a node.
+pub(crate) const STAY_REPORT_AFTER: Duration = Duration::from_secs(10);
+
+/// A login is renewed at most this long before it expires.
+pub(crate) const RENEW_AHEAD: Duration = Duration::from_secs(120);
+
+/// Minimum pause before an attempt to renew a login.
+pub(crate) const RENEW_PAUSE_MIN: Duration = Duration::from_millis(250);
 
 /// Default maximum of one read: some hundred small pushes.
 pub(crate) const READ_LEN_DEFAULT: usize = 16 * 1024;

@@ -1,15 +1,17 @@
 //! State that a client keeps from one connection to the next: the protocol, and the pending requests.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dunlin_wire::resume::put_client;
-use dunlin_wire::{ClientConfig, ClientProtocol, Millis};
+use dunlin_wire::{ClientConfig, ClientProtocol, KickReason, Millis};
 use tokio::time::Instant;
 
 use crate::command::Reply;
 use crate::error::{ConnectError, RequestError};
+use crate::stay::Place;
 use crate::url::Address;
 
 /// A client that cannot send packets of this length does not send its identity, so that its handshake still fits into a packet.
@@ -20,6 +22,7 @@ const IDENTIFIED_LEN_MIN: usize = 1024;
 pub(crate) struct PendingRequest {
     pub(crate) reply: Reply,
     pub(crate) timeout: Duration,
+    pub(crate) place: Option<Arc<Place>>,
 }
 
 /// Identity of a [`Client`](crate::Client) in its handshakes. By this, a gate recognizes automatic reconnects, and does not let them end the
@@ -48,6 +51,8 @@ pub(crate) struct Session {
     /// Zero of the protocol's clock.
     pub(crate) epoch: Instant,
     pub(crate) pending: HashMap<u64, PendingRequest>,
+    /// The kick that ended the session while the client was away, if the last attempt to connect has reported one.
+    pub(crate) missed_kick: Option<KickReason>,
     /// Address of the gate that has the session, for one attempt.
     gate: Option<Address>,
 }
@@ -60,7 +65,7 @@ impl Session {
         pending: HashMap<u64, PendingRequest>,
     ) -> Self {
         let gate = protocol.session_url().and_then(|url| Address::parse(url).ok());
-        Self { protocol, epoch, pending, gate }
+        Self { protocol, epoch, pending, missed_kick: None, gate }
     }
 
     /// Takes the address of the gate that has the session. `None` also if that address has no TLS and the client's own has.
@@ -116,6 +121,17 @@ pub(crate) fn fail(pending: &mut HashMap<u64, PendingRequest>) {
         // Fails if the caller has cancelled the request.
         pending.reply.send(Err(RequestError::Disconnected)).ok();
     }
+}
+
+/// Removes cancelled requests before their deadlines, so that others can be sent, and a resumed session does not send them again.
+pub(crate) fn remove_cancelled(pending: &mut HashMap<u64, PendingRequest>, protocol: &mut ClientProtocol) {
+    pending.retain(|id, pending| {
+        let is_cancelled = pending.reply.is_closed();
+        if is_cancelled {
+            protocol.cancel(*id);
+        }
+        !is_cancelled
+    });
 }
 
 /// The current time of a protocol whose clock began at `epoch`.

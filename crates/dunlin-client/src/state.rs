@@ -41,7 +41,7 @@ pub enum State {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum CloseReason {
-    /// The server kicked the client, for example because the user has logged in on another device.
+    /// The server kicked the client, for example because the user has logged in on another device: see [`Client::kick_code`](crate::Client::kick_code).
     #[error("kicked by the server: {reason}")]
     Kicked {
         /// Text from the server; may be empty.
@@ -100,7 +100,7 @@ pub enum CloseReason {
 
 impl CloseReason {
     /// Whether a client reconnects after this. It does, unless the program closed it, or the server kicked it or refused it
-    /// permanently.
+    /// permanently. A client that obtains fresh credentials also reconnects after the kick `expired`.
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
         match self {

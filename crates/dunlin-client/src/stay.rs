@@ -1,42 +1,66 @@
-//! Keeps a client in a room: the call that enters it is repeated when the client may have left.
+//! Keeps a client in a room: the call that enters it is repeated when the client may have left, or may have missed pushes.
+//!
+//! This file has the task that makes the calls. `stay/places.rs` decides when a call is due, and when the repetition ends.
 
+mod places;
+
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, WeakClient};
-use crate::error::RequestError;
-use crate::push::{Push, PushQueue, Pushes};
-use crate::reconnect::Reconnect;
+pub use self::places::StayEnd;
+pub(crate) use self::places::{Place, Places};
+use crate::client::{Client, WeakClient, decode_answer};
+use crate::error::{RequestError, ServerError};
+use crate::limits::{STAY_PAUSES, STAY_REPORT_AFTER};
 use crate::refusal::is_temporary;
 use crate::state::{State, StateWatch};
-
-/// Pauses after temporary errors. In a cluster it takes some seconds until a room of a lost node can be opened again.
-const PAUSES: Reconnect = Reconnect::full_jitter(Duration::from_millis(500), Duration::from_secs(30));
-
-/// Events of rooms that wait for the task. One of them is enough to enter again.
-const EVENTS: PushQueue = PushQueue { len: 4, has_backpressure: false };
 
 /// Keeps a client in a room, see [`Client::stay`]. When it is dropped, the client remains in the room, but does not enter it again.
 #[derive(Debug)]
 #[must_use = "dropping it ends the repetition"]
-pub struct Stay(JoinHandle<()>);
+pub struct Stay {
+    task: JoinHandle<()>,
+    place: Arc<Place>,
+}
+
+impl Stay {
+    /// Why the repetition has ended; `None` while it continues.
+    #[must_use]
+    pub fn end(&self) -> Option<StayEnd> {
+        self.place.end()
+    }
+
+    /// Waits until the repetition ends.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: it has no effect on the repetition.
+    pub async fn ended(&self) -> StayEnd {
+        self.place.ended().await
+    }
+}
 
 impl Drop for Stay {
     fn drop(&mut self) {
-        self.0.abort();
+        self.task.abort();
     }
 }
 
 impl Client {
-    /// Makes a call that enters a room of a dunlin server, and repeats it when a new session begins, and when the room is lost or ends with its node.
+    /// Makes a call that enters a room of a dunlin server, or subscribes to something else. The call is repeated when a new session begins, when pushes
+    /// may be missing, and when the room is lost or ends with its node. The repetition [ends](Stay::ended) when the service closes the room or removes the
+    /// session.
     ///
-    /// `entered` gets the answer each time. Temporary errors, such as code 503, are retried after a growing pause. `entered` gets other errors, such as code
-    /// 409 for a full room; the call is then repeated with the next session. The client still closes with its last handle, after a running call.
+    /// `entered` gets the answer each time. It also gets permanent errors, such as code 403; the call is then repeated with the next session. Temporary
+    /// errors are retried after a growing pause: code 503 for example, and 409 `full` from a room that was entered before. `entered` gets one of them if they
+    /// last for 10 seconds, and code 429 at once. The client still closes with its last handle, after a running call.
     ///
     /// # Panics
     ///
@@ -51,119 +75,156 @@ impl Client {
         Req: Serialize + ?Sized,
         Res: DeserializeOwned + Send + 'static,
     {
-        let service = route.rsplit_once('.').map_or(route, |(service, _)| service);
-        let visit = Visit {
-            client: self.downgrade(),
-            route: route.to_owned(),
-            service: service.to_owned(),
-            states: self.watch_state(),
-            lost: self.subscribe_with("$room.lost", EVENTS),
-            ended: self.subscribe_with("$room.ended", EVENTS),
-        };
-        Stay(tokio::spawn(visit.run(serde_json::to_value(request), entered)))
+        self.start_stay(route, serde_json::to_value(request), |_| None, entered)
+    }
+
+    /// As [`Client::stay`], for a call that must not be repeated, such as one that creates a room. `again` gets each answer, and returns the route and the
+    /// request for the repetitions after it.
+    ///
+    /// ```no_run
+    /// # fn play(client: dunlin_client::Client) {
+    /// let join = |key: &String| ("Table.join".to_owned(), key.as_str().into());
+    /// let stay = client.stay_with("Table.create", &(), join, |key| println!("at table {key:?}"));
+    /// # }
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// Outside of a tokio runtime.
+    pub fn stay_with<Req, Res>(
+        &self,
+        route: &str,
+        request: &Req,
+        mut again: impl FnMut(&Res) -> (String, Value) + Send + 'static,
+        entered: impl FnMut(Result<Res, RequestError>) + Send + 'static,
+    ) -> Stay
+    where
+        Req: Serialize + ?Sized,
+        Res: DeserializeOwned + Send + 'static,
+    {
+        self.start_stay(route, serde_json::to_value(request), move |answer| Some(again(answer)), entered)
+    }
+
+    fn start_stay<Res: DeserializeOwned + Send + 'static>(
+        &self,
+        route: &str,
+        request: serde_json::Result<Value>,
+        again: impl FnMut(&Res) -> Option<(String, Value)> + Send + 'static,
+        mut entered: impl FnMut(Result<Res, RequestError>) + Send + 'static,
+    ) -> Stay {
+        let place = self.places().add(route, request.as_ref().unwrap_or(&Value::Null));
+        let visit = Visit { client: self.downgrade(), states: self.watch_state(), place: Arc::clone(&place) };
+        let route = route.to_owned();
+        let task = tokio::spawn(async move {
+            match request {
+                Ok(request) => visit.run((route, request), again, entered).await,
+                Err(error) => entered(Err(RequestError::Serialize(error))),
+            }
+        });
+        Stay { task, place }
     }
 }
 
 /// The task that keeps a client in a room.
 struct Visit {
     client: WeakClient,
-    route: String,
-    service: String,
     states: StateWatch,
-    lost: Pushes,
-    ended: Pushes,
+    place: Arc<Place>,
 }
 
-/// A room that is lost, or has ended.
-#[derive(Deserialize)]
-struct Left {
-    service: String,
-    /// `None` if its node is lost.
-    reason: Option<String>,
+/// A series of temporary errors.
+struct Failures {
+    count: u32,
+    since: Instant,
+    is_reported: bool,
 }
 
 impl Visit {
     async fn run<Res: DeserializeOwned>(
         mut self,
-        request: serde_json::Result<Value>,
+        (mut route, mut request): (String, Value),
+        mut again: impl FnMut(&Res) -> Option<(String, Value)>,
         mut entered: impl FnMut(Result<Res, RequestError>),
     ) {
-        let request = match request {
-            Ok(request) => request,
-            Err(error) => return entered(Err(RequestError::Serialize(error))),
-        };
-        let mut failures = 0;
-        while let Some((client, connection)) = self.connected().await {
-            let outcome = client.request(&self.route, &request).await;
-            drop(client);
-            match outcome {
-                Err(RequestError::Closed { .. }) => return,
-                Err(error) if is_repeated(&error) => {
-                    self.pause(failures).await;
-                    failures += 1;
+        let mut failures: Option<Failures> = None;
+        while let Some(outcome) = self.call(&route, &request).await {
+            match outcome.and_then(|answer| decode_answer(&route, &answer)) {
+                Err(error) if is_repeated(&error, self.place.was_entered()) => {
+                    let failures = failures.get_or_insert_with(Failures::new);
+                    tracing::debug!(%route, error = ?error, "failed to enter, will retry");
+                    if failures.takes_report(&error) {
+                        entered(Err(error));
+                    }
+                    tokio::select! {
+                        biased;
+                        () = self.place.due() => {}
+                        () = sleep(failures.next_pause()) => {}
+                    }
                 }
                 outcome => {
-                    failures = 0;
+                    failures = None;
+                    if let Some(call) = outcome.as_ref().ok().and_then(&mut again) {
+                        (route, request) = call;
+                        self.place.set_call(&route, &request);
+                    }
                     entered(outcome);
-                    self.left(connection).await;
+                    self.place.due().await;
                 }
             }
         }
     }
 
-    /// Waits until the client is connected. Returns the number of its session; `None` when it is closed.
-    async fn connected(&mut self) -> Option<(Client, u64)> {
+    /// Makes the call when the client is connected. `None` if the repetition has ended before the answer.
+    async fn call(&mut self, route: &str, request: &Value) -> Option<Result<Bytes, RequestError>> {
+        let client = self.connected().await?;
+        if !self.place.begin_call() {
+            return None;
+        }
+        let outcome = client.enter(route, request.to_string().into(), Arc::clone(&self.place)).await;
+        let is_closed = matches!(outcome, Err(RequestError::Closed { .. }));
+        (!is_closed && !self.place.has_ended_before_answer()).then_some(outcome)
+    }
+
+    /// Waits until the client is connected; `None` when it is closed.
+    async fn connected(&mut self) -> Option<Client> {
         loop {
             match self.states.current() {
-                State::Connected { connection } => return Some((self.client.upgrade()?, connection)),
+                State::Connected { .. } => return self.client.upgrade(),
                 State::Closed { .. } => return None,
                 State::Connecting | State::Reconnecting { .. } => drop(self.states.changed().await?),
             }
         }
     }
+}
 
-    /// Waits after a temporary error, but not longer than until the state of the client changes.
-    async fn pause(&mut self, failures: u32) {
-        let pause = PAUSES.delay(failures, fastrand::f64()).unwrap_or_default();
-        tokio::select! {
-            () = sleep(pause) => {}
-            _ = self.states.changed() => {}
+impl Failures {
+    fn new() -> Self {
+        Self { count: 0, since: Instant::now(), is_reported: false }
+    }
+
+    /// Whether the program gets this error: one of each series. The state of the client reports lost connections.
+    fn takes_report(&mut self, error: &RequestError) -> bool {
+        if matches!(error, RequestError::Disconnected | RequestError::NotConnected) {
+            *self = Self::new();
+            return false;
         }
+        let is_limit = error.server().is_some_and(|error| error.code == 429);
+        let is_due = is_limit || self.since.elapsed() >= STAY_REPORT_AFTER;
+        is_due && !std::mem::replace(&mut self.is_reported, true)
     }
 
-    /// Waits until the client may have left the room, or is closed.
-    async fn left(&mut self, entered_on: u64) {
-        loop {
-            let event = tokio::select! {
-                state = self.states.changed() => match state {
-                    Some(State::Connected { connection }) if connection != entered_on || self.has_gap() => return,
-                    Some(_) => continue,
-                    None => return,
-                },
-                event = self.lost.recv() => event,
-                event = self.ended.recv() => event,
-            };
-            if event.is_none_or(|event| self.is_left(&event)) {
-                return;
-            }
-        }
-    }
-
-    /// Whether pushes are missing since the session was resumed. One of them may have reported the loss of the room.
-    fn has_gap(&self) -> bool {
-        let resumed = self.client.upgrade().and_then(|client| client.resumed());
-        resumed.is_some_and(|resumed| resumed.lost > 0)
-    }
-
-    fn is_left(&self, event: &Push) -> bool {
-        let left = event.json::<Left>();
-        left.is_ok_and(|left| left.service == self.service && left.reason.as_deref() != Some("closed"))
+    fn next_pause(&mut self) -> Duration {
+        let pause = STAY_PAUSES.delay(self.count, fastrand::f64()).unwrap_or_default();
+        self.count = self.count.saturating_add(1);
+        pause
     }
 }
 
 /// Whether the call may succeed later. An internal error of the service may not.
-fn is_repeated(error: &RequestError) -> bool {
+fn is_repeated(error: &RequestError, was_entered: bool) -> bool {
     match error {
+        // The previous session of this client may still have the seat.
+        RequestError::Server(error) if is_full(error) => was_entered,
         RequestError::Server(error) => error.code != 500 && u16::try_from(error.code).is_ok_and(is_temporary),
         RequestError::TimedOut { .. }
         | RequestError::Disconnected
@@ -174,4 +235,9 @@ fn is_repeated(error: &RequestError) -> bool {
         | RequestError::Serialize(_)
         | RequestError::Deserialize { .. } => false,
     }
+}
+
+fn is_full(error: &ServerError) -> bool {
+    let reason = error.details.as_ref().and_then(|details| details.get("reason"));
+    error.code == 409 && reason.is_some_and(|reason| reason == "full")
 }

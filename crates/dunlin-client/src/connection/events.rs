@@ -54,8 +54,12 @@ impl Connection {
             ClientEvent::TimedOut { id } => {
                 self.reply(id, |&PendingRequest { timeout, .. }| Err(RequestError::TimedOut { timeout }));
             }
-            ClientEvent::Push { route, payload } => shared.subscriptions.publish(&route, payload),
+            ClientEvent::Push { route, payload } => {
+                shared.places.handle_push(&route, &payload);
+                shared.subscriptions.publish(&route, payload);
+            }
             ClientEvent::Kicked { reason } => {
+                shared.set_kick_code(reason.code());
                 self.end_with(CloseReason::Kicked { reason: reason.into_string() });
             }
             ClientEvent::SentAway { within_ms } => {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{Connection, SentAway};
 use crate::command::{Command, FlushReply, Request};
 use crate::error::{NotifyError, RequestError};
-use crate::session::PendingRequest;
+use crate::session::{PendingRequest, remove_cancelled};
 use crate::state::CloseReason;
 
 impl Connection {
@@ -32,7 +32,7 @@ impl Connection {
     }
 
     fn handle_request(&mut self, request: Request) {
-        let Request { route, payload, timeout, deadline, reply } = request;
+        let Request { route, payload, timeout, deadline, reply, place } = request;
         if reply.is_closed() {
             return;
         }
@@ -44,12 +44,12 @@ impl Connection {
         let now = self.now();
         let mut sent = self.protocol.request(now, &route, &payload, left_ms);
         if matches!(sent, Err(SendError::TooManyInFlight { .. })) {
-            self.remove_cancelled();
+            remove_cancelled(&mut self.pending, &mut self.protocol);
             sent = self.protocol.request(now, &route, &payload, left_ms);
         }
         match sent {
             Ok(id) => {
-                self.pending.insert(id, PendingRequest { reply, timeout });
+                self.pending.insert(id, PendingRequest { reply, timeout, place });
             }
             // Fails if the caller has cancelled the request.
             Err(error) => {
@@ -80,18 +80,6 @@ impl Connection {
         }
     }
 
-    /// Removes cancelled requests before their deadlines, so that others can be sent.
-    fn remove_cancelled(&mut self) {
-        let protocol = &mut self.protocol;
-        self.pending.retain(|id, pending| {
-            let is_cancelled = pending.reply.is_closed();
-            if is_cancelled {
-                protocol.cancel(*id);
-            }
-            !is_cancelled
-        });
-    }
-
     /// Sends the outcome of a pending request to its caller.
     pub(super) fn reply(
         &mut self,
@@ -100,6 +88,9 @@ impl Connection {
     ) {
         if let Some(pending) = self.pending.remove(&id) {
             let outcome = outcome(&pending);
+            if let (Some(place), Ok(answer)) = (&pending.place, &outcome) {
+                place.handle_answer(answer);
+            }
             // Fails if the caller has cancelled the request.
             pending.reply.send(outcome).ok();
         }
@@ -108,7 +99,7 @@ impl Connection {
     /// Ends the connection of a client that was sent away when it expects no further answer.
     pub(super) fn end_when_answered(&mut self) {
         if let Some(reason) = self.refusal() {
-            self.remove_cancelled();
+            remove_cancelled(&mut self.pending, &mut self.protocol);
             if self.pending.is_empty() {
                 self.end_with(reason);
             }

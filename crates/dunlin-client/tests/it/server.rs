@@ -446,11 +446,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
     }
 }
 
-fn response(id: u64, is_error: bool, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn response(id: u64, is_error: bool, payload: &[u8]) -> Vec<u8> {
     data(&MessageHead::Response { id, is_error }, payload)
 }
 
-fn push(route: &str, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn push(route: &str, payload: &[u8]) -> Vec<u8> {
     data(&MessageHead::Push { route: Route::Name(Cow::Borrowed(route)) }, payload)
 }
 

@@ -1,0 +1,68 @@
+//! Renews the login of a client before it expires, with fresh data from [`ClientBuilder::user_with`](crate::ClientBuilder::user_with).
+
+use std::time::Duration;
+
+use dunlin_wire::login::{REFRESH_ROUTE, parse_expiry};
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+
+use crate::client::WeakClient;
+use crate::credentials::Credential;
+use crate::deadline::{deadline_after, passed};
+use crate::limits::{RENEW_AHEAD, RENEW_PAUSE_MIN};
+use crate::push::Pushes;
+use crate::refusal::is_temporary;
+
+/// The task that renews logins. It ends with the client.
+pub(crate) struct Renewal {
+    pub(crate) client: WeakClient,
+    pub(crate) user: Credential<Value>,
+    /// Pushes with the remaining time of the login.
+    pub(crate) expiries: Pushes,
+}
+
+impl Renewal {
+    pub(crate) async fn run(mut self) {
+        let mut expires_at = None;
+        loop {
+            let next = expires_at.and_then(next_attempt);
+            tokio::select! {
+                biased;
+                push = self.expiries.recv() => {
+                    let Some(push) = push else { return };
+                    expires_at = parse_expiry(&push.payload).map(|ms| deadline_after(Duration::from_millis(ms)));
+                }
+                () = passed(next) => {
+                    let Some(deadline) = expires_at else { continue };
+                    if timeout_at(deadline, self.renew()).await != Ok(true) {
+                        expires_at = None;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Makes one attempt; the server pushes the new time if it has an effect. Returns whether another attempt makes sense.
+    async fn renew(&self) -> bool {
+        let user = match self.user.get().await {
+            Ok(user) => user,
+            Err(error) => {
+                tracing::warn!(error = ?error, "failed to renew the login");
+                return true;
+            }
+        };
+        let Some(client) = self.client.upgrade() else { return false };
+        let request = json!({ "user": user }).to_string();
+        let Err(error) = client.request_raw(REFRESH_ROUTE, request).await else { return true };
+        tracing::warn!(error = ?error, "failed to renew the login");
+        error.server().is_none_or(|error| u16::try_from(error.code).is_ok_and(is_temporary))
+    }
+}
+
+/// Each attempt halves the remaining time, because a source of tokens may return the previous one until shortly before it expires.
+fn next_attempt(expires_at: Instant) -> Option<Instant> {
+    let now = Instant::now();
+    let left = expires_at.saturating_duration_since(now);
+    let delay = (left / 2).max(left.saturating_sub(RENEW_AHEAD)).max(RENEW_PAUSE_MIN);
+    (delay < left).then_some(now + delay)
+}

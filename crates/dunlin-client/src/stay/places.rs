@@ -1,0 +1,196 @@
+//! The rooms in which a client stays: when each call is due again, and when its repetition ends.
+//!
+//! The task of the connection reports answers, pushes and new sessions here in the server's order. So the end of a room takes effect before a later new
+//! session, however late the task of a `stay` runs, and no event waits in a queue that could overflow.
+//!
+//! Events name a room by its key. That of an entering call is its payload or a field of it; that of a created room can only be in the answer.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::sync::watch;
+
+/// Length of the key of a created room: 128 random bits in hexadecimal.
+const CREATED_KEY_LEN: usize = 32;
+
+/// Why a [`Stay`](crate::Stay) does not repeat its call any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StayEnd {
+    /// The service has closed the room.
+    Closed,
+    /// The service has removed the session from the room.
+    Removed,
+    /// A later session of the same user has taken the seat.
+    Replaced,
+    /// The client is closed.
+    ClientClosed,
+}
+
+/// The places of all `stay`s of a client.
+#[derive(Debug, Default)]
+pub(crate) struct Places(Mutex<Registered>);
+
+#[derive(Debug, Default)]
+struct Registered {
+    places: Vec<Weak<Place>>,
+    is_closed: bool,
+}
+
+/// State of one `stay`.
+#[derive(Debug)]
+pub(crate) struct Place(watch::Sender<PlaceState>);
+
+#[derive(Debug, Default)]
+struct PlaceState {
+    service: String,
+    /// Texts in the payload. One of them is the key, unless the route creates the room.
+    names: Vec<String>,
+    /// The last successful answer.
+    answer: Option<Bytes>,
+    /// Whether the current call has succeeded before the end.
+    is_answered: bool,
+    /// Whether the call has to be repeated.
+    is_due: bool,
+    end: Option<StayEnd>,
+}
+
+/// Body of the pushes `$room.lost`, `$room.ended` and `$room.left`.
+#[derive(Deserialize)]
+struct RoomEvent {
+    service: String,
+    room: String,
+    reason: Option<String>,
+}
+
+impl Places {
+    /// Adds the place of a call. It is removed when it is dropped.
+    pub(crate) fn add(&self, route: &str, request: &Value) -> Arc<Place> {
+        let mut registered = self.lock();
+        let end = registered.is_closed.then_some(StayEnd::ClientClosed);
+        let place = Arc::new(Place(watch::Sender::new(PlaceState { end, ..PlaceState::default() })));
+        place.set_call(route, request);
+        registered.places.retain(|place| place.strong_count() > 0);
+        registered.places.push(Arc::downgrade(&place));
+        place
+    }
+
+    /// Handles a push of any route.
+    pub(crate) fn handle_push(&self, route: &str, payload: &[u8]) {
+        if route == "$session.gap" {
+            return self.repeat_all();
+        }
+        let Some(kind) = route.strip_prefix("$room.") else { return };
+        let Ok(event) = serde_json::from_slice::<RoomEvent>(payload) else { return };
+        let end = match (kind, event.reason.as_deref()) {
+            ("ended", Some("closed")) => Some(StayEnd::Closed),
+            ("left", Some("replaced")) => Some(StayEnd::Replaced),
+            ("left", _) => Some(StayEnd::Removed),
+            ("ended" | "lost", _) => None,
+            _ => return,
+        };
+        let mut places = self.open_places();
+        places.retain(|place| place.0.borrow().service == event.service);
+        let has_key = |place: &Arc<Place>| place.0.borrow().has_key(&event.room);
+        // The server may derive the key from the payload in a way of its own, and a needless call does less harm than a missing one.
+        if end.is_some() || places.iter().any(has_key) {
+            places.retain(has_key);
+        }
+        for place in places {
+            place.0.send_modify(|state| match end {
+                // Before the first answer, the event is about an earlier visit.
+                Some(_) => state.end = end.filter(|_| state.answer.is_some()),
+                None => state.is_due = true,
+            });
+        }
+    }
+
+    /// A new session has begun, or pushes may be missing.
+    pub(crate) fn repeat_all(&self) {
+        for place in self.open_places() {
+            place.0.send_modify(|state| state.is_due = true);
+        }
+    }
+
+    /// The client is closed.
+    pub(crate) fn close(&self) {
+        self.lock().is_closed = true;
+        for place in self.open_places() {
+            place.0.send_modify(|state| state.end = Some(StayEnd::ClientClosed));
+        }
+    }
+
+    /// The places whose repetition continues.
+    fn open_places(&self) -> Vec<Arc<Place>> {
+        self.lock().places.iter().filter_map(Weak::upgrade).filter(|place| place.end().is_none()).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Registered> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Place {
+    /// Sets the call whose room the events are compared with.
+    pub(super) fn set_call(&self, route: &str, request: &Value) {
+        let texts: Vec<&Value> = match request {
+            Value::Object(fields) => fields.values().collect(),
+            Value::Array(fields) => fields.iter().collect(),
+            whole => vec![whole],
+        };
+        self.0.send_modify(|state| {
+            route.rsplit_once('.').map_or(route, |(service, _)| service).clone_into(&mut state.service);
+            state.names = texts.into_iter().filter_map(Value::as_str).map(str::to_owned).collect();
+        });
+    }
+
+    /// A call begins, which makes up for all earlier events. `false` if the repetition has ended.
+    pub(super) fn begin_call(&self) -> bool {
+        self.0.send_modify(|state| (state.is_due, state.is_answered) = (false, false));
+        self.end().is_none()
+    }
+
+    /// The call has succeeded.
+    pub(crate) fn handle_answer(&self, answer: &Bytes) {
+        self.0.send_modify(|state| {
+            (state.answer, state.is_answered) = (Some(answer.clone()), state.end.is_none());
+        });
+    }
+
+    /// Whether the outcome of the current call is of no use, because the repetition ended first.
+    pub(super) fn has_ended_before_answer(&self) -> bool {
+        let state = self.0.borrow();
+        state.end.is_some() && !state.is_answered
+    }
+
+    /// Whether any call has succeeded.
+    pub(super) fn was_entered(&self) -> bool {
+        self.0.borrow().answer.is_some()
+    }
+
+    pub(super) fn end(&self) -> Option<StayEnd> {
+        self.0.borrow().end
+    }
+
+    /// Waits until the call has to be repeated, or the repetition ends.
+    pub(super) async fn due(&self) {
+        // Cannot fail: `self` holds the sender.
+        self.0.subscribe().wait_for(|state| state.is_due || state.end.is_some()).await.ok();
+    }
+
+    pub(super) async fn ended(&self) -> StayEnd {
+        let mut states = self.0.subscribe();
+        let end = states.wait_for(|state| state.end.is_some()).await.ok().and_then(|state| state.end);
+        end.unwrap_or(StayEnd::ClientClosed)
+    }
+}
+
+impl PlaceState {
+    fn has_key(&self, key: &str) -> bool {
+        let is_in = |answer: &Bytes| answer.windows(CREATED_KEY_LEN).any(|text| text == key.as_bytes());
+        self.names.iter().any(|name| name == key)
+            || (key.len() == CREATED_KEY_LEN && self.answer.as_ref().is_some_and(is_in))
+    }
+}
