@@ -7,6 +7,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::any::type_name;
 use std::fmt;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -79,6 +80,9 @@ struct Set {
 }
 
 struct State {
+    /// Type of the closure that the timer runs.
+    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only logs about moves name types"))]
+    work: &'static str,
     is_stopped: AtomicBool,
     stopped: Notify,
 }
@@ -130,7 +134,7 @@ impl Timers {
         F: FnOnce() -> Fut + Send + 'static,
         Fut: Future<Output = ()> + Send + 'static,
     {
-        self.add(|state| async move {
+        self.add(type_name::<F>(), |state| async move {
             tokio::select! {
                 biased;
                 () = state.stopped.notified() => {}
@@ -153,7 +157,7 @@ impl Timers {
         if period.is_zero() {
             return Err(TimerError::ZeroPeriod);
         }
-        self.add(|state| async move {
+        self.add(type_name::<F>(), |state| async move {
             let period = period.min(PERIOD_MAX);
             let mut ticks = interval_at(Instant::now() + period, period);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -173,11 +177,11 @@ impl Timers {
         self.lock().timers.len()
     }
 
-    fn add<Fut>(&self, run: impl FnOnce(Arc<State>) -> Fut) -> Result<Timer, TimerError>
+    fn add<Fut>(&self, work: &'static str, run: impl FnOnce(Arc<State>) -> Fut) -> Result<Timer, TimerError>
     where
         Fut: Future<Output = ()> + Send + 'static,
     {
-        let state = Arc::new(State { is_stopped: AtomicBool::new(false), stopped: Notify::new() });
+        let state = Arc::new(State { work, is_stopped: AtomicBool::new(false), stopped: Notify::new() });
         // The entry removes the timer from the list however its task ends: done, refused, or dropped with its
         // runtime.
         let entry = Entry { owner: Arc::downgrade(&self.0), id: self.enter(state.clone())? };
@@ -260,10 +264,13 @@ impl TimerSet {
         self.0.get_or_init(|| Timers::new(SESSION_TIMERS_MAX, None))
     }
 
-    /// Number of timers.
+    /// The type of the closure of any timer that is set, other than `except`.
     #[cfg(feature = "cluster")]
-    pub(crate) fn count(&self) -> usize {
-        self.0.get().map_or(0, Timers::count)
+    pub(crate) fn any_work(&self, except: Option<&Timer>) -> Option<&'static str> {
+        let is_excepted =
+            |state: &Arc<State>| except.is_some_and(|timer| timer.0.as_ptr() == Arc::as_ptr(state));
+        let set = self.0.get()?.lock();
+        set.timers.values().find(|state| !state.is_stopped() && !is_excepted(state)).map(|state| state.work)
     }
 }
 

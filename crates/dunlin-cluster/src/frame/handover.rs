@@ -6,7 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Call, Client};
+use super::{Call, Client, RoomState};
 
 /// A client has returned to the sender with a token of the receiver.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -33,6 +33,9 @@ pub struct Claim {
     /// Hash of the sender's route dictionary; 0 without one.
     #[prost(fixed64, tag = "7")]
     pub dictionary: u64,
+    /// Whether the sender adds a session to its groups of the same names.
+    #[prost(bool, tag = "8")]
+    pub takes_groups: bool,
 }
 
 /// Without the token.
@@ -140,6 +143,15 @@ pub struct SessionState {
     /// Time at which the login expires, in Unix milliseconds; 0 if it does not.
     #[prost(uint64, tag = "19")]
     pub expires_ms: u64,
+    /// The session's rooms at the time of the claim. They apply if the sender is lost before it has sent the final ones.
+    #[prost(message, repeated, tag = "20")]
+    pub rooms: Vec<RoomState>,
+    /// The groups that move with the session. They apply if the sender is lost before it has sent [`Late::groups`].
+    #[prost(string, repeated, tag = "21")]
+    pub groups: Vec<String>,
+    /// Whether the sender delivers broadcasts to the session until it sends [`Late::groups`].
+    #[prost(bool, tag = "22")]
+    pub sends_groups: bool,
 }
 
 /// A packet for a client.
@@ -185,6 +197,15 @@ pub struct Late {
     /// The node that has sent all that it will ever send through the old gate; 0 for none. It answers [`Rehome::waits`].
     #[prost(fixed64, tag = "4")]
     pub passed_by: u64,
+    /// With `ends_ordered_call`: the nodes with copies of the session, including those that got one since the claim.
+    #[prost(fixed64, repeated, tag = "5")]
+    pub known_to: Vec<u64>,
+    /// With `ends_ordered_call`: the groups that the session has left at the sender, and joins at the receiver.
+    #[prost(string, repeated, tag = "6")]
+    pub groups: Vec<String>,
+    /// With `ends_ordered_call`: IDs of the latest broadcasts to all nodes that the sender has delivered to the session.
+    #[prost(fixed64, repeated, tag = "7")]
+    pub delivered: Vec<u64>,
 }
 
 /// A session of the sender's clients came from another gate.

@@ -84,15 +84,16 @@ impl ClientLog {
         tracing::info!(reason, gate, left_out, "a client cannot continue its session of another gate");
     }
 
-    /// Logs a session that cannot move to another gate, because this one has a part of it.
+    /// Logs a session that cannot move to another gate, because this one has a part of it. `name` is the type of a value or closure.
     #[cfg(feature = "cluster")]
     #[cold]
-    pub(crate) fn kept_session(&self, part: &str, session: &Session) {
+    pub(crate) fn kept_session(&self, part: &str, name: &str, session: &Session) {
         let Some(left_out) = self.kept_sessions.admit() else { return };
         let (session, user) = who(session);
         let user = user.map(display);
         tracing::info!(
             part,
+            name,
             session,
             user,
             left_out,

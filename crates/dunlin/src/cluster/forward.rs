@@ -261,7 +261,7 @@ impl ClusterHost {
         }
         // Sessions that have ended in the meantime.
         let missing = ids.len() - sessions.len();
-        let mut outgoing = Outgoing::new(&app, convert::content(push));
+        let mut outgoing = Outgoing::relayed(&app, convert::content(push));
         let refused = match deliver(&app, &sessions, &mut outgoing, |_| true) {
             Ok(delivery) => delivery.refused,
             Err(error) => {

@@ -109,21 +109,25 @@ impl GateLink {
 
     /// The session of a call, created if this node has no copy of it yet. `client` is its whole state, if the gate has sent that with the call.
     pub(super) fn session(self: &Arc<Self>, id: SessionId, client: Option<&Client>) -> Session {
-        let mut is_new = false;
-        let session = {
-            let mut sessions = self.sessions();
-            let known = sessions.entry(id).or_insert_with(|| {
-                is_new = true;
-                let session = Session::new(seed(id, Home::Gate(self.clone()), client));
-                RemoteSession::new(session, KnownGate::new(self.node))
-            });
-            known.session.clone()
-        };
-        if let Some(client) = client {
+        let session = self.known_session(id).unwrap_or_else(|| self.first_session(id, client));
+        // While a session moves, the state of its other gate may be older.
+        if let Some(client) = client.filter(|_| self.is_home_of(&session)) {
             session.refresh(client);
-        } else if is_new {
-            tracing::warn!(session = %id, "a gate has sent a call of an unknown session without its state");
         }
+        session
+    }
+
+    /// The session of the first call that the gate sends for it.
+    fn first_session(self: &Arc<Self>, id: SessionId, client: Option<&Client>) -> Session {
+        let cluster = self.app.cluster.get();
+        let _creating = cluster.map(|cluster| cluster.handovers.creating());
+        let session = cluster.and_then(|cluster| cluster.session_elsewhere(id, self)).unwrap_or_else(|| {
+            if client.is_none() {
+                tracing::warn!(session = %id, "a gate has sent a call of an unknown session without its state");
+            }
+            Session::new(seed(id, Home::Gate(self.clone()), client))
+        });
+        self.add_session(session.clone());
         session
     }
 
@@ -175,13 +179,18 @@ impl GateLink {
         self.sessions().get(&id).map(|known| known.session.clone())
     }
 
-    /// Adds a session that has moved from this node to the gate.
+    /// Adds a session of which no move to the gate is known.
     pub(super) fn add_session(&self, session: Session) {
         self.add_moved_session(session, KnownGate::new(self.node));
     }
 
+    /// Calls of the session that the gate has sent before keep their order.
     pub(super) fn add_moved_session(&self, session: Session, known: KnownGate) {
-        self.sessions().insert(session.id(), RemoteSession::new(session, known));
+        let mut sessions = self.sessions();
+        match sessions.get_mut(&session.id()) {
+            Some(remote) => (remote.session, remote.known) = (session, known),
+            None => drop(sessions.insert(session.id(), RemoteSession::new(session, known))),
+        }
     }
 
     /// Adds a session that has moved to the gate, and that this node does not know any more.

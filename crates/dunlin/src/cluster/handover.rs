@@ -1,12 +1,15 @@
 //! Sessions that move between gates: `dunlin-handover` decides, and this module knows where each of them is on this node.
 //!
 //! A session has an entry from its first move to its end. `handover/claims.rs` claims sessions of other gates and answers their claims,
-//! `handover/frames.rs` has sessions as frames. The agents of the shards freeze and continue sessions (`edge/agent/handover.rs`).
+//! `handover/departure.rs` gives a session's rooms and groups to the next gate, `handover/passing.rs` keeps pushes in order while other nodes learn of
+//! the move, `handover/frames.rs` has sessions as frames. The agents of the shards freeze and continue sessions (`edge/agent/handover.rs`).
 //!
 //! Invariant: frames about one session leave in the order in which its entry has changed.
 
 mod claims;
+mod departure;
 mod frames;
+mod passing;
 #[cfg(test)]
 mod tests;
 
@@ -15,21 +18,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Claimed, Installed, Late, Rehome, Revoke};
-use dunlin_handover::limits::PASS_TIMEOUT;
-use dunlin_handover::{Installation, Reclaim, Residence, Revocation, Time};
+use dunlin_cluster::frame::{Claimed, Installed, Late, Revoke, RoomState};
+use dunlin_handover::{Reclaim, Residence, Revocation, Time};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::NodeRecord;
 use dunlin_wire::ClientAbilities;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 pub(crate) use self::claims::{ClaimDecision, ClaimOutcome, GateClaim, SessionGate};
+use self::departure::Leaving;
 pub(crate) use self::frames::{Arrival, Departure};
 use super::ClusterHost;
 use super::forward::lost;
 use super::gate_link::GateLink;
 use super::requests::Requests;
 use crate::edge::{Inbox, MoveEvent, ShardHandle, ShardMessage, SlotKey, Token};
+use crate::service::with_session_rooms;
 use crate::session::{
     ClientId, CloseReason, Copies, Home, RemoteGate as _, Session, SessionId, SessionSeed, Transport,
 };
@@ -40,6 +43,8 @@ pub(super) struct Handovers {
     sessions: Mutex<HashMap<SessionId, Entry>>,
     /// Claims of this gate that have no answer yet.
     claims: Requests<(Arc<Peer>, Claimed)>,
+    /// Held while a session is looked for and created, so that this node never has two copies of one session.
+    creating: Mutex<()>,
 }
 
 struct Entry {
@@ -51,6 +56,23 @@ struct Entry {
     known_to: Vec<NodeId>,
     /// The gates that had it before.
     before: Vec<NodeId>,
+    /// The session's rooms when it was claimed, in case that the previous gate is lost.
+    claimed_rooms: Vec<RoomState>,
+    leaving: Leaving,
+}
+
+impl Entry {
+    fn new(session: Session, residence: Residence, agent: AgentPlace) -> Self {
+        Self {
+            residence,
+            session,
+            agent: Some(agent),
+            known_to: Vec::new(),
+            before: Vec::new(),
+            claimed_rooms: Vec::new(),
+            leaving: Leaving::default(),
+        }
+    }
 }
 
 /// The agent of a session.
@@ -82,13 +104,22 @@ pub(crate) enum Reclaimed {
 
 impl Default for Handovers {
     fn default() -> Self {
-        Self { began: Instant::now(), sessions: Mutex::default(), claims: Requests::default() }
+        Self {
+            began: Instant::now(),
+            sessions: Mutex::default(),
+            claims: Requests::default(),
+            creating: Mutex::default(),
+        }
     }
 }
 
 impl Handovers {
     fn sessions(&self) -> MutexGuard<'_, HashMap<SessionId, Entry>> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn creating(&self) -> MutexGuard<'_, ()> {
+        self.creating.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn now(&self) -> Time {
@@ -135,47 +166,6 @@ impl ClusterHost {
         }
     }
 
-    /// Another gate has a session of this one.
-    pub(super) fn handle_installed(&self, gate: &Arc<GateLink>, id: SessionId, epoch: u64) {
-        let (installation, session, agent) = {
-            let mut sessions = self.handovers.sessions();
-            // It may have ended here since the claim.
-            let Some(entry) = sessions.get_mut(&id) else { return };
-            let installation = entry.residence.handle_installed(gate.node(), epoch);
-            (installation, entry.session.clone(), entry.agent.clone())
-        };
-        match installation {
-            Installation::Complete => {}
-            Installation::Known => return,
-            Installation::Stale(revoked) => return self.revoke(id, Some(revoked), None),
-        }
-        if let Some(logins) = self.logins() {
-            logins.forget(id);
-        }
-        gate.add_session(session.clone());
-        session.leave_for(gate.clone());
-        self.send_rooms(&session, gate);
-        if let Some(agent) = agent {
-            agent.send(MoveEvent::Left);
-        }
-    }
-
-    /// No ordered call of a session runs here. `is_over`: no call at all.
-    pub(crate) fn handle_idle(&self, id: SessionId, is_over: bool) {
-        let next = {
-            let mut sessions = self.handovers.sessions();
-            let Some(entry) = sessions.get_mut(&id) else { return };
-            if is_over {
-                entry.agent = None;
-            }
-            entry.residence.handle_idle()
-        };
-        if let Some(gate) = next.and_then(|gate| self.gate(gate)) {
-            // A gate without a link continues by itself.
-            gate.send(Late { session: id.get(), ends_ordered_call: true, ..Late::default() }).ok();
-        }
-    }
-
     /// Removes the entry of a session that has ended.
     pub(super) fn end_handover(&self, session: &Session, reason: &CloseReason) {
         let revoked = {
@@ -201,6 +191,7 @@ impl ClusterHost {
             slot,
             inbox: shard.inbox.clone(),
         };
+        let creating = self.handovers.creating();
         let session =
             self.take_copy(id, Home::Shard { shard: shard.clone(), slot }, *abilities, state.age_ms);
         session.make_resumable();
@@ -219,9 +210,11 @@ impl ClusterHost {
         let mut before = sessions.remove(&id).map(|entry| entry.before).unwrap_or_default();
         before.retain(|gate| *gate != from.node_id());
         before.push(from.node_id());
-        let entry = Entry { residence, session: session.clone(), agent: Some(agent), known_to, before };
+        let claimed_rooms = state.rooms.clone();
+        let entry =
+            Entry { known_to, before, claimed_rooms, ..Entry::new(session.clone(), residence, agent) };
         sessions.insert(id, entry);
-        drop(sessions);
+        drop((sessions, creating));
         let connection = u32::try_from(state.connection).unwrap_or(u32::MAX);
         session.set_client_id(ClientId { client: state.client_object, connection });
         session.set_expires_ms(state.expires_ms);
@@ -233,9 +226,12 @@ impl ClusterHost {
 
     /// The session that this node knows from calls, or had before, and otherwise a new one.
     fn take_copy(&self, id: SessionId, home: Home, abilities: ClientAbilities, age_ms: u64) -> Session {
-        let gates: Vec<_> = self.gates().values().cloned().collect();
-        let known = gates.iter().find_map(|gate| gate.known_session(id)).filter(|known| !known.is_closed());
-        if let Some(known) = known {
+        if let Some(known) = self.remote_copy(id) {
+            if let Home::Gate(gate) = &*known.home() {
+                known.begin_detour(gate.clone());
+            }
+            // Addresses of rooms that have left this node. The previous gate sends the current ones.
+            with_session_rooms(&known, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
             known.move_home(home, abilities);
             return known;
         }
@@ -244,6 +240,24 @@ impl ClusterHost {
         // The address and the transport follow with the client's connection.
         let (remote_addr, transport) = (None, Transport::Tcp);
         Session::since(began, SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya: false })
+    }
+
+    /// This node's copy of a session of any other gate.
+    fn remote_copy(&self, id: SessionId) -> Option<Session> {
+        self.gates().values().find_map(|gate| gate.known_session(id)).filter(|known| !known.is_closed())
+    }
+
+    /// The copy that this node has of a session which is new to it as one of `gate`: the call of one gate has crossed the session's move to another.
+    pub(super) fn session_elsewhere(&self, id: SessionId, gate: &Arc<GateLink>) -> Option<Session> {
+        let sessions = self.handovers.sessions();
+        let Some(entry) = sessions.get(&id).filter(|entry| !entry.session.is_closed()) else {
+            drop(sessions);
+            return self.remote_copy(id);
+        };
+        if entry.residence.waits_for(gate.node()) && !entry.session.is_remote() {
+            entry.session.begin_detour(gate.clone());
+        }
+        Some(entry.session.clone())
     }
 
     /// Confirms to the other gate that the session is here.
@@ -268,8 +282,18 @@ impl ClusterHost {
             session.take_late(late.packet);
         }
         if late.ends_ordered_call {
+            self.add_known_to(id, peer.node_id(), &late.known_to);
             self.handle_previous_done(id, peer.node_id(), false);
         }
+    }
+
+    /// Notes the nodes that got a copy of a session from its previous gate.
+    fn add_known_to(&self, id: SessionId, previous: NodeId, nodes: &[u64]) {
+        let mut sessions = self.handovers.sessions();
+        let Some(entry) = sessions.get_mut(&id) else { return };
+        entry.known_to.extend(nodes.iter().copied().map(NodeId).filter(|node| *node != previous));
+        entry.known_to.sort_unstable();
+        entry.known_to.dedup();
     }
 
     /// The link to another gate has ended: calls of sessions that came from there fail.
@@ -292,6 +316,10 @@ impl ClusterHost {
             if !entry.residence.handle_previous_done(gate) {
                 return;
             }
+            let claimed_rooms = std::mem::take(&mut entry.claimed_rooms);
+            if is_lost {
+                self.enter_rooms(&entry.session, &claimed_rooms);
+            }
             (entry.session.clone(), entry.residence.moved_to().is_none())
         };
         if is_lost {
@@ -312,109 +340,6 @@ impl ClusterHost {
             Some(Some(agent)) => agent.send(MoveEvent::PreviousDone),
             Some(None) => self.handle_idle(id, true),
             None => {}
-        }
-    }
-
-    /// A node confirms that a session has moved: all that it has sent through the old gate has arrived there.
-    fn handle_passed(&self, id: SessionId, late: Late) {
-        let place = self.handovers.sessions().get(&id).map(|entry| entry.residence.moved_to());
-        match place {
-            // Behind the node's earlier messages.
-            Some(Some(gate)) => {
-                if let Some(gate) = self.gate(gate) {
-                    // If the link has ended, the new gate stops waiting.
-                    gate.send(late).ok();
-                }
-            }
-            Some(None) => self.end_passing(id, NodeId(late.passed_by)),
-            None => {}
-        }
-    }
-
-    /// Lets a node send its pushes again. After the last node the session's calls start.
-    fn end_passing(&self, id: SessionId, node: NodeId) {
-        let is_last = {
-            let mut sessions = self.handovers.sessions();
-            let Some(entry) = sessions.get_mut(&id) else { return };
-            if let Some(peer) = self.links().and_then(|links| links.peer(node)) {
-                let epoch = entry.residence.installed_since();
-                // A new link has the same effect.
-                peer.send(Rehome { session: id.get(), epoch, ..Rehome::default() }).ok();
-            }
-            entry.residence.handle_passed(node)
-        };
-        if is_last {
-            self.begin_calls(id);
-        }
-    }
-
-    /// Continues without the nodes that do not confirm a move in time.
-    fn limit_passing(&self, id: SessionId) {
-        let app = self.app.upgrade();
-        let Some(cluster) = app.and_then(|app| app.cluster.get().map(Arc::downgrade)) else { return };
-        tokio::spawn(async move {
-            sleep(PASS_TIMEOUT).await;
-            let Some(cluster) = cluster.upgrade() else { return };
-            let awaited = {
-                let sessions = cluster.handovers.sessions();
-                sessions.get(&id).map(|entry| entry.residence.awaited_nodes().to_vec())
-            };
-            awaited.into_iter().flatten().for_each(|node| cluster.end_passing(id, node));
-        });
-    }
-
-    /// Informs nodes with copies of a session that it is here: all of them, or `only` one whose link has begun. Returns whether to wait for their confirmations,
-    /// which come `through` the previous gate.
-    fn rehome(&self, id: SessionId, only: Option<NodeId>, through: Option<NodeId>) -> bool {
-        let Some(links) = self.links() else { return false };
-        let nodes = links.nodes();
-        let is_in_order =
-            |node: NodeId| nodes.get(node).is_some_and(|node| node.can(NodeRecord::MOVE_IN_ORDER));
-        let can_wait = through.is_some_and(is_in_order);
-        let mut awaited = Vec::new();
-        let mut sessions = self.handovers.sessions();
-        let Some(entry) = sessions.get_mut(&id) else { return false };
-        let (session, epoch) = (entry.session.clone(), entry.residence.installed_since());
-        let client = session.description();
-        entry.known_to.retain(|node| {
-            if *node == self.id() {
-                self.gates().values().for_each(|gate| gate.forget_session(id));
-                return false;
-            }
-            let Some(peer) = links.peer(*node).filter(|_| only.is_none_or(|only| only == *node)) else {
-                return true;
-            };
-            let waits = can_wait && is_in_order(*node);
-            let rehome = Rehome { session: id.get(), epoch, client: Some(client.clone()), waits };
-            let is_sent = peer.send(rehome).is_ok();
-            if is_sent {
-                awaited.extend(Some(*node).filter(|_| waits));
-                session.add_copy(&peer);
-                self.copied.add(&session, *node);
-            }
-            !is_sent
-        });
-        let waits = !awaited.is_empty();
-        if waits {
-            entry.residence.await_nodes(awaited);
-        }
-        waits
-    }
-
-    /// A link to a node has begun: it gets what may have been lost with the one before.
-    pub(super) fn handle_linked(&self, peer: &Peer) {
-        let node = peer.node_id();
-        for entry in self.handovers.sessions().values().filter(|entry| entry.before.contains(&node)) {
-            let (session, epoch) = (entry.session.id().get(), entry.residence.installed_since());
-            peer.send(Installed { session, epoch }).ok();
-        }
-        let is_missing = |entry: &&Entry| entry.known_to.contains(&node) && entry.residence.is_settled();
-        let missing: Vec<SessionId> = {
-            let sessions = self.handovers.sessions();
-            sessions.values().filter(is_missing).map(|entry| entry.session.id()).collect()
-        };
-        for id in missing {
-            self.rehome(id, Some(node), None);
         }
     }
 
@@ -442,41 +367,6 @@ impl ClusterHost {
         }
         if let Some(agent) = agent {
             agent.send(MoveEvent::Revoked);
-        }
-    }
-}
-
-/// A node that answers calls of the session.
-impl ClusterHost {
-    /// A session of another gate has moved to `gate`.
-    pub(super) fn handle_rehome(&self, gate: &Arc<GateLink>, rehome: &Rehome) {
-        let id = SessionId::of(rehome.session);
-        let passed = Late { session: rehome.session, passed_by: self.id().0, ..Late::default() };
-        let gates: Vec<_> = self.gates().values().cloned().collect();
-        let known = gates.iter().find_map(|holder| Some((holder, holder.known_session(id)?)));
-        let Some((holder, session)) = known else {
-            gate.add_unknown_session(id, rehome);
-            if rehome.waits {
-                // If the link has ended, the gate stops waiting.
-                gate.send(passed).ok();
-            }
-            return;
-        };
-        if holder.node() == gate.node() {
-            // The gate has everything that was sent through the one before.
-            return session.release_pushes();
-        }
-        let Some((session, known)) = holder.release_session(id, gate.node(), rehome.epoch) else { return };
-        if rehome.waits {
-            session.hold_pushes();
-        }
-        session.move_home(Home::Gate(gate.clone()), ClientAbilities::default());
-        gate.add_moved_session(session.clone(), known);
-        if rehome.waits && holder.send(passed.clone()).is_err() {
-            gate.send(passed).ok();
-        }
-        if let Some(client) = &rehome.client {
-            session.refresh(client);
         }
     }
 }

@@ -59,6 +59,7 @@ impl ClusterHost {
     /// Leaves the cluster when the calls of other nodes are answered, at the deadline at the latest.
     pub(crate) async fn leave(&self, deadline: Instant) {
         let Some(links) = self.links() else { return };
+        self.pushes_passed(deadline).await;
         while self.running() > 0 && Instant::now() < deadline {
             sleep(CHECK_INTERVAL).await;
         }

@@ -69,6 +69,8 @@ pub struct Group(Arc<GroupInner>);
 
 pub(crate) struct GroupInner {
     name: Arc<str>,
+    /// Whether [`Groups`] has it under its name. The members of a room are a group without that.
+    is_named: bool,
     app: Weak<Shared>,
     members: Mutex<Members>,
 }
@@ -85,7 +87,11 @@ struct Members {
 impl Group {
     /// A group that cannot be found by its name.
     pub(crate) fn new(name: Arc<str>, app: Weak<Shared>) -> Self {
-        Self(Arc::new(GroupInner { name, app, members: Mutex::default() }))
+        Self(Arc::new(GroupInner { name, is_named: false, app, members: Mutex::default() }))
+    }
+
+    fn named(name: Arc<str>, app: Weak<Shared>) -> Self {
+        Self(Arc::new(GroupInner { name, is_named: true, app, members: Mutex::default() }))
     }
 
     /// Name of the group.
@@ -241,6 +247,11 @@ impl Entry for Arc<GroupInner> {
 }
 
 impl GroupInner {
+    /// The name under which [`Groups`] has it; `None` for the members of a room.
+    pub(crate) fn name(&self) -> Option<&Arc<str>> {
+        self.is_named.then_some(&self.name)
+    }
+
     fn lock(&self) -> MutexGuard<'_, Members> {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -277,7 +288,9 @@ impl GroupInner {
         let Some(app) = self.app.upgrade().filter(|app| !app.hooks.on_group_changed.is_empty()) else {
             return;
         };
-        if let Some(group) = app.groups.get(&self.name).filter(|group| Arc::ptr_eq(&group.0, self)) {
+        if let Some(group) =
+            self.name().and_then(|name| app.groups.get(name)).filter(|group| Arc::ptr_eq(&group.0, self))
+        {
             app.hooks.group_changed(&group);
         }
     }

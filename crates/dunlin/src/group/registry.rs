@@ -48,7 +48,7 @@ impl Groups {
             tracing::trace!(group = %closed.name, "a closed group is replaced");
         }
         let name: Arc<str> = name.into();
-        let group = Group::new(name.clone(), self.0.app.get().cloned().unwrap_or_default());
+        let group = Group::named(name.clone(), self.0.app.get().cloned().unwrap_or_default());
         by_name.insert(name, Arc::downgrade(&group.0));
         group
     }

@@ -1,15 +1,28 @@
 //! Values that handlers keep with a session, one for each type.
 
-use std::any::{Any, TypeId};
+use std::any::{Any, TypeId, type_name};
 
 /// A small map from type to value. Sessions hold few attributes, so a list is faster and smaller than a hash map.
 #[derive(Default)]
-pub(crate) struct Attributes(Vec<(TypeId, Box<dyn Any + Send + Sync>)>);
+pub(crate) struct Attributes(Vec<(TypeId, Box<dyn Value>)>);
+
+/// A value that has the name of its type.
+trait Value: Any + Send + Sync {
+    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only logs about moves name types"))]
+    fn type_name(&self) -> &'static str;
+}
+
+impl<T: Any + Send + Sync> Value for T {
+    fn type_name(&self) -> &'static str {
+        type_name::<T>()
+    }
+}
 
 impl Attributes {
+    /// The types of all values.
     #[cfg(feature = "cluster")]
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub(crate) fn type_names(&self) -> impl Iterator<Item = &'static str> {
+        self.0.iter().map(|(_, value)| Value::type_name(&**value))
     }
 
     /// Stores `value`, returning the one of the same type that it replaces.
@@ -20,7 +33,8 @@ impl Attributes {
     }
 
     pub(crate) fn get<T: Any>(&self) -> Option<&T> {
-        self.0.iter().find(|(id, _)| *id == TypeId::of::<T>()).and_then(|(_, value)| value.downcast_ref())
+        let value: &dyn Any = &*self.0.iter().find(|(id, _)| *id == TypeId::of::<T>())?.1;
+        value.downcast_ref()
     }
 
     pub(crate) fn get_or_insert_with<T: Any + Send + Sync>(
@@ -30,12 +44,14 @@ impl Attributes {
         if self.get::<T>().is_none() {
             self.set(make());
         }
-        self.0.iter_mut().find(|(id, _)| *id == TypeId::of::<T>()).and_then(|(_, value)| value.downcast_mut())
+        let value: &mut dyn Any = &mut *self.0.iter_mut().find(|(id, _)| *id == TypeId::of::<T>())?.1;
+        value.downcast_mut()
     }
 
     pub(crate) fn remove<T: Any>(&mut self) -> Option<T> {
         let at = self.0.iter().position(|(id, _)| *id == TypeId::of::<T>())?;
-        self.0.swap_remove(at).1.downcast().ok().map(|value| *value)
+        let value: Box<dyn Any> = self.0.swap_remove(at).1;
+        value.downcast().ok().map(|value| *value)
     }
 }
 

@@ -114,7 +114,8 @@ pub(super) struct State {
     /// Values that do not keep the session on its gate.
     scratch: Attributes,
     groups: OrderedSet<Arc<GroupInner>>,
-    on_close: Vec<CloseCallback>,
+    /// Each with the name of its type.
+    on_close: Vec<(&'static str, CloseCallback)>,
     timers: TimerSet,
     /// Values of [`Session::share`] as JSON, by name.
     pub(super) shared: BTreeMap<String, Bytes>,
@@ -297,6 +298,11 @@ impl Session {
         self.with_value(|state| &mut state.scratch, make, work)
     }
 
+    /// Removes and returns a value of [`with_scratch`](Self::with_scratch).
+    pub(crate) fn take_scratch<T: Any>(&self) -> Option<T> {
+        self.state().as_mut()?.scratch.remove()
+    }
+
     fn with_value<T: Any + Send + Sync, R>(
         &self,
         values: fn(&mut State) -> &mut Attributes,
@@ -373,7 +379,7 @@ impl Session {
         if state.is_over {
             return Err(SessionClosed);
         }
-        state.on_close.push(Box::new(callback));
+        state.on_close.push((std::any::type_name_of_val(&callback), Box::new(callback)));
         Ok(())
     }
 }
@@ -463,7 +469,8 @@ impl Session {
             cluster.handle_end(self, reason);
         }
         leave_all(groups.into_vec(), self.id());
-        for callback in callbacks {
+        self.leave_rooms();
+        for (_, callback) in callbacks {
             crate::app::contain("close callback", || callback(self, reason));
         }
         last();

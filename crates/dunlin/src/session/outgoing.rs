@@ -76,11 +76,23 @@ pub(crate) struct Outgoing<'a> {
     app: &'a Shared,
     content: PushContent<'a>,
     forms: [Option<Bytes>; 8],
+    /// Whether another node has sent it.
+    is_relayed: bool,
 }
 
 impl<'a> Outgoing<'a> {
     pub(crate) fn new(app: &'a Shared, content: PushContent<'a>) -> Self {
-        Self { app, content, forms: Default::default() }
+        Self { app, content, forms: Default::default(), is_relayed: false }
+    }
+
+    /// A push that another node has sent for clients of this one.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn relayed(app: &'a Shared, content: PushContent<'a>) -> Self {
+        Self { is_relayed: true, ..Self::new(app, content) }
+    }
+
+    pub(super) const fn is_relayed(&self) -> bool {
+        self.is_relayed
     }
 
     /// Serialises an event with the application's serializer.

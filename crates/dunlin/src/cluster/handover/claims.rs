@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Claim, ClaimStatus, Claimed};
 use dunlin_handover::limits::{CLAIM_TIMEOUT, LINK_QUEUE_LEN_MAX};
-use dunlin_handover::{ClaimDecision as Decision, Search};
+use dunlin_handover::{ClaimDecision as Decision, Residence, Search};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState};
 use dunlin_wire::ClientAbilities;
@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::super::ClusterHost;
 use super::super::gate_link::GateLink;
+use super::departure::Leaving;
 use super::frames::{Arrival, Departure};
 use super::{AgentPlace, Entry};
 use crate::edge::{ResumeClaim, ShardHandle, ShardMessage, Token};
@@ -144,6 +145,7 @@ impl ClusterHost {
             received,
             abilities: claim.abilities().to_bits().into(),
             dictionary,
+            takes_groups: false,
         };
         let (host, abilities) = (self.clone(), claim.abilities());
         Box::pin(async move {
@@ -272,15 +274,14 @@ impl ClusterHost {
             AgentPlace { shard: claim.token.shard, slot: claim.token.slot, inbox: shard.inbox.clone() };
         let (may_start, decision) = {
             let mut sessions = self.handovers.sessions();
-            let entry = sessions.entry(session.id()).or_insert_with(|| Entry {
-                residence: dunlin_handover::Residence::default(),
-                session: session.clone(),
-                agent: Some(agent),
-                known_to: Vec::new(),
-                before: Vec::new(),
-            });
+            let entry = sessions.entry(session.id());
+            let entry = entry.or_insert_with(|| Entry::new(session.clone(), Residence::default(), agent));
             let may_start = entry.residence.has_waiting_calls();
-            (may_start, entry.residence.handle_claim(self.handovers.now(), claim.answer.gate))
+            let decision = entry.residence.handle_claim(self.handovers.now(), claim.answer.gate);
+            if matches!(decision, Decision::Granted { .. }) {
+                entry.leaving = Leaving::claimed(session);
+            }
+            (may_start, decision)
         };
         match decision {
             Decision::Busy => ClaimDecision::Busy,

@@ -91,6 +91,8 @@ impl Departure<'_> {
             away_ms: moved.away_ms,
             age_ms: ms(session.age()),
             expires_ms: session.expires_ms(),
+            rooms: session.app().cluster.get().map(|cluster| cluster.rooms_of(session)).unwrap_or_default(),
+            ..SessionState::default()
         }
     }
 }

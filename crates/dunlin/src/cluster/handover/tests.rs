@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::app::{App, Node, Resume};
+use crate::app::{App, Node, Resume, lines_of};
 use crate::cluster::TestCluster;
 use crate::edge::MemoryPipe;
 use crate::login::Logins;
@@ -341,6 +341,25 @@ async fn a_session_with_a_group_at_its_gate_does_not_move() {
     cluster.start("three", lobby).await.unwrap();
     let mut player = Player::connect(cluster.node("three")).await;
     assert_eq!(player.lose_at(cluster.node("two")).await, Some(ResumeReason::StateLost));
+}
+
+#[tokio::test]
+async fn the_log_names_the_type_that_keeps_a_session_on_its_gate() {
+    struct Basket;
+    fn say_goodbye(_: &Session, _: &crate::CloseReason) {}
+    async fn remind() {}
+
+    let line_after = |keep: fn(&Session)| {
+        let session = Session::unconnected(App::new().into_shard().app.clone());
+        keep(&session);
+        lines_of(|| assert!(session.must_stay())).concat()
+    };
+    let line = line_after(|session| drop(session.set(Basket)));
+    assert!(line.contains("part=\"values\"") && line.contains("::Basket"), "{line}");
+    let line = line_after(|session| session.on_close(say_goodbye).unwrap());
+    assert!(line.contains("part=\"on_close callbacks\"") && line.contains("::say_goodbye"), "{line}");
+    let line = line_after(|session| drop(session.timers().after(Duration::from_secs(9), remind).unwrap()));
+    assert!(line.contains("part=\"timers\"") && line.contains("::remind"), "{line}");
 }
 
 #[tokio::test(start_paused = true)]

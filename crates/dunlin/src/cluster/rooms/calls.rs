@@ -170,6 +170,7 @@ impl ClusterHost {
     pub(super) fn takes_address(&self, session: &Session) -> bool {
         match &*session.home() {
             Home::Shard { .. } => false,
+            Home::Gate(_) if self.routes_calls_of(session) => false,
             Home::Gate(gate) => self.gate(gate.node()).is_some_and(|gate| gate.takes_address()),
             Home::NoClient(_) => session.get::<TakesAddress>().is_some(),
         }

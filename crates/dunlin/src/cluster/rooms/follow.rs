@@ -11,7 +11,7 @@ use crate::cluster::{ClusterHost, convert};
 use crate::error::Result;
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, RemoteRoom, Reply, Room, Stay, room_refusal};
-use crate::session::{Home, Session};
+use crate::session::Session;
 
 /// Route of the call with which a session follows its room.
 pub(super) const FOLLOW: &str = "$room.follow";
@@ -19,9 +19,11 @@ pub(super) const FOLLOW: &str = "$room.follow";
 impl ClusterHost {
     /// Lets a member of a room of this node follow it to the next one.
     pub(crate) fn send_moved(&self, session: &Session, room: &Room, next: &RemoteRoom) {
-        let home = session.home();
-        let Home::Gate(gate) = &*home else { return self.follow_room(session, next) };
-        match self.gate(gate.node()).filter(|gate| gate.takes_address()) {
+        let _hold = Self::hold_rooms(session);
+        let Some(gate) = session.gate().filter(|_| !self.routes_calls_of(session)) else {
+            return self.follow_room(session, next);
+        };
+        match self.gate(gate).filter(|gate| gate.takes_address()) {
             Some(gate) => {
                 let (host, token) = (next.host.0, token_bytes(next.token));
                 let state = RoomState { host, next: token, ..state_of(session, room, StayState::Moved) };
@@ -45,12 +47,13 @@ impl ClusterHost {
         let call = Call::new(session.clone(), entry, CallKind::Request, call_body(next));
         let sent = self.reached(next.host).and_then(|peer| self.send(&call, &peer, true));
         let Ok(Ok(answering)) = sent else { return lose_room(session, next) };
-        let (session, next) = (session.clone(), next.clone());
+        let (session, next, hold) = (session.clone(), next.clone(), Self::hold_rooms(session));
         tokio::spawn(async move {
             let has_followed = answering.await.is_ok_and(|outcome| convert::result(outcome).is_ok());
             if !has_followed {
                 lose_room(&session, &next);
             }
+            drop(hold);
         });
     }
 }

@@ -30,7 +30,7 @@ impl GateLink {
 
     /// Sends the gate the room that a session has entered with a call. The answer to the call follows.
     pub(in crate::cluster) fn send_entered(&self, session: &Session, call: u64) {
-        if let Some(EnteredRoom(room)) = session.take()
+        if let Some(EnteredRoom(room)) = session.take_scratch::<Option<EnteredRoom>>().flatten()
             && self.takes_address()
         {
             let keeps_others = room.keeps_others();
@@ -49,6 +49,12 @@ pub(super) fn state_of(session: &Session, room: &Room, state: StayState) -> Room
         session: session.id().get(),
         ..RoomState::default()
     }
+}
+
+/// The room that a frame names.
+fn room_in(state: &RoomState, host: NodeId) -> Option<RemoteRoom> {
+    let (service, key) = (state.service.as_str().into(), state.key.as_str().into());
+    Some(RemoteRoom { service, key, token: token_of(&state.token)?, host })
 }
 
 /// Holds pushes back until the answer to the call that has entered a room is written. It is the next message of the room's node.
@@ -93,48 +99,66 @@ pub(super) async fn leave(call: Call) -> Result<Reply> {
 
 /// On the gate of a session.
 impl ClusterHost {
-    /// Sends the gate to which a session has moved the session's rooms on other nodes.
-    pub(in crate::cluster) fn send_rooms(&self, session: &Session, to: &GateLink) {
-        let is_away = |stay: &Stay| stay.host().is_some();
-        let stays = with_session_rooms(session, |rooms| rooms.leave_where(is_away));
-        for stay in stays.into_iter().flatten() {
-            let Stay::Away(RemoteRoom { service, key, token, host }) = stay else { continue };
-            let state = RoomState {
-                service: service.to_string(),
-                key: key.to_string(),
+    /// The rooms of a session on this node and on others, for another gate.
+    pub(in crate::cluster) fn rooms_of(&self, session: &Session) -> Vec<RoomState> {
+        let state = |stay: &Stay| {
+            let (service, key, token, host) = match stay {
+                Stay::Here(room) => (&**room.service(), room.key(), room.token(), self.id()),
+                Stay::Away(room) => (&*room.service, &*room.key, room.token, room.host),
+            };
+            RoomState {
+                service: service.to_owned(),
+                key: key.to_owned(),
                 token: token_bytes(token),
                 session: session.id().get(),
                 keeps_others: true,
                 from: host.0,
                 ..RoomState::default()
-            };
-            // A gate that loses its link now does not know the rooms, and the session has to enter them again.
-            to.send(state).ok();
+            }
+        };
+        with_session_rooms(session, |rooms| rooms.all().map(state).collect()).unwrap_or_default()
+    }
+
+    /// Takes the result of [`rooms_of`](Self::rooms_of) from the previous gate of a session.
+    pub(in crate::cluster) fn enter_rooms(&self, session: &Session, states: &[RoomState]) {
+        for state in states.iter().filter(|state| state.from != self.id().0) {
+            let Some(room) = room_in(state, NodeId(state.from)) else { continue };
+            with_session_rooms(session, |rooms| rooms.enter(&room.service.clone(), Stay::Away(room), true));
         }
     }
 
-    /// The gate to which a session of this gate has moved. Sessions of an earlier version's gate do not move; this node has their rooms.
+    /// Sends the rooms of a session to the gate to which it has moved. It remains a member of those on this node.
+    pub(in crate::cluster) fn send_rooms(&self, session: &Session, to: &GateLink) {
+        // A gate that takes sessions over knows the addresses of rooms.
+        to.set_takes_address();
+        for state in self.rooms_of(session) {
+            // A gate that loses its link now has the rooms at the time of its claim.
+            to.send(state).ok();
+        }
+        with_session_rooms(session, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
+        session.take_scratch::<Option<EnteredRoom>>();
+    }
+
+    /// The gate that routes the calls of a session which has left this one. Sessions of an earlier version's gate do not move; this node has their rooms.
     fn gate_after_move(&self, session: &Session) -> Option<Arc<GateLink>> {
-        session.gate().and_then(|gate| self.gate(gate)).filter(|gate| gate.can(NodeRecord::MOVE))
+        let gate = session.gate().filter(|_| !self.routes_calls_of(session))?;
+        self.gate(gate).filter(|gate| gate.can(NodeRecord::MOVE))
     }
 
     /// A session of this gate has entered a room of another node, has left it, or has to follow it.
     pub(in crate::cluster) fn handle_room_state(&self, peer: &Peer, state: &RoomState) {
         let Some(session) = self.copied.get(SessionId::of(state.session)) else { return };
-        let Some(token) = token_of(&state.token) else { return };
         let host = if state.from == 0 { peer.node_id() } else { NodeId(state.from) };
+        let Some(room) = room_in(state, host) else { return };
+        let _hold = Self::hold_rooms(&session);
         if let Some(gate) = self.gate_after_move(&session) {
             gate.send(RoomState { from: host.0, call: 0, ..state.clone() }).ok();
             return hold_until_answered(&session, peer, state);
         }
-        if host == self.id() {
-            // The room is here, where the session was a remote one before.
-            return;
-        }
-        let service: Arc<str> = state.service.as_str().into();
-        let room = RemoteRoom { service: service.clone(), key: state.key.as_str().into(), token, host };
-        let stay = Stay::Away(room.clone());
+        let (service, stay) = (room.service.clone(), Stay::Away(room.clone()));
         match StayState::try_from(state.state) {
+            // The room is here, where the session was a remote one before.
+            Ok(StayState::Here) if host == self.id() => {}
             Ok(StayState::Here) => {
                 let before =
                     with_session_rooms(&session, |rooms| rooms.enter(&service, stay, state.keeps_others));
@@ -147,8 +171,15 @@ impl ClusterHost {
             Ok(StayState::Moved) => {
                 let Some(token) = token_of(&state.next) else { return };
                 let next = RemoteRoom { token, host: NodeId(state.host), ..room };
-                let is_member =
-                    with_session_rooms(&session, |rooms| rooms.replace(&stay, Stay::Away(next.clone())));
+                let is_member = with_session_rooms(&session, |rooms| {
+                    let next = Stay::Away(next.clone());
+                    if host == self.id() {
+                        // The room has left this node just before the session came.
+                        rooms.enter(&service, next.clone(), true);
+                    }
+                    // The previous gate may have sent the next address already.
+                    rooms.replace(&stay, next.clone()) || rooms.all().any(|stay| *stay == next)
+                });
                 if is_member == Some(true) {
                     self.follow_room(&session, &next);
                 }

@@ -405,26 +405,20 @@ pub(crate) fn with_session_rooms<T>(
     session.with_scratch(SessionRooms::default, work)
 }
 
-/// Records that a session enters a room, and returns the one that it leaves for it. When the session ends, it
-/// leaves all of them.
+/// Records that a session enters a room, and returns the one that it leaves for it.
 fn record_room(session: &Session, room: &Room) -> Option<Stay> {
-    /// Attribute that is set once for a session, when its end is first followed.
-    struct Followed;
-
     let table = room.table();
     let (stay, has_many) = (Stay::Here(room.clone()), table.options.has_many);
-    let before = with_session_rooms(session, |rooms| rooms.enter(&table.name, stay, has_many)).flatten();
-    if session.set(Followed).is_none() && session.on_close(|session, _| leave_all(session)).is_err() {
-        leave_all(session);
-    }
-    before
+    with_session_rooms(session, |rooms| rooms.enter(&table.name, stay, has_many)).flatten()
 }
 
-fn leave_all(session: &Session) {
-    for stay in with_session_rooms(session, |rooms| rooms.leave_where(|_| true)).unwrap_or_default() {
-        // Other nodes get the end of the session.
-        if let Stay::Here(room) = stay {
-            room.leave(session, Left::Closed);
+impl Session {
+    /// Removes a session that has ended from the rooms of this node. Other nodes get the end of the session.
+    pub(crate) fn leave_rooms(&self) {
+        for stay in self.take_scratch::<SessionRooms<Stay>>().iter().flat_map(SessionRooms::all) {
+            if let Stay::Here(room) = stay {
+                room.leave(self, Left::Closed);
+            }
         }
     }
 }

@@ -117,13 +117,14 @@ impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
             room.finish_call(outcome.is_ok());
             let session = call.session();
             let enters = access == Access::Enter && outcome.is_ok() && !is_of_node(session);
-            // The gate of a remote session gets an answer to every call.
-            if enters && (call.kind() == CallKind::Request || session.is_remote()) {
+            // Another gate gets an answer to every call that it has sent.
+            let is_of_other_gate = enters && (session.is_remote() || session.detour().is_some());
+            if is_of_other_gate || (enters && call.kind() == CallKind::Request) {
                 session.hold_pushes();
             }
             let is_new = enters && room.accept(session);
-            if enters && session.is_remote() && room.contains(session) {
-                session.set(EnteredRoom(room.clone()));
+            if is_of_other_gate && room.contains(session) {
+                session.with_scratch(|| None, |entered| *entered = Some(EnteredRoom(room.clone())));
             }
             let answered = answer.map(|answer| answer.send(CallOutcome::Done(outcome)));
             if enters && !matches!(answered, Some(Ok(()))) {

@@ -28,6 +28,11 @@ impl<R: PartialEq> SessionRooms<R> {
         self.rooms.iter().rev().find(|(of, _)| **of == *service).map(|(_, room)| room)
     }
 
+    /// The session's rooms of all services.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &R> {
+        self.rooms.iter().map(|(_, room)| room)
+    }
+
     /// Adds a room that the session has entered. Returns the one that it leaves for it.
     pub(crate) fn enter(&mut self, service: &Arc<str>, room: R, has_many: bool) -> Option<R> {
         if self.rooms.iter().any(|(_, entered)| *entered == room) {

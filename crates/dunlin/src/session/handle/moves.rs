@@ -21,27 +21,34 @@ impl Session {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    /// Whether the session has had another gate since this node knows it.
+    pub(crate) fn has_moved(&self) -> bool {
+        self.0.has_moved.load(Ordering::Acquire)
+    }
+
     /// Whether the session cannot move, because this node has values, groups, timers or callbacks of it. The log says which.
     pub(crate) fn must_stay(&self) -> bool {
         let part = self.local_part();
-        if let Some(part) = part {
-            self.app().client_log.kept_session(part, self);
+        if let Some((part, name)) = &part {
+            self.app().client_log.kept_session(part, name, self);
         }
         part.is_some()
     }
 
-    fn local_part(&self) -> Option<&'static str> {
+    /// Any part of the session that the application keeps on this node: its kind, and its type or name.
+    pub(crate) fn local_part(&self) -> Option<(&'static str, String)> {
         let guard = self.state();
         let state = guard.as_ref()?;
-        let has_expiry = state.expiry.as_ref().is_some_and(|expiry| expiry.timer.is_set());
-        if !state.attributes.is_empty() {
-            Some("values")
-        } else if !state.groups.is_empty() {
-            Some("groups")
-        } else if !state.on_close.is_empty() {
-            Some("on_close callbacks")
+        let expiry = state.expiry.as_ref().map(|expiry| &expiry.timer);
+        let values: Vec<&str> = state.attributes.type_names().collect();
+        if !values.is_empty() {
+            Some(("values", values.join(", ")))
+        } else if let Some((closure, _)) = state.on_close.first() {
+            Some(("on_close callbacks", (*closure).to_owned()))
+        } else if let Some(closure) = state.timers.any_work(expiry) {
+            Some(("timers", closure.to_owned()))
         } else {
-            (state.timers.count() > usize::from(has_expiry)).then_some("timers")
+            state.groups.to_vec().iter().find_map(|group| Some(("groups", group.name()?.to_string())))
         }
     }
 
@@ -90,6 +97,7 @@ impl Session {
         let mut out = self.out();
         let waited = out.outbox.total_bytes();
         self.forward_queue(&mut out, &*gate);
+        out.set_detour(None);
         self.count_waiting(&out, waited);
         self.set_home(Home::Gate(gate));
     }
@@ -99,6 +107,24 @@ impl Session {
         self.0.abilities.store(abilities.to_bits(), Ordering::Relaxed);
         let _out = self.out();
         self.set_home(home);
+    }
+
+    /// Sends the pushes of this node through the session's previous gate, as the answers to that gate's calls go, so that they keep their order.
+    pub(crate) fn begin_detour(&self, gate: Arc<dyn RemoteGate>) {
+        let mut out = self.out();
+        if out.detour().is_none() {
+            out.set_detour(Some(gate));
+        }
+    }
+
+    /// All pushes have arrived that took the detour. Those that were held back follow.
+    pub(crate) fn end_detour(&self) {
+        let mut out = self.out();
+        if out.detour().is_some() {
+            out.set_detour(None);
+            drop(out);
+            self.release_pushes();
+        }
     }
 
     /// Notes which requests run at earlier gates, and how many pushes the client misses.
@@ -119,7 +145,7 @@ impl Session {
     /// Takes a packet from a gate that had the session. An answer counts once, and only for a request that runs there.
     pub(crate) fn take_late(&self, packet: Bytes) {
         let Some(request) = answered_request(&packet) else {
-            if self.queue_push(packet, None).1 {
+            if self.queue_push(packet, None, true).1 {
                 self.wake_shard();
             }
             return;

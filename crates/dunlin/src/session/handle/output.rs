@@ -1,7 +1,7 @@
 //! The send queue of a session, and how its end is requested. Any thread adds pushes and answers; the shard that has the connection writes them.
 
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
@@ -28,6 +28,8 @@ struct Rare {
     held: Option<Held>,
     /// Why the session ends. Set once: no push is taken any more, and the shard ends the connection when the queue is empty.
     closing: Option<CloseReason>,
+    /// The previous gate of a session that has just moved here, while the pushes of this node go through it.
+    detour: Option<Arc<dyn RemoteGate>>,
 }
 
 /// Pushes that are held back.
@@ -39,9 +41,16 @@ struct Held {
 }
 
 impl Out {
-    /// Queues a push within `limits`.
-    fn push(&mut self, packet: Bytes, key: Option<u64>, limits: &SendQueue) -> Result<Pushed, Refused> {
-        let held = self.rare.as_mut().and_then(|rare| rare.held.as_mut());
+    /// Queues a push within `limits`. `is_relayed`: another node has sent it, so it is older than all that this one holds back on a detour.
+    fn push(
+        &mut self,
+        packet: Bytes,
+        key: Option<u64>,
+        is_relayed: bool,
+        limits: &SendQueue,
+    ) -> Result<Pushed, Refused> {
+        let rare = self.rare.as_mut().filter(|rare| !is_relayed || rare.detour.is_none());
+        let held = rare.and_then(|rare| rare.held.as_mut());
         let outbox = held.map_or(&mut self.outbox, |held| &mut held.packets);
         match &mut self.resumable {
             Some(resumable) => resumable.push(outbox, packet, key, limits),
@@ -53,13 +62,23 @@ impl Out {
         self.rare.as_ref()?.closing.as_ref()
     }
 
+    pub(super) fn detour(&self) -> Option<&Arc<dyn RemoteGate>> {
+        self.rare.as_ref()?.detour.as_ref()
+    }
+
+    pub(super) fn set_detour(&mut self, gate: Option<Arc<dyn RemoteGate>>) {
+        if gate.is_some() || self.rare.is_some() {
+            self.rare.get_or_insert_default().detour = gate;
+        }
+    }
+
     fn has_held(&self) -> bool {
         self.rare.as_ref().is_some_and(|rare| rare.held.is_some())
     }
 
     fn take_held(&mut self) -> Option<Held> {
         let held = self.rare.as_mut()?.held.take();
-        if self.closing().is_none() {
+        if self.closing().is_none() && self.detour().is_none() {
             self.rare = None;
         }
         held
@@ -68,6 +87,7 @@ impl Out {
     /// Drops all packets.
     pub(super) fn clear(&mut self) {
         self.outbox.clear();
+        self.set_detour(None);
         self.take_held();
     }
 }
@@ -81,6 +101,11 @@ impl Session {
 
     pub(super) fn out(&self) -> MutexGuard<'_, Out> {
         self.0.out.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The previous gate of a session that has just moved here. Calls may still come from there, and pushes go that way.
+    pub(crate) fn detour(&self) -> Option<Arc<dyn RemoteGate>> {
+        self.out().detour().cloned()
     }
 
     /// Queues a push, and wakes the shard unless it was woken before.
@@ -110,11 +135,16 @@ impl Session {
             Ok(None) => return (Ok(Pushed::Queued), false),
             Err(error) => return (Err(error), false),
         };
-        self.queue_push(packet, outgoing.key())
+        self.queue_push(packet, outgoing.key(), outgoing.is_relayed())
     }
 
     /// Queues a push in the form of the client, as [`offer`](Self::offer) does.
-    pub(super) fn queue_push(&self, packet: Bytes, key: Option<u64>) -> (Result<Pushed, PushError>, bool) {
+    pub(super) fn queue_push(
+        &self,
+        packet: Bytes,
+        key: Option<u64>,
+        is_relayed: bool,
+    ) -> (Result<Pushed, PushError>, bool) {
         let app = self.app();
         let mut out = self.out();
         if out.closing().is_some() {
@@ -125,8 +155,12 @@ impl Session {
             gate.forward(self.id(), packet);
             return (Ok(Pushed::Queued), false);
         }
+        if let Some(gate) = out.detour().filter(|_| !is_relayed && !out.has_held()) {
+            gate.forward(self.id(), packet);
+            return (Ok(Pushed::Queued), false);
+        }
         let waited = out.outbox.total_bytes();
-        let result = match out.push(packet, key, &app.gate.send_queue) {
+        let result = match out.push(packet, key, is_relayed, &app.gate.send_queue) {
             Ok(pushed) => {
                 if let Pushed::Displaced { dropped } = pushed {
                     app.stats.pushes_dropped.add(u64::from(dropped));
@@ -216,7 +250,11 @@ impl Session {
     /// overtake them. `None`: all are sent.
     fn take_held(&self) -> Option<Vec<PushContent<'static>>> {
         let mut out = self.out();
-        let held = out.take_held().unwrap_or_default();
+        let mut held = out.take_held().unwrap_or_default();
+        if let Some(gate) = out.detour() {
+            std::iter::from_fn(|| held.packets.pop())
+                .for_each(|queued| gate.forward(self.id(), queued.packet));
+        }
         let waited = out.outbox.total_bytes();
         out.outbox.append_all(held.packets);
         self.count_waiting(&out, waited);
