@@ -1,11 +1,11 @@
-// Makes the book's links right: those that lead out of it go to the repository, and one that leads nowhere fails.
+// Makes the book's links right: those that lead out of it go to the files of the checkout, and one that leads nowhere fails.
 //
-// Usage: node .ci/book.mjs target/book https://github.com/dunlin-rs/dunlin
+// Usage: node .ci/book.mjs target/book
 
-import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 
-const [book, repository] = process.argv.slice(2);
+const [book] = process.argv.slice(2);
 const root = resolve(book);
 // Where the pages came from, as seen from the repository.
 const source = "docs";
@@ -19,16 +19,14 @@ function pages(folder) {
   });
 }
 
-/** The repository's page of a link that leads out of the book, or undefined. mdBook has made `.html` of `.md`. */
+/** The path in the checkout, from the page, of a link that leads out of the book, or undefined. mdBook has made `.html` of `.md`. */
 function outside(page, target) {
   const inSource = relative(root, resolve(dirname(page), target));
   if (!inSource.startsWith("..")) return undefined;
   const path = join(source, inSource);
   const file = path.replace(/\.html$/, ".md");
-  const isThere = existsSync(file) || existsSync(path);
-  if (!isThere) return undefined;
-  const kind = statSync(existsSync(file) ? file : path).isDirectory() ? "tree" : "blob";
-  return `${repository}/${kind}/main/${existsSync(file) ? file : path}`;
+  const found = [file, path].find((candidate) => existsSync(candidate));
+  return found && encodeURI(relative(dirname(page), resolve(found)));
 }
 
 /** Whether a page has the heading that a link names. */

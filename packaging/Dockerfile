@@ -34,7 +34,6 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 FROM scratch
 # `cargo xtask dist` reads the settings from here: one instruction on each line, with lists as JSON.
 LABEL org.opencontainers.image.title="dunlin"
-LABEL org.opencontainers.image.source="https://github.com/dunlin-rs/dunlin"
 LABEL org.opencontainers.image.licenses="MIT OR Apache-2.0"
 COPY --from=build /image/ /
 COPY --from=build --chown=65532:65532 /state/ /var/lib/

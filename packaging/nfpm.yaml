@@ -8,7 +8,6 @@ maintainer: The dunlin contributors
 description: |
   Realtime server for games, chat and collaboration
   Runs nodes that clients connect to over WebSocket and TCP, and has tools for clusters.
-homepage: https://github.com/dunlin-rs/dunlin
 license: MIT OR Apache-2.0
 contents:
   - src: dunlin

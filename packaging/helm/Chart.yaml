@@ -6,6 +6,3 @@ version: 0.1.0
 appVersion: 0.1.0
 # pod-index labels and the sleep of preStop hooks.
 kubeVersion: ">=1.31.0-0"
-home: https://github.com/dunlin-rs/dunlin
-sources:
-  - https://github.com/dunlin-rs/dunlin

@@ -1,7 +1,8 @@
 # Values of the chart. values.schema.json refuses names that are not here.
 
 image:
-  repository: ghcr.io/dunlin-rs/dunlin
+  # Required: the place that you have pushed the image of packaging/Dockerfile to, such as registry.example/dunlin.
+  repository: ""
   # Default: the version of the chart's application.
   tag: ""
 

@@ -52,7 +52,8 @@ format = "json"
 
 {{/* Metadata and spec of the pods. */}}
 {{- define "dunlin.pod" -}}
-{{- $image := printf "%s:%s" .root.Values.image.repository (.root.Values.image.tag | default .root.Chart.AppVersion) }}
+{{- $repository := required "image.repository is required: build packaging/Dockerfile, and push the image to your registry" .root.Values.image.repository }}
+{{- $image := printf "%s:%s" $repository (.root.Values.image.tag | default .root.Chart.AppVersion) }}
 {{- $host := ternary (include "dunlin.voterHost" (dict "root" .root "pod" "$(POD)")) "$(POD_IP)" (eq .role "voter") }}
 metadata:
   labels:
