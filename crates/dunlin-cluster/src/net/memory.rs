@@ -3,6 +3,8 @@
 //! Invariant: faults look like those of a real network. A cut connection transfers nothing until it is healed or its ends close it; a reset one
 //! loses the bytes that were not read yet; an address without a listener refuses connections.
 
+mod registry;
+
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::pin::Pin;

@@ -1,8 +1,6 @@
 //! Several nodes in one process, for tests: links are pipes that a test can interrupt, the registry is in memory, and time can be paused.
 
-mod registry;
-
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +9,6 @@ use dunlin_registry::nodes::key_of;
 use dunlin_registry::{Consistency, MemoryRegistry, RegistryError, RegistryExt as _};
 use tokio::time::{sleep, timeout};
 
-use self::registry::{Cuts, NodeRegistry};
 use crate::app::{App, ConnectError, LocalClient, Node, StartError};
 
 /// Time limit for the nodes to connect with each other.
@@ -39,8 +36,6 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct TestCluster {
     network: MemoryNetwork,
     registry: MemoryRegistry,
-    /// Names of the nodes that do not reach the registry.
-    registry_cuts: Cuts,
     timing: Timing,
     nodes: HashMap<String, (App, Arc<Node>)>,
 }
@@ -58,7 +53,6 @@ impl TestCluster {
         Self {
             network: MemoryNetwork::new(),
             registry: MemoryRegistry::new(),
-            registry_cuts: Cuts::default(),
             timing: Timing::default(),
             nodes: HashMap::new(),
         }
@@ -85,7 +79,7 @@ impl TestCluster {
     /// Not cancel safe, see [`App::start`].
     pub async fn start(&mut self, name: &str, app: App) -> Result<(), StartError> {
         let config = ClusterConfig::new(name, self.network.addr_of(name))
-            .registry(NodeRegistry::new(name, self.registry.clone(), self.registry_cuts.clone()))
+            .registry(self.network.registry_of(name, self.registry.clone()))
             .network(self.network.clone())
             .timing(self.timing);
         let app = app.cluster(config);
@@ -208,12 +202,12 @@ impl TestCluster {
 
     /// Separates a node from the registry, while its links to other nodes work. Its record expires with its lease, and it learns of no changes.
     pub fn cut_registry(&self, name: &str) {
-        self.registry_cuts.send_if_modified(|names| names.insert(name.to_owned()));
+        self.network.cut(name, MemoryNetwork::REGISTRY);
     }
 
     /// Ends [`cut_registry`](Self::cut_registry) for a node.
     pub fn heal_registry(&self, name: &str) {
-        self.registry_cuts.send_if_modified(|names| names.remove(name));
+        self.network.heal_between(name, MemoryNetwork::REGISTRY);
     }
 
     /// Delivers data between two nodes again, including what was sent in the meantime.
@@ -224,6 +218,5 @@ impl TestCluster {
     /// Ends all cuts, also those from the registry. Data that was sent in the meantime is delivered.
     pub fn heal(&self) {
         self.network.heal();
-        self.registry_cuts.send_modify(HashSet::clear);
     }
 }

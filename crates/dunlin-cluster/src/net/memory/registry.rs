@@ -1,38 +1,44 @@
-//! The registry as one node of a test cluster reaches it: a test can separate the node from it.
+//! A registry in memory as one node of a [`MemoryNetwork`] reaches it: a test can separate the node from it.
 
-use std::collections::HashSet;
+use std::future::poll_fn;
+use std::task::Poll;
 use std::time::Duration;
 
 use dunlin_registry::store::{Answered, Event, KeyRange, Operation, RangeAnswer, Revision};
 use dunlin_registry::{Consistency, MemoryRegistry, Registry, RegistryError, Watch, WatchSource};
 use futures_util::future::BoxFuture;
-use tokio::sync::watch;
 use tokio::time::timeout;
+
+use super::MemoryNetwork;
 
 /// How long a request of a separated node waits before it fails.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Names of the nodes that do not reach the registry.
-pub(super) type Cuts = watch::Sender<HashSet<String>>;
+impl MemoryNetwork {
+    /// The name of the registry in [`cut`](Self::cut) and [`heal_between`](Self::heal_between).
+    pub const REGISTRY: &str = "$registry";
 
-/// The registry for one node.
+    /// The registry for the node `name`. While the node is cut from [`REGISTRY`](Self::REGISTRY), its requests fail and the events of its watches wait.
+    #[must_use]
+    pub fn registry_of(&self, name: &str, registry: MemoryRegistry) -> impl Registry + use<> {
+        NodeRegistry { name: name.to_owned(), registry, network: self.clone() }
+    }
+}
+
 #[derive(Debug, Clone)]
-pub(super) struct NodeRegistry {
+struct NodeRegistry {
     name: String,
     registry: MemoryRegistry,
-    cuts: Cuts,
+    network: MemoryNetwork,
 }
 
 impl NodeRegistry {
-    pub(super) fn new(name: &str, registry: MemoryRegistry, cuts: Cuts) -> Self {
-        Self { name: name.to_owned(), registry, cuts }
-    }
-
     async fn healed(&self) {
-        if self.cuts.borrow().contains(&self.name) {
-            // The channel stays open: its sender is in `self`.
-            self.cuts.subscribe().wait_for(|names| !names.contains(&self.name)).await.ok();
-        }
+        poll_fn(|cx| {
+            let is_cut = self.network.is_cut(MemoryNetwork::REGISTRY, &self.name, cx.waker());
+            if is_cut { Poll::Pending } else { Poll::Ready(()) }
+        })
+        .await;
     }
 
     async fn reach(&self) -> Result<&MemoryRegistry, RegistryError> {
