@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use dunlin_files::UsedCertificate;
 use dunlin_wire::ClientConfig;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -166,9 +167,17 @@ impl Node {
     ///
     /// Dropped early, the client is disconnected.
     pub async fn connect_with(&self, config: ClientConfig) -> Result<LocalClient, ConnectError> {
-        let pipe =
-            self.parts.connector.as_ref().and_then(MemoryConnector::connect).ok_or(ConnectError::Closed)?;
-        LocalClient::connect(pipe, config, self.shared().serializer.clone()).await
+        LocalClient::connect(self.connect_stream()?, config, self.shared().serializer.clone()).await
+    }
+
+    /// Opens a connection inside the process, without a handshake; only for an application started by [`App::local`](crate::App::local). With
+    /// `ClientBuilder::dial_with` of `dunlin-client`, a test has a client that reconnects and resumes its session on paused time.
+    ///
+    /// # Errors
+    ///
+    /// [`ConnectError::Closed`] when the application serves sockets or is stopping.
+    pub fn connect_stream(&self) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>, ConnectError> {
+        self.parts.connector.as_ref().and_then(MemoryConnector::connect).ok_or(ConnectError::Closed)
     }
 
     /// A connection inside the process, for tests with clients of their own.

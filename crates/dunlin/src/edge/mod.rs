@@ -36,7 +36,9 @@ pub(crate) use inbox::Inbox;
 #[cfg(feature = "cluster")]
 pub(crate) use inbox::ShardMessage;
 pub(crate) use key::SlotKey;
-pub(crate) use memory::{MemoryConnector, MemoryNet, MemoryPipe};
+#[cfg(test)]
+pub(crate) use memory::MemoryPipe;
+pub(crate) use memory::{MemoryConnector, MemoryNet};
 pub(crate) use output::Output;
 pub(crate) use pending::{Outcome, run_until};
 #[cfg(feature = "cluster")]

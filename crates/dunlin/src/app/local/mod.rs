@@ -12,10 +12,10 @@ use bytes::Bytes;
 use dunlin_client::{Client, CloseReason, Pushes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Mutex;
 
 pub use self::error::{CallError, ConnectError, ExpectError};
-use crate::edge::MemoryPipe;
 use crate::event::Event;
 use crate::serializer::SerializerKind;
 
@@ -76,7 +76,7 @@ pub struct LocalClient {
 impl LocalClient {
     /// Performs the handshake over `pipe`.
     pub(super) async fn connect(
-        pipe: MemoryPipe,
+        pipe: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         config: dunlin_wire::ClientConfig,
         serializer: SerializerKind,
     ) -> Result<Self, ConnectError> {
