@@ -4,11 +4,12 @@
 //! Both ends send [`Hello`] first, and [`Altered`], [`Ping`] and [`Pong`]. `docs/protocol/cluster.md` describes the protocol.
 //!
 //! Frames about logins are in `frame/logins.rs`, those about sessions that move to another gate in `frame/handover.rs`, those about rooms in `frame/rooms.rs`,
-//! and those about the keys of calls in `frame/keys.rs`.
+//! those about the keys of calls in `frame/keys.rs`, and those with which a link continues the one before in `frame/replay.rs`.
 
 mod handover;
 mod keys;
 mod logins;
+mod replay;
 mod rooms;
 
 use bytes::{Buf as _, Bytes};
@@ -23,6 +24,7 @@ pub use self::logins::{
     Bind, BindResult, BindStatus, Check, Displace, Displaced, Login, LoginResult, LoginStatus, Logout,
     Owners, PartitionSum, Report, ToUser, ToUserResult,
 };
+pub use self::replay::{Gap, Parting, Position};
 pub use self::rooms::{
     Address, Carried, Carry, Find, FindMode, Found, FoundStatus, Hosted, HostedRoom, List, Listed, Open,
     Opened, RoomState, Shut, StayState,
@@ -70,7 +72,7 @@ pub struct Frame {
     /// The message. `None` means a type from a newer version; it is ignored.
     #[prost(
         oneof = "Said",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62"
     )]
     pub said: Option<Said>,
 }
@@ -195,6 +197,15 @@ pub enum Said {
     /// Keys of calls, with the node that keeps them.
     #[prost(message, tag = "56")]
     Keys(Keys),
+    /// A place in the sequence of replayed frames.
+    #[prost(message, tag = "60")]
+    Position(Position),
+    /// Sessions have missed something.
+    #[prost(message, tag = "61")]
+    Gap(Gap),
+    /// The sender stops in order.
+    #[prost(message, tag = "62")]
+    Parting(Parting),
 }
 
 impl From<Said> for Frame {
@@ -217,6 +228,7 @@ said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, Bind
 said!(Claim, Claimed, Installed, Late, Rehome, Revoke);
 said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, Carried, List, Listed);
 said!(ClaimKey, KeyClaimed, Keys);
+said!(Position, Gap, Parting);
 
 impl Frame {
     /// Approximate size on a link in bytes.
@@ -231,6 +243,7 @@ impl Frame {
             },
             Some(Said::Push(push)) => push.route.len() + push.body.len() + 8 * push.sessions.len(),
             Some(Said::Alive(alive)) => 8 * alive.sessions.len(),
+            Some(Said::Gap(gap)) => 8 * gap.sessions.len(),
             Some(Said::Close(close)) => close.reason.len(),
             Some(Said::Altered(altered)) => altered.attributes.as_ref().map_or(0, Bytes::len),
             Some(Said::Ended(ended)) => ended.detail.len(),
@@ -266,7 +279,9 @@ impl Frame {
                 | Said::LoginResult(_)
                 | Said::Installed(_)
                 | Said::ClaimKey(_)
-                | Said::KeyClaimed(_),
+                | Said::KeyClaimed(_)
+                | Said::Position(_)
+                | Said::Parting(_),
             )
             | None => 0,
         };
@@ -301,6 +316,24 @@ impl Frame {
                     | Said::List(_)
                     | Said::Listed(_)
                     | Said::Keys(_)
+                    | Said::Gap(_)
+            )
+        )
+    }
+
+    /// Whether the node that was dialed sends the frame again on the next link unless it has arrived. Both ends count these frames, so all versions have to
+    /// agree on this list.
+    #[must_use]
+    pub const fn is_replayed(&self) -> bool {
+        matches!(
+            self.said,
+            Some(
+                Said::Push(_)
+                    | Said::Close(_)
+                    | Said::Late(_)
+                    | Said::RoomState(_)
+                    | Said::Gap(_)
+                    | Said::Parting(_)
             )
         )
     }
