@@ -34,9 +34,12 @@ impl GateLink {
         nodes.is_some_and(|nodes| nodes.get(self.node()).is_some_and(|node| node.can(feature)))
     }
 
-    /// Whether the gate has a directory of logins.
+    /// Whether the gate has a directory of logins. One without a record is taken to have the settings of this node: its sessions would otherwise be bound
+    /// without a login while it cannot reach the registry.
     pub(super) fn has_logins(&self) -> bool {
-        self.can(NodeRecord::DIRECTORY)
+        let is_listed =
+            || self.app().cluster.get().is_some_and(|host| host.nodes().get(self.node()).is_some());
+        self.can(NodeRecord::DIRECTORY) || (self.app().logins.is_some() && !is_listed())
     }
 
     /// Asks the gate to log its session in, and waits for the result.

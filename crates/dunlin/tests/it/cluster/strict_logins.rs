@@ -158,3 +158,22 @@ async fn nodes_that_are_cut_off_give_no_token_after_the_others_have_replaced_the
     sleep(Duration::from_secs(15)).await;
     assert_eq!((world.log_in("near gate").await, world.log_in("far gate").await), (USERS, USERS));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_owner_gives_no_token_while_a_registered_gate_can_still_ask_the_previous_one() {
+    let mut world = World::new().await;
+    // Both nodes keep their links, and their leases for some seconds.
+    world.is_cut.send_replace(true);
+    let late = world.app("late");
+    let starting = late.local();
+    let logging_in = async {
+        for _ in 0..6 {
+            sleep(Duration::from_millis(100)).await;
+            world.log_in("near gate").await;
+            world.log_in("far gate").await;
+        }
+    };
+    tokio::join!(starting, logging_in).0.unwrap();
+    sleep(Duration::from_secs(8)).await;
+    assert_eq!((world.log_in("near gate").await, world.log_in("far gate").await), (USERS, 0));
+}
