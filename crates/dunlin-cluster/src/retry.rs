@@ -49,7 +49,7 @@ mod tests {
             attempts.set(attempts.get() + 1);
             std::future::ready(if attempts.get() < 3 { Err("temporary") } else { Err::<(), _>("permanent") })
         };
-        let begin = tokio::time::Instant::now();
+        let begin = Instant::now();
         assert_eq!(retry(request, |error| *error == "temporary").await, Err("permanent"));
         assert_eq!((attempts.get(), begin.elapsed()), (3, 2 * ANNOUNCE_PAUSE));
     }

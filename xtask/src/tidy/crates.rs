@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 33] = [
+const ARROWS: [Arrows; 34] = [
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
     Arrows::of("dunlin-ids", &[], &[]),
@@ -133,8 +133,12 @@ const ARROWS: [Arrows; 33] = [
     Arrows::of("dunlin-probe", &["dunlin", "dunlin-registry", "dunlin-wire"], &[]),
     Arrows::of("dunlin-sim", &["dunlin-cluster", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry"], &[]),
     Arrows::of("dunlin-ui-tests", &[], &["dunlin"]),
-    Arrows::of("xtask", &[], &[]),
+    Arrows::of(TEST_PORTS, &[], &[]),
+    Arrows::of("xtask", &[TEST_PORTS], &[]),
 ];
+
+/// The crate that the tests of all others may use.
+const TEST_PORTS: &str = "dunlin-test-ports";
 
 /// Dependencies that a crate under `examples` may have.
 const EXAMPLE: Arrows =
@@ -178,7 +182,8 @@ impl Arrows {
 
     fn allow(&self, arrow: &Arrow) -> bool {
         let allowed = |list: &[&str]| list.contains(&arrow.to.as_str());
-        allowed(self.to) || (arrow.kind == DependencyKind::Development && allowed(self.to_in_tests))
+        let is_for_tests = allowed(self.to_in_tests) || arrow.to == TEST_PORTS;
+        allowed(self.to) || (arrow.kind == DependencyKind::Development && is_for_tests)
     }
 }
 

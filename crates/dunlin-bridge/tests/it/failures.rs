@@ -56,9 +56,7 @@ async fn hanging_application_costs_its_callers_the_timeout_and_others_no_time() 
 
 #[tokio::test]
 async fn circuit_opens_after_ten_failures_and_closes_when_the_application_is_back() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let addr = listener.local_addr().unwrap();
-    drop(listener);
+    let addr = dunlin_test_ports::reserve().unwrap();
     let app = WebApp::own(addr);
     let gate = app.gate();
     let client = gate.connect().await.unwrap();

@@ -147,7 +147,7 @@ mod tests {
 
     /// A node that is the only voter.
     async fn voter(dir: &Path) -> (Node, String) {
-        let addr = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let addr = dunlin_test_ports::reserve().unwrap();
         (start(dir, &addr.to_string()).await, format!("http://{addr}"))
     }
 

@@ -144,7 +144,7 @@ mod tests {
         let dir = certificates();
         let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
         let tls = TlsConfig::new(path("ca.pem"), path("node.pem"), path("node.key"));
-        let addr = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let addr = dunlin_test_ports::reserve().unwrap();
         let url = format!("https://{addr}");
         let cluster = ClusterConfig::new("alone", addr.to_string())
             .voters([(1, url.as_str())])

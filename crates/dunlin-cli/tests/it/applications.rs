@@ -115,8 +115,7 @@ impl Node {
     fn serve(settings: impl FnOnce(&dyn Fn(&str) -> String, u16) -> Vec<String>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let file = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-        let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let ports = listeners.map(|listener| listener.local_addr().unwrap().port());
+        let ports = [(); 3].map(|()| dunlin_test_ports::reserve().unwrap().port());
         fs::write(file("token"), "0123456789-abcdefghijk").unwrap();
         let mut all = vec![
             format!("clients.listen=127.0.0.1:{}", ports[0]),
@@ -228,7 +227,7 @@ async fn run_with_every_kind_of_secret_shows_none() {
 async fn trace_of_a_call_goes_on_in_the_application() {
     let application = Application::start();
     // No collector listens there.
-    let unused = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let unused = dunlin_test_ports::reserve().unwrap();
     let node = Node::start(&application, &[&format!("log.traces=http://{unused}")]);
     let ann = client(&node).connect().await.unwrap();
     assert_eq!(ann.request::<_, String>("Chat.say", &"hello").await.unwrap(), "ok");

@@ -1,6 +1,5 @@
 //! `dunlin health` with a node that runs, and after it has stopped.
 
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -25,7 +24,7 @@ fn serve(settings: &[&str]) -> Child {
 
 #[test]
 fn a_node_is_healthy_from_its_start_to_its_stop() {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = dunlin_test_ports::reserve().unwrap().port();
     // A container listens on all addresses; the check connects to the loopback.
     let dir = tempfile::tempdir().unwrap();
     let token = dir.path().join("token");

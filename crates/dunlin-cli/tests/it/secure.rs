@@ -23,7 +23,7 @@ fn stdout(output: &Output) -> &str {
 /// Starts a node with TLS for nodes and clients, as a cluster of its own.
 async fn node(dir: &Path) -> (Node, String) {
     let file = |name: &str| dir.join(name);
-    let addr = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let addr = dunlin_test_ports::reserve().unwrap().to_string();
     let url = format!("https://{addr}");
     let cluster = ClusterConfig::new("alone", addr)
         .voters([(1, url.as_str())])

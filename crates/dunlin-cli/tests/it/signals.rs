@@ -1,7 +1,7 @@
 //! Signals to nodes that are starting, that have a blocked log, or that reload their settings.
 
 use std::io::{BufRead as _, BufReader, PipeReader, PipeWriter, Write as _, pipe};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -11,11 +11,6 @@ use rustix::process::{Pid, Signal, kill_process};
 
 /// More than a process needs to start and to end on a busy machine, and less than it waits for its voters.
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Returns a free port.
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
 
 fn command(settings: &[String], log: Stdio) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_dunlin"));
@@ -59,7 +54,8 @@ fn full_pipe() -> (PipeReader, PipeWriter) {
 
 #[test]
 fn a_starting_node_stops_at_the_first_signal_and_ignores_a_hangup() {
-    let (admin, voter) = (free_port(), free_port());
+    let (admin, voter) =
+        (dunlin_test_ports::reserve().unwrap().port(), dunlin_test_ports::reserve().unwrap().port());
     let settings = [
         format!("admin.listen=127.0.0.1:{admin}"),
         "clients.listen=127.0.0.1:0".to_owned(),
@@ -79,7 +75,7 @@ fn a_starting_node_stops_at_the_first_signal_and_ignores_a_hangup() {
 #[test]
 fn a_node_with_a_blocked_log_serves_and_stops_in_time() {
     let (_reader, log) = full_pipe();
-    let clients = free_port();
+    let clients = dunlin_test_ports::reserve().unwrap().port();
     let settings = [format!("clients.listen=127.0.0.1:{clients}"), "admin.listen=off".to_owned()];
     let mut node = command(&settings, log.into()).spawn().unwrap();
     await_port(&mut node, clients);

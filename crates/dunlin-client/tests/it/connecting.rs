@@ -108,9 +108,7 @@ async fn refused_upgrade_has_the_status() {
 
 #[tokio::test]
 async fn closed_port_is_an_error() {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
+    let address = dunlin_test_ports::reserve().unwrap();
     let error = Client::connect(&format!("tcp://{address}")).await.unwrap_err();
     assert!(matches!(error, ConnectError::Tcp { .. }) && error.is_retryable(), "{error:?}");
 }

@@ -12,10 +12,9 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 
 use crate::rig::{Node, Rig, until};
 
-/// Addresses that were free a moment ago.
+/// Addresses for voters, which know each other before they start.
 pub(crate) fn addrs<const N: usize>() -> [String; N] {
-    let listeners = [(); N].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| listener.local_addr().unwrap().to_string())
+    [(); N].map(|()| dunlin_test_ports::reserve().unwrap().to_string())
 }
 
 pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);

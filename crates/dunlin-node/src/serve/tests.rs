@@ -40,8 +40,7 @@ async fn a_node_runs_the_services_of_its_program_and_limits_calls_by_its_setting
 async fn a_single_voter_has_a_quorum_and_restarts_from_its_directory() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().to_str().unwrap();
-    // The kernel does not assign the port again while the test runs.
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let port = dunlin_test_ports::reserve().unwrap();
     let (listen, url) = (port.to_string(), format!("http://{port}"));
     let set = [
         ("cluster.listen", &*listen),

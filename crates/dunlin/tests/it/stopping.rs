@@ -317,7 +317,9 @@ async fn a_stop_sends_away_packets_only_to_clients_that_support_them() {
 
 #[tokio::test]
 async fn a_client_reconnects_by_itself_after_an_away_packet() {
-    let (node, addr) = serve(echo().configure(|gate| gate.drain_window = Duration::ZERO)).await;
+    let addr = dunlin_test_ports::reserve().unwrap();
+    let node =
+        echo().configure(|gate| gate.drain_window = Duration::ZERO).listen(addr).start().await.unwrap();
     let policy = dunlin_client::Reconnect::full_jitter(Duration::from_millis(10), Duration::from_millis(100));
     let builder = dunlin_client::Client::builder(&format!("ws://{addr}")).reconnect(policy);
     let client = builder.connect().await.unwrap();

@@ -1,6 +1,5 @@
 //! Health of a node in a cluster: its voter, and the services of other nodes.
 
-use std::net::TcpListener;
 use std::time::Duration;
 
 use dunlin::{App, ClusterConfig, Node, NotReady, ServeError, StartError, TestCluster, Timing, VoterConfig};
@@ -10,15 +9,10 @@ use tokio::net::TcpStream;
 use crate::health::ECHO_TIME;
 use crate::support::{PATIENCE, echo};
 
-/// A port that is free now.
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 /// A node that is its own only voter, and the directory of that.
 async fn lone_voter() -> (Node, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
-    let addr = format!("127.0.0.1:{}", free_port());
+    let addr = dunlin_test_ports::reserve().unwrap().to_string();
     let voter = VoterConfig { tick: Duration::from_millis(10), ..VoterConfig::new(1, dir.path()) };
     let url = format!("http://{addr}");
     let cluster = ClusterConfig::new("alone", addr).voters([(1, &*url)]).voter(voter);
@@ -92,7 +86,8 @@ async fn a_service_that_the_gate_has_itself_need_not_be_reached() {
 
 #[tokio::test]
 async fn a_gate_that_waits_for_its_cluster_takes_no_clients_and_names_the_voter_it_cannot_reach() {
-    let (clients, voter) = (free_port(), free_port());
+    let (clients, voter) =
+        (dunlin_test_ports::reserve().unwrap().port(), dunlin_test_ports::reserve().unwrap().port());
     let url = format!("http://127.0.0.1:{voter}");
     let timing = Timing { join_timeout: Duration::from_secs(1), ..Timing::default() };
     let cluster = ClusterConfig::new("gate", "127.0.0.1:0").voters([(1, &*url)]).timing(timing);
