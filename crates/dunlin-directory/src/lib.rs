@@ -11,7 +11,7 @@
 //! This crate has only state machines, without IO, clock or randomness. [`Directory`], [`RoomDirectory`] and [`KeyDirectory`] are one node each. Their user delivers their
 //! messages in order, reports links, and ends the sessions and rooms that they name.
 //!
-//! - `placement.rs`: partitions, views, and the owner of each partition. `proposal.rs`: when a node proposes a new view.
+//! - `placement.rs`: partitions, views, and the owner of each partition. `proposal.rs`: when a node proposes a new view. `raise.rs`: a view above stored tokens.
 //! - `tenure.rs`: the partitions of an owner. `reporters.rs`: which nodes have reported what they have in them.
 //! - `rooms.rs` and its folder: rooms. `keys.rs` and its folder: keys of calls.
 //! - `local_logins.rs`: the logins of a node's own sessions. `owner.rs` and its folder: the logins that a node decides on.
@@ -29,6 +29,7 @@ mod message;
 mod owner;
 mod placement;
 mod proposal;
+mod raise;
 mod reporters;
 mod rooms;
 mod sums;
@@ -41,6 +42,7 @@ pub use login::{Login, LoginId, LoginKey, LoginOptions, Outcome, Time};
 pub use message::{Check, LoginRequest, LoginResult, LoginStatus, Message, Report, ReportEntry};
 pub use placement::{Partition, Placement, View};
 pub use proposal::Proposer;
+pub use raise::Raise;
 pub use rooms::{
     Carried, Carry, Find, FindMode, Found, HostOffer, Hosted, HostedRoom, Hosts, ListMessage, Listed,
     ListedRoom, OpenError, RoomChange, RoomDirectory, RoomError, RoomId, RoomKey, RoomList, RoomLists,

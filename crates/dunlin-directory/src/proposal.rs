@@ -1,6 +1,9 @@
 //! When a node proposes a new view.
 //!
 //! Every node may propose one. The registry accepts the first proposal after a view, because a proposal names the revision of the view that it replaces.
+//!
+//! The number of a view is the upper half of its tokens, so it must grow even if the registry was restored from a backup. A node that has seen the view
+//! change continues with the next number. Any other node may have read a restored view, and continues with the time at which it has started.
 
 use std::time::Duration;
 
@@ -18,6 +21,10 @@ pub struct Proposer {
     registered: View,
     /// The greatest number of a view seen so far. The registry has a smaller one after it was restored from a backup.
     seen: u64,
+    /// Whether the registry was read.
+    has_read: bool,
+    /// Whether a view was written after that.
+    has_seen_change: bool,
     due: Option<Time>,
 }
 
@@ -33,7 +40,8 @@ impl Proposer {
 
     /// Takes the view in the registry; the default when there is none.
     pub fn handle_registered(&mut self, now: Time, view: &View, jitter: Duration) {
-        self.seen = self.seen.max(view.number);
+        self.has_seen_change |= self.has_read && view.number > self.seen;
+        (self.has_read, self.seen) = (true, self.seen.max(view.number));
         if self.registered != *view {
             self.registered = view.clone();
             self.due = None;
@@ -47,11 +55,12 @@ impl Proposer {
         self.due
     }
 
-    /// The view to propose now. If the registry refuses it, it is proposed again later. `first` is the number for the very first view.
+    /// The view to propose now. If the registry refuses it, it is proposed again later. `first` is the start of this node as Unix time in
+    /// milliseconds.
     pub fn poll(&mut self, now: Time, first: u64) -> Option<View> {
         self.due.filter(|due| *due <= now)?;
         self.due = Some(now + VIEW_PAUSE * 5);
-        let number = if self.seen == 0 { first.max(1) } else { self.seen + 1 };
+        let number = self.seen.saturating_add(1).max(if self.has_seen_change { 0 } else { first });
         Some(View { number, nodes: self.candidates.clone() })
     }
 
@@ -60,8 +69,15 @@ impl Proposer {
         if is_current || self.candidates.is_empty() {
             self.due = None;
         } else if self.due.is_none() {
-            self.due = Some(now + VIEW_PAUSE + jitter);
+            self.due = Some(now + self.pause() + jitter);
         }
+    }
+
+    /// A node that joins lets the present owners propose first: after a gap in the numbers all nodes have to report everything again.
+    fn pause(&self) -> Duration {
+        let owners = self.candidates.iter().filter(|node| self.registered.nodes.contains(node)).count();
+        let joins = !self.has_seen_change && (1..self.candidates.len()).contains(&owners);
+        if joins { VIEW_PAUSE * 3 } else { VIEW_PAUSE }
     }
 }
 
@@ -93,9 +109,28 @@ mod tests {
     fn the_view_of_a_restored_registry_is_replaced_by_one_with_a_greater_number() {
         let mut proposer = Proposer::default();
         proposer.handle_candidates(Time::ZERO, &[ONE], JITTER);
+        proposer.handle_registered(Time::ZERO, &View::default(), JITTER);
         proposer.handle_registered(Time::ZERO, &View { number: 9, nodes: vec![ONE] }, JITTER);
         assert_eq!(proposer.next_timeout(), None);
         proposer.handle_registered(Time::ZERO, &View { number: 4, nodes: vec![ONE] }, JITTER);
         assert_eq!(proposer.poll(Time::from_secs(1), 70), Some(View { number: 10, nodes: vec![ONE] }));
+    }
+
+    #[test]
+    fn a_node_that_has_started_after_a_restore_continues_with_its_clock() {
+        for (clock, number) in [(70, 70), (3, 5)] {
+            let mut proposer = Proposer::default();
+            proposer.handle_candidates(Time::ZERO, &[TWO], JITTER);
+            proposer.handle_registered(Time::ZERO, &View { number: 4, nodes: vec![ONE] }, JITTER);
+            assert_eq!(proposer.poll(Time::from_millis(250), clock), Some(View { number, nodes: vec![TWO] }));
+        }
+    }
+
+    #[test]
+    fn a_node_that_joins_proposes_after_the_present_owners() {
+        let mut proposer = Proposer::default();
+        proposer.handle_candidates(Time::ZERO, &[ONE, TWO], JITTER);
+        proposer.handle_registered(Time::ZERO, &View { number: 4, nodes: vec![ONE] }, JITTER);
+        assert!(proposer.next_timeout() > Some(VIEW_PAUSE + Duration::from_millis(200)));
     }
 }

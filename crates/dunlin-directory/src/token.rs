@@ -29,6 +29,13 @@ macro_rules! token {
                 Self(bytes)
             }
 
+            /// Number of the view in which it was given.
+            #[must_use]
+            pub const fn view(self) -> u64 {
+                let [a, b, c, d, e, f, g, h, ..] = self.0;
+                u64::from_be_bytes([a, b, c, d, e, f, g, h])
+            }
+
             /// The least token that is greater.
             pub(crate) const fn next(self) -> Self {
                 Self(u128::from_be_bytes(self.0).saturating_add(1).to_be_bytes())
@@ -63,14 +70,6 @@ token! {
     /// After a network split there may be two rooms with one key for a moment. A database that keeps the greatest token refuses what the earlier
     /// room still writes: `UPDATE .. WHERE room_token <= $1`. As text it is 32 hexadecimal digits, which sort like the tokens.
     RoomToken
-}
-
-impl RoomToken {
-    /// The view in which it was given.
-    pub(crate) const fn view(self) -> u64 {
-        let [a, b, c, d, e, f, g, h, ..] = self.0;
-        u64::from_be_bytes([a, b, c, d, e, f, g, h])
-    }
 }
 
 #[cfg(test)]
