@@ -100,7 +100,7 @@ impl RoomDirectory {
     pub fn handle_begun(&mut self, now: Time, room: &RoomId, has_begun: bool) {
         self.now = now;
         if !has_begun {
-            self.host.handle_ended(now, room);
+            self.host.handle_not_begun(now, room);
         }
         self.mover.answer(room, has_begun);
     }

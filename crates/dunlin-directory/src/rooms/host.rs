@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use dunlin_ids::NodeId;
 
+use super::ended::{self, Ended};
 use super::finder::Finder;
 use super::lease::{Lease, Period};
 use super::message::{
@@ -32,6 +33,7 @@ pub(super) struct Host {
     /// Nodes to which this one has a link, itself included.
     linked: BTreeSet<NodeId>,
     rooms: BTreeMap<RoomKey, Room>,
+    ended: Ended,
     /// Services with strict rooms.
     strict: BTreeSet<Arc<str>>,
     lease: Lease,
@@ -43,7 +45,7 @@ pub(super) struct Host {
     pub(super) out: VecDeque<RoomOutput>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 struct Room {
     token: RoomToken,
     /// The owner that waits until the room is open.
@@ -63,6 +65,7 @@ impl Host {
             placement: Arc::default(),
             linked: BTreeSet::from([node]),
             rooms: BTreeMap::new(),
+            ended: Ended::default(),
             strict: BTreeSet::new(),
             lease: Lease::default(),
             early: None,
@@ -186,26 +189,36 @@ impl Host {
             let room = Room { token: id.token, opener: None, is_called: true, confirmed: None, next: None };
             self.rooms.insert(id.key.clone(), room);
         } else {
-            self.report_end(id);
+            self.report_end(id, false);
         }
         is_free
     }
 
+    /// A room that has moved here could not begin, so its first host may keep it.
+    pub(super) fn handle_not_begun(&mut self, now: Time, id: &RoomId) {
+        if let Some(room) = self.room_mut(id) {
+            room.is_called = false;
+        }
+        self.handle_ended(now, id);
+    }
+
     /// A room has ended.
     pub(super) fn handle_ended(&mut self, now: Time, id: &RoomId) {
-        if self.rooms.get(&id.key).is_none_or(|room| room.token != id.token) {
-            return;
+        let Some(Room { is_called, next, .. }) = self.room_mut(id).map(|room| *room) else { return };
+        self.rooms.remove(&id.key);
+        if is_called {
+            self.ended.add(id);
         }
-        let next = self.rooms.remove(&id.key).and_then(|room| room.next);
-        self.report_end(id);
+        self.report_end(id, is_called);
         if let Some((token, opener)) = next {
             self.handle_open(now, opener, RoomId { key: id.key.clone(), token });
         }
     }
 
-    fn report_end(&mut self, id: &RoomId) {
+    fn report_end(&mut self, id: &RoomId, has_run: bool) {
         if let Some(owner) = self.placement.owner(id.key.partition()) {
-            let rooms = vec![HostedRoom { room: id.clone(), is_ended: true }];
+            let [running, ended] = ended::reported(id.clone());
+            let rooms = if has_run { vec![running, ended] } else { vec![ended] };
             self.send(owner, RoomMessage::Hosted(Hosted { rooms, ..self.hosted() }));
         }
     }
@@ -291,7 +304,11 @@ impl Host {
         let is_meant =
             |partition: Partition| self.placement.owner(partition) == Some(owner) && is_meant(partition);
         let rooms = self.rooms().filter(|id| is_meant(id.key.partition()));
-        let rooms: Vec<HostedRoom> = rooms.map(|room| HostedRoom { room, is_ended: false }).collect();
+        let rooms = rooms.map(|room| HostedRoom { room, is_ended: false });
+        // These come first, so that both entries of a room are in one message.
+        const { assert!(REPORT_ROOMS_MAX.is_multiple_of(2)) };
+        let ended = self.ended.rooms().filter(|id| is_meant(id.key.partition())).flat_map(ended::reported);
+        let rooms: Vec<HostedRoom> = ended.chain(rooms).collect();
         let mut partitions: Vec<Partition> =
             Partition::all().filter(|partition| is_meant(*partition)).collect();
         let mut chunks = rooms.chunks(REPORT_ROOMS_MAX).peekable();

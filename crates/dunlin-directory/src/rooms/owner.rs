@@ -12,7 +12,10 @@ use std::sync::Arc;
 
 use dunlin_ids::NodeId;
 
-use super::message::{Find, FindMode, Found, Hosted, Hosts, OpenError, RoomId, RoomKey, RoomMessage};
+use super::ended::Ended;
+use super::message::{
+    Find, FindMode, Found, Hosted, HostedRoom, Hosts, OpenError, RoomId, RoomKey, RoomMessage,
+};
 use crate::limits::{HOST_WAIT, OPEN_TIMEOUT, VIEW_WAIT};
 use crate::login::Time;
 use crate::placement::{Partition, Placement, mix};
@@ -25,6 +28,7 @@ pub(super) struct Owner {
     tenure: Tenure<HostData>,
     hosts: Arc<Hosts>,
     entries: BTreeMap<Partition, BTreeMap<RoomKey, Entry>>,
+    ended: Ended,
     /// Partitions of which hosts have sent rooms for a view that this node does not have yet, with that view.
     early: BTreeMap<Partition, u64>,
     /// Requests that wait for a view, for reports or for a host.
@@ -118,6 +122,7 @@ impl Owner {
             tenure: Tenure::new(node),
             hosts: Arc::default(),
             entries: BTreeMap::new(),
+            ended: Ended::default(),
             early: BTreeMap::new(),
             waiting: Vec::new(),
             waiting_until: None,
@@ -201,7 +206,10 @@ impl Owner {
         let Hosted { view, load, rooms, is_last, .. } = hosted;
         let data = &mut self.tenure.reporters.get_mut(host).data;
         (data.load, data.given) = (load, 0);
-        for room in rooms {
+        let mut rooms = rooms.into_iter().peekable();
+        while let Some(room) = rooms.next() {
+            let is_its_end = |next: &HostedRoom| !room.is_ended && next.is_ended && next.room == room.room;
+            let has_run = rooms.next_if(is_its_end).is_some();
             let partition = room.room.key.partition();
             let is_early = view > self.tenure.view();
             if is_early {
@@ -209,7 +217,9 @@ impl Owner {
             }
             if is_early || self.tenure.owns(partition) {
                 self.tenure.reporters.get_mut(host).data.unconfirmed.remove(&room.room);
-                if room.is_ended {
+                if has_run {
+                    self.handle_run(now, host, &room.room);
+                } else if room.is_ended {
                     self.handle_ended(now, host, &room.room);
                 } else {
                     self.handle_room(host, room.room);
@@ -417,6 +427,7 @@ impl Owner {
     /// Takes a room that a host has. Of two rooms with one key, the one with the greater token stays.
     fn handle_room(&mut self, host: NodeId, id: RoomId) {
         self.newest = self.newest.max(id.token);
+        self.shut_if_replaced(host, &id.key, id.token);
         match self.entry(&id.key).map(|entry| entry.token) {
             Some(token) if token == id.token => return self.settle(&id.key),
             Some(token) if token > id.token => return self.out.push_back((host, RoomMessage::Shut(id))),
@@ -427,6 +438,26 @@ impl Owner {
         let entry = Entry { opening, ..Entry::of(host, id.token) };
         self.entries.entry(id.key.partition()).or_default().insert(id.key.clone(), entry);
         self.settle(&id.key);
+    }
+
+    /// Takes a room that has run and ended. It has replaced all earlier rooms with its key.
+    fn handle_run(&mut self, now: Time, host: NodeId, id: &RoomId) {
+        self.newest = self.newest.max(id.token);
+        self.ended.add(id);
+        self.handle_ended(now, host, id);
+        // The entry of an earlier room stays until that has ended, so that no third one runs beside it.
+        if let Some((host, token)) = self.entry(&id.key).map(|entry| (entry.host, entry.token)) {
+            self.shut_if_replaced(host, &id.key, token);
+        }
+    }
+
+    /// Asks a host to end its room if a later one with its key has ended. Returns whether that is so.
+    fn shut_if_replaced(&mut self, host: NodeId, key: &RoomKey, token: RoomToken) -> bool {
+        let is_replaced = self.ended.has_later(key, token);
+        if is_replaced {
+            self.out.push_back((host, RoomMessage::Shut(RoomId { key: key.clone(), token })));
+        }
+        is_replaced
     }
 
     fn handle_ended(&mut self, now: Time, host: NodeId, id: &RoomId) {

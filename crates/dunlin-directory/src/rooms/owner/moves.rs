@@ -13,6 +13,12 @@ impl Owner {
     pub(super) fn decide_for_host(&mut self, host: NodeId, key: &RoomKey, mode: FindMode) -> Found {
         match mode {
             FindMode::Move(token) => self.select_next(host, key, token),
+            FindMode::Keep(token) | FindMode::Confirm(token)
+                if self.entry(key).is_none_or(|entry| entry.token == token)
+                    && self.shut_if_replaced(host, key, token) =>
+            {
+                Found::Unavailable
+            }
             FindMode::Keep(token) => {
                 // Without an entry no other host has a room with this key: all have reported theirs.
                 let entries = self.entries.entry(key.partition()).or_default();
