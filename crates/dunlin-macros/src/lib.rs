@@ -46,6 +46,8 @@ use proc_macro::TokenStream;
 /// | `idle = "5m"` | time after which a room without members and calls ends | `"30s"` |
 /// | `many` | a session may be in several rooms of the service | entering a room leaves the previous one |
 /// | `moves` | a room moves to another node when its node stops; its type has `Serialize` and `Deserialize` of serde | it ends |
+/// | `saved = "10s"` | a room is stored that often, and outlives its node; its type has `Serialize` and `Deserialize` | it ends |
+/// | `version = 2, migrate = Self::migrate` | the version of the type, and the function that converts rooms of earlier ones, see `EarlierRoom` | version 1 |
 /// | `strict` | two rooms with one key never run at the same time, at the price of pauses | after a network split there may be two for a moment |
 /// | `unlisted` | new rooms are in no list, see `Room::set_listed` | they are in the list of the service |
 ///
@@ -62,6 +64,7 @@ use proc_macro::TokenStream;
 /// | `(enter = field)` on either, in rooms | the payload names the room, which is opened if there is none; the session enters it |
 /// | `(join = field)`, `(to = field)` | the same for a room that exists; with `to` the session does not enter it |
 /// | `(create)` | a new room with a random key; the session enters it |
+/// | `(internal, open)` | the room that another service calls is opened if there is none |
 /// | `#[left]` | in rooms: runs when a member has left, and takes `Session` and `Left` as well |
 /// | `#[every("50ms")]` | runs periodically (`ms`, `s`, `m`, `h`) while the application runs |
 /// | `#[init]`, `#[after_init]` | run when the application starts, in the order of its services |

@@ -126,6 +126,10 @@ pub mod service;
 mod session;
 mod striped_map;
 mod timer;
+mod tokens;
+
+/// The crate of [`Bytes`](bytes::Bytes), which [`RoomStore`] and [`Raw`] use.
+pub use bytes;
 
 pub use app::{
     Admission, Admitted, App, CallError, CallOptions, Cluster, ConnectError, ExpectError, GateConfig,
@@ -164,8 +168,8 @@ pub use serializer::{Json, Protobuf, Serializer};
 #[cfg(feature = "protobuf")]
 pub use service::Proto;
 pub use service::{
-    FileStore, FileStoreError, Left, ListedRoom, Msg, Raw, Room, RoomEnded, RoomList, RoomLost, RoomRef,
-    RoomStore, RoomStoreError, Rooms, Route, RouteOptions, State, Uid,
+    EarlierRoom, FileStore, FileStoreError, Left, ListedRoom, Msg, Raw, Room, RoomEnded, RoomList, RoomLost,
+    RoomRef, RoomStore, RoomStoreError, Rooms, Route, RouteOptions, SaveId, State, Uid,
 };
 pub use session::{
     BindError, CloseReason, PushError, Pushed, SendQueue, Session, SessionClosed, SessionId, Sessions,

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dunlin_directory::{FindMode, ListMessage, Message, RoomToken};
+use dunlin_directory::{FindMode, ListMessage, Message, Raise, RoomToken};
 use dunlin_files::UsedCertificate;
 use dunlin_ids::NodeId;
 use tokio::time::Instant;
@@ -100,6 +100,14 @@ impl ClusterHost {
     }
 
     pub(crate) async fn find_room(&self, _: &str, _: &str, _: FindMode) -> Result<Option<NodeId>> {
+        match *self {}
+    }
+
+    pub(crate) async fn raise_room_view(&self, _: Raise) -> Result<()> {
+        match *self {}
+    }
+
+    pub(crate) async fn raise_login_view(&self, _: Raise) -> Result<()> {
         match *self {}
     }
 

@@ -5,6 +5,7 @@
 //! that need it.
 
 mod custom;
+pub(crate) mod exact;
 mod json;
 
 use std::any::type_name;

@@ -1,5 +1,6 @@
 //! Options of `#[service(..)]`.
 
+use proc_macro2::TokenTree;
 use syn::ext::IdentExt as _;
 use syn::parse::{Parse, ParseStream};
 use syn::{Error, Expr, Ident, LitInt, LitStr, Result, Token};
@@ -56,36 +57,53 @@ impl Parse for ServiceOptions {
         let mut options = Self::default();
         let (mut mailbox, mut room) = (None, RoomOptions::default());
         while !input.is_empty() {
-            let option = input.call(Ident::parse_any)?;
-            match option.to_string().as_str() {
-                "client" => options.has_client = true,
-                "crate" => options.krate = value(input, &option)?,
-                "serial" => options.is_serial = true,
-                "name" => options.name = Some(service_name(value(input, &option)?)?),
-                "rename" => options.case = case(&value(input, &option)?)?,
-                "mailbox" => mailbox = Some(value::<LitInt>(input, &option)?),
-                "serializer" => options.serializer = Some(value(input, &option)?),
-                _ if room.parse_option(&option, input)? => {}
-                _ => {
-                    let message = format!(
-                        "unknown option `{option}`; a service has `name`, `rename`, `serial`, `room`, `mailbox`, `serializer`, `client` and `crate`"
-                    );
-                    return Err(Error::new(option.span(), message));
+            // The other options stay in effect, because methods are checked against them.
+            if let Err(mistake) = options.parse_option(input, &mut mailbox, &mut room) {
+                options.mistakes.push(mistake);
+                while !input.is_empty() && !input.peek(Token![,]) {
+                    input.parse::<TokenTree>()?;
                 }
             }
             if !input.is_empty() {
                 input.parse::<Token![,]>()?;
             }
         }
-        (options.room, options.mistakes) = room.finish(options.is_serial);
+        options.room = room.finish(options.is_serial, &mut options.mistakes);
         options.is_serial |= options.room.is_some();
-        if let Some(mailbox) = mailbox {
-            if !options.is_serial {
-                return Err(Error::new(mailbox.span(), "only a serial service has a mailbox: add `serial`"));
-            }
-            options.mailbox = mailbox_len(&mailbox)?;
+        match mailbox.map(|len| mailbox_len(&len, options.is_serial)) {
+            Some(Ok(len)) => options.mailbox = len,
+            Some(Err(mistake)) => options.mistakes.push(mistake),
+            None => {}
         }
         Ok(options)
+    }
+}
+
+impl ServiceOptions {
+    fn parse_option(
+        &mut self,
+        input: ParseStream<'_>,
+        mailbox: &mut Option<LitInt>,
+        room: &mut RoomOptions,
+    ) -> Result<()> {
+        let option = input.call(Ident::parse_any)?;
+        match option.to_string().as_str() {
+            "client" => self.has_client = true,
+            "crate" => self.krate = value(input, &option)?,
+            "serial" => self.is_serial = true,
+            "name" => self.name = Some(service_name(value(input, &option)?)?),
+            "rename" => self.case = case(&value(input, &option)?)?,
+            "mailbox" => *mailbox = Some(value(input, &option)?),
+            "serializer" => self.serializer = Some(value(input, &option)?),
+            _ if room.parse_option(&option, input)? => {}
+            _ => {
+                let message = format!(
+                    "unknown option `{option}`; a service has `name`, `rename`, `serial`, `room`, `mailbox`, `serializer`, `client` and `crate`"
+                );
+                return Err(Error::new(option.span(), message));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -105,8 +123,9 @@ fn service_name(name: LitStr) -> Result<LitStr> {
     Ok(name)
 }
 
-fn mailbox_len(len: &LitInt) -> Result<usize> {
+fn mailbox_len(len: &LitInt, is_serial: bool) -> Result<usize> {
     match len.base10_parse() {
+        _ if !is_serial => Err(Error::new(len.span(), "only a serial service has a mailbox: add `serial`")),
         Ok(0) => Err(Error::new(len.span(), "a mailbox for no calls would refuse them all")),
         parsed => parsed,
     }
@@ -146,7 +165,25 @@ fn capitalised(word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use quote::quote;
+
     use super::*;
+
+    #[test]
+    fn one_wrong_option_causes_one_message() {
+        let block = quote!(impl Farm { #[request(enter)] async fn enter(&mut self, Msg(_): Msg<String>) -> Result<()> {} });
+        for (options, expected) in [
+            (quote!(room, saved = "10"), "with its unit"),
+            (quote!(saved = 10, room, version = 2, migrate = upgrade), "string literal"),
+            (quote!(room, mailbox = 0), "no calls"),
+            (quote!(room, saved = "1s", version = 2), "add `migrate = "),
+            (quote!(room, saved = "1s", migrate = upgrade), "add `version = 2`"),
+            (quote!(room, version = 2, migrate = upgrade), "add `saved` or `moves`"),
+        ] {
+            let code = crate::service::expand(options, &block).to_string();
+            assert!(code.matches("compile_error").count() == 1 && code.contains(expected), "{code}");
+        }
+    }
 
     #[test]
     fn cases_join_the_words_of_a_method() {

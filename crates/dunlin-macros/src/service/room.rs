@@ -4,7 +4,7 @@
 use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
 use syn::parse::ParseStream;
-use syn::{Error, Ident, LitInt, LitStr, Member, Result, Signature, Token, Type};
+use syn::{Error, Expr, Ident, LitInt, LitStr, Member, Result, Signature, Token, Type};
 
 use super::Mistakes;
 use super::expand::at;
@@ -31,6 +31,10 @@ pub(super) struct RoomOptions {
     is_strict: bool,
     /// Time between two saves of a room.
     saved_ms: Option<u64>,
+    /// Version of the type of the rooms.
+    version: Option<LitInt>,
+    /// Function that converts the values of earlier versions.
+    migrate: Option<Expr>,
 }
 
 impl RoomOptions {
@@ -48,15 +52,16 @@ impl RoomOptions {
             "unlisted" => self.is_unlisted = true,
             "strict" => self.is_strict = true,
             "saved" => self.saved_ms = Some(period::parse(&value::<LitStr>(input, option)?)?),
+            "version" => self.version = Some(version(value(input, option)?)?),
+            "migrate" => self.migrate = Some(value(input, option)?),
             _ => return Ok(false),
         }
         self.first.get_or_insert_with(|| option.clone());
         Ok(true)
     }
 
-    /// Returns the options, if the service has rooms, and the mistakes in them.
-    pub(super) fn finish(self, is_serial: bool) -> (Option<Self>, Vec<Error>) {
-        let mut mistakes = Vec::new();
+    /// Returns the options, if the service has rooms, and adds the mistakes in them.
+    pub(super) fn finish(self, is_serial: bool, mistakes: &mut Vec<Error>) -> Option<Self> {
         match (self.room, &self.first) {
             (Some(span), _) if is_serial => {
                 let message = "handlers of a room run one at a time anyway: leave out `serial`";
@@ -65,9 +70,31 @@ impl RoomOptions {
             (None, Some(option)) => {
                 mistakes.push(Error::new(option.span(), format!("only rooms have `{option}`: add `room`")));
             }
+            // An option with a mistake counts as missing.
+            _ if mistakes.is_empty() => mistakes.extend(self.check_version().err()),
             _ => {}
         }
-        (self.room.is_some().then_some(self), mistakes)
+        self.room.is_some().then_some(self)
+    }
+
+    fn check_version(&self) -> Result<()> {
+        let message = match (&self.version, &self.migrate) {
+            (None, None) => return Ok(()),
+            (None, Some(migrate)) => {
+                return Err(Error::new_spanned(
+                    migrate,
+                    "`migrate` converts rooms of earlier versions: add `version = 2`",
+                ));
+            }
+            _ if self.saved_ms.is_none() && !self.may_move => {
+                "only rooms that are written have a version: add `saved` or `moves`"
+            }
+            (Some(version), None) if version.base10_parse::<u32>()? > 1 => {
+                "rooms of earlier versions have to be converted: add `migrate = Self::migrate`, with `fn migrate(earlier: dunlin::EarlierRoom<'_>) -> dunlin::Result<Self>`"
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::new_spanned(&self.version, message))
     }
 
     /// Generates the builder with the given options.
@@ -80,7 +107,16 @@ impl RoomOptions {
         let unlisted = self.is_unlisted.then(|| quote!(.unlisted()));
         let strict = self.is_strict.then(|| quote!(.strict()));
         let moves = self.may_move.then(|| quote!(.moves()));
-        quote!(mount.mailbox(#mailbox) #members_max #idle #many #moves #unlisted #strict #saved)
+        let version = self.version.as_ref().zip(self.migrate.as_ref());
+        let version = version.map(|(version, migrate)| quote!(.version(#version, #migrate)));
+        quote!(mount.mailbox(#mailbox) #members_max #idle #many #moves #unlisted #strict #saved #version)
+    }
+}
+
+fn version(number: LitInt) -> Result<LitInt> {
+    match number.base10_parse::<u32>()? {
+        0 => Err(Error::new(number.span(), "rooms without a version have version 1, so the next one is 2")),
+        _ => Ok(number),
     }
 }
 
@@ -102,6 +138,8 @@ pub(super) enum RoomOf {
     Payload(Named),
     /// The call creates a room.
     Created(Span),
+    /// The service that calls has the key, and the room is opened if it does not exist.
+    Opened(Span),
 }
 
 /// A key in the payload, or in a field of it.
@@ -116,6 +154,8 @@ impl RoomOf {
     pub(super) fn parse_option(&mut self, option: &Ident, input: ParseStream<'_>) -> Result<bool> {
         let named = if option == "create" {
             Self::Created(option.span())
+        } else if option == "open" {
+            Self::Opened(option.span())
         } else if ["enter", "join", "to"].iter().any(|name| option == name) {
             let field = if input.peek(Token![=]) { Some(value(input, option)?) } else { None };
             Self::Payload(Named { option: option.clone(), field })
@@ -123,7 +163,8 @@ impl RoomOf {
             return Ok(false);
         };
         if !matches!(self, Self::Session) {
-            let message = "a call is for one room: a handler has one of `enter`, `join`, `to` and `create`";
+            let message =
+                "a call is for one room: a handler has one of `enter`, `join`, `to`, `create` and `open`";
             return Err(Error::new(option.span(), message));
         }
         *self = named;
@@ -132,7 +173,7 @@ impl RoomOf {
 
     /// Whether the call itself names or creates the room.
     pub(super) const fn is_in_call(&self) -> bool {
-        !matches!(self, Self::Session)
+        !matches!(self, Self::Session | Self::Opened(_))
     }
 
     /// Checks whether a handler of this service can name its room in this way.
@@ -146,11 +187,14 @@ impl RoomOf {
         let span = match self {
             Self::Session => None,
             Self::Payload(named) => Some(named.option.span()),
-            Self::Created(span) => Some(*span),
+            Self::Created(span) | Self::Opened(span) => Some(*span),
         };
         match (&options.room, span, self) {
             (None, Some(span), _) => {
                 mistakes.add(span, "only handlers of rooms name a room: write `#[service(room)]`");
+            }
+            (Some(_), Some(span), Self::Opened(_)) if !is_internal => {
+                mistakes.add(span, "`open` is for calls of other services: add `internal`, or let clients open the room with `enter`");
             }
             (Some(room), None, _) if room.has_many && !is_internal => {
                 let message = "with `many` a session may be in several rooms, so the payload has to name the one of a call: add `to = field`";
@@ -169,6 +213,7 @@ impl RoomOf {
     pub(super) fn target(&self, method: &Method, names: &[Ident]) -> TokenStream {
         match self {
             Self::Session => quote!(__dunlin::service::codegen::RoomTarget::OfSession),
+            Self::Opened(_) => quote!(__dunlin::service::codegen::RoomTarget::Open),
             Self::Created(_) => quote!(__dunlin::service::codegen::RoomTarget::New),
             Self::Payload(Named { option, field }) => {
                 let payload = method.arguments.iter().zip(names).find(|(ty, _)| is_payload(ty));

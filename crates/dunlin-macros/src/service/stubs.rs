@@ -75,10 +75,17 @@ fn stub(method: &Method, role: &CallRole, name: &LitStr, options: &ServiceOption
         Some(_) if role.room.is_in_call() => quote!(Rooms),
         Some(_) => quote!(RoomRef),
     };
+    // With `for`, a bound is checked only where the function is called. So handlers for clients need no traits for the other direction.
+    let payload_bound =
+        payload.map(|payload| quote!(for<'__a> #payload: #krate::service::codegen::Serialize,));
     Some(quote! {
         #(#cfgs)*
         #[doc = #docs]
-        pub(crate) async fn #ident(callee: &#krate::#callee #parameter) -> #krate::Result<#answer> {
+        pub(crate) async fn #ident(callee: &#krate::#callee #parameter) -> #krate::Result<#answer>
+        where
+            for<'__a> #answer: #krate::service::codegen::DeserializeOwned,
+            #payload_bound
+        {
             callee.call(#route, #body).await
         }
     })

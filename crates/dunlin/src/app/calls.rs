@@ -13,7 +13,7 @@ use super::Shared;
 use super::start::deadline_in;
 use crate::edge::run_until;
 use crate::error::{Error, Result};
-use crate::service::{AppParts, Call, CallKind, Extract, FromApp, Reply, Room, RoomAddress, Router};
+use crate::service::{AppParts, Call, CallKind, Extract, FromApp, Reply, RoomAddress, Router};
 use crate::session::{Session, SessionId};
 
 /// Calls services of any node of the cluster. On a node without a cluster it calls the services of that node.
@@ -255,10 +255,14 @@ impl Shared {
         self.run(call.route, call.body.clone(), room, call.deadline()).await
     }
 
-    /// Calls a route of a room on this node.
-    pub(crate) async fn call_room(self: &Arc<Self>, room: &Room, route: &str, body: Bytes) -> Result<Reply> {
-        let room = Some(RoomAddress::Room(room.clone()));
-        self.run(route, body, room, deadline_in(self.gate.request_timeout)).await
+    /// Makes a call that a room of this node has scheduled.
+    pub(crate) async fn call_room(
+        self: &Arc<Self>,
+        room: RoomAddress,
+        route: &str,
+        body: Bytes,
+    ) -> Result<Reply> {
+        self.run(route, body, Some(room), deadline_in(self.gate.request_timeout)).await
     }
 
     async fn run(

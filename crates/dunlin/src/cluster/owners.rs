@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use dunlin_cluster::frame::Owners;
-use dunlin_directory::{Proposer, View};
+use dunlin_directory::{Proposer, Raise, View};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use dunlin_registry::store::{
@@ -15,6 +15,9 @@ use prost::Message as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::ClusterHost;
+use super::rooms::RoomNode;
+use crate::error::{self, Error};
 use crate::login::LoginDirectory;
 
 /// Time between the end of a watch and the next attempt.
@@ -56,7 +59,7 @@ impl HasOwners for LoginDirectory {
     }
 }
 
-/// Follows the list until the node stops. `first` is the number of the list if there has been none before.
+/// Follows the list until the node stops. `first` is the Unix time in milliseconds, see [`Proposer::poll`].
 pub(super) async fn follow<D: HasOwners>(
     registry: Arc<dyn Registry>,
     mut nodes: watch::Receiver<Arc<NodeTable>>,
@@ -150,22 +153,61 @@ impl<D: HasOwners> List<D> {
     /// Writes a new list, unless another node has changed it since it was read.
     async fn propose(&mut self) {
         let Some(view) = self.proposer.poll(self.began.elapsed(), self.first) else { return };
-        let compared = if self.revision == 0 {
-            Compared::CreateRevision(0)
-        } else {
-            Compared::ModRevision(self.revision)
-        };
-        let compare =
-            Compare { key: D::KEY.into(), relation: Relation::Equal.into(), compared: Some(compared) };
-        let nodes = view.nodes.into_iter().map(u64::from).collect();
-        let value = Owners { view: view.number, nodes }.encode_to_vec().into();
-        let put = TxnStep::Put(Put { key: D::KEY.into(), value, lease: 0 });
-        let txn = Txn { compares: vec![compare], then: vec![put.into()], otherwise: Vec::new() };
         // The watch reports the written list.
-        if !matches!(timeout(WRITE_TIMEOUT, self.registry.txn(txn)).await, Ok(Ok(_))) {
+        let writing = write_view::<D>(&self.registry, &view, self.revision);
+        if !matches!(timeout(WRITE_TIMEOUT, writing).await, Ok(Ok(()))) {
             tracing::debug!(key = D::KEY, "could not write a list of owners; trying again");
         }
     }
+}
+
+impl ClusterHost {
+    /// Raises the tokens of later rooms.
+    pub(crate) async fn raise_room_view(&self, raise: Raise) -> error::Result<()> {
+        self.raise_view::<RoomNode>(self.rooms.get().map(Arc::as_ref), raise).await
+    }
+
+    /// Raises the tokens of later logins.
+    pub(crate) async fn raise_login_view(&self, raise: Raise) -> error::Result<()> {
+        self.raise_view(self.logins().as_deref(), raise).await
+    }
+
+    /// Gives the list a greater number, with the same nodes. A node that is cut off from the voters cannot do that.
+    async fn raise_view<D: HasOwners>(&self, directory: Option<&D>, raise: Raise) -> error::Result<()> {
+        let failed = || Error::unavailable("cannot raise the tokens in the registry");
+        let registry = self.links().ok_or_else(failed)?.registry();
+        let raising = async {
+            loop {
+                let entry = registry.get(D::KEY, Consistency::Linearizable).await?;
+                let view = view_of(entry.as_ref());
+                let Some(number) = raise.number(view.number) else { return Ok::<_, RegistryError>(view) };
+                let revision = entry.map_or(0, |entry| entry.mod_revision);
+                write_view::<D>(&registry, &View { number, ..view }, revision).await?;
+            }
+        };
+        let raised = timeout(WRITE_TIMEOUT, raising).await.map_err(|late| failed().with_cause(late))?;
+        let view = raised.map_err(|error| failed().with_cause(error))?;
+        // Before the watch reports it, because the caller asks for a token next.
+        if let Some(directory) = directory {
+            directory.handle_view(view);
+        }
+        Ok(())
+    }
+}
+
+/// Writes a list, unless the one in the registry has another revision; 0 if there is none.
+async fn write_view<D: HasOwners>(
+    registry: &Arc<dyn Registry>,
+    view: &View,
+    revision: u64,
+) -> Result<(), RegistryError> {
+    let compared = if revision == 0 { Compared::CreateRevision(0) } else { Compared::ModRevision(revision) };
+    let compare = Compare { key: D::KEY.into(), relation: Relation::Equal.into(), compared: Some(compared) };
+    let nodes = view.nodes.iter().copied().map(u64::from).collect();
+    let value = Owners { view: view.number, nodes }.encode_to_vec().into();
+    let put = TxnStep::Put(Put { key: D::KEY.into(), value, lease: 0 });
+    let txn = Txn { compares: vec![compare], then: vec![put.into()], otherwise: Vec::new() };
+    registry.txn(txn).await.map(drop)
 }
 
 /// Reads the current list.

@@ -4,6 +4,9 @@
 use std::hash::{BuildHasher, Hash};
 use std::sync::LazyLock;
 
+pub use serde::Serialize;
+pub use serde::de::DeserializeOwned;
+
 pub use super::closure::one_reads_the_body;
 pub use super::mount::{ask, service_of};
 pub use super::output::finish_notify;

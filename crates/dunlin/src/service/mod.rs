@@ -66,14 +66,14 @@ pub use proto::Proto;
 pub use push_filter::PushFilter;
 pub(crate) use push_filter::PushFilters;
 pub use rate_limit::{RateLimit, RateLimited};
+pub use room::{
+    EarlierRoom, FileStore, FileStoreError, FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, Room,
+    RoomArgument, RoomEnded, RoomHook, RoomList, RoomLost, RoomMount, RoomRef, RoomService, RoomStore,
+    RoomStoreError, Rooms, SaveId,
+};
 pub(crate) use room::{
     EnteredRoom, HostsRooms, OnStopped, RemoteRoom, RoomAddress, RoomHosts, Stay, refusal as room_refusal,
     with_session_rooms,
-};
-pub use room::{
-    FileStore, FileStoreError, FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, Room, RoomArgument,
-    RoomEnded, RoomHook, RoomList, RoomLost, RoomMount, RoomRef, RoomService, RoomStore, RoomStoreError,
-    Rooms,
 };
 pub(crate) use router::{Router, RoutesByCode};
 pub use serial::{SerialHook, SerialMount};

@@ -7,8 +7,9 @@ use serde::de::DeserializeOwned;
 use super::call::{Call, Reply};
 use super::extract::Extract;
 use super::parts::Needs;
+use super::room::due_call;
 use crate::error::Result;
-use crate::serializer::SerializerKind;
+use crate::serializer::{DeserializeError, SerializerKind, exact};
 
 /// The payload, decoded by the serializer of the service. A malformed payload is refused with code 400.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +23,12 @@ impl<T: DeserializeOwned + Send> Extract for Msg<T> {
     const READS_BODY: bool = true;
 
     fn extract(call: &mut Call) -> Result<Self> {
+        // Only a room can send format 2, to itself. Clients could put NaN into any float with it.
+        if exact::is_tagged(call.body()) && due_call(call.session()).is_some() {
+            return Ok(Self(
+                exact::read(call.body()).map_err(|error| DeserializeError::malformed("json", error))?,
+            ));
+        }
         Ok(Self(call.serializer().deserialize(call.body())?))
     }
 

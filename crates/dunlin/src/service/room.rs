@@ -10,7 +10,7 @@
 //!   clients.
 //! - `room/host.rs`: the interface for the directory of a cluster, which decides where rooms run. `room/stay.rs`: rooms of a session on any node.
 //! - `room/lobby.rs`: lists of rooms for the application. `room/lists.rs`: copies of these lists on this node. `room/seats.rs`: reserves seats.
-//! - `room/packed.rs`: a room as JSON, on its way to another node or in a store.
+//! - `room/packed.rs`: a room on its way to another node or in a store. `room/codec.rs`: writes and reads it, and converts earlier versions.
 //! - `room/store.rs`: the interface of stores. `room/file_store.rs`: a store in files. `room/storage.rs`: the store as rooms use it, with time limits.
 //!   `room/saves.rs`: the state machine that decides when a room is saved.
 //! - `room/mount.rs`: adds a service to the application. `room/rooms.rs`: calls from other services. `room/stopping.rs`: rooms that a stop has lost.
@@ -20,6 +20,7 @@
 mod actor;
 mod arguments;
 mod call;
+mod codec;
 mod event;
 mod file_store;
 mod handle;
@@ -48,7 +49,9 @@ mod tests;
 
 pub use arguments::{FromLeaver, FromRoom, RoomArgument};
 pub(crate) use call::RoomAddress;
+pub(super) use call::due_call;
 pub use call::{RoomTarget, in_room, room_key};
+pub use codec::EarlierRoom;
 pub use event::{RoomEnded, RoomLost};
 pub use file_store::{FileStore, FileStoreError};
 pub use handle::Room;
@@ -61,4 +64,4 @@ pub use rooms::{RoomRef, Rooms};
 pub use state::Left;
 pub(crate) use stay::{RemoteRoom, Stay};
 pub(crate) use storage::Storage;
-pub use store::{RoomStore, RoomStoreError};
+pub use store::{RoomStore, RoomStoreError, SaveId};

@@ -56,6 +56,10 @@ impl Users {
         Self(app)
     }
 
+    pub(crate) fn app(&self) -> Option<Arc<Shared>> {
+        self.0.upgrade()
+    }
+
     /// The user's sessions on this node, in the order in which they were bound.
     #[must_use]
     pub fn sessions(&self, uid: &str) -> Vec<Session> {

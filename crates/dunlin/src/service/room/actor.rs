@@ -11,7 +11,7 @@ use dunlin_files::chain;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use self::saving::Saver;
+use self::saving::{NotLoaded, Saver};
 use super::handle::Room;
 use super::host::OnStopped;
 use super::job::Instance;
@@ -20,7 +20,6 @@ use super::meter::RoomMeter;
 use super::mount::{Leaver, RoomHook, RoomHost};
 use super::packed::PackedRoom;
 use super::refusal;
-use super::schedule::ScheduledCall;
 use super::state::{EndReason, Left, Next};
 use super::stay::RemoteRoom;
 use crate::error::{Error, Result};
@@ -92,7 +91,8 @@ pub(super) async fn run<S: Send + 'static>(
                 (Beginning::Loaded, Some(loaded))
             }
             Ok(None) => (Beginning::New, None),
-            Err(error) => return refuse(&room, &mut jobs, &error),
+            Err(NotLoaded::Refused(error)) => return refuse(&room, &mut jobs, &error),
+            Err(NotLoaded::Outdated) => return give_way(&room, &mut jobs),
         },
     };
     let (value, tick_waits, save_wait) = match packed {
@@ -118,7 +118,7 @@ pub(super) async fn run<S: Send + 'static>(
             Exit::End(why) => actor.end(why).await,
             Exit::Moved(next) => {
                 actor.instance.room.hand_over(&next);
-                actor.return_calls();
+                return_calls(&mut actor.jobs);
             }
         },
         // A room whose `init` has failed needs no shutdown.
@@ -137,6 +137,21 @@ fn refuse<S>(room: &Room, jobs: &mut Jobs<S>, error: &Error) {
     jobs.close();
     while let Ok(job) = jobs.try_recv() {
         job.refuse(Some(error));
+    }
+}
+
+/// Ends a room that was not loaded as if it had been open, so that its callers look for the next one.
+fn give_way<S>(room: &Room, jobs: &mut Jobs<S>) {
+    room.end_because(EndReason::Superseded);
+    room.opened(Ok(()));
+    return_calls(jobs);
+}
+
+/// Returns all waiting calls to their callers, which look for the next room.
+fn return_calls<S>(jobs: &mut Jobs<S>) {
+    jobs.close();
+    while let Ok(job) = jobs.try_recv() {
+        job.refuse(None);
     }
 }
 
@@ -184,7 +199,10 @@ impl<S: Send + 'static> Actor<S> {
             if self.instance.room.is_paused() {
                 self.pause().await;
             }
-            self.run_left_hooks().await;
+            self.check_store().await;
+            if !self.may_be_replaced() {
+                self.run_left_hooks().await;
+            }
             let save_due = self.save(false);
             let is_unsaved = self.saver.as_ref().is_some_and(|saver| saver.saves.is_unsaved());
             let due = match self.instance.room.next(!self.jobs.is_empty(), self.has_begun, is_unsaved) {
@@ -260,7 +278,7 @@ impl<S: Send + 'static> Actor<S> {
         let save_wait = self.saver.as_ref().map(|saver| saver.saves.wait(now));
         let Instance { value, room } = &mut self.instance;
         let packed = PackedRoom { save_wait, ..room.packed(value, self.ticks.waits(now).collect()) };
-        let written = codec.write(&packed);
+        let written = codec.write(packed);
         written.inspect_err(|error| self.host.table.log_unwritable(room, error)).ok()
     }
 
@@ -296,8 +314,9 @@ impl<S: Send + 'static> Actor<S> {
         if !self.has_begun || self.instance.room.is_cut_off() {
             return;
         }
-        while let Some(call) = self.instance.room.take_scheduled() {
-            self.run_scheduled(call);
+        while let Some(call) = self.instance.room.next_scheduled() {
+            // If the task is refused, the node is stopping, and the call stays in the schedule.
+            self.parts.tasks.spawn(call).ok();
         }
         let now = Instant::now();
         while let Some((index, tick)) = self.ticks.next_due(now) {
@@ -310,36 +329,15 @@ impl<S: Send + 'static> Actor<S> {
         }
     }
 
-    /// The call goes through the mailbox like all others, so it needs a task of its own.
-    fn run_scheduled(&self, ScheduledCall { route, body }: ScheduledCall) {
-        let room = self.instance.room.clone();
-        let calling = async move {
-            let outcome = async { room.app()?.call_room(&room, &route, body).await }.await;
-            if let Err(error) = outcome {
-                tracing::error!(route, error = %chain(&error), "a scheduled call of a room failed");
-            }
-        };
-        // If the task is refused, the node is stopping, and the room with it.
-        self.parts.tasks.spawn(calling).ok();
-    }
-
-    /// Returns all waiting calls to their callers, which look for the next room.
-    fn return_calls(&mut self) {
-        self.jobs.close();
-        while let Ok(job) = self.jobs.try_recv() {
-            job.refuse(None);
-        }
-    }
-
     async fn end(&mut self, why: EndReason) {
         if why == EndReason::Stopped {
             let outcome = self.enter(Stage::BeforeShutdown).await;
             self.report_last_hook(why, outcome);
         }
-        self.return_calls();
+        return_calls(&mut self.jobs);
         self.instance.room.dismiss(why);
         // The later room of a strict service runs already.
-        if why != EndReason::Superseded || !self.instance.room.is_cut_off() {
+        if why != EndReason::Superseded || !self.may_be_replaced() {
             self.run_left_hooks().await;
             if !self.is_kept(why).await {
                 if why == EndReason::Stopped && self.saver.is_some() && self.instance.room.is_used() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use dunlin_directory::{FindMode, RoomToken};
 use dunlin_ids::NodeId;
 
-use super::handle::{Room, is_of_node, with_session_rooms};
+use super::handle::{DueCall, Room, is_of_node, with_session_rooms};
 use super::host::OnOpened;
 use super::job::{Access, CallOutcome, Instance, RoomCall};
 use super::limits::{ATTEMPTS_MAX, KEY_LEN_MAX, ROOMS_MAX};
@@ -35,13 +35,16 @@ pub enum RoomTarget {
     To(String),
     /// A new room with a random key. The session enters it.
     New,
+    /// The room that a calling service names, opened if there is none.
+    Open,
 }
 
 /// The room of a call that was made by a node, stored with the session of the call.
 #[derive(Debug, Clone)]
 pub(crate) enum RoomAddress {
     Key(Arc<str>),
-    Room(Room),
+    /// The room that has scheduled the call.
+    Room(DueCall),
 }
 
 impl RoomAddress {
@@ -84,11 +87,24 @@ where
     let access = match target {
         RoomTarget::OfSession if is_of_node(&session) => Access::All,
         RoomTarget::OfSession => Access::Members,
-        RoomTarget::To(_) => Access::All,
+        RoomTarget::To(_) | RoomTarget::Open => Access::All,
         RoomTarget::Enter(_) | RoomTarget::Join(_) | RoomTarget::New => Access::Enter,
     };
-    let needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New);
+    let needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New | RoomTarget::Open);
     let mut room_call = Box::new(RoomCall::new(call, access, needs_room, work));
+    if let Some(due) = due_call(&session) {
+        due.queue();
+        let room = due.room.clone();
+        if target.is_own(room.key()) {
+            room_call.due = Some(due);
+            return match room_call.make(&room).await? {
+                CallOutcome::Done(outcome) => outcome,
+                // It is in the schedule of the room, wherever that is now.
+                CallOutcome::NotRun(_) => Err(refusal::no_room()),
+            };
+        }
+        leave_schedule::<S>(due).await?;
+    }
     loop {
         let room = match host.find(&target, &session).await? {
             Located::Here(room) => room,
@@ -100,6 +116,33 @@ where
             CallOutcome::NotRun(again) => room_call = again,
         }
     }
+}
+
+impl RoomTarget {
+    /// Whether a call that the room with this key has scheduled is for that room.
+    fn is_own(&self, own: &str) -> bool {
+        match self {
+            Self::OfSession | Self::Open => true,
+            Self::Enter(key) | Self::Join(key) | Self::To(key) => key == own,
+            Self::New => false,
+        }
+    }
+}
+
+/// The scheduled call for which this session was made.
+pub(in crate::service) fn due_call(session: &Session) -> Option<DueCall> {
+    match is_of_node(session).then(|| session.get::<RoomAddress>())?? {
+        RoomAddress::Room(due) => Some(due),
+        RoomAddress::Key(_) => None,
+    }
+}
+
+/// Removes a call for another room from the schedule. The task of the room does that, so the call is not sent while the room moves with it.
+async fn leave_schedule<S: Send + 'static>(due: DueCall) -> Result<()> {
+    let room = due.room.clone();
+    let mailbox = room.mailbox::<Mailbox<Instance<S>>>().ok_or_else(refusal::no_room)?;
+    let has_started = mailbox.ask(move |_| Box::pin(std::future::ready(due.start()))).await?;
+    if has_started { Ok(()) } else { Err(refusal::no_room()) }
 }
 
 /// How a room begins on this node.
@@ -121,11 +164,11 @@ impl<S: Send + 'static> RoomHost<S> {
     async fn find(self: &Arc<Self>, target: &RoomTarget, session: &Session) -> Result<Located> {
         match target {
             RoomTarget::OfSession if is_of_node(session) => match session.get::<RoomAddress>() {
-                Some(RoomAddress::Room(room)) if !room.is_ending() => Ok(Located::Here(room)),
-                Some(RoomAddress::Room(room)) if room.has_moved() => {
-                    self.locate(room.key(), session, FindMode::Look).await
-                }
                 Some(RoomAddress::Key(key)) => self.locate(&key, session, FindMode::Look).await,
+                _ => Err(refusal::no_room()),
+            },
+            RoomTarget::Open => match session.get::<RoomAddress>() {
+                Some(RoomAddress::Key(key)) => self.locate(&room_key(&*key)?, session, FindMode::Enter).await,
                 _ => Err(refusal::no_room()),
             },
             RoomTarget::OfSession => {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dunlin_directory::RoomToken;
+use dunlin_files::chain;
 use serde::{Deserialize, Serialize};
 use sha1_smol::Sha1;
 use tokio::sync::Mutex;
@@ -21,6 +22,8 @@ use super::store::{RoomStore, RoomStoreError};
 
 /// Format of the files. Later versions read all earlier ones.
 const FORMAT: u32 = 1;
+/// Extension of a file that is being written.
+const NEW: &str = "new";
 /// Characters of a service and of a key in the name of a file.
 const NAME_LEN: usize = 40;
 /// Files that are read or written at the same time.
@@ -166,8 +169,11 @@ impl RoomStore for FileStore {
             let Some((stored, mut reader)) = file.open(token)? else { return Ok(None) };
             let mut value = Vec::new();
             reader.read_to_end(&mut value).map_err(cannot("read", &file.path))?;
-            if stored < token {
-                file.write(token, &value)?;
+            // A full disk must not keep rooms closed. Only this process has the directory, and its earlier room has ended.
+            if stored < token
+                && let Err(error) = file.write(token, &value)
+            {
+                tracing::debug!(error = chain(&error), "could not store the token of a loaded room");
             }
             Ok(Some(value.into()))
         })
@@ -202,6 +208,11 @@ impl RoomStore for FileStore {
     async fn contains(&self, service: &str, key: &str) -> Result<bool, RoomStoreError> {
         let exists = |file: &RoomFile| Ok(file.path.try_exists().map_err(cannot("find", &file.path))?);
         self.run(service, key, exists).await
+    }
+
+    async fn stored_token(&self, service: &str, key: &str) -> Result<Option<RoomToken>, RoomStoreError> {
+        let greatest = RoomToken::from_bytes([u8::MAX; 16]);
+        self.run(service, key, move |file| Ok(file.open(greatest)?.map(|(stored, _)| stored))).await
     }
 
     fn is_shared(&self) -> bool {
@@ -272,7 +283,7 @@ impl RoomFile {
     /// Replaces the file.
     fn write(&self, token: RoomToken, value: &[u8]) -> Result<(), FileStoreError> {
         // What an interrupted write has left under this name is replaced.
-        let new = self.path.with_extension("new");
+        let new = self.path.with_extension(NEW);
         let (service, key) = (self.service.clone(), self.key.clone());
         let header = Header { format: FORMAT, service, key, token: token.to_string() };
         let write = || {
@@ -283,7 +294,8 @@ impl RoomFile {
             file.write_all(value)?;
             file.sync_all()
         };
-        write().map_err(cannot("write", &new))?;
+        // On a full disk the incomplete file would take the space of other rooms.
+        write().inspect_err(|_| drop(fs::remove_file(&new))).map_err(cannot("write", &new))?;
         fs::rename(&new, &self.path).map_err(cannot("replace", &self.path))?;
         self.dir.sync()
     }
@@ -291,8 +303,6 @@ impl RoomFile {
 
 #[cfg(test)]
 mod tests {
-    use dunlin_files::chain;
-
     use super::*;
 
     fn token(counter: u64) -> RoomToken {
@@ -360,6 +370,22 @@ mod tests {
         store.save("Table", "pond", token(1), Bytes::from_static(b"{}")).await.unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), format!("{header}\n{{}}"));
         assert!(!path.with_extension("new").exists());
+    }
+
+    #[tokio::test]
+    async fn a_room_is_loaded_while_no_file_can_be_written_and_a_failed_write_leaves_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = FileStore::open(dir.path()).unwrap();
+        store.save("Table", "pond", token(1), Bytes::from_static(b"7")).await.unwrap();
+        let new = file_of(&store, "pond").with_extension(NEW);
+        let break_next_write = || std::os::unix::fs::symlink(dir.path().join("missing/file"), &new).unwrap();
+        break_next_write();
+        assert_eq!(store.load("Table", "pond", token(2)).await.unwrap().unwrap(), "7");
+        break_next_write();
+        store.save("Table", "pond", token(2), Bytes::from_static(b"8")).await.unwrap_err();
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+        assert_eq!(store.load("Table", "pond", token(3)).await.unwrap().unwrap(), "7");
+        assert_eq!(store.stored_token("Table", "pond").await.unwrap(), Some(token(3)));
     }
 
     #[tokio::test]

@@ -1,37 +1,35 @@
 //! [`Room`]: the handle to one room, for its handlers and its task. `handle/moving.rs`: a room that moves to another node. `handle/listing.rs`: its entry
-//! in lists, and reserved seats. `handle/strict.rs`: when a strict room may run.
+//! in lists, and reserved seats. `handle/scheduled.rs`: its scheduled calls. `handle/strict.rs`: when a strict room may run.
 
 mod listing;
 mod moving;
+mod scheduled;
 mod strict;
 
 use std::any::Any;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use dunlin_directory::{RoomId, RoomKey, RoomToken};
-use serde::Serialize;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::listing::Listing;
 use self::moving::Moving;
+pub(crate) use self::scheduled::DueCall;
 use super::event::RoomEnded;
 use super::host::OnOpened;
-use super::limits::SCHEDULED_MAX;
 use super::meter::RoomMeter;
 use super::refusal;
-use super::schedule::{Schedule, ScheduledCall};
+use super::schedule::Schedule;
 use super::session_rooms::SessionRooms;
 use super::state::{EndReason, Entered, Full, Left, Member, Next, RoomState};
 use super::stay::Stay;
 use super::table::Table;
 use crate::app::Shared;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::event::Event;
 use crate::group::{BroadcastError, Delivery, Group};
-use crate::service::entry::service_name;
 use crate::session::{Home, Session};
 
 /// One room of a service with `#[service(room)]`: its members, and its end. Handlers, ticks and hooks of the
@@ -61,6 +59,8 @@ struct Locked {
     schedule: Schedule,
     /// Whether the room has ended, and its key is free.
     is_over: bool,
+    /// Whether a strict room was confirmed after a pause, until its task has noticed that.
+    is_resumed: bool,
     /// Called when the room is open, or cannot be opened.
     on_opened: Option<OnOpened>,
     moving: Moving,
@@ -87,6 +87,7 @@ impl Room {
                 state,
                 schedule: Schedule::default(),
                 is_over: false,
+                is_resumed: false,
                 on_opened,
                 moving: Moving::default(),
                 listing: Listing::new(options.is_listed),
@@ -183,32 +184,6 @@ impl Room {
     pub fn set_members_max(&self, members_max: usize) {
         self.lock().state.set_members_max(members_max);
         self.0.table.mark_changed(&self.0.key);
-    }
-
-    /// Calls a route of this room after `delay`, unless the room has ended by then. An error of the handler
-    /// is logged.
-    ///
-    /// # Errors
-    ///
-    /// [`Error`] with code 500 if the route belongs to another service or the payload cannot be encoded, 529
-    /// if the room has scheduled 64 calls already.
-    pub fn later(&self, delay: Duration, route: &str, body: &(impl Serialize + ?Sized)) -> Result<()> {
-        if service_name(route) != &*self.0.table.name {
-            return Err(
-                Error::internal("internal error").with_cause(format!("`{route}` is not a route of the room"))
-            );
-        }
-        let app = self.app()?;
-        let mut bytes = Vec::new();
-        app.serializer.serialize(body, &mut bytes)?;
-        let now = Instant::now();
-        let due = now.checked_add(delay).ok_or_else(|| Error::internal("the delay is too long"))?;
-        let call = ScheduledCall { route: route.to_owned(), body: bytes.into() };
-        if !self.lock().schedule.add(due, call) {
-            return Err(Error::overloaded(format!("a room may schedule {SCHEDULED_MAX} calls")));
-        }
-        self.0.changes.notify_one();
-        Ok(())
     }
 }
 
@@ -344,10 +319,6 @@ impl Room {
             Next::Wait(due) => Next::Wait(due.into_iter().chain(scheduled).min()),
             next @ (Next::End(_) | Next::Save) => next,
         }
-    }
-
-    pub(super) fn take_scheduled(&self) -> Option<ScheduledCall> {
-        self.lock().schedule.take(Instant::now())
     }
 
     /// Waits until there is a change for the room's task.

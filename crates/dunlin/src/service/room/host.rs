@@ -100,7 +100,7 @@ impl<S: Send + 'static> HostsRooms for RoomHost<S> {
 
     fn resume(&self, key: &str, token: RoomToken) {
         if let Some(room) = self.room(key, token) {
-            room.wake();
+            room.resume();
         }
     }
 
@@ -143,7 +143,8 @@ impl<S: Send + 'static> HostsRooms for RoomHost<S> {
     fn read(&self, key: &Arc<str>, token: RoomToken, state: &[u8]) -> bool {
         let Some(codec) = &self.codec else { return false };
         match codec.read(state) {
-            Ok(room) => {
+            Ok((room, unread)) => {
+                self.table.log_unread(key, &unread);
                 self.arriving().insert((key.clone(), token), room);
                 true
             }
@@ -178,6 +179,8 @@ pub(crate) struct RoomHosts {
     by_name: RwLock<HashMap<Arc<str>, Weak<dyn HostsRooms>>>,
     /// Time in which calls had rooms, in microseconds.
     busy_us: AtomicU64,
+    /// Least view of the tokens of a node that decides alone.
+    pub(crate) raised_view: AtomicU64,
     pub(super) lists: Lists,
     /// Set if there are services whose rooms are saved.
     pub(super) storage: Option<Arc<Storage>>,
@@ -185,7 +188,13 @@ pub(crate) struct RoomHosts {
 
 impl RoomHosts {
     pub(in crate::service) fn new(storage: Option<Arc<Storage>>) -> Self {
-        Self { by_name: RwLock::default(), busy_us: AtomicU64::new(0), lists: Lists::default(), storage }
+        Self {
+            by_name: RwLock::default(),
+            busy_us: AtomicU64::new(0),
+            raised_view: AtomicU64::new(0),
+            lists: Lists::default(),
+            storage,
+        }
     }
 
     /// Whether other nodes cannot load the rooms that this one saves.

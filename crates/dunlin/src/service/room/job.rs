@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
-use super::handle::{Room, is_of_node};
+use super::handle::{DueCall, Room, is_of_node};
 use super::refusal;
 use super::state::Left;
 use crate::error::{Error, Result};
@@ -53,6 +53,8 @@ pub(super) struct RoomCall<F> {
     /// Whether the call is only for a room that exists.
     needs_room: bool,
     work: F,
+    /// Set if the room has scheduled the call.
+    pub(super) due: Option<DueCall>,
     /// Set while the call is in a mailbox.
     answer: Option<oneshot::Sender<CallOutcome<F>>>,
 }
@@ -66,7 +68,7 @@ pub(super) enum CallOutcome<F> {
 
 impl<F> RoomCall<F> {
     pub(super) const fn new(call: Call, access: Access, needs_room: bool, work: F) -> Self {
-        Self { call, access, needs_room, work, answer: None }
+        Self { call, access, needs_room, work, due: None, answer: None }
     }
 
     /// Adds the call to the mailbox of a room, and waits for its end.
@@ -102,8 +104,11 @@ impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
     where
         Self: 'a,
     {
-        let Self { call, access, needs_room, work, answer } = *self;
+        let Self { call, access, needs_room, work, due, answer } = *self;
         Box::pin(async move {
+            if due.is_some_and(|due| !due.start()) {
+                return;
+            }
             let Instance { value, room } = instance;
             let began = Instant::now();
             let outcome = match check(room, &call, access, needs_room) {

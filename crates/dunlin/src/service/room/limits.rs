@@ -14,6 +14,8 @@ pub(super) const IDLE_DEFAULT: Duration = Duration::from_secs(30);
 pub(super) const FIRST_CALL_TIME: Duration = Duration::from_secs(10);
 /// Length of a room that moves or is saved, as JSON. A link holds 16 MiB.
 pub(super) const STATE_LEN_MAX: usize = 4 << 20;
+/// Levels of such a room's value: arrays, structs and options within each other. Dropping a deeper one could overflow the stack.
+pub(super) const STATE_DEPTH_MAX: usize = 2_048;
 /// Time in which the members of a room that has moved follow it: their gates know the next node within milliseconds. The calls of the room wait for them.
 pub(super) const FOLLOW_TIME: Duration = Duration::from_secs(1);
 /// Longest time for which a room is stopped to move: more than the directory needs to decide, see `CARRY_TIMEOUT` and `FIND_TIMEOUT` there.
@@ -36,6 +38,8 @@ pub(super) const OPENS_MAX: usize = 10;
 pub(super) const OPENS_PERIOD: Duration = Duration::from_secs(60);
 /// Calls that a room may have scheduled.
 pub(super) const SCHEDULED_MAX: usize = 64;
+/// Pause before a scheduled call is sent again, if the room was paused or its mailbox was full.
+pub(super) const SCHEDULED_PAUSE: Duration = Duration::from_millis(50);
 /// Time limit on `#[shutdown]` of a room. Clients that enter the next room with the same key wait for it.
 pub(super) const SHUTDOWN_TIME: Duration = Duration::from_secs(5);
 /// Time limit on loading a room. In a cluster another node opens the room after 5 s.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rooms::Rooms;
 use crate::error::Result;
+use crate::serializer::exact;
 
 /// A room in a [list](Rooms::list). With serde its age is a number of seconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -73,7 +74,7 @@ impl<'a, T: DeserializeOwned> RoomList<'a, T> {
                 members: usize::try_from(room.members).unwrap_or(usize::MAX),
                 members_max: usize::try_from(room.members_max).unwrap_or(usize::MAX),
                 age: room.age,
-                info: serde_json::from_str(&room.info).ok()?,
+                info: exact::read(room.info.as_bytes()).ok()?,
             };
             self.filters.iter().all(|filter| filter(&room)).then_some(room)
         });

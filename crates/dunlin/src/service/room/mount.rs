@@ -8,8 +8,9 @@ use dunlin_directory::RoomToken;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::codec::{Codec, EarlierRoom, Version};
 use super::handle::Room;
-use super::packed::{Codec, PackedRoom};
+use super::packed::PackedRoom;
 use super::seats;
 use super::state::Left;
 use super::table::{Options, Table};
@@ -78,6 +79,7 @@ pub struct RoomMount<'a, S> {
     hooks: Hooks<RoomHook<S>>,
     left: Vec<LeftHook<S>>,
     codec: Option<Codec<S>>,
+    version: Option<Version<S>>,
     routes: Vec<(RouteSpec, Option<SerializerKind>)>,
     serializer: Option<SerializerKind>,
     needs: Needs,
@@ -92,6 +94,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
             hooks: Hooks::default(),
             left: Vec::new(),
             codec: None,
+            version: None,
             routes: Vec::new(),
             serializer: None,
             needs: Needs::default(),
@@ -156,6 +159,13 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// Sets the version of the type of rooms that move or are saved, and the function that converts those of earlier versions.
+    #[must_use]
+    pub fn version(mut self, number: u32, migrate: fn(EarlierRoom<'_>) -> Result<S>) -> Self {
+        self.version = (number > 1).then_some(Version { number, migrate });
+        self
+    }
+
     /// Sets the capacity of a room's mailbox.
     #[must_use]
     pub fn mailbox(mut self, len: usize) -> Self {
@@ -193,7 +203,10 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
     /// Adds the service.
     pub fn done(self) {
-        let Self { mut mount, make, options, hooks, left, codec, routes, needs, .. } = self;
+        let Self { mut mount, make, options, hooks, left, mut codec, version, routes, needs, .. } = self;
+        if let Some(codec) = &mut codec {
+            codec.version = version;
+        }
         let may_move = options.may_move;
         let table = Arc::new(Table::new(mount.name().clone(), options));
         let host = Arc::new(RoomHost { table, make, hooks, left, codec, arriving: Mutex::default() });

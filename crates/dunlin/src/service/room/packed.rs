@@ -1,22 +1,19 @@
-//! A room as JSON, on its way to another node or in a store.
+//! A room on its way to another node or in a store. `codec.rs` writes and reads it.
 //!
-//! Another version of the program may read it, so new fields of this format and of the application's values need `#[serde(default)]`.
+//! Another version of dunlin may read it, so new fields need `#[serde(default)]`.
 
-use std::error::Error;
 use std::time::Duration;
 
-use bytes::Bytes;
 use dunlin_ids::SessionId;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use super::limits::STATE_LEN_MAX;
-use crate::app::contain;
 
 /// The value of a room, and what the framework knows of it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct PackedRoom<V> {
     pub(super) value: V,
+    /// Version of the value's type, if it is greater than 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) version: Option<u32>,
     pub(super) members: Vec<PackedMember>,
     pub(super) members_max: usize,
     /// Time until each tick, in the order of their definition.
@@ -59,35 +56,11 @@ pub(super) struct PackedCall {
     pub(super) body: Vec<u8>,
 }
 
-/// Writes and reads the rooms of a service whose type has serde's traits.
-pub(super) struct Codec<S> {
-    write: fn(&PackedRoom<&mut S>) -> serde_json::Result<Vec<u8>>,
-    read: fn(&[u8]) -> serde_json::Result<PackedRoom<S>>,
-}
-
-impl<S: Serialize + DeserializeOwned> Codec<S> {
-    pub(super) const JSON: Self =
-        Self { write: |room| serde_json::to_vec(room), read: |state| serde_json::from_slice(state) };
-}
-
-type Cause = Box<dyn Error + Send + Sync>;
-
-impl<S> Codec<S> {
-    /// Writes a room.
-    pub(super) fn write(&self, room: &PackedRoom<&mut S>) -> Result<Bytes, Cause> {
-        let mut written = Err("its value has panicked".into());
-        contain("writing a room", || written = (self.write)(room).map_err(Cause::from));
-        let state = written?;
-        if state.len() > STATE_LEN_MAX {
-            return Err(format!("it has {} bytes, and may have {STATE_LEN_MAX}", state.len()).into());
-        }
-        Ok(state.into())
-    }
-
-    /// Reads a room.
-    pub(super) fn read(&self, state: &[u8]) -> Result<PackedRoom<S>, Cause> {
-        let mut room = Err("its value has panicked".into());
-        contain("reading a room", || room = (self.read)(state).map_err(Cause::from));
-        room
+impl<V> PackedRoom<V> {
+    /// The same room with another value.
+    pub(super) fn with_value<W>(self, value: W) -> PackedRoom<W> {
+        let Self { value: _, version, members, members_max, tick_waits, scheduled, seats, entry, save_wait } =
+            self;
+        PackedRoom { value, version, members, members_max, tick_waits, scheduled, seats, entry, save_wait }
     }
 }

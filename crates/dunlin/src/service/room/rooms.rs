@@ -73,7 +73,7 @@ impl Rooms {
         Self(cluster)
     }
 
-    pub(super) const fn cluster(&self) -> &Cluster {
+    pub(crate) const fn cluster(&self) -> &Cluster {
         &self.0
     }
 
@@ -128,7 +128,7 @@ impl RoomRef {
     ///
     /// # Errors
     ///
-    /// As of [`Cluster::call`]; code 404 also when there is no such room.
+    /// As of [`Cluster::call`]; code 404 also when there is no such room, unless the handler has `open`.
     ///
     /// # Cancel safety
     ///

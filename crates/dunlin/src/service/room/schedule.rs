@@ -1,19 +1,33 @@
 //! Calls that a room has scheduled, by their time.
+//!
+//! ```text
+//! waiting ── due ──▶ sent ── layers, arguments ──▶ queued ── its handler starts ──▶ removed
+//!    ▲                 └─ refused: removed           │
+//!    └──────────── the room has not run it ──────────┘
+//! ```
+//!
+//! Invariant: a call is in the schedule until its handler starts. A room is written only between handlers, so it has either the call or its effect.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::limits::SCHEDULED_MAX;
+use super::limits::{SCHEDULED_MAX, SCHEDULED_PAUSE};
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
-    /// Calls by due time; those with the same time in the order in which they were added.
-    calls: BTreeMap<(Instant, u64), ScheduledCall>,
+    calls: BTreeMap<CallId, (ScheduledCall, Stage)>,
     last: u64,
+    /// No call is sent before this time.
+    paused_until: Option<Instant>,
+    has_changed: bool,
 }
+
+/// The place of a call in its schedule: by due time, and then in the order in which calls were added.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CallId(Instant, u64);
 
 /// A call of a room to one of its own routes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,32 +36,79 @@ pub(super) struct ScheduledCall {
     pub(super) body: Bytes,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Waiting,
+    Sent,
+    Queued,
+}
+
 impl Schedule {
     /// Adds a call. `false`: the limit is reached.
     pub(super) fn add(&mut self, due: Instant, call: ScheduledCall) -> bool {
         if self.calls.len() >= SCHEDULED_MAX {
             return false;
         }
-        self.last += 1;
-        self.calls.insert((due, self.last), call);
+        (self.last, self.has_changed) = (self.last + 1, true);
+        self.calls.insert(CallId(due, self.last), (call, Stage::Waiting));
         true
     }
 
-    /// Time at which the next call is due.
+    /// Time at which the next call is to be sent.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.calls.first_key_value().map(|((due, _), _)| *due)
+        let (CallId(due, _), _) = self.calls.iter().find(|(_, (_, stage))| *stage == Stage::Waiting)?;
+        Some(*due).max(self.paused_until)
     }
 
     /// All calls with their times, in order.
     pub(super) fn calls(&self) -> impl Iterator<Item = (Instant, &ScheduledCall)> {
-        self.calls.iter().map(|((due, _), call)| (*due, call))
+        self.calls.iter().map(|(CallId(due, _), (call, _))| (*due, call))
     }
 
-    /// Removes a call that is due.
-    pub(super) fn take(&mut self, now: Instant) -> Option<ScheduledCall> {
-        if self.due()? > now {
-            return None;
+    /// A call that is to be sent now.
+    pub(super) fn send(&mut self, now: Instant) -> Option<(CallId, ScheduledCall)> {
+        self.due().filter(|due| *due <= now)?;
+        let (id, (call, stage)) = self.calls.iter_mut().find(|(_, (_, stage))| *stage == Stage::Waiting)?;
+        *stage = Stage::Sent;
+        Some((*id, call.clone()))
+    }
+
+    /// A call goes to the mailbox of the room.
+    pub(super) fn queue(&mut self, id: CallId) {
+        if let Some((_, stage)) = self.calls.get_mut(&id) {
+            *stage = Stage::Queued;
         }
-        self.calls.pop_first().map(|(_, call)| call)
+    }
+
+    /// The handler of a call starts. `false`: it must not, because it has run before.
+    pub(super) fn start(&mut self, id: CallId) -> bool {
+        self.has_changed = true;
+        self.calls.remove(&id).is_some()
+    }
+
+    /// A call that was sent has an outcome. Returns whether it stays, because the room has not run it.
+    pub(super) fn finish(&mut self, id: CallId, now: Instant) -> bool {
+        match self.calls.get_mut(&id) {
+            Some((_, stage @ Stage::Queued)) => {
+                (*stage, self.paused_until) = (Stage::Waiting, Some(now + SCHEDULED_PAUSE));
+                true
+            }
+            Some(_) => {
+                self.calls.remove(&id);
+                self.has_changed = true;
+                false
+            }
+            None => false,
+        }
+    }
+
+    /// Whether a call is in the schedule.
+    pub(super) fn contains(&self, id: CallId) -> bool {
+        self.calls.contains_key(&id)
+    }
+
+    /// Whether calls were added or removed since this was called last.
+    pub(super) fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
     }
 }

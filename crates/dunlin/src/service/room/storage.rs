@@ -1,9 +1,11 @@
 //! The store of an application as its rooms use it: with time limits, a limited number of saves at a time, and a log of failures.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dunlin_directory::RoomToken;
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
 use tokio::sync::Semaphore;
@@ -12,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::handle::Room;
 use super::limits::{LAST_SAVE_TIME, LOAD_TIME, RETRY_PAUSE_MIN, SAVE_TIME, SAVES_MAX};
 use super::saves::Saved;
-use super::store::{AnyStore, RoomStore, RoomStoreError};
+use super::store::{AnyStore, RoomStore, RoomStoreError, SaveId};
 use crate::service::contain;
 
 /// See the module.
@@ -24,12 +26,15 @@ pub(crate) struct Storage {
     /// When the store has last worked.
     worked: Mutex<Option<Instant>>,
     failures: LogLimit,
+    /// Number of the last change of any room.
+    last: AtomicU64,
 }
 
 /// A change of a stored room.
-pub(super) enum Change {
-    Save(Bytes),
-    Remove,
+pub(super) struct Change {
+    number: u64,
+    /// `None`: the room was closed.
+    value: Option<Bytes>,
 }
 
 impl Storage {
@@ -40,6 +45,7 @@ impl Storage {
             turns: Semaphore::new(SAVES_MAX),
             worked: Mutex::default(),
             failures: LogLimit::default(),
+            last: AtomicU64::new(0),
         }
     }
 
@@ -58,22 +64,29 @@ impl Storage {
         self.limited(LOAD_TIME, self.store.contains(service, key)).await
     }
 
+    /// The token with which the store has a room, if it reports that.
+    pub(super) async fn token(&self, room: &Room) -> Result<Option<RoomToken>, RoomStoreError> {
+        self.limited(LOAD_TIME, self.store.token(room.service(), room.key())).await
+    }
+
+    /// A change that follows all earlier ones, in whichever order they reach the store.
+    pub(super) fn next_change(&self, value: Option<Bytes>) -> Change {
+        Change { number: self.last.fetch_add(1, Ordering::Relaxed) + 1, value }
+    }
+
     /// Changes a room, when it is its turn.
     pub(super) async fn change(&self, room: &Room, change: &Change) -> Saved {
         // The semaphore is never closed.
         let _turn = self.turns.acquire().await;
-        let (service, key, token) = (room.service(), room.key(), room.token());
-        let changing = match change {
-            Change::Save(value) => self.store.save(service, key, token, value.clone()),
-            Change::Remove => self.store.remove(service, key, token),
-        };
-        let result = self.limited(SAVE_TIME, changing).await;
+        let (service, key) = (room.service(), room.key());
+        let id = SaveId { token: room.token(), number: change.number };
+        let result = self.limited(SAVE_TIME, self.store.save(service, key, id, change.value.clone())).await;
         let saved = match &result {
             Ok(()) => Saved::Ok,
             Err(RoomStoreError::Superseded) => Saved::Refused,
             Err(RoomStoreError::Failed(_)) => Saved::Failed,
         };
-        if let Change::Save(_) = change {
+        if change.value.is_some() {
             room.table().count(|meter| meter.saved(saved));
         }
         if let Err(error) = result

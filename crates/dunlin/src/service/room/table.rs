@@ -15,8 +15,10 @@ use tokio::sync::Notify;
 use super::handle::Room;
 use super::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT};
 use super::meter::RoomMeter;
+use super::saves::Saved;
 use super::{refusal, state::EndReason};
 use crate::error::Result;
+use crate::serializer::exact::Unread;
 use crate::service::parts::AppParts;
 
 /// Settings for the rooms of a service.
@@ -65,6 +67,10 @@ pub(super) struct Table {
     overloads: LogLimit<60>,
     /// Limits the log lines about rooms that cannot be written.
     unwritable: LogLimit,
+    /// Limits the log lines about rooms that cannot be loaded.
+    unloadable: LogLimit,
+    /// Limits the log lines about stored fields that were not read.
+    unread: LogLimit,
     /// Number of the last room that was opened without a directory.
     last: AtomicU64,
 }
@@ -98,6 +104,8 @@ impl Table {
             is_empty: Notify::new(),
             overloads: LogLimit::default(),
             unwritable: LogLimit::default(),
+            unloadable: LogLimit::default(),
+            unread: LogLimit::default(),
             last: AtomicU64::new(0),
         }
     }
@@ -141,10 +149,11 @@ impl Table {
 
     /// The token of a new room, for a node that decides alone. It is greater than those before a restart, also within a millisecond.
     pub(super) fn next_token(&self) -> Result<RoomToken> {
-        let (at, number) = (self.started()?.at, self.last.fetch_add(1, Ordering::Relaxed) + 1);
+        let (Started { at, parts, .. }, number) =
+            (self.started()?, self.last.fetch_add(1, Ordering::Relaxed) + 1);
         let at_ms = u64::try_from(at.as_millis()).unwrap_or(u64::MAX);
         let within_ms = u64::from(at.subsec_nanos() % 1_000_000) << 32;
-        Ok(RoomToken::new(at_ms, within_ms + number))
+        Ok(RoomToken::new(at_ms.max(parts.rooms.raised_view.load(Ordering::Relaxed)), within_ms + number))
     }
 
     /// Whether rooms are saved, and loaded when they are entered again.
@@ -187,9 +196,34 @@ impl Table {
 
     /// Logs that a room can neither move nor be saved.
     pub(super) fn log_unwritable(&self, room: &Room, error: &dyn Display) {
+        if self.is_saved() {
+            self.count(|meter| meter.saved(Saved::Failed));
+        }
         if let Some(left_out) = self.unwritable.admit() {
             let (service, key) = (&*self.name, room.key());
             tracing::error!(service, ?key, %error, left_out, "cannot write a room as JSON, so it neither moves nor is saved");
+        }
+    }
+
+    /// Logs that a room cannot be loaded.
+    pub(super) fn log_unloadable(&self, room: &Room, error: &str) {
+        if let Some(left_out) = self.unloadable.admit() {
+            tracing::error!(service = &*self.name, key = ?room.key(), error, left_out, "cannot load a room from the store");
+        }
+    }
+
+    /// Logs the fields of a loaded or moved room whose values were not read.
+    pub(super) fn log_unread(&self, key: &str, unread: &Unread) {
+        let Some(left_out) = (*unread != Unread::default()).then(|| self.unread.admit()).flatten() else {
+            return;
+        };
+        let service = &*self.name;
+        if !unread.unknown.is_empty() {
+            let hint = "for a renamed field add #[serde(alias)], or give the service a `version`";
+            tracing::warn!(service, ?key, fields = ?unread.unknown, hint, left_out, "a room drops stored fields that its type does not have");
+        }
+        if !unread.null_floats.is_empty() {
+            tracing::warn!(service, ?key, fields = ?unread.null_floats, left_out, "floats of a room were stored as null, and are NaN now");
         }
     }
 

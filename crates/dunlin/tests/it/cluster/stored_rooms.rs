@@ -4,13 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use dunlin::{App, ClusterConfig, FileStore, RoomEnded, StartError, TestCluster};
+use dunlin::{
+    App, ClusterConfig, FileStore, LoginToken, Msg, Result, Room, RoomEnded, RoomStore, StartError, State,
+    TestCluster, service,
+};
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
+use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::strict_rooms::Reached;
-use crate::rooms::stored::{Shelf, enter, pay, vaults};
+use crate::rooms::stored::fencing::{store_ahead, view_ahead, with_logins};
+use crate::rooms::stored::{Ledger, Shelf, enter, pay, vaults};
 use crate::rooms::{because, refused};
 use crate::support::Journal;
 
@@ -113,4 +118,131 @@ async fn a_node_with_a_store_of_its_own_joins_no_cluster() {
     let (dir, mut cluster) = (tempfile::tempdir().unwrap(), TestCluster::new());
     let app = vaults(FileStore::open(dir.path()).unwrap(), &Journal::default());
     assert_eq!(cluster.start("one", app).await, Err(StartError::RoomStoreNotShared));
+}
+
+/// A gate and two nodes with this application.
+async fn cluster_of(app: impl Fn() -> App) -> TestCluster {
+    let mut cluster = TestCluster::new();
+    cluster.start("gate", App::new()).await.unwrap();
+    for name in ["one", "two"] {
+        cluster.start(name, app()).await.unwrap();
+    }
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_opens_a_room_that_was_stored_with_a_greater_token_and_other_rooms_go_on() {
+    async fn check(store: impl RoomStore + Clone) {
+        store_ahead(&store).await;
+        let cluster = cluster_of(|| vaults(store.clone(), &Journal::default())).await;
+        let (ann, bob) = (cluster.connect("gate").await.unwrap(), cluster.connect("gate").await.unwrap());
+        enter(&bob, "lake").await;
+        assert_eq!(enter(&ann, "pond").await, (5, 1));
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!((pay(&ann, 1).await, pay(&bob, 1).await), (6, 1));
+    }
+    check(Ledger::default()).await;
+    // This one does not report its tokens.
+    check(Shelf::default()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_cut_off_from_the_registry_gets_no_greater_token() {
+    let (ledger, mut cluster) = (Ledger::default(), TestCluster::new());
+    store_ahead(&ledger).await;
+    cluster.start("one", vaults(ledger.clone(), &Journal::default())).await.unwrap();
+    let ann = cluster.connect("one").await.unwrap();
+    enter(&ann, "lake").await;
+    cluster.cut_registry("one");
+    assert_eq!(refused(&ann, "Vault.enter", "pond").await, because(503, "not_loaded"));
+    cluster.heal();
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(enter(&ann, "pond").await, (5, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_logins_on_all_gates_have_greater_tokens_than_a_raised_one() {
+    let (cluster, stored) = (cluster_of(with_logins).await, LoginToken::new(view_ahead(), 7));
+    sleep(Duration::from_secs(1)).await;
+    cluster.node("one").users().raise_tokens(stored).await.unwrap();
+    for name in ["ann", "bob", "cid", "dan"] {
+        let token: [u8; 16] =
+            cluster.connect("two").await.unwrap().request("User.login", name).await.unwrap();
+        assert!(token > stored.to_bytes());
+    }
+}
+
+/// A trade, which must not run again once it is closed.
+#[derive(Default, Serialize, Deserialize)]
+struct Trade;
+
+#[service(room, strict, saved = "5s")]
+impl Trade {
+    #[request(enter)]
+    async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[request]
+    async fn close(&mut self, room: Room) -> Result<()> {
+        room.end();
+        Ok(())
+    }
+
+    #[every("1s")]
+    async fn tick(&mut self, room: Room, State(journal): State<Journal>) {
+        journal.note(room.key());
+    }
+
+    #[left]
+    async fn gone(&mut self, room: Room, State(journal): State<Journal>) {
+        journal.note(room.key());
+    }
+}
+
+/// Cuts off the host of twelve trades, closes the even ones on another node, and returns the trades that run after that.
+async fn trades_after_a_freeze(store: impl RoomStore + Clone, has_other_gone: bool) -> Vec<usize> {
+    let (journal, mut cluster) = (Journal::default(), TestCluster::new());
+    let trades =
+        |journal: &Journal| App::new().rooms::<Trade>().room_store(store.clone()).state(journal.clone());
+    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("one", trades(&journal)).await.unwrap();
+    let mut members = Vec::new();
+    for number in 0..12 {
+        let client = cluster.connect("gate").await.unwrap();
+        client.request::<()>("Trade.enter", number.to_string()).await.unwrap();
+        members.push(client);
+    }
+    cluster.start("two", trades(&Journal::default())).await.unwrap();
+    cluster.cut_registry("one");
+    ["gate", "two"].into_iter().for_each(|other| cluster.cut("one", other));
+    sleep(Duration::from_secs(12)).await;
+    let before = journal.entries().len();
+    for number in (0..12).step_by(2) {
+        let client = cluster.connect("two").await.unwrap();
+        client.request::<()>("Trade.enter", number.to_string()).await.unwrap();
+        client.request::<()>("Trade.close", ()).await.unwrap();
+    }
+    if has_other_gone {
+        cluster.stop("two").await;
+    }
+    sleep(Duration::from_secs(1)).await;
+    cluster.heal();
+    sleep(Duration::from_secs(30)).await;
+    let mut running: Vec<usize> =
+        journal.entries()[before..].iter().map(|key| key.parse().unwrap()).collect();
+    running.sort_unstable();
+    running.dedup();
+    running
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_strict_room_that_was_replaced_and_closed_does_not_come_back_with_its_host() {
+    // This store forgets closed rooms, so the directory has to remember them.
+    assert_eq!(trades_after_a_freeze(Shelf::default(), false).await, [1, 3, 5, 7, 9, 11]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_store_ends_a_replaced_strict_room_when_the_node_of_the_later_one_has_gone() {
+    assert_eq!(trades_after_a_freeze(Ledger::default(), true).await, [1, 3, 5, 7, 9, 11]);
 }

@@ -1,6 +1,11 @@
 //! Rooms in a store: they are as they were after a stop, and almost so after a crash.
 
+pub(crate) mod fencing;
+mod ledger;
+mod scheduled;
 mod shelf;
+mod values;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,6 +18,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::ledger::Ledger;
 pub(crate) use self::shelf::{Mood, Shelf};
 use super::{because, refused};
 use crate::support::Journal;

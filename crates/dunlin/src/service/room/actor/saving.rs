@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_directory::Raise;
 use dunlin_files::chain;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::Instant;
 
 use super::{Actor, Beginning};
-use crate::error::Result;
+use crate::app::unix_ms;
+use crate::error::{Error, Result};
 use crate::service::parts::AppParts;
 use crate::service::room::handle::Room;
 use crate::service::room::mount::RoomHost;
@@ -17,7 +19,16 @@ use crate::service::room::packed::PackedRoom;
 use crate::service::room::refusal;
 use crate::service::room::saves::{Saved, Saves};
 use crate::service::room::state::EndReason;
-use crate::service::room::storage::{Change, Storage};
+use crate::service::room::storage::Storage;
+use crate::service::room::store::RoomStoreError;
+
+/// Why a room was not loaded.
+pub(super) enum NotLoaded {
+    /// Its token is too small. Its calls look for the room again.
+    Outdated,
+    /// Its calls get this error.
+    Refused(Error),
+}
 
 /// Saves one room.
 pub(super) struct Saver {
@@ -75,19 +86,48 @@ impl<S: Send + 'static> RoomHost<S> {
     }
 
     /// Loads a room from the store; `None` if it is not there.
-    pub(super) async fn load(&self, parts: &AppParts, room: &Room) -> Result<Option<PackedRoom<S>>> {
+    pub(super) async fn load(
+        &self,
+        parts: &AppParts,
+        room: &Room,
+    ) -> Result<Option<PackedRoom<S>>, NotLoaded> {
         let storage = parts.rooms.storage.as_ref().filter(|_| self.table.is_saved());
         let (Some(storage), Some(codec)) = (storage, &self.codec) else { return Ok(None) };
-        let loaded = match storage.load(room).await {
+        let error = match storage.load(room).await {
             Ok(None) => return Ok(None),
-            Ok(Some(value)) => codec.read(&value).map_err(refusal::not_loaded),
-            Err(error) => Err(refusal::not_loaded(error)),
+            Ok(Some(value)) => match codec.read(&value) {
+                Ok((loaded, unread)) => {
+                    self.table.log_unread(room.key(), &unread);
+                    return Ok(Some(loaded));
+                }
+                Err(error) => refusal::not_loaded(error),
+            },
+            // The directory has a later room, to which the calls go.
+            Err(RoomStoreError::Superseded) if room.is_ending() => return Err(NotLoaded::Outdated),
+            Err(RoomStoreError::Superseded) => match raise_tokens(storage, room).await {
+                Ok(()) => return Err(NotLoaded::Outdated),
+                Err(error) => {
+                    refusal::not_loaded(format!("the store has a greater token: {}", chain(&error)))
+                }
+            },
+            Err(error) => refusal::not_loaded(error),
         };
-        loaded.map(Some).inspect_err(|error| {
-            let (service, key, error) = (&*self.table.name, room.key(), chain(error));
-            tracing::error!(service, ?key, error, "cannot load a room from the store");
-        })
+        self.table.log_unloadable(room, &chain(&error));
+        Err(NotLoaded::Refused(error))
     }
+}
+
+/// Gives the next room with this key a greater token than the stored one. This room keeps its own, because it may be superseded.
+async fn raise_tokens(storage: &Storage, room: &Room) -> Result<()> {
+    let stored = storage.token(room).await.map_err(refusal::not_loaded)?;
+    let raise = match stored.filter(|stored| *stored > room.token()) {
+        Some(stored) => Raise::above(stored.view(), unix_ms()),
+        None => Raise::guess(room.token().view(), unix_ms()),
+    };
+    room.app()?.raise_room_tokens(raise).await?;
+    let (service, key, token) = (&**room.service(), room.key(), room.token());
+    tracing::warn!(service, ?key, %token, ?stored, "the store has a room with a greater token, so it is opened again with a new one");
+    Ok(())
 }
 
 impl<S: Send + 'static> Actor<S> {
@@ -98,10 +138,31 @@ impl<S: Send + 'static> Actor<S> {
         }
     }
 
+    /// Lets a strict room that continues after a pause end if the store has a later one. The directory may not know that one, if its node has gone.
+    pub(super) async fn check_store(&mut self) {
+        let room = &self.instance.room;
+        if let Some(saver) = &mut self.saver
+            && room.take_resumed()
+            && saver.storage.token(room).await.is_ok_and(|stored| stored > Some(room.token()))
+        {
+            saver.saves.handle_result(Saved::Refused, Instant::now());
+        }
+    }
+
+    /// Whether the room is strict, and another one with its key may run.
+    pub(super) fn may_be_replaced(&self) -> bool {
+        let is_refused = || self.saver.as_ref().is_some_and(|saver| saver.saves.is_refused());
+        self.host.table.options.is_strict && (is_refused() || self.instance.room.is_cut_off())
+    }
+
     /// Begins to save the room, if that is due. Returns when the next save is due.
     pub(super) fn save(&mut self, is_urgent: bool) -> Option<Instant> {
         let saver = self.saver.as_mut()?;
         saver.take_result();
+        // A task with a clone of the room may have scheduled a call.
+        if self.has_begun && self.instance.room.take_schedule_change() {
+            saver.saves.handle_change();
+        }
         if saver.saves.is_refused() {
             self.instance.room.end_because(EndReason::Superseded);
             return None;
@@ -111,8 +172,8 @@ impl<S: Send + 'static> Actor<S> {
         if due > now {
             return Some(due);
         }
-        if !self.instance.room.is_used() {
-            // A room whose first call fails leaves nothing behind.
+        // A room whose first call fails leaves nothing behind. One that ends has its last save, unless it was superseded.
+        if !self.instance.room.is_used() || self.instance.room.is_ending() {
             return None;
         }
         let value = self.pack();
@@ -126,9 +187,10 @@ impl<S: Send + 'static> Actor<S> {
         let (sender, running) = oneshot::channel();
         saver.running = Some(running);
         let (storage, room) = (saver.storage.clone(), self.instance.room.clone());
+        let change = storage.next_change(Some(value));
         let saving = async move {
             // The room may have ended meanwhile.
-            sender.send(storage.change(&room, &Change::Save(value)).await).ok();
+            sender.send(storage.change(&room, &change).await).ok();
             room.wake();
         };
         // If the task is refused, the node is stopping, and the room with it.
@@ -149,7 +211,7 @@ impl<S: Send + 'static> Actor<S> {
         let storage = saver.storage.clone();
         let Some(value) = self.pack() else { return false };
         let room = &self.instance.room;
-        let is_saved = storage.change_last(room, &Change::Save(value)).await == Saved::Ok;
+        let is_saved = storage.change_last(room, &storage.next_change(Some(value))).await == Saved::Ok;
         if !is_saved {
             let (service, key) = (&*self.host.table.name, room.key());
             tracing::error!(service, ?key, "a room has ended without a save of its last changes");
@@ -162,7 +224,7 @@ impl<S: Send + 'static> Actor<S> {
         let Some(saver) = &mut self.saver else { return };
         saver.settle().await;
         let room = &self.instance.room;
-        if saver.storage.change_last(room, &Change::Remove).await == Saved::Failed {
+        if saver.storage.change_last(room, &saver.storage.next_change(None)).await == Saved::Failed {
             let (service, key) = (&*self.host.table.name, room.key());
             tracing::error!(service, ?key, "a room that was closed is still in the store");
         }

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{Locked, Room};
 use crate::error::{Error, Result};
+use crate::serializer::exact;
 use crate::service::room::limits::{INFO_LEN_MAX, SEAT_TIME_MAX};
 use crate::service::room::packed::PackedEntry;
 use crate::service::room::refusal;
@@ -49,7 +50,7 @@ impl Room {
     ///
     /// Code 500 if the value cannot be written as JSON, or has more than 1 KiB.
     pub fn set_info(&self, info: &(impl Serialize + ?Sized)) -> Result<()> {
-        let info = serde_json::to_string(info);
+        let info = exact::write(info);
         let info = info.map_err(|error| Error::internal("internal error").with_cause(error))?;
         if info.len() > INFO_LEN_MAX {
             let cause =

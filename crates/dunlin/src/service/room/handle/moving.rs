@@ -81,6 +81,7 @@ impl Room {
             |(user, until): (&Arc<str>, Instant)| (user.to_string(), until.saturating_duration_since(now));
         PackedRoom {
             value,
+            version: None,
             members: locked.state.known_members().map(member).collect(),
             members_max: locked.state.members_max(),
             tick_waits,

@@ -26,6 +26,17 @@ impl Room {
         self.is_cut_off() && !self.is_ending()
     }
 
+    /// The room may run again.
+    pub(in crate::service::room) fn resume(&self) {
+        self.lock().is_resumed = true;
+        self.wake();
+    }
+
+    /// Whether the room was resumed since the last call.
+    pub(in crate::service::room) fn take_resumed(&self) -> bool {
+        self.0.table.options.is_strict && std::mem::take(&mut self.lock().is_resumed)
+    }
+
     /// Runs a handler, tick or opening hook, which ends early if the node loses its lease.
     pub(in crate::service::room) async fn within_lease<T>(
         &self,

@@ -1,0 +1,361 @@
+//! Reads both formats of `exact.rs`, and records what the type of the value has no place for.
+//!
+//! Invariant: a text in format 1 gives the value that `serde_json` reads from it.
+
+use std::collections::BTreeSet;
+
+use serde::de::{self, DeserializeSeed, Deserializer, Error as _, IgnoredAny, Visitor};
+use serde::{Deserialize, forward_to_deserialize_any};
+use serde_json::de::StrRead;
+use serde_json::value::RawValue;
+
+use super::{ExactError, Format, MARK, RAW_TYPES, Result};
+
+/// Fields of each kind that [`Unread`] names: enough for one line of the log.
+const UNREAD_MAX: usize = 16;
+
+/// The text of one value.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Document<'de> {
+    text: &'de str,
+    format: Format,
+    depth_max: usize,
+}
+
+/// Fields whose stored values were not read, each as the names of the fields on the way to it.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Unread {
+    /// Fields that the type does not have.
+    pub(crate) unknown: BTreeSet<String>,
+    /// Floats that an earlier version wrote as `null` because they were not finite. They are NaN now.
+    pub(crate) null_floats: BTreeSet<String>,
+}
+
+impl<'de> Document<'de> {
+    /// A text of either format, whose value has up to `depth_max` levels.
+    pub(crate) fn new(text: &'de [u8], depth_max: usize) -> Result<Self> {
+        let text = std::str::from_utf8(text).map_err(ExactError::custom)?;
+        let Some(rest) = text.strip_prefix(MARK) else {
+            return Ok(Self { text, format: Format::Plain, depth_max });
+        };
+        let text = rest.trim().strip_prefix(',').and_then(|rest| rest.strip_suffix(']'));
+        let text = text.ok_or_else(|| ExactError::custom("the text is incomplete"))?;
+        Ok(Self { text, format: Format::Tagged, depth_max })
+    }
+
+    /// A part of this document that was read as it is.
+    pub(crate) fn part(self, part: &'de RawValue) -> Self {
+        Self { text: part.get(), ..self }
+    }
+
+    /// Reads the value. An error names the field.
+    pub(crate) fn read<T: Deserialize<'de>>(self, unread: &mut Unread) -> Result<T> {
+        let Self { text: rest, format, depth_max } = self;
+        let mut reader =
+            Reader { rest, format, depth: 0, depth_max, is_key: false, path: Vec::new(), unread };
+        match T::deserialize(&mut reader) {
+            Ok(value) if reader.peek().is_none() => Ok(value),
+            Ok(_) => Err(ExactError::custom("text follows the value")),
+            Err(ExactError::Invalid(message)) if !reader.path.is_empty() => {
+                Err(ExactError::Invalid(format!("field `{}`: {message}", reader.path.join("."))))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+struct Reader<'a, 'de> {
+    rest: &'de str,
+    format: Format,
+    depth: usize,
+    depth_max: usize,
+    /// Whether the next value is the key of a map.
+    is_key: bool,
+    /// Names of the open fields. Keys of maps are not in it, because they are data of users.
+    path: Vec<&'de str>,
+    unread: &'a mut Unread,
+}
+
+/// The rest of an open array or object.
+struct Items<'r, 'a, 'de> {
+    reader: &'r mut Reader<'a, 'de>,
+    end: char,
+    is_first: bool,
+    /// Whether the keys are names of fields.
+    is_struct: bool,
+}
+
+/// Lets `serde_json` read a whole text.
+fn parse<'de, T>(
+    text: &'de str,
+    read: impl FnOnce(&mut serde_json::Deserializer<StrRead<'de>>) -> serde_json::Result<T>,
+) -> Result<T> {
+    let mut json = serde_json::Deserializer::from_str(text);
+    let value = read(&mut json)?;
+    json.end()?;
+    Ok(value)
+}
+
+fn note(fields: &mut BTreeSet<String>, path: &[&str]) {
+    if fields.len() < UNREAD_MAX && !path.is_empty() {
+        fields.insert(path.join("."));
+    }
+}
+
+impl<'a, 'de> Reader<'a, 'de> {
+    fn peek(&mut self) -> Option<char> {
+        self.rest = self.rest.trim_ascii_start();
+        self.rest.chars().next()
+    }
+
+    fn skip(&mut self, text: &str) -> bool {
+        let rest = self.rest.trim_ascii_start().strip_prefix(text);
+        self.rest = rest.unwrap_or(self.rest);
+        rest.is_some()
+    }
+
+    fn expect(&mut self, mark: char) -> Result<()> {
+        let rest = self.rest.trim_ascii_start().strip_prefix(mark);
+        self.rest = rest.ok_or_else(|| ExactError::custom(format_args!("expected `{mark}`")))?;
+        Ok(())
+    }
+
+    /// The text of the next value, of any depth.
+    fn peek_value(&mut self) -> Result<&'de str> {
+        self.peek();
+        let mut values = serde_json::Deserializer::from_str(self.rest).into_iter::<IgnoredAny>();
+        values.next().transpose()?;
+        let value = self.rest.get(..values.byte_offset()).filter(|value| !value.is_empty());
+        value.ok_or_else(|| ExactError::custom("the text is incomplete"))
+    }
+
+    fn take_value(&mut self) -> Result<&'de str> {
+        let value = self.peek_value()?;
+        self.rest = self.rest.get(value.len()..).unwrap_or_default();
+        Ok(value)
+    }
+
+    /// The text of a number or Boolean, which has quotes as the key of an object.
+    fn take_number(&mut self) -> Result<&'de str> {
+        let value = self.take_value()?;
+        Ok(if self.is_key { value.trim_matches('"') } else { value })
+    }
+
+    /// The tag of the next value, with its quotes.
+    fn peek_tag(&self) -> Option<&'de str> {
+        let array =
+            self.rest.trim_ascii_start().strip_prefix('[').filter(|_| self.format == Format::Tagged)?;
+        let array = array.trim_ascii_start();
+        array.get(..array.strip_prefix("\"$")?.find('"')? + 3)
+    }
+
+    /// Reads an array or object, whose tag is skipped.
+    fn open<T>(&mut self, is_struct: bool, read: impl FnOnce(Items<'_, 'a, 'de>) -> Result<T>) -> Result<T> {
+        if self.depth >= self.depth_max {
+            return Err(ExactError::TooDeep(self.depth_max));
+        }
+        let tag = self.peek_tag();
+        let (start, end) = if self.peek() == Some('[') { ('[', ']') } else { ('{', '}') };
+        self.expect(start)?;
+        let is_first = !tag.is_some_and(|tag| self.skip(tag));
+        (self.depth, self.is_key) = (self.depth + 1, false);
+        let value = read(Items { reader: self, end, is_first, is_struct })?;
+        self.depth -= 1;
+        self.expect(end)?;
+        Ok(value)
+    }
+
+    /// Reads the next value as the kind that it has.
+    fn visit<V: Visitor<'de>>(&mut self, is_struct: bool, visitor: V) -> Result<V::Value> {
+        match (self.peek(), self.peek_tag()) {
+            (Some('{'), _) | (_, Some(r#""$map""#)) => self.open(is_struct, |items| visitor.visit_map(items)),
+            (Some('['), None | Some(r#""$array""#)) => self.open(false, |items| visitor.visit_seq(items)),
+            (_, Some(r#""$some""#)) => self.open(false, |items| {
+                items.reader.expect(',')?;
+                visitor.visit_some(items.reader)
+            }),
+            (_, Some(r#""$float""#)) => {
+                let (_, name): (IgnoredAny, &str) = serde_json::from_str(self.take_value()?)?;
+                visitor.visit_f64(name.parse().map_err(ExactError::custom)?)
+            }
+            (_, Some(_)) => Err(ExactError::custom("unknown tag")),
+            (_, None) => parse(self.take_value()?, |json| json.deserialize_any(visitor)),
+        }
+    }
+
+    /// Skips the `null` that earlier versions wrote for a float that is not finite.
+    fn skip_null_float(&mut self) -> bool {
+        let is_null = self.format == Format::Plain && self.skip("null");
+        if is_null {
+            note(&mut self.unread.null_floats, &self.path);
+        }
+        is_null
+    }
+}
+
+macro_rules! scalars {
+    ($take:ident: $($method:ident $(or $repair:ident)?),*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+            $(if self.$repair() {
+                return visitor.visit_f64(f64::NAN);
+            })?
+            match self.peek() {
+                Some('[' | '{') => self.visit(false, visitor),
+                _ => parse(self.$take()?, |json| json.$method(visitor)),
+            }
+        }
+    )*};
+}
+
+impl<'de> Deserializer<'de> for &mut Reader<'_, 'de> {
+    type Error = ExactError;
+
+    scalars! { take_number:
+        deserialize_i8, deserialize_i16, deserialize_i32, deserialize_i64, deserialize_i128,
+        deserialize_u8, deserialize_u16, deserialize_u32, deserialize_u64, deserialize_u128,
+        deserialize_bool, deserialize_f32 or skip_null_float, deserialize_f64 or skip_null_float
+    }
+
+    scalars! { take_value: deserialize_bytes, deserialize_byte_buf }
+
+    forward_to_deserialize_any! { char unit unit_struct seq tuple tuple_struct map identifier }
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.visit(false, visitor)
+    }
+
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        // So a `serde_json::Value` can hold each map.
+        if self.is_key && self.peek() != Some('"') {
+            return visitor.visit_borrowed_str(self.take_value()?);
+        }
+        self.visit(false, visitor)
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.deserialize_str(visitor)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if self.skip("null") {
+            visitor.visit_none()
+        } else if self.peek_tag() == Some(r#""$some""#) {
+            self.visit(false, visitor)
+        } else {
+            visitor.visit_some(self)
+        }
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
+        if name.starts_with(RAW_TYPES) {
+            return parse(self.take_value()?, |json| json.deserialize_newtype_struct(name, visitor));
+        }
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.visit(true, visitor)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value> {
+        match self.peek() {
+            Some('{') => self.open(false, |items| visitor.visit_enum(items)),
+            _ => parse(self.take_value()?, |json| json.deserialize_enum(name, variants, visitor)),
+        }
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.take_value()?;
+        note(&mut self.unread.unknown, &self.path);
+        visitor.visit_unit()
+    }
+}
+
+impl Items<'_, '_, '_> {
+    /// Moves to the next item, if there is one.
+    fn advance(&mut self) -> Result<bool> {
+        if self.reader.peek() == Some(self.end) {
+            return Ok(false);
+        }
+        if !std::mem::take(&mut self.is_first) {
+            self.reader.expect(',')?;
+        }
+        Ok(true)
+    }
+}
+
+impl<'de> de::SeqAccess<'de> for Items<'_, '_, 'de> {
+    type Error = ExactError;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
+        if self.advance()? { seed.deserialize(&mut *self.reader).map(Some) } else { Ok(None) }
+    }
+}
+
+impl<'de> de::MapAccess<'de> for Items<'_, '_, 'de> {
+    type Error = ExactError;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>> {
+        if !self.advance()? {
+            return Ok(None);
+        }
+        if self.is_struct {
+            let name = self.reader.peek_value()?;
+            self.reader.path.push(name.trim_matches('"'));
+        }
+        self.reader.is_key = true;
+        let key = seed.deserialize(&mut *self.reader);
+        self.reader.is_key = false;
+        key.map(Some)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
+        self.reader.expect(if self.end == '}' { ':' } else { ',' })?;
+        let value = seed.deserialize(&mut *self.reader)?;
+        if self.is_struct {
+            self.reader.path.pop();
+        }
+        Ok(value)
+    }
+}
+
+impl<'de> de::EnumAccess<'de> for Items<'_, '_, 'de> {
+    type Error = ExactError;
+    type Variant = Self;
+
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self)> {
+        let variant = seed.deserialize(&mut *self.reader)?;
+        self.reader.expect(':')?;
+        Ok((variant, self))
+    }
+}
+
+impl<'de> de::VariantAccess<'de> for Items<'_, '_, 'de> {
+    type Error = ExactError;
+
+    fn unit_variant(self) -> Result<()> {
+        Deserialize::deserialize(self.reader)
+    }
+
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value> {
+        seed.deserialize(self.reader)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value> {
+        self.reader.visit(false, visitor)
+    }
+
+    fn struct_variant<V: Visitor<'de>>(self, _: &'static [&'static str], visitor: V) -> Result<V::Value> {
+        self.reader.visit(true, visitor)
+    }
+}
