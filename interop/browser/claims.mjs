@@ -66,8 +66,8 @@ export function assert(condition, message) {
 }
 
 /** Starts $CHROMIUM or /usr/bin/chromium, with a new, empty profile that goes with it. */
-export const launch = () =>
-  chromium.launch({ executablePath: process.env.CHROMIUM || "/usr/bin/chromium", args: FLAGS });
+export const launch = (options = {}) =>
+  chromium.launch({ executablePath: process.env.CHROMIUM || "/usr/bin/chromium", args: FLAGS, ...options });
 
 /** Ends the process: with 0 when every claim holds. */
 export function verdict() {

@@ -97,8 +97,11 @@ test("a page that the Back button restores continues the session of the page aft
   assert.deepEqual([first.WebSocket.sockets.length, first.WebSocket.last.closed.code], [1, 4000]);
   const next = loadPage(items);
   assert.deepEqual(open(next.store).answer({ ...RELOADED, token: "T2" }).resume, { token: "T1" });
-  next.cache();
+  // This is the order of Chromium.
   page.restore();
+  time.tick(20);
+  next.cache();
+  time.tick(20);
   const sys = first.answer({ ...RELOADED, token: "T3" });
   assert.deepEqual([sys.resume, sys.manual, sys.connection, first.client.state], [{ token: "T2" }, true, 3, "connected"]);
   await assert.rejects(pending, { code: "dropped" });

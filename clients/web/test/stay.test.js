@@ -123,7 +123,7 @@ test("a room that is lost during the call is entered again after the answer", as
   client.close();
 });
 
-test("a full room is retried if it was entered before", async () => {
+test("a full room, a missing login and a missing route are retried if the call has succeeded before", async () => {
   const { client, answers, errors } = stay();
   const full = { code: 409, details: { reason: "full" } };
   await answer(full, IS_ERROR);
@@ -132,10 +132,14 @@ test("a full room is retried if it was entered before", async () => {
   comeBack(NEW);
   await answer(1);
   comeBack(NEW);
-  await answer(full, IS_ERROR);
-  time.tick(500);
+  for (const error of [full, { code: 401 }, { code: 404 }]) {
+    await answer(error, IS_ERROR);
+    time.tick(2_000);
+  }
   await answer(2);
-  assert.deepEqual([answers, errors], [[1, 2], [409]]);
+  comeBack(NEW);
+  await answer({ code: 404, details: { reason: "no_room" } }, IS_ERROR);
+  assert.deepEqual([answers, errors], [[1, 2], [409, 404]]);
   client.close();
 });
 
