@@ -1,14 +1,21 @@
 //! A chat server: clients join a room, and each line is sent to all members of the room.
+//!
+//! One node: `cargo run -p chat-example -- serve -c examples/chat/dunlin.toml`. Three nodes: `examples/cluster`.
 
-use dunlin::{App, Error, Event, Group, Groups, Msg, Result, ServeError, Session, Uid, service};
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+
+use dunlin::{App, Event, Msg, Result, Room, Session, Uid, service};
 use serde::{Deserialize, Serialize};
 
+/// The payload of `Chat.join`.
 #[derive(Serialize, Deserialize)]
 struct Join {
     room: String,
     name: String,
 }
 
+/// A line of the chat, pushed to all members of the room.
 #[derive(Serialize, Deserialize, Event)]
 #[event("onLine")]
 struct Line {
@@ -16,36 +23,34 @@ struct Line {
     text: String,
 }
 
-struct Chat;
+/// One chat room. With `moves` it continues on another node when its own node stops, so its type needs serde's traits.
+#[derive(Default, Serialize, Deserialize)]
+struct Chat {}
 
-#[service]
+#[service(room, moves)]
 impl Chat {
-    /// Route `Chat.join`: logs in, enters the room, and returns its members.
-    #[request]
-    async fn join(&self, session: Session, groups: Groups, Msg(join): Msg<Join>) -> Result<Vec<String>> {
+    /// Route `Chat.join`: logs in, enters the room that the payload names, and returns its members.
+    #[request(enter = room)]
+    async fn join(&mut self, room: Room, session: Session, Msg(join): Msg<Join>) -> Result<BTreeSet<String>> {
         session.bind(join.name).await?;
-        let room = groups.group(&join.room);
-        room.add(&session)?;
-        session.set(room.clone());
-        Ok(room.uids().iter().map(ToString::to_string).collect())
+        let members = room.members().into_iter().chain([session]);
+        Ok(members.filter_map(|member| member.uid()).map(|name| name.to_string()).collect())
     }
 
-    /// Route `Chat.say`: `Uid` refuses clients that have not logged in.
+    /// Route `Chat.say`: sends a line to all members of the caller's room.
     #[notify]
-    async fn say(&self, session: Session, Uid(from): Uid, Msg(text): Msg<String>) -> Result<()> {
-        let room = session.get::<Group>().ok_or_else(|| Error::forbidden("join a room first"))?;
+    async fn say(&mut self, room: Room, Uid(from): Uid, Msg(text): Msg<String>) -> Result<()> {
         room.broadcast(&Line { from: from.to_string(), text })?;
         Ok(())
     }
 }
 
 fn app() -> App {
-    App::new().service(Chat)
+    App::new().rooms::<Chat>()
 }
 
-#[tokio::main]
-async fn main() -> Result<(), ServeError> {
-    app().serve("127.0.0.1:3250").await
+fn main() -> ExitCode {
+    dunlin_node::run(app())
 }
 
 #[cfg(test)]

@@ -13,8 +13,7 @@ async fn a_line_is_sent_to_the_other_members() {
     let app = app();
     let (ann, bob) = (app.connect().await.unwrap(), app.connect().await.unwrap());
     let _: Vec<String> = ann.request("Chat.join", join("ann")).await.unwrap();
-    let mut members: Vec<String> = bob.request("Chat.join", join("bob")).await.unwrap();
-    members.sort();
+    let members: Vec<String> = bob.request("Chat.join", join("bob")).await.unwrap();
     assert_eq!(members, ["ann", "bob"]);
 
     bob.notify("Chat.say", "hi").await.unwrap();

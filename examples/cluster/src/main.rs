@@ -1,7 +1,6 @@
-//! The chat on several nodes: gates for clients, backends with the service, and voters that keep the state of
-//! the cluster. One program can be any mix of them.
+//! The chat on three equal nodes: each accepts clients, has rooms, and is one of the voters that keep the state of the cluster.
 //!
-//! Start three nodes, each in its own terminal. All three vote, two accept clients, and two have the chat:
+//! Start each node in its own terminal:
 //!
 //! ```text
 //! cargo run -p cluster-example -- serve -c examples/cluster/one.toml
@@ -9,15 +8,58 @@
 //! cargo run -p cluster-example -- serve -c examples/cluster/three.toml
 //! ```
 //!
-//! Stop any of them with Ctrl-C, or kill it: the others continue. `docs/clusters.md` explains the steps.
+//! Stop any of them with Ctrl-C: its rooms and sessions move to the others. `docs/clusters.md` explains the steps.
 
-mod chat;
-
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use dunlin::App;
+use dunlin::{App, Event, Msg, Result, Room, Session, Uid, service};
+use serde::{Deserialize, Serialize};
+
+/// The payload of `Chat.join`.
+#[derive(Serialize, Deserialize)]
+struct Join {
+    room: String,
+    name: String,
+}
+
+/// A line of the chat, pushed to all members of the room.
+#[derive(Serialize, Deserialize, Event)]
+#[event("onLine")]
+struct Line {
+    from: String,
+    text: String,
+}
+
+/// One chat room. With `moves` it continues on another node when its own node stops, so its type needs serde's traits.
+#[derive(Default, Serialize, Deserialize)]
+struct Chat {}
+
+#[service(room, moves)]
+impl Chat {
+    /// Route `Chat.join`: logs in, enters the room that the payload names, and returns its members.
+    #[request(enter = room)]
+    async fn join(&mut self, room: Room, session: Session, Msg(join): Msg<Join>) -> Result<BTreeSet<String>> {
+        session.bind(join.name).await?;
+        let members = room.members().into_iter().chain([session]);
+        Ok(members.filter_map(|member| member.uid()).map(|name| name.to_string()).collect())
+    }
+
+    /// Route `Chat.say`: sends a line to all members of the caller's room.
+    #[notify]
+    async fn say(&mut self, room: Room, Uid(from): Uid, Msg(text): Msg<String>) -> Result<()> {
+        room.broadcast(&Line { from: from.to_string(), text })?;
+        Ok(())
+    }
+}
+
+fn app() -> App {
+    App::new().rooms::<Chat>()
+}
 
 fn main() -> ExitCode {
-    // All members of a room use the node that its name selects.
-    dunlin_node::run(App::new().service(chat::Chat).dispatch_by("Chat", chat::room_of))
+    dunlin_node::run(app())
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,53 @@
+//! The chat in a cluster inside the process, with paused time.
+
+use dunlin::{App, LocalClient, TestCluster};
+
+use super::{Join, Line, app};
+
+const NODES: [&str; 3] = ["one", "two", "three"];
+
+async fn three_nodes() -> TestCluster {
+    let mut cluster = TestCluster::new();
+    for node in NODES {
+        cluster.start(node, app()).await.unwrap();
+    }
+    cluster
+}
+
+async fn join(client: &LocalClient, room: &str, name: &str) -> Vec<String> {
+    let join = Join { room: room.to_owned(), name: name.to_owned() };
+    client.request("Chat.join", join).await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_of_different_nodes_meet_in_rooms_on_any_node() {
+    let cluster = three_nodes().await;
+    for pair in 0..12 {
+        let (ann, bob) = (cluster.connect("one").await.unwrap(), cluster.connect("two").await.unwrap());
+        // The second room may be on another node than the first one.
+        for room in [format!("lobby-{pair}"), format!("garden-{pair}")] {
+            join(&ann, &room, "ann").await;
+            assert_eq!(join(&bob, &room, "bob").await, ["ann", "bob"], "in {room}");
+            bob.notify("Chat.say", &room).await.unwrap();
+            let line: Line = ann.expect().await.unwrap();
+            assert_eq!((line.from.as_str(), line.text), ("bob", room));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_room_keeps_its_members_while_the_nodes_restart() {
+    let mut cluster = three_nodes().await;
+    // Clients inside the process cannot reconnect, so these use a gate that stays.
+    cluster.start("gate", App::new()).await.unwrap();
+    let (ann, bob) = (cluster.connect("gate").await.unwrap(), cluster.connect("gate").await.unwrap());
+    join(&ann, "pond", "ann").await;
+    join(&bob, "pond", "bob").await;
+    for node in NODES {
+        cluster.stop(node).await;
+        cluster.start(node, app()).await.unwrap();
+        bob.notify("Chat.say", node).await.unwrap();
+        assert_eq!(ann.expect::<Line>().await.unwrap().text, node);
+    }
+    assert_eq!(join(&ann, "pond", "ann").await, ["ann", "bob"]);
+}
