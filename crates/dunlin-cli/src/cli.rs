@@ -13,6 +13,7 @@ use crate::docs::{CompletionsArgs, ManArgs};
 use crate::key::KeyArgs;
 use crate::new::NewArgs;
 use crate::secret::SecretArgs;
+use crate::source::SourceArgs;
 use crate::token::TokenArgs;
 
 /// The name of the command.
@@ -81,6 +82,8 @@ pub(crate) enum Tool {
     Rooms(RoomsArgs),
     /// Create a secret for a web application that answers calls
     Secret(SecretArgs),
+    /// Write the source of dunlin's libraries, for a project to build with
+    Source(SourceArgs),
     /// Sign a login token for development
     Token(TokenArgs),
 }

@@ -1,9 +1,11 @@
 //! `dunlin new`: creates a project: a chat server or a game, with tests.
 //!
-//! Pure: `name.rs` checks the name; `project.rs` fills in the templates of a server in Rust, `web.rs` those of a web application. This file writes them.
+//! Pure: `name.rs` checks the name; `project.rs` fills in the templates of a server in Rust, `web.rs` those of a web application, and `settings.rs`
+//! those of their nodes. This file writes them.
 
 mod name;
 mod project;
+mod settings;
 mod web;
 
 use std::fs::{self, OpenOptions};
@@ -17,6 +19,10 @@ use dunlin_node::cli::OutputClosed;
 use self::project::{Kind, Source, files};
 use self::web::Framework;
 use crate::certs::write_secret;
+use crate::source;
+
+/// The path of a file in a project, and its content.
+type File = (String, String);
 
 /// Flags of `new`.
 #[derive(Debug, Clone, Args)]
@@ -42,7 +48,7 @@ pub(crate) struct NewArgs {
     #[arg(long)]
     pub(crate) game: bool,
 
-    /// Checkout of dunlin to build with, instead of the version of this program
+    /// Checkout of dunlin to build with, instead of a copy of this command's source
     #[arg(long = "path", value_name = "DIR")]
     pub(crate) checkout: Option<PathBuf>,
 }
@@ -59,7 +65,7 @@ pub(crate) fn run(args: &NewArgs, out: &mut impl Write) -> Result<()> {
     }
     let source = match &args.checkout {
         Some(checkout) => Source::Checkout(crates(checkout)?),
-        None => Source::Published,
+        None => Source::Copy,
     };
     let kind = if args.game { Kind::Game } else { Kind::Chat };
     ensure!(is_free(&folder)?, "{} is not empty; choose another folder", folder.display());
@@ -69,7 +75,11 @@ pub(crate) fn run(args: &NewArgs, out: &mut impl Write) -> Result<()> {
     for (path, text) in files(&name, kind, &source) {
         write(&folder.join(path), &text)?;
     }
-    let (shown, what) = (args.path.display(), kind.description());
+    write(&folder.join("Cargo.lock"), source::lock_file())?;
+    if source == Source::Copy {
+        source::write_to(&folder.join(source::FOLDER))?;
+    }
+    let (shown, what, last_step) = (args.path.display(), kind.description(), kind.last_step());
     write!(
         out,
         "created {name}, {what}, in {shown}; start with src/main.rs.
@@ -77,7 +87,7 @@ pub(crate) fn run(args: &NewArgs, out: &mut impl Write) -> Result<()> {
   cd {shown}
   cargo test                                run the tests
   cargo run -- serve --config dunlin.toml   serve clients on port 3250
-  dunlin client ws://127.0.0.1:3250/        send requests, in another terminal
+{last_step}
 "
     )
     .context(OutputClosed)
@@ -104,6 +114,13 @@ fn create_web(
     Ok(())
 }
 
+/// Replaces each `{{placeholder}}` of a template with its value.
+fn fill(template: &str, values: &[(&str, &str)]) -> String {
+    let replace =
+        |text: String, (name, value): &(&str, &str)| text.replace(&format!("{{{{{name}}}}}"), value);
+    values.iter().fold(template.to_owned(), replace)
+}
+
 fn named_after(folder: &Path) -> Result<String> {
     let name = folder.file_name().context("the folder has no name; choose one with --name")?;
     Ok(name.to_string_lossy().into_owned())
@@ -118,7 +135,7 @@ fn crates(checkout: &Path) -> Result<PathBuf> {
 }
 
 /// Whether the folder is empty or does not exist.
-fn is_free(folder: &Path) -> Result<bool> {
+pub(crate) fn is_free(folder: &Path) -> Result<bool> {
     match fs::read_dir(folder) {
         Ok(mut entries) => Ok(entries.next().is_none()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(true),
@@ -127,7 +144,7 @@ fn is_free(folder: &Path) -> Result<bool> {
 }
 
 /// Writes a new file.
-fn write(path: &Path, text: &str) -> Result<()> {
+pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
     let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| {
         OpenOptions::new().write(true).create_new(true).open(path)?.write_all(text.as_bytes())
     });

@@ -2,17 +2,21 @@
 
 use std::path::PathBuf;
 
+use super::settings::Settings;
+use super::{File, fill};
+use crate::source::{FOLDER, WEB_CLIENT};
+
 /// The source of dunlin's crates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Source {
-    /// The repository, at the version of this program.
-    Published,
+    /// A copy of this command's source, inside the project.
+    Copy,
     /// The folder with the crates of a checkout.
     Checkout(PathBuf),
 }
 
-/// The crates of dunlin that a project uses.
-const CRATES: [&str; 3] = ["dunlin", "dunlin-node", "dunlin-client"];
+const SETTINGS: Settings =
+    Settings { template: include_str!("../../templates/common/dunlin.toml"), serve: "cargo run -- serve" };
 
 /// The kind of a project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +36,14 @@ impl Kind {
         }
     }
 
+    /// The last line of the output of `new`: how to try the running server.
+    pub(super) const fn last_step(self) -> &'static str {
+        match self {
+            Self::Chat => "  dunlin client ws://127.0.0.1:3250/        send requests, in another terminal",
+            Self::Game => "\nThen open http://127.0.0.1:3250/ in two windows.",
+        }
+    }
+
     /// The files that only this kind has.
     const fn templates(self) -> &'static [Template] {
         match self {
@@ -45,9 +57,8 @@ impl Kind {
 type Template = (&'static str, &'static str);
 
 /// The files of all kinds. Some templates have other names here, so that git, cargo and docker ignore them.
-const COMMON: [Template; 6] = [
+const COMMON: [Template; 5] = [
     ("Cargo.toml", include_str!("../../templates/common/Cargo.toml.in")),
-    ("dunlin.toml", include_str!("../../templates/common/dunlin.toml")),
     ("Dockerfile", include_str!("../../templates/common/Dockerfile")),
     (".dockerignore", include_str!("../../templates/common/dockerignore")),
     (".gitignore", include_str!("../../templates/common/gitignore")),
@@ -65,35 +76,37 @@ const GAME: [Template; 6] = [
     ("src/tests.rs", include_str!("../../templates/game/src/tests.rs")),
     ("page/index.html", include_str!("../../templates/game/page/index.html")),
     ("page/game.js", include_str!("../../templates/game/page/game.js")),
-    // A symbolic link to the client for browsers, so that the published crate contains it.
-    ("page/dunlin.js", include_str!("../../templates/game/page/dunlin.js")),
+    ("page/game.css", include_str!("../../templates/game/page/game.css")),
     ("README.md", include_str!("../../templates/game/README.md")),
 ];
 
-/// The files of a project: paths and contents.
-pub(super) fn files(name: &str, kind: Kind, source: &Source) -> Vec<(&'static str, String)> {
-    let rust_version = env!("CARGO_PKG_RUST_VERSION");
-    let fill = |template: &str| {
-        let mut text = template.replace("{{name}}", name).replace("{{rust_version}}", rust_version);
-        for dependency in CRATES {
-            text = text.replace(&format!("{{{{{dependency}}}}}"), &requirement(dependency, source));
-        }
-        text
-    };
-    COMMON.iter().chain(kind.templates()).map(|(path, template)| (*path, fill(template))).collect()
+/// The files of a project, without dunlin's source.
+pub(super) fn files(name: &str, kind: Kind, source: &Source) -> Vec<File> {
+    let values = [
+        ("name", name),
+        ("rust_version", env!("CARGO_PKG_RUST_VERSION")),
+        ("three_nodes", &SETTINGS.readme()),
+        ("dunlin", &requirement("dunlin", source)),
+        ("dunlin-node", &requirement("dunlin-node", source)),
+        ("dunlin-client", &requirement("dunlin-client", source)),
+    ];
+    let templates = COMMON.iter().chain(kind.templates());
+    let mut files: Vec<_> = templates.map(|(path, text)| ((*path).to_owned(), fill(text, &values))).collect();
+    files.extend(SETTINGS.files());
+    if kind == Kind::Game {
+        files.push(("page/dunlin.js".to_owned(), WEB_CLIENT.to_owned()));
+    }
+    files
 }
 
 /// The value of a dependency in the manifest.
 fn requirement(name: &str, source: &Source) -> String {
-    let (version, repository) = (env!("CARGO_PKG_VERSION"), env!("CARGO_PKG_REPOSITORY"));
-    match source {
-        Source::Published => format!("{{ version = \"{version}\", git = \"{repository}\" }}"),
-        Source::Checkout(crates) => {
-            // A TOML string has the escapes of JSON.
-            let path = serde_json::Value::from(crates.join(name).to_string_lossy());
-            format!("{{ path = {path} }}")
-        }
-    }
+    let path = match source {
+        Source::Copy => format!("{FOLDER}/crates/{name}"),
+        Source::Checkout(crates) => crates.join(name).to_string_lossy().into_owned(),
+    };
+    // A TOML string has the escapes of JSON.
+    format!("{{ path = {} }}", serde_json::Value::from(path))
 }
 
 #[cfg(test)]
@@ -102,22 +115,24 @@ mod tests {
 
     fn manifest(source: &Source) -> String {
         let manifest =
-            files("pond-chat", Kind::Chat, source).into_iter().find(|(path, _)| *path == "Cargo.toml");
+            files("pond-chat", Kind::Chat, source).into_iter().find(|(path, _)| path == "Cargo.toml");
         manifest.unwrap().1
     }
 
     #[test]
     fn no_placeholder_remains() {
         for kind in [Kind::Chat, Kind::Game] {
-            for (path, text) in files("pond-chat", kind, &Source::Published) {
-                assert!(!text.contains("{{") && !text.contains("}}"), "{path}:\n{text}");
+            for (path, text) in files("pond-chat", kind, &Source::Copy) {
+                // The types of scripts have double braces, with a space after them.
+                assert!(!text.replace("{{ ", "").contains("{{") || text == WEB_CLIENT, "{path}:\n{text}");
             }
         }
     }
 
     #[test]
-    fn crates_come_from_the_repository_or_from_a_checkout() {
-        insta::assert_snapshot!(manifest(&Source::Published));
+    fn crates_come_from_the_copy_or_from_a_checkout() {
+        let copy = manifest(&Source::Copy);
+        assert!(copy.contains(r#"dunlin = { path = "third-party/dunlin/crates/dunlin" }"#), "{copy}");
         let checkout = manifest(&Source::Checkout(PathBuf::from("/src/a \"b\"/crates")));
         assert!(checkout.contains(r#"dunlin = { path = "/src/a \"b\"/crates/dunlin" }"#), "{checkout}");
     }

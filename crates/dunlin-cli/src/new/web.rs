@@ -2,6 +2,10 @@
 
 use clap::ValueEnum;
 
+use super::settings::Settings;
+use super::{File, fill};
+use crate::source::WEB_CLIENT;
+
 /// A framework for web applications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Framework {
@@ -139,12 +143,12 @@ const SPRING: Parts = Parts {
     start: "mvn spring-boot:run",
 };
 
+const SETTINGS: Settings = Settings { template: template!("dunlin.toml"), serve: "dunlin serve" };
+
 /// The files that all frameworks have.
-const FILES: [(&str, &str); 6] = [
+const FILES: [(&str, &str); 4] = [
     ("{{page}}/index.html", template!("page/index.html")),
     ("{{page}}/chat.js", template!("page/chat.js")),
-    ("{{page}}/dunlin.js", template!("page/dunlin.js")),
-    ("dunlin.toml", template!("dunlin.toml")),
     (".gitignore", template!("gitignore")),
     ("README.md", template!("README.md")),
 ];
@@ -160,23 +164,26 @@ impl Framework {
         }
     }
 
-    /// The files of a project: paths and contents.
-    pub(super) fn files(self, name: &str) -> Vec<(String, String)> {
+    /// The files of a project.
+    pub(super) fn files(self, name: &str) -> Vec<File> {
         let parts = self.parts();
         let values = [
-            ("{{name}}", name),
-            ("{{page}}", parts.page),
-            ("{{ignored}}", parts.ignored),
-            ("{{application}}", parts.application),
-            ("{{tests}}", parts.tests),
-            ("{{install}}", parts.install),
-            ("{{test}}", parts.test),
-            ("{{start}}", parts.start),
+            ("name", name),
+            ("page", parts.page),
+            ("ignored", parts.ignored),
+            ("application", parts.application),
+            ("tests", parts.tests),
+            ("install", parts.install),
+            ("test", parts.test),
+            ("start", parts.start),
+            ("three_nodes", &SETTINGS.readme()),
         ];
-        let fill = |template: &str| {
-            values.iter().fold(template.to_owned(), |text, (place, value)| text.replace(place, value))
-        };
-        FILES.iter().chain(parts.files).map(|(path, template)| (fill(path), fill(template))).collect()
+        let templates = FILES.iter().chain(parts.files);
+        let mut files: Vec<_> =
+            templates.map(|(path, text)| (fill(path, &values), fill(text, &values))).collect();
+        files.extend(SETTINGS.files());
+        files.push((format!("{}/dunlin.js", parts.page), WEB_CLIENT.to_owned()));
+        files
     }
 
     /// The next commands, with their purposes.
@@ -202,9 +209,10 @@ mod tests {
     fn no_placeholder_remains() {
         for framework in Framework::value_variants() {
             for (path, text) in framework.files("pond-chat") {
-                // The client has template literals of its own.
+                // The types of scripts have double braces, with a space after them.
                 assert!(
-                    path.ends_with("/dunlin.js") || !format!("{path}{text}").contains("{{"),
+                    path.ends_with("/dunlin.js")
+                        || !format!("{path}{text}").replace("{{ ", "").contains("{{"),
                     "{path}:\n{text}"
                 );
             }

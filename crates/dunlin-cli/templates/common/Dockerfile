@@ -1,5 +1,5 @@
 # The server in a small image: docker build -t {{name}} . && docker run -p 3250:3250 {{name}}
-# Dependencies by a path outside of this folder are not found.
+# The build uses the source of dunlin in third-party/. Dependencies by a path outside of this folder are not found.
 
 FROM rust:1-slim-trixie AS build
 WORKDIR /src

@@ -4,17 +4,24 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-const FILES: [&str; 9] = [
+const FILES: [&str; 12] = [
     ".dockerignore",
     ".gitignore",
+    "Cargo.lock",
     "Cargo.toml",
     "Dockerfile",
     "README.md",
+    "cluster/haproxy.cfg",
+    "cluster/node-3.toml",
     "dunlin.toml",
     "rustfmt.toml",
     "src/main.rs",
     "src/tests.rs",
 ];
+
+/// The settings of a single node, and of three.
+const SETTINGS: [&str; 4] =
+    ["dunlin.toml", "cluster/node-1.toml", "cluster/node-2.toml", "cluster/node-3.toml"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -35,47 +42,93 @@ fn host() -> String {
     version.lines().find_map(|line| line.strip_prefix("host: ")).unwrap().to_owned()
 }
 
+/// Runs the command in a folder.
+fn dunlin(folder: &Path, args: &[&str]) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_dunlin")).args(args).current_dir(folder).output().unwrap()
+}
+
+fn assert_settings_are_valid(project: &Path) {
+    let readme = fs::read_to_string(project.join("README.md")).unwrap();
+    for file in SETTINGS {
+        let checked = dunlin(project, &["check-config", "--config", file]);
+        assert!(checked.status.success(), "{file}: {}", text(&checked.stderr));
+        assert!(readme.contains(&format!("serve --config {file}")), "{readme}");
+    }
+}
+
+/// The manifests of dunlin's crates that cargo resolves for a project.
+fn manifests_of_dunlin(project: &Path) -> Vec<PathBuf> {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    // With the lock file of the project cargo needs no network. Dependencies of other platforms may not be downloaded.
+    let args = ["metadata", "--offline", "--format-version", "1", "--filter-platform", &host()];
+    let read = Command::new(cargo).args(args).arg("--manifest-path").arg(project.join("Cargo.toml")).output();
+    let read = read.unwrap();
+    assert!(read.status.success(), "{}", text(&read.stderr));
+    let metadata: serde_json::Value = serde_json::from_slice(&read.stdout).unwrap();
+    assert_eq!(metadata["workspace_members"].as_array().unwrap().len(), 1);
+    let packages = metadata["packages"].as_array().unwrap().iter();
+    let ours = packages.filter(|package| package["name"].as_str().unwrap().starts_with("dunlin"));
+    let manifests: Vec<_> =
+        ours.map(|package| fs::canonicalize(package["manifest_path"].as_str().unwrap()).unwrap()).collect();
+    assert!(manifests.len() >= 3, "{manifests:?}");
+    manifests
+}
+
 #[test]
-fn cargo_accepts_a_new_project() {
+fn a_new_project_contains_the_source_of_its_command() {
     let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path().join("pond-chat");
-    let root = root();
-    let made = dunlin_new(&folder, &["--path", root.to_str().unwrap()]);
+    let folder = dir.path().canonicalize().unwrap().join("pond-chat");
+    let made = dunlin_new(&folder, &[]);
     assert!(made.status.success(), "{}", text(&made.stderr));
     assert!(text(&made.stdout).contains("cargo run -- serve --config dunlin.toml"));
     for file in FILES {
         let content = fs::read_to_string(folder.join(file)).unwrap();
         assert!(!content.contains("{{"), "{file}");
     }
+    assert!(fs::read_to_string(folder.join("Dockerfile")).unwrap().contains("/usr/local/bin/pond-chat"));
+    assert_settings_are_valid(&folder);
+    for manifest in manifests_of_dunlin(&folder) {
+        let library = manifest.with_file_name("src/lib.rs");
+        let original = root().join(library.strip_prefix(folder.join("third-party/dunlin")).unwrap());
+        assert_eq!(fs::read_to_string(library).unwrap(), fs::read_to_string(original).unwrap());
+    }
+}
+
+#[test]
+fn a_project_with_a_checkout_has_no_copy_of_the_source() {
+    let dir = tempfile::tempdir().unwrap();
+    let (folder, root) = (dir.path().join("pond-chat"), root().canonicalize().unwrap());
+    assert!(dunlin_new(&folder, &["--path", root.to_str().unwrap()]).status.success());
+    assert!(manifests_of_dunlin(&folder).iter().all(|manifest| manifest.starts_with(&root)));
+    assert!(!folder.join("third-party").exists());
+}
+
+#[test]
+fn a_new_game_names_its_page_and_has_the_client() {
+    let dir = tempfile::tempdir().unwrap();
     let game = dir.path().join("pond-game");
-    assert!(dunlin_new(&game, &["--game"]).status.success());
-    for file in FILES.into_iter().chain(["page/index.html", "page/game.js", "page/dunlin.js"]) {
+    let made = dunlin_new(&game, &["--game"]);
+    assert!(text(&made.stdout).contains("open http://127.0.0.1:3250/"), "{}", text(&made.stdout));
+    for file in FILES.into_iter().chain(["page/index.html", "page/game.css", "page/game.js"]) {
         assert!(game.join(file).is_file(), "{file}");
     }
-    assert!(fs::read_to_string(folder.join("Dockerfile")).unwrap().contains("/usr/local/bin/pond-chat"));
+    assert!(fs::read_to_string(game.join("page/dunlin.js")).unwrap().contains("export function connect"));
+}
 
-    // With the versions of this workspace cargo needs no network.
-    fs::copy(root.join("Cargo.lock"), folder.join("Cargo.lock")).unwrap();
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let read = Command::new(cargo)
-        // Dependencies of other platforms may not be downloaded.
-        .args([
-            "metadata",
-            "--offline",
-            "--format-version",
-            "1",
-            "--filter-platform",
-            &host(),
-            "--manifest-path",
-        ])
-        .arg(folder.join("Cargo.toml"))
-        .output()
-        .unwrap();
-    assert!(read.status.success(), "{}", text(&read.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&read.stdout).unwrap();
-    let members = metadata["workspace_members"].as_array().unwrap();
-    assert_eq!(members.len(), 1);
-    assert!(members[0].as_str().unwrap().contains("pond-chat"), "{}", members[0]);
+#[test]
+fn source_replaces_an_earlier_copy_and_no_other_folder() {
+    let dir = tempfile::tempdir().unwrap();
+    let copy = dir.path().join("third-party/dunlin");
+    assert!(dunlin(dir.path(), &["source"]).status.success());
+    fs::write(copy.join("crates/dunlin/src/outdated.rs"), "").unwrap();
+    assert!(dunlin(dir.path(), &["source"]).status.success());
+    assert!(!copy.join("crates/dunlin/src/outdated.rs").exists());
+
+    fs::write(dir.path().join("Cargo.toml"), "[workspace]\n").unwrap();
+    let refused = dunlin(dir.path(), &["source", "."]);
+    assert!(text(&refused.stderr).contains("not a copy of dunlin's source"), "{}", text(&refused.stderr));
+    assert!(!dunlin(&copy, &["source", "."]).status.success());
+    assert!(copy.join("crates/dunlin/src/lib.rs").is_file());
 }
 
 #[test]
@@ -107,10 +160,7 @@ fn project_with_a_web_application_has_valid_settings_and_a_secret_of_its_own() {
         let made = dunlin_new(&folder, &["--http", framework, "--name", "pond-chat"]);
         assert!(made.status.success(), "{}", text(&made.stderr));
         assert!(text(&made.stdout).contains("dunlin serve --config dunlin.toml"), "{}", text(&made.stdout));
-        let check = ["check-config", "--config", "dunlin.toml"];
-        let checked =
-            Command::new(env!("CARGO_BIN_EXE_dunlin")).args(check).current_dir(&folder).output().unwrap();
-        assert!(checked.status.success(), "{}", text(&checked.stderr));
+        assert_settings_are_valid(&folder);
         fs::read_to_string(folder.join("dunlin.secret")).unwrap()
     });
     assert_ne!(secrets[0], secrets[1]);

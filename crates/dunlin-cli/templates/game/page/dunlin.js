@@ -1,1 +1,2 @@
-../../../../../clients/web/dunlin.js
+// In a project this file is the client itself. Here it lets the template compile in place, without a symbolic link.
+export * from "../../../../../clients/web/dunlin.js";

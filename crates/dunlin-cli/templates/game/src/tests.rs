@@ -1,15 +1,22 @@
 //! Tests with clients inside the process. Time is paused, so a round of 20 seconds takes no time.
 
-use dunlin::{App, LocalClient};
+use dunlin::{App, LocalClient, TestCluster};
 use dunlin_client::Client;
 
-use super::{Join, View, app};
+use super::{Join, Joined, ROUND_SECONDS, View, app};
+
+fn seat(table: &str, name: &str) -> Join {
+    Join { table: table.to_owned(), name: name.to_owned() }
+}
 
 async fn join(app: &App, table: &str, name: &str) -> (LocalClient, View) {
     let client = app.connect().await.unwrap();
-    let join = Join { table: table.to_owned(), name: name.to_owned() };
-    let view = client.request("Table.join", join).await.unwrap();
-    (client, view)
+    let joined: Joined = client.request("Table.join", seat(table, name)).await.unwrap();
+    (client, joined.view)
+}
+
+fn points(view: &View) -> Vec<(&str, u32)> {
+    view.players.iter().map(|player| (player.name.as_str(), player.points)).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -23,7 +30,7 @@ async fn the_first_correct_answer_gets_a_point_and_begins_a_round() {
     assert!(!ann.request::<bool>("Table.answer", "turtle").await.unwrap());
     assert!(bob.request::<bool>("Table.answer", &seen_by_bob.word).await.unwrap());
     let view: View = ann.expect().await.unwrap();
-    assert_eq!((view.round, view.players), (2, vec![("bob".to_owned(), 1), ("ann".to_owned(), 0)]));
+    assert_eq!((view.round, points(&view)), (2, vec![("bob", 1), ("ann", 0)]));
     assert!(!ann.request::<bool>("Table.answer", &seen_by_bob.word).await.unwrap(), "this round is over");
     assert!(cid.try_push().is_none(), "other tables are not affected");
 }
@@ -32,10 +39,11 @@ async fn the_first_correct_answer_gets_a_point_and_begins_a_round() {
 async fn a_round_ends_when_its_time_is_up() {
     let app = app();
     let (ann, first) = join(&app, "pond", "ann").await;
-    let next = ann.next_push().await.unwrap();
-    assert_eq!(next.route, "onTable");
-    let second: View = ann.request("Table.show", ()).await.unwrap();
-    assert_eq!(second.round, first.round + 1);
+    for seconds_left in (1..ROUND_SECONDS).rev() {
+        let view: View = ann.expect().await.unwrap();
+        assert_eq!((view.round, view.seconds_left), (first.round, seconds_left));
+    }
+    assert_eq!(ann.expect::<View>().await.unwrap().round, first.round + 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -46,26 +54,41 @@ async fn a_player_who_leaves_makes_room_for_another() {
         players.push(join(&app, "pond", &format!("player {place}")).await.0);
     }
     let late = app.connect().await.unwrap();
-    let request = || Join { table: "pond".to_owned(), name: "late".to_owned() };
-    let refused = late.request::<View>("Table.join", request()).await.unwrap_err();
+    let refused = late.request::<Joined>("Table.join", seat("pond", "late")).await.err().unwrap();
     assert!(refused.to_string().contains("409"), "{refused}");
 
-    drop(players.pop());
-    // The table learns of the player's end after the players do.
-    players[0].expect::<View>().await.unwrap();
-    while let Some(push) = players[0].try_push() {
-        drop(push);
+    players.remove(0).close().await;
+    let last = players.last().unwrap();
+    while last.expect::<View>().await.unwrap().players.len() == 8 {}
+    let joined: Joined = late.request("Table.join", seat("pond", "late")).await.unwrap();
+    assert_eq!(joined.view.players.len(), 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_player_keeps_the_points_while_the_nodes_restart() {
+    let mut cluster = TestCluster::new();
+    let nodes = ["one", "two", "three"];
+    for node in nodes {
+        cluster.start(node, app()).await.unwrap();
     }
-    let view: View = late.request("Table.join", request()).await.unwrap();
-    assert_eq!(view.players.len(), 8);
+    // Clients inside the process cannot reconnect, so this one uses a gate that stays.
+    cluster.start("gate", App::new()).await.unwrap();
+    let ann = cluster.connect("gate").await.unwrap();
+    let first: Joined = ann.request("Table.join", seat("pond", "ann")).await.unwrap();
+    assert!(ann.request::<bool>("Table.answer", &first.view.word).await.unwrap());
+    for node in nodes {
+        cluster.stop(node).await;
+        cluster.start(node, app()).await.unwrap();
+    }
+    let again: Joined = ann.request("Table.join", seat("pond", "ann")).await.unwrap();
+    assert_eq!(points(&again.view), [("ann", 1)]);
 }
 
 #[tokio::test]
 async fn a_player_can_join_over_a_socket() {
     let node = app().listen("127.0.0.1:0").start().await.unwrap();
     let client = Client::connect(&format!("ws://{}/", node.addrs()[0])).await.unwrap();
-    let join = Join { table: "pond".to_owned(), name: "ann".to_owned() };
-    let view: View = client.request("Table.join", &join).await.unwrap();
-    assert_eq!(view.players, [("ann".to_owned(), 0)]);
+    let joined: Joined = client.request("Table.join", &seat("pond", "ann")).await.unwrap();
+    assert_eq!(points(&joined.view), [("ann", 0)]);
     assert!(node.stop().await.is_clean);
 }

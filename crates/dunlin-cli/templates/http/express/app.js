@@ -23,10 +23,11 @@ app.use("/chat", express.text({ type: "application/json" }), (request, response,
   }
 });
 
-app.post("/chat/join", ({ call: { body } }, response) => {
+app.post("/chat/join", ({ call: { body, attributes } }, response) => {
   const { name, room } = body;
   if (!name) return response.status(422).json({ message: "choose a name" });
-  response.json({ uid: name, set: { room }, join: [room], body: { room } });
+  const leave = attributes.room && attributes.room !== room ? [attributes.room] : [];
+  response.json({ uid: name, set: { room }, leave, join: [room], body: { room } });
 });
 
 app.post("/chat/say", ({ call }, response) => {

@@ -27,6 +27,11 @@ test("join logs in and enters the room", async () => {
   assert.deepEqual([reply.uid, reply.join], ["ann", ["pond"]]);
 });
 
+test("a second join leaves the first room", async () => {
+  const reply = await (await call("join", { name: "ann", room: "lake" }, { uid: "ann", attributes: { room: "pond" } })).json();
+  assert.deepEqual([reply.leave, reply.join], [["pond"], ["lake"]]);
+});
+
 test("a line goes to the room of its author", async () => {
   const reply = await (await call("say", "hello", { uid: "ann", attributes: { room: "pond" } })).json();
   assert.deepEqual(reply.push, [{ group: "pond", event: "onLine", body: { from: "ann", text: "hello" } }]);

@@ -26,11 +26,13 @@ def page():
 
 @app.post("/chat/join")
 def join():
-    wanted = verified_call()["body"]
+    call = verified_call()
+    wanted = call["body"]
     if not wanted.get("name"):
         return {"message": "choose a name"}, 422
-    room = wanted["room"]
-    return {"uid": wanted["name"], "set": {"room": room}, "join": [room], "body": {"room": room}}
+    room, previous = wanted["room"], call["attributes"].get("room")
+    leave = [] if previous in (None, room) else [previous]
+    return {"uid": wanted["name"], "set": {"room": room}, "leave": leave, "join": [room], "body": {"room": room}}
 
 
 @app.post("/chat/say")

@@ -25,6 +25,10 @@ class ChatTest(unittest.TestCase):
         reply = call("join", {"name": "ann", "room": "pond"}).json
         self.assertEqual((reply["uid"], reply["join"]), ("ann", ["pond"]))
 
+    def test_second_join_leaves_the_first_room(self):
+        reply = call("join", {"name": "ann", "room": "lake"}, uid="ann", attributes={"room": "pond"}).json
+        self.assertEqual((reply["leave"], reply["join"]), (["pond"], ["lake"]))
+
     def test_line_goes_to_the_room_of_its_author(self):
         reply = call("say", "hello", uid="ann", attributes={"room": "pond"}).json
         self.assertEqual(reply["push"], [{"group": "pond", "event": "onLine", "body": {"from": "ann", "text": "hello"}}])

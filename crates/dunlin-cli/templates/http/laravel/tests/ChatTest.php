@@ -31,6 +31,12 @@ final class ChatTest extends TestCase
         $this->send('join', ['name' => '', 'room' => 'pond'])->assertStatus(422);
     }
 
+    public function test_second_join_leaves_the_first_room(): void
+    {
+        $reply = $this->send('join', ['name' => 'ann', 'room' => 'lake'], ['uid' => 'ann', 'attributes' => ['room' => 'pond']]);
+        $reply->assertOk()->assertJson(['leave' => ['pond'], 'join' => ['lake']]);
+    }
+
     public function test_line_goes_to_the_room_of_its_author(): void
     {
         $reply = $this->send('say', 'hello', ['uid' => 'ann', 'attributes' => ['room' => 'pond']]);

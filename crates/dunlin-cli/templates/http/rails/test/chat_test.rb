@@ -26,6 +26,11 @@ class ChatTest < ActionDispatch::IntegrationTest
     assert_response 422
   end
 
+  test "a second join leaves the first room" do
+    reply = call("join", { name: "ann", room: "lake" }, uid: "ann", attributes: { room: "pond" })
+    assert_equal [["pond"], ["lake"]], reply.values_at("leave", "join")
+  end
+
   test "a line goes to the room of its author" do
     reply = call("say", "hello", uid: "ann", attributes: { room: "pond" })
     line = { "from" => "ann", "text" => "hello" }

@@ -28,7 +28,9 @@ class ChatController {
             throw new ResponseStatusException(HttpStatusCode.valueOf(422), "choose a name");
         }
         Map<String, String> room = Map.of("room", wanted.room());
-        return Map.of("uid", wanted.name(), "set", room, "join", List.of(wanted.room()), "body", room);
+        Object previous = call.attributes().get("room");
+        List<Object> leave = previous == null || previous.equals(wanted.room()) ? List.of() : List.of(previous);
+        return Map.of("uid", wanted.name(), "set", room, "leave", leave, "join", List.of(wanted.room()), "body", room);
     }
 
     @PostMapping("/say")

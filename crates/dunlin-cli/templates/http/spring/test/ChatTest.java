@@ -49,6 +49,13 @@ class ChatTest {
     }
 
     @Test
+    void secondJoinLeavesTheFirstRoom() throws Exception {
+        call("join", "{\"name\": \"ann\", \"room\": \"lake\"}", "\"uid\": \"ann\", \"attributes\": {\"room\": \"pond\"}")
+                .andExpect(jsonPath("$.leave[0]").value("pond"))
+                .andExpect(jsonPath("$.join[0]").value("lake"));
+    }
+
+    @Test
     void lineGoesToTheRoomOfItsAuthor() throws Exception {
         call("say", "\"hello\"", "\"uid\": \"ann\", \"attributes\": {\"room\": \"pond\"}")
                 .andExpect(jsonPath("$.push[0].group").value("pond"))

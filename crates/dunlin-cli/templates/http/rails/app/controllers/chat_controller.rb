@@ -6,7 +6,8 @@ class ChatController < ActionController::API
     name, room = params.require(:body).values_at(:name, :room)
     return render json: { message: "choose a name" }, status: 422 if name.blank?
 
-    render json: { uid: name, set: { room: room }, join: [room], body: { room: room } }
+    leave = [params.dig(:attributes, :room)].compact - [room]
+    render json: { uid: name, set: { room: room }, leave: leave, join: [room], body: { room: room } }
   end
 
   def say

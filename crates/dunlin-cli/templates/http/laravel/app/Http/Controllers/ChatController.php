@@ -11,8 +11,10 @@ final class ChatController
     {
         $call->validate(['body.name' => 'required|string', 'body.room' => 'required|string']);
         ['name' => $name, 'room' => $room] = $call->input('body');
+        $previous = $call->input('attributes.room', $room);
+        $leave = $previous === $room ? [] : [$previous];
 
-        return ['uid' => $name, 'set' => ['room' => $room], 'join' => [$room], 'body' => ['room' => $room]];
+        return ['uid' => $name, 'set' => ['room' => $room], 'leave' => $leave, 'join' => [$room], 'body' => ['room' => $room]];
     }
 
     public function say(Request $call): array
