@@ -1,0 +1,86 @@
+// visitor.mjs: a page with dunlin.js that stays in a room, and records everything that it sees. It has no access to the nodes.
+import { connect } from "../../clients/web/dunlin.js";
+
+/**
+ * A push, or a notice: an event by which the page learns that it may have missed something.
+ * @typedef {{ push?: any, notice?: Notice, detail?: any }} Entry
+ * @typedef {"entered" | "reloaded" | "new session" | "gap" | "room lost" | "failed call" | "error" | "closed"} Notice
+ */
+
+export class Visitor {
+  /** What the page has seen since `record` was last emptied, in order. @type {Entry[]} */
+  record = [];
+  /** Whether the last thing that concerns the room was the answer to the entering call. */
+  isInRoom = false;
+  /** @type {import("../../clients/web/dunlin.js").Client} */
+  client;
+  #url;
+  #workload;
+  /** The content of the tab's sessionStorage. */
+  #stored = new Map();
+  /** Ends the current page without a word to the server, as a reload does. */
+  #unload;
+
+  /** @param {string} url @param {import("./workloads.mjs").Workload} workload @param {string} room @param {string} name */
+  constructor(url, workload, room, name) {
+    [this.#url, this.#workload, this.room, this.name] = [url, workload, room, name];
+    this.#load();
+  }
+
+  /** Replaces the page by a new one, which has only the store. */
+  reload() {
+    this.#unload();
+    this.isInRoom = false;
+    this.#load();
+  }
+
+  /** @param {Notice} notice */
+  note(notice, detail) {
+    this.record.push({ notice, detail });
+  }
+
+  #load() {
+    let isLoaded = true;
+    const whileLoaded = (listener) => (value) => isLoaded && listener(value);
+    const stored = this.#stored;
+    const store = { getItem: (key) => stored.get(key) ?? null, setItem: (key, text) => stored.set(key, text), removeItem: (key) => stored.delete(key) };
+    class PageSocket extends WebSocket {
+      send(data) {
+        if (isLoaded) super.send(data);
+      }
+
+      close(code, reason) {
+        // With code 1000 the client would end its session.
+        super.close(isLoaded ? code : 4001, reason);
+      }
+    }
+    const client = (this.client = connect(this.#url, { reconnect: { maxDelay: 1000 }, resume: true, store, WebSocket: PageSocket }));
+    this.#unload = () => {
+      isLoaded = false;
+      this.#stored = new Map(stored);
+      client.close();
+    };
+
+    const leave = (notice, detail) => {
+      this.isInRoom = false;
+      this.note(notice, detail);
+    };
+    client.on(this.#workload.push, whileLoaded((push) => this.record.push({ push })));
+    client.on("$room.lost", whileLoaded((room) => leave("room lost", room)));
+    client.on("$room.ended", whileLoaded((room) => leave("room lost", room)));
+    client.on("gap", whileLoaded((gap) => leave("gap", gap)));
+    // Errors without a connection are failed attempts to connect.
+    client.on("error", whileLoaded((error) => client.state === "connected" && this.note("error", error.message)));
+    client.on("state", whileLoaded(({ state, resume, reason }) => {
+      if (state === "closed") leave("closed", reason.message);
+      if (state !== "connected" || resume?.outcome === "resumed") return;
+      if (resume?.outcome === "gap") leave(resume.reason === "reloaded" ? "reloaded" : "gap", resume);
+      else leave("new session", resume);
+    }));
+    const [route, body] = this.#workload.enter(this.room, this.name);
+    client.stay(route, body, (answer) => {
+      this.isInRoom = true;
+      this.note("entered", answer);
+    });
+  }
+}
