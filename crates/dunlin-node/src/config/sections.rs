@@ -103,7 +103,7 @@ pub struct ClientsSection {
     pub resume_grace: Option<Time>,
     /// URL of this node alone, such as `wss://gate-2.game.example/`. Clients that resume a session try it first, so the load balancer does not have to know which node has the session.
     pub resume_url: Option<String>,
-    /// Whether a client that resumes its session is validated again. Otherwise the secret of the session is enough.
+    /// Whether a client that resumes its session is always validated again. Otherwise only a reloaded page is.
     pub resume_validate: bool,
     /// Path at which WebSockets are accepted. All paths unless set.
     pub websocket_path: Option<String>,
@@ -181,6 +181,12 @@ pub struct JwtSection {
     /// Claim with the user ID. `sub` unless set.
     #[serde(default)]
     pub uid_claim: Option<String>,
+    /// Whether a session ends when its token expires. Clients can renew their login before.
+    #[serde(default)]
+    pub ends_sessions: bool,
+    /// Accepted difference between the clocks of the issuer and the node. 10 s unless set.
+    #[serde(default)]
+    pub leeway: Option<Time>,
 }
 
 /// Logins that a web application decides on.

@@ -56,6 +56,12 @@ mod with_feature {
         if let Some(claim) = &section.uid_claim {
             builder = builder.uid_claim(claim);
         }
+        if let Some(leeway) = section.leeway {
+            builder = builder.leeway(leeway.0);
+        }
+        if section.ends_sessions {
+            builder = builder.ends_sessions();
+        }
         builder.build().context("cannot use the keys for tokens")
     }
 }

@@ -14,7 +14,7 @@ use crate::session::{BindError, Session};
 use crate::timer::TimerError;
 
 /// Headers with which a client has opened its WebSocket: those that [`GateConfig::upgrade_headers`](crate::GateConfig::upgrade_headers) names. A
-/// validator takes them from the session, which loses them when the client is admitted.
+/// validator takes them from the session; handlers do not get them. For a renewal of the login they are those of the client's current connection.
 ///
 /// ```
 /// use dunlin::{Admitted, App, Refusal, UpgradeHeaders};
@@ -150,6 +150,21 @@ impl From<TimerError> for Refusal {
 
 /// The decision of a validator.
 pub type Admission = Result<Admitted, Refusal>;
+
+/// The outcome of a validation.
+#[derive(Debug)]
+pub(crate) enum Verdict {
+    Admitted(Admitted),
+    Refused(Refusal),
+    /// The client has returned to a session that belongs to another user.
+    OtherUser,
+}
+
+impl From<Admission> for Verdict {
+    fn from(admission: Admission) -> Self {
+        admission.map_or_else(Self::Refused, Self::Admitted)
+    }
+}
 
 type AdmissionFuture = Pin<Box<dyn Future<Output = Admission> + Send>>;
 

@@ -52,9 +52,9 @@ pub(crate) struct Parts {
     pub(crate) hooks: Hooks,
     pub(super) pages: Pages,
     pub(super) dictionary: Vec<(String, u16)>,
-    /// Checks that run before `validator`.
+    /// Checks that run before `validators`.
     pub(super) first_checks: Vec<Arc<dyn Validate>>,
-    pub(super) validator: Option<Arc<dyn Validate>>,
+    pub(super) validators: Vec<Arc<dyn Validate>>,
     pub(super) logins: Option<Logins>,
     pub(crate) cluster: ClusterSettings,
 }
@@ -77,7 +77,7 @@ impl App {
             pages: Pages::default(),
             dictionary: Vec::new(),
             first_checks: Vec::new(),
-            validator: None,
+            validators: Vec::new(),
             logins: None,
             cluster: ClusterSettings::default(),
         };
@@ -212,8 +212,11 @@ impl App {
         })
     }
 
-    /// Sets the validator, which admits or refuses each client by its handshake. It can refuse with a code, keep values with the session, and
-    /// send data to the client in the response.
+    /// Adds a validator, which admits or refuses each client by its handshake. It can refuse with a code, keep values with the session, and
+    /// send data to the client in the response. Several validators run in the order in which they were added, and all have to admit the client.
+    ///
+    /// They run again, with the existing session, for a page that was loaded again and for the built-in route `$login.refresh`, by which a client renews its
+    /// login. What they bind, set, share and join then takes effect only when all have admitted the client.
     ///
     /// ```
     /// use dunlin::{Admitted, App, Refusal};
@@ -233,10 +236,10 @@ impl App {
         F: Fn(Session, HandshakeRequest) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Admission> + Send + 'static,
     {
-        self.with(|parts| parts.validator = Some(Arc::new(validator)))
+        self.with(|parts| parts.validators.push(Arc::new(validator)))
     }
 
-    /// Adds a check of handshakes that runs before the validator of [`validate`](Self::validate), whichever of the two is set first. A client is
+    /// Adds a check of handshakes that runs before the validators of [`validate`](Self::validate), whichever of the two is set first. A client is
     /// admitted if all checks admit it. Meant for checks that come with the deployment, such as the tokens of `clients.jwt`, in addition to the program's
     /// own rules.
     ///
@@ -253,9 +256,6 @@ impl App {
     /// Allows each user one session: [`Session::bind`] ends the user's earlier session, and waits until its handlers have finished. Its client
     /// gets a kick with the code `replaced`, and does not reconnect automatically. In a cluster this applies to the sessions on all gates, if all nodes have the
     /// setting.
-    ///
-    /// Clients can then also renew their login on the built-in route `$login.refresh`, whose payload is that of a handshake: `{"user": ..}`. The
-    /// [validator](Self::validate) decides again, with the existing session.
     ///
     /// ```
     /// use dunlin::{App, Logins, Msg, Session};

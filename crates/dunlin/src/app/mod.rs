@@ -30,8 +30,8 @@ mod stats;
 mod stop;
 mod welcome;
 
-pub(crate) use admission::Validate;
 pub use admission::{Admission, Admitted, Refusal, UpgradeHeaders};
+pub(crate) use admission::{Validate, Verdict};
 pub use builder::App;
 pub(crate) use call_log::{CallLog, Who, printable, who};
 pub(crate) use calls::OwnCall;

@@ -76,8 +76,9 @@ impl Resume {
         self
     }
 
-    /// Runs the validators of [`App::validate`](crate::App::validate) also when a client returns, with its session and the data that the client sends this
-    /// time. A refusal refuses the connection and leaves the session as it is. By default a client needs only the token of its session.
+    /// Runs the validators of [`App::validate`](crate::App::validate) whenever a client returns, with its session and the data that the client sends this
+    /// time. A refusal refuses the connection and leaves the session as it is; another user gets a new session. By default only a page that was loaded again is
+    /// validated, and other clients need only the token of their session.
     #[must_use]
     pub const fn validate_again(mut self) -> Self {
         self.validates_again = true;

@@ -185,7 +185,7 @@ struct Assembled {
 
 fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartError> {
     let dictionary = parts.dictionary()?;
-    let validator = in_order(parts.first_checks.into_iter().chain(parts.validator).collect());
+    let validator = in_order(parts.first_checks.into_iter().chain(parts.validators).collect());
     let groups = Groups::new();
     parts.services.call_timeout(parts.config.request_timeout);
     let services = parts.services.build(groups.clone())?;

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use dunlin_wire::resume::ResumeAnswer;
 use dunlin_wire::{
-    CAP_AWAY, CAP_ERROR, CAP_RESUME, CAP_UTF8, CAP_ZLIB, ClientSys, EncodedSys, HandshakeResponse,
+    CAP_AWAY, CAP_ERROR, CAP_RENEW, CAP_RESUME, CAP_UTF8, CAP_ZLIB, ClientSys, EncodedSys, HandshakeResponse,
     RouteDictionary, ServerSys,
 };
 use serde_json::{Value, json};
@@ -61,6 +61,13 @@ pub(crate) struct Wanted {
     has_protos: bool,
 }
 
+impl Wanted {
+    /// Whether the client gets the time at which its login expires.
+    pub(crate) fn takes_expiry(&self) -> bool {
+        self.caps.iter().any(|cap| cap == CAP_RENEW)
+    }
+}
+
 impl Shared {
     /// Hash of the dictionary, by which nodes compare theirs; 0 without one.
     #[cfg(feature = "cluster")]
@@ -70,7 +77,7 @@ impl Shared {
 
     /// The parts of the response that depend on the client's request.
     pub(crate) fn wanted_by(&self, client: &ClientSys) -> Wanted {
-        let known = [CAP_AWAY, CAP_ERROR, CAP_UTF8, CAP_ZLIB];
+        let known = [CAP_AWAY, CAP_ERROR, CAP_RENEW, CAP_UTF8, CAP_ZLIB];
         let caps = client.caps.iter().filter(|cap| known.contains(&cap.as_str())).cloned().collect();
         let version = self.dictionary_fields.as_ref().map(|fields| &fields.version);
         let has_dictionary = version.is_some() && client.dict_version.as_ref() == version;

@@ -53,6 +53,8 @@ struct SessionEntry {
     began: Instant,
     /// The login has an outcome.
     is_decided: bool,
+    /// The login is asked for as the first connection of its client, which displaces the session of any other client.
+    is_manual: bool,
 }
 
 impl SessionEntry {
@@ -253,6 +255,8 @@ impl LoginDirectory {
                         cluster.send_login(to, message);
                     }
                 }
+                Output::Finished { session, outcome: Outcome::Replaced }
+                    if state.repeat_manual(self.began.elapsed(), session, &self.settings) => {}
                 Output::Finished { session, outcome } => {
                     self.finish(state, session, outcome, &mut effects);
                 }
@@ -290,7 +294,8 @@ impl LoginDirectory {
 
 impl SessionEntry {
     fn new(session: &Session, key: LoginKey, waiters: Waiters) -> Self {
-        Self { session: session.clone(), key, waiters, began: Instant::now(), is_decided: false }
+        let is_manual = session.is_manual() && session.client_id().connection > 1;
+        Self { session: session.clone(), key, waiters, began: Instant::now(), is_decided: false, is_manual }
     }
 }
 
@@ -299,9 +304,21 @@ impl State {
     fn begin(&mut self, now: Time, entry: SessionEntry, settings: &Logins) {
         let id = entry.session.id();
         let ClientId { client, connection } = entry.session.client_id();
+        let connection = if entry.is_manual { 1 } else { connection };
         let login = Login { key: entry.key.clone(), session: id, client, connection };
         self.directory.log_in(now, login, settings.options);
         self.sessions.insert(id, entry);
+    }
+
+    /// Repeats a manual login that was refused, with the real number of its connection: the session that stayed may be an earlier one of the same client.
+    /// `false`: the refusal is final.
+    fn repeat_manual(&mut self, now: Time, id: SessionId, settings: &Logins) -> bool {
+        if !self.sessions.get(&id).is_some_and(|entry| entry.is_manual) {
+            return false;
+        }
+        let Some(entry) = self.sessions.remove(&id) else { return false };
+        self.begin(now, SessionEntry { is_manual: false, ..entry }, settings);
+        true
     }
 
     fn session(&self, id: SessionId) -> Option<Session> {

@@ -15,4 +15,5 @@ mod stats;
 
 pub use config::Logins;
 pub(crate) use directory::LoginDirectory;
+pub(crate) use refresh::built_in_route;
 pub use stats::LoginStats;

@@ -1,24 +1,21 @@
-//! The built-in route by which a client renews its login: the validator decides again, with the existing session.
+//! The built-in route by which a client renews its login: the validators decide again, with the existing session.
 
 use std::sync::Arc;
 
 use dunlin_wire::HandshakeRequest;
+use dunlin_wire::login::REFRESH_ROUTE;
 use serde_json::json;
 
-use super::LoginDirectory;
+use crate::app::{Shared, Verdict};
 use crate::error::{Error, Result};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, Reply, RouteEntry, Router};
+use crate::session::Occasion;
 
-/// Name of the route. Its payload is that of a handshake: `{"user": ..}`.
-const ROUTE: &str = "$login.refresh";
-
-impl LoginDirectory {
-    /// The built-in route of this name, if there is one.
-    #[expect(clippy::unused_self, reason = "only a node with a directory of logins has the route")]
-    pub(crate) fn route(&self, name: &str, router: &Router) -> Option<Arc<RouteEntry>> {
-        (name == ROUTE).then(|| router.built_in(name, route_fn(refresh)))
-    }
+/// The built-in route of this name, if the application has it.
+pub(crate) fn built_in_route(app: &Shared, router: &Router, name: &str) -> Option<Arc<RouteEntry>> {
+    let has_logins = app.validator.is_some() || app.logins.is_some();
+    (has_logins && name == REFRESH_ROUTE).then(|| router.built_in(name, route_fn(refresh)))
 }
 
 async fn refresh(call: Call) -> Result<Reply> {
@@ -28,17 +25,18 @@ async fn refresh(call: Call) -> Result<Reply> {
     };
     let request = HandshakeRequest::parse(call.body());
     let request = request.map_err(|error| Error::bad_request(error.to_string()))?;
-    match validator.validate(session, request).await {
-        Ok(admitted) => {
+    match session.validate_again(&*validator, request, session.upgrade_headers(), Occasion::Renewal).await {
+        Verdict::Admitted(admitted) => {
             let user = admitted.into_user().unwrap_or_else(|| json!({}));
             Ok(Reply::text(user.to_string()))
         }
-        Err(refusal) => {
+        Verdict::Refused(refusal) => {
             let error = Error::new(refusal.code().into(), refusal.message().to_owned());
             Err(match refusal.user() {
                 Some(user) => error.with_details(user),
                 None => error,
             })
         }
+        Verdict::OtherUser => Err(Error::new(409, "the session belongs to another user")),
     }
 }

@@ -32,6 +32,14 @@ impl Attributes {
         old
     }
 
+    /// Stores all `values`, returning those of the same types that they replace.
+    pub(crate) fn replace_with(&mut self, values: Self) -> Self {
+        let is_replaced = |id: &TypeId| values.0.iter().any(|(other, _)| other == id);
+        let replaced = self.0.extract_if(.., |(id, _)| is_replaced(id)).collect();
+        self.0.extend(values.0);
+        Self(replaced)
+    }
+
     pub(crate) fn get<T: Any>(&self) -> Option<&T> {
         let value: &dyn Any = &*self.0.iter().find(|(id, _)| *id == TypeId::of::<T>())?.1;
         value.downcast_ref()

@@ -2,15 +2,18 @@
 //!
 //! `handle/output.rs` queues pushes and answers, and requests the end of a session. `handle/detached.rs` keeps a session for a client that can
 //! resume it. `handle/login.rs` binds a session to its user. `handle/moves.rs` moves a session to another gate.
+//! `handle/expiry.rs` ends it with its login. `handle/trial.rs` holds back the changes of validators that decide on an existing session.
 //!
 //! Invariants: a session ends once, and its methods return typed errors afterwards; a push never waits; no lock is held while code of the
 //! application runs.
 
 mod detached;
+mod expiry;
 mod login;
 #[cfg(feature = "cluster")]
 mod moves;
 mod output;
+mod trial;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -19,17 +22,18 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-#[cfg(feature = "cluster")]
-use std::time::SystemTime;
 
 use bytes::Bytes;
 use dunlin_ids::NodeId;
 use dunlin_wire::ClientAbilities;
 use tokio::time::Instant;
 
+pub(crate) use self::detached::Endpoint;
+use self::expiry::Expiry;
 pub use self::login::BindError;
 pub(crate) use self::login::{ClientId, SessionLogin};
 use self::output::Out;
+pub(crate) use self::trial::Occasion;
 use super::attributes::Attributes;
 #[cfg(feature = "cluster")]
 use super::copies::Copies;
@@ -43,7 +47,7 @@ use crate::group::{GroupInner, leave_all};
 use crate::login::LoginDirectory;
 use crate::ordered_set::{Entry as _, OrderedSet};
 use crate::service::FromApp;
-use crate::timer::{Timer, TimerSet, Timers};
+use crate::timer::{TimerSet, Timers};
 
 /// How a client is connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,6 +95,8 @@ struct Inner {
     /// [`ClientAbilities`] as bits.
     abilities: AtomicU8,
     is_pitaya: bool,
+    /// The client gets the time at which its login expires.
+    takes_expiry: AtomicBool,
     is_closed: AtomicBool,
     /// The shard was woken for this session and has not looked at it since.
     is_dirty: AtomicBool,
@@ -109,8 +115,12 @@ pub(super) struct State {
     pub(super) login: Option<Box<SessionLogin>>,
     /// The client object and its connection. Set with [`App::logins`](crate::App::logins).
     client: Option<ClientId>,
+    /// The user has asked for the connection; it is no automatic reconnect. Set with [`App::logins`](crate::App::logins).
+    pub(super) is_manual: bool,
+    /// The uid comes from a handshake, not from a call.
+    pub(super) is_bound_by_validator: bool,
     expiry: Option<Expiry>,
-    attributes: Attributes,
+    pub(super) attributes: Attributes,
     /// Values that do not keep the session on its gate.
     scratch: Attributes,
     groups: OrderedSet<Arc<GroupInner>>,
@@ -126,13 +136,6 @@ pub(super) struct State {
     pub(super) is_over: bool,
     /// The end is complete: values are gone, and no new ones are kept.
     pub(super) is_forgotten: bool,
-}
-
-/// The end of a login, see [`Session::expires_at`].
-struct Expiry {
-    #[cfg(feature = "cluster")]
-    at: SystemTime,
-    timer: Timer,
 }
 
 impl Session {
@@ -152,6 +155,7 @@ impl Session {
             transport: seed.transport,
             abilities: AtomicU8::new(seed.abilities.to_bits()),
             is_pitaya: seed.is_pitaya,
+            takes_expiry: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
             is_dirty: AtomicBool::new(false),
             is_holding: AtomicBool::new(false),
@@ -251,12 +255,18 @@ impl Session {
     /// The uid bound to the session, if any.
     #[must_use]
     pub fn uid(&self) -> Option<Arc<str>> {
+        if let Some(trial) = self.trial() {
+            return trial.staged().uid.clone();
+        }
         self.state().as_ref().and_then(|state| state.uid.clone())
     }
 
     /// Keeps a value with the session, one for each type, and returns the value that it replaces. Values are dropped when the session
     /// has ended and its callbacks and hooks have run; from then on `value` is dropped at once.
     pub fn set<T: Any + Send + Sync>(&self, value: T) -> Option<T> {
+        if let Some(trial) = self.trial() {
+            return trial.staged().values.set(value);
+        }
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
         if state.is_forgotten {
@@ -268,11 +278,15 @@ impl Session {
     /// A copy of the session's value of type `T`.
     #[must_use]
     pub fn get<T: Any + Clone>(&self) -> Option<T> {
-        self.state().as_ref()?.attributes.get::<T>().cloned()
+        let staged = self.trial().and_then(|trial| trial.staged().values.get::<T>().cloned());
+        staged.or_else(|| self.state().as_ref()?.attributes.get::<T>().cloned())
     }
 
     /// Removes and returns the session's value of type `T`.
     pub fn take<T: Any>(&self) -> Option<T> {
+        if let Some(staged) = self.trial().and_then(|trial| trial.staged().values.remove()) {
+            return Some(staged);
+        }
         self.state().as_mut()?.attributes.remove()
     }
 
@@ -285,6 +299,13 @@ impl Session {
         make: impl FnOnce() -> T,
         work: impl FnOnce(&mut T) -> R,
     ) -> Option<R> {
+        if let Some(trial) = self.trial() {
+            let is_kept = self.state().as_ref().is_some_and(|state| state.attributes.get::<T>().is_some());
+            let values = &mut trial.staged().values;
+            if !is_kept || values.get::<T>().is_some() {
+                return values.get_or_insert_with(make).map(work);
+            }
+        }
         self.with_value(|state| &mut state.attributes, make, work)
     }
 
@@ -356,6 +377,9 @@ impl Session {
     /// Timers that end with the session. They run on the runtime from which they are set; for handlers that is the session's shard.
     #[must_use]
     pub fn timers(&self) -> Timers {
+        if let Some(timers) = self.trial().and_then(|trial| trial.own_timers()) {
+            return timers;
+        }
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
         let timers = state.timers.timers().clone();

@@ -27,7 +27,7 @@ pub(crate) use copies::{Copies, CopyState};
 pub use directory::Sessions;
 pub use dunlin_ids::SessionId;
 pub use handle::{BindError, Session, SessionClosed, Transport};
-pub(crate) use handle::{ClientId, SessionLogin, SessionSeed};
+pub(crate) use handle::{ClientId, Endpoint, Occasion, SessionLogin, SessionSeed};
 pub(crate) use home::{Home, REMOTE_SESSIONS_MAX, RemoteGate, SessionChange};
 pub(crate) use id::SessionIds;
 #[cfg(feature = "cluster")]

@@ -51,35 +51,54 @@ impl Session {
     pub fn share<T: Serialize + ?Sized>(&self, name: &str, value: &T) -> Result<(), ShareError> {
         let value = serde_json::to_vec(value)
             .map_err(|source| ShareError::Serialize { name: name.to_owned(), source })?;
-        {
-            let mut guard = self.state();
-            let state = guard.get_or_insert_default();
-            if state.is_forgotten {
-                return Err(ShareError::Closed);
-            }
-            let others = state.shared.iter().filter(|(other, _)| *other != name);
+        self.share_json(name, value.into())
+    }
+
+    /// Shares a value that is JSON already.
+    pub(super) fn share_json(&self, name: &str, value: Bytes) -> Result<(), ShareError> {
+        let insert = |values: &mut BTreeMap<String, Bytes>| {
+            let others = values.iter().filter(|(other, _)| *other != name);
             let len: usize = others.map(|(name, value)| encoded_len(name, value)).sum();
             let len = len + encoded_len(name, &value);
             if len > SHARED_VALUES_LEN_MAX {
                 return Err(ShareError::TooLong { name: name.to_owned(), len });
             }
-            state.shared.insert(name.to_owned(), value.into());
+            values.insert(name.to_owned(), value);
+            Ok(())
+        };
+        if self.state().get_or_insert_default().is_forgotten {
+            return Err(ShareError::Closed);
         }
-        self.announce(SessionChange::SharedValues);
+        self.with_shared(insert).ok_or(ShareError::Closed)??;
+        self.announce_shared();
         Ok(())
+    }
+
+    /// Runs `work` on the shared values as the caller sees them; `None` if the session never had a value of any kind.
+    pub(super) fn with_shared<R>(&self, work: impl FnOnce(&mut BTreeMap<String, Bytes>) -> R) -> Option<R> {
+        match self.trial() {
+            Some(trial) => Some(work(&mut trial.staged().shared)),
+            None => self.state().as_mut().map(|state| work(&mut state.shared)),
+        }
+    }
+
+    fn announce_shared(&self) {
+        if self.trial().is_none() {
+            self.announce(SessionChange::SharedValues);
+        }
     }
 
     /// The shared value of this name. `None` if there is none, or if it does not fit the type `T`.
     #[must_use]
     pub fn shared<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
-        let value = self.state().as_ref()?.shared.get(name)?.clone();
+        let value = self.with_shared(|values| values.get(name).cloned())??;
         serde_json::from_slice(&value).ok()
     }
 
     /// All shared values by their names.
     #[must_use]
     pub fn shared_values(&self) -> BTreeMap<String, Value> {
-        let values = self.state().as_ref().map(|state| state.shared.clone()).unwrap_or_default();
+        let values = self.with_shared(|values| values.clone()).unwrap_or_default();
         let read = |(name, value): (String, Bytes)| Some((name, serde_json::from_slice(&value).ok()?));
         values.into_iter().filter_map(read).collect()
     }
@@ -91,8 +110,11 @@ impl Session {
     ///
     /// That of `serializer`.
     pub fn serialize_shared_values<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let state = self.state();
-        let values = state.iter().flat_map(|state| &state.shared);
+        let trial = self.trial();
+        let staged = trial.as_ref().map(|trial| trial.staged());
+        let state = staged.is_none().then(|| self.state());
+        let kept = state.as_ref().and_then(|state| state.as_deref()).map(|state| &state.shared);
+        let values = staged.as_ref().map(|staged| &staged.shared).or(kept).into_iter().flatten();
         // Other nodes have sent them, so they may be no JSON.
         serializer.collect_map(
             values.filter_map(|(name, value)| Some((name, serde_json::from_slice::<&RawValue>(value).ok()?))),
@@ -101,9 +123,9 @@ impl Session {
 
     /// Removes a shared value. Returns whether there was one.
     pub fn unshare(&self, name: &str) -> bool {
-        let was_there = self.state().as_mut().is_some_and(|state| state.shared.remove(name).is_some());
+        let was_there = self.with_shared(|values| values.remove(name)).flatten().is_some();
         if was_there {
-            self.announce(SessionChange::SharedValues);
+            self.announce_shared();
         }
         was_there
     }

@@ -266,12 +266,9 @@ async fn a_name_that_is_too_long_is_refused_and_another_login_of_the_session_too
 }
 
 #[tokio::test]
-async fn only_clients_of_this_library_get_the_code_of_a_kick() {
+async fn every_client_gets_the_code_of_a_kick() {
     let (node, addr) = serve(chat(Logins::newest_wins(), &Journal::default())).await;
-    for (sys, expected) in [
-        (r#"{"caps":["away/1"]}"#, r#"{"code":"replaced","reason":"logged in elsewhere"}"#),
-        ("{}", r#"{"reason":"logged in elsewhere"}"#),
-    ] {
+    for sys in [r#"{"caps":["away/1"]}"#, "{}"] {
         let (mut old, mut new) = (Wire::tcp(addr).await, Wire::ws(addr).await);
         old.shake_hands(&format!("{{\"sys\":{sys}}}")).await;
         new.shake_hands("{}").await;
@@ -283,7 +280,7 @@ async fn only_clients_of_this_library_get_the_code_of_a_kick() {
                 break String::from_utf8(body).unwrap();
             }
         };
-        assert_eq!(kick, expected);
+        assert_eq!(kick, r#"{"code":"replaced","reason":"logged in elsewhere"}"#);
     }
     node.stop().await;
 }

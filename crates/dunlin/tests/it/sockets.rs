@@ -1,6 +1,6 @@
 //! The client port: TCP, WebSocket and pages on one address, TLS, limits, leaks.
 
-use dunlin::{Admitted, App, Listen, Raw, Session, TlsFiles, UpgradeHeaders};
+use dunlin::{Admitted, App, Listen, Raw, Resume, Session, TlsFiles, UpgradeHeaders};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -222,5 +222,38 @@ async fn validator_gets_the_named_headers_of_the_upgrade_and_the_session_does_no
     assert_eq!(Wire::tcp(addr).await.shake_hands("{}").await["user"], json!([]));
     let long = format!("Cookie: {}\r\n", "x".repeat(4097));
     assert_eq!(Wire::tcp(addr).await.upgrade(&long).await, 431);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn returns_and_renewals_are_validated_with_the_cookie_and_the_address_of_the_newest_connection() {
+    let app = App::new()
+        .configure(|gate| {
+            (gate.upgrade_headers, gate.resume) = (vec!["cookie".to_owned()], Some(Resume::default()));
+        })
+        .validate(|session, _| async move {
+            let headers = session.take::<UpgradeHeaders>().unwrap_or_default();
+            let cookie = headers.get("cookie").unwrap_or_default();
+            session.bind(cookie.split('=').next().unwrap_or_default()).await?;
+            Ok(Admitted::with_user(json!([cookie, session.remote_addr()])))
+        });
+    let (node, addr) = serve(app).await;
+    let (mut token, mut wires) = (Value::Null, Vec::new());
+    for (connection, cookie, outcome) in
+        [(1, "ann=1", None), (2, "ann=2", Some("gap")), (3, "bob=1", Some("new"))]
+    {
+        let mut wire = Wire::tcp(addr).await;
+        assert_eq!(wire.upgrade(&format!("Cookie: {cookie}\r\n")).await, 101);
+        let resume = json!({ "token": token });
+        let sys = json!({ "caps": ["resume/1"], "client": "0".repeat(16), "connection": connection, "resume": resume });
+        let answer = wire.shake_hands(&json!({ "sys": sys }).to_string()).await;
+        assert_eq!(answer["sys"]["resume"]["outcome"].as_str(), outcome);
+        let seen = json!([cookie, wire.stream.local_addr().unwrap()]);
+        assert_eq!(answer["user"], seen);
+        assert_eq!(wire.request(1, "$login.refresh", b"{}").await.1, seen.to_string().as_bytes());
+        token = answer["sys"]["resume"]["token"].clone();
+        wires.push(wire);
+    }
+    drop(wires);
     node.stop().await;
 }

@@ -56,7 +56,7 @@ pub(crate) async fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
 
 /// A client that sends any bytes, valid or not, and reads whole packets.
 pub(crate) struct Wire {
-    stream: TcpStream,
+    pub(crate) stream: TcpStream,
     is_ws: bool,
     input: Vec<u8>,
     packets: PacketDecoder,

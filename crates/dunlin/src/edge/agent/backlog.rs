@@ -29,7 +29,7 @@ impl Remainder {
 pub(super) struct Backlog {
     /// An incomplete HTTP request.
     pub(super) head: Vec<u8>,
-    /// Headers of the upgrade for the validator, until the client's handshake arrives.
+    /// Headers of the upgrade for the validator, until the client is admitted.
     pub(super) upgrade_headers: Option<UpgradeHeaders>,
     /// Input whose end, as long as `remainder`, was not processed.
     input: Vec<u8>,
@@ -50,6 +50,18 @@ impl Agent {
     /// Whether there is input that was received and not processed.
     pub(super) fn has_unprocessed_input(&self) -> bool {
         self.backlog.as_ref().is_some_and(|backlog| backlog.remainder.is_some())
+    }
+
+    /// The headers of the upgrade, for a validator.
+    pub(super) fn upgrade_headers(&self) -> Option<UpgradeHeaders> {
+        self.backlog.as_ref()?.upgrade_headers.clone()
+    }
+
+    /// Takes the headers of the upgrade, for the session of an admitted client.
+    pub(super) fn take_upgrade_headers(&mut self) -> Option<UpgradeHeaders> {
+        let headers = self.backlog.as_mut()?.upgrade_headers.take();
+        self.free_empty_backlog();
+        headers
     }
 
     /// Whether an ordered call that arrives now has to wait.

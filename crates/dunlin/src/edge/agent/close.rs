@@ -1,9 +1,9 @@
 //! Closing a connection: the last packets for the client, and the end of its session.
 
-use dunlin_wire::PacketError;
-use dunlin_wire::resume::ResumeReason;
 use dunlin_wire::ws::{self, CloseFrame};
+use dunlin_wire::{KickReason, encode_kick_code};
 
+use super::super::resume::Ending;
 use super::drain::DrainPhase;
 use super::{Agent, AgentContext, ConnState};
 use crate::session::{CloseReason, Session};
@@ -27,8 +27,8 @@ impl Agent {
         let mut packet = Vec::new();
         let encoded = match reason {
             CloseReason::Kicked { reason } => dunlin_wire::encode_kick(reason, &mut packet),
-            CloseReason::Replaced => self.encode_end("replaced", reason, &mut packet),
-            CloseReason::Expired => self.encode_end("expired", reason, &mut packet),
+            CloseReason::Replaced => encode_kick_code(KickReason::REPLACED, &reason.to_string(), &mut packet),
+            CloseReason::Expired => encode_kick_code(KickReason::EXPIRED, &reason.to_string(), &mut packet),
             CloseReason::Shutdown
                 if self.protocol.abilities().takes_away() && !self.drain_phase.is_away_sent() =>
             {
@@ -48,15 +48,6 @@ impl Agent {
         self.end_session(reason, ctx);
         self.state = next;
         self.deadline = ctx.now.plus(ctx.app().gate.linger_ms);
-    }
-
-    /// Encodes a kick that client programs recognise by a code. Only dunlin's clients support the code; they
-    /// are those that support away packets.
-    fn encode_end(&self, code: &str, reason: &CloseReason, out: &mut Vec<u8>) -> Result<(), PacketError> {
-        if self.protocol.abilities().takes_away() {
-            return dunlin_wire::encode_kick_code(code, &reason.to_string(), out);
-        }
-        dunlin_wire::encode_kick(&reason.to_string(), out)
     }
 
     /// Ends a session that was closed while its client accepts no output. A client that reads too slowly is
@@ -132,12 +123,11 @@ impl Agent {
             return;
         }
         if self.resume_state.is_some() {
-            let tombstone = match reason {
-                CloseReason::Kicked { .. } => Some(ResumeReason::Kicked),
-                CloseReason::Replaced => Some(ResumeReason::Replaced),
-                CloseReason::TooSlow => Some(ResumeReason::TooSlow),
-                _ => None,
-            };
+            // A kick counts also if the connection was lost before it was written.
+            let requested = self.session.as_ref().and_then(Session::closing);
+            let ending = requested.as_ref().and_then(Ending::of).or_else(|| Ending::of(reason));
+            let tombstone =
+                ending.zip(self.resumable()).map(|(ending, resumable)| resumable.tombstone(ending, false));
             self.leave_tombstone(tombstone, ctx);
         }
         self.backlog = None;

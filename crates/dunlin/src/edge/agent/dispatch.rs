@@ -292,7 +292,7 @@ fn resolve_slowly(
         }
     };
     let entry = shard.router.lookup(name.as_bytes()).cloned();
-    let entry = entry.or_else(|| shard.app.logins.as_ref()?.route(&name, &shard.router));
+    let entry = entry.or_else(|| crate::login::built_in_route(&shard.app, &shard.router, &name));
     let entry = entry.or_else(|| shard.router.catch_all(&name));
     let entry = entry.or_else(|| shard.app.cluster.get()?.route(&name));
     Ok(entry.or_else(|| shard.router.fallback(&name)))

@@ -9,9 +9,9 @@ use dunlin_wire::{ClientAbilities, ClientKind, HandshakeRequest, HandshakeRespon
 use super::super::pending::Outcome;
 use super::output::begin_frame;
 use super::{Agent, AgentContext, ConnState, Output};
-use crate::app::{Admission, Admitted, Refusal, UpgradeHeaders, Validate, Wanted};
+use crate::app::{Admitted, Refusal, UpgradeHeaders, Validate, Verdict, Wanted};
 use crate::service::{BoxFuture, Started};
-use crate::session::{CloseReason, Home, Session, SessionSeed, Transport};
+use crate::session::{CloseReason, Endpoint, Home, Session, SessionSeed, Transport};
 
 impl Agent {
     pub(super) fn handle_handshake(&mut self, body: &[u8], ctx: &mut AgentContext<'_>) {
@@ -32,11 +32,12 @@ impl Agent {
         let kind = ClientKind::of(&request.sys);
         let abilities = ClientAbilities::from(&request.sys);
         self.protocol.set_abilities(abilities);
+        let Endpoint { remote_addr, transport } = self.endpoint(ctx);
         let session = Session::new(SessionSeed {
             id: ctx.app().session_ids.next(),
             home: Home::Shard { shard: ctx.shard.clone(), slot: ctx.key },
-            remote_addr: (ctx.peer)(),
-            transport: if self.state == ConnState::WebSocket { Transport::WebSocket } else { Transport::Tcp },
+            remote_addr,
+            transport,
             abilities,
             is_pitaya: kind == ClientKind::Pitaya,
         });
@@ -53,8 +54,15 @@ impl Agent {
         }
     }
 
-    /// Starts the application's validator.
-    pub(super) fn validate(
+    /// Where the client of this connection connects from, and how.
+    pub(super) fn endpoint(&self, ctx: &AgentContext<'_>) -> Endpoint {
+        let transport =
+            if self.state == ConnState::WebSocket { Transport::WebSocket } else { Transport::Tcp };
+        Endpoint { remote_addr: (ctx.peer)(), transport }
+    }
+
+    /// Starts the application's validator for a new session.
+    fn validate(
         &mut self,
         validator: Arc<dyn Validate>,
         session: Session,
@@ -62,19 +70,26 @@ impl Agent {
         ctx: &mut AgentContext<'_>,
     ) {
         let wanted = ctx.app().wanted_by(&request.sys);
-        let headers = self.backlog.as_mut().and_then(|backlog| backlog.upgrade_headers.take());
-        self.free_empty_backlog();
+        let headers = self.upgrade_headers();
         // Called within the future, so that a panic of the validator is contained where the future is polled.
-        let future: BoxFuture<'static, Admission> = match headers {
-            None => Box::pin(async move { validator.validate(session, request).await }),
-            Some(headers) => Box::pin(async move {
+        let validation = async move {
+            if let Some(headers) = headers {
                 session.set(headers);
-                let admission = validator.validate(session.clone(), request).await;
-                session.take::<UpgradeHeaders>();
-                admission
-            }),
+            }
+            let admission = validator.validate(session.clone(), request).await;
+            session.take::<UpgradeHeaders>();
+            Verdict::from(admission)
         };
-        let started = Started::polled(future);
+        self.start_validation(Box::pin(validation), wanted, ctx);
+    }
+
+    pub(super) fn start_validation(
+        &mut self,
+        validation: BoxFuture<'static, Verdict>,
+        wanted: Wanted,
+        ctx: &mut AgentContext<'_>,
+    ) {
+        let started = Started::polled(validation);
         if let Poll::Ready(outcome) = ctx.user.validators.submit(ctx.key, || wanted.clone(), started) {
             self.handle_validated(outcome, wanted, ctx);
         }
@@ -84,7 +99,7 @@ impl Agent {
     /// for.
     pub(crate) fn handle_validated(
         &mut self,
-        outcome: Outcome<Admission>,
+        outcome: Outcome<Verdict>,
         wanted: Wanted,
         ctx: &mut AgentContext<'_>,
     ) {
@@ -93,9 +108,14 @@ impl Agent {
         }
         let stats = &ctx.app().stats;
         let refusal = match outcome {
-            Outcome::Returned(Ok(_)) if self.restore_claim() => return,
-            Outcome::Returned(Ok(admitted)) => return self.admit(admitted, wanted, ctx),
-            Outcome::Returned(Err(refusal)) => refusal,
+            Outcome::Returned(Verdict::Admitted(admitted)) => {
+                return match self.take_validated_claim() {
+                    Some(claim) => self.restore_claim(claim, admitted),
+                    None => self.admit(admitted, wanted, ctx),
+                };
+            }
+            Outcome::Returned(Verdict::OtherUser) => return self.start_for_other_user(ctx),
+            Outcome::Returned(Verdict::Refused(refusal)) => refusal,
             Outcome::Panicked => {
                 stats.panics.add(1);
                 Refusal::new(500, "internal error")
@@ -115,6 +135,10 @@ impl Agent {
     fn admit(&mut self, admitted: Admitted, wanted: Wanted, ctx: &mut AgentContext<'_>) {
         let Some(session) = self.session.clone() else { return };
         let resume = self.grant_resume(ctx);
+        session.note_admitted_user();
+        session.keep_upgrade_headers(self.take_upgrade_headers());
+        session.set_takes_expiry(wanted.takes_expiry());
+        session.repeat_expiry();
         let body = ctx.app().welcome(&session, wanted, admitted.into_user(), resume);
         self.protocol.accept(ctx.now);
         self.write_handshake(body, ctx);

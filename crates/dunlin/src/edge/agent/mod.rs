@@ -9,7 +9,7 @@
 //! - `backlog.rs` keeps input and calls that have to wait, `flood.rs` limits how fast the client sends.
 //! - `timers.rs` sends heartbeats and checks deadlines.
 //! - `resume.rs` keeps the session when the connection is lost, and continues it on the next one; `acks.rs` confirms what
-//!   was received.
+//!   was received. `returning.rs` is the agent of that next connection, until it has a session.
 //! - `handover.rs` hands the session to another gate, and continues one that comes from there.
 //! - `close.rs` ends the connection, `drain.rs` does so when the node stops, `replaced.rs` when the user has logged in
 //!   elsewhere.
@@ -31,6 +31,7 @@ mod input;
 mod output;
 mod replaced;
 mod resume;
+mod returning;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -49,13 +50,14 @@ pub(crate) use self::flood::FloodLimit;
 use self::flood::FloodMeter;
 #[cfg(feature = "cluster")]
 pub(crate) use self::handover::MoveEvent;
+pub(crate) use self::resume::ResumeGrant;
 use self::resume::ResumeState;
-pub(crate) use self::resume::{ResumeClaim, ResumeGrant};
+pub(crate) use self::returning::ResumeClaim;
 use super::output::Output;
 use super::pending::PendingSet;
 use super::resume::DetachedSessions;
 use super::{ShardHandle, SlotKey};
-use crate::app::{Admission, Shared, Wanted};
+use crate::app::{Shared, Verdict, Wanted};
 #[cfg(feature = "cluster")]
 use crate::cluster::ClaimOutcome;
 use crate::error::Error;
@@ -71,7 +73,7 @@ pub(crate) struct UserCode {
     pub(crate) calls: PendingSet<Result<Reply, Error>, CallLabel>,
     pub(crate) starters: Starters,
     /// Validators that are pending, each with what the client's handshake asked for.
-    pub(crate) validators: PendingSet<Admission, Wanted>,
+    pub(crate) validators: PendingSet<Verdict, Wanted>,
     /// Sessions that are claimed from other gates, each with the handshake of its client.
     #[cfg(feature = "cluster")]
     pub(crate) claims: PendingSet<ClaimOutcome, Option<ResumeClaim>>,

@@ -2,26 +2,23 @@
 //! continues with the next connection of its client.
 //!
 //! The state machine is `edge/resume/`. A client that reconnects first has an agent of its own, which reads
-//! its handshake. The shard then finds the session, and the session's agent adopts the connection
+//! its handshake (`returning.rs`). The shard then finds the session, and the session's agent adopts the connection
 //! (`edge/event_loop/resume.rs`).
 //!
 //! Invariants: while the session is detached, nothing is written and its calls continue; queued output is
 //! sent after the client has acknowledged the handshake.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_wire::resume::{ResumeAnswer, ResumeOutcome, ResumeReason, ResumeRequest, Returned, client_of};
-use dunlin_wire::{
-    ClientAbilities, ClientSys, HandshakeRequest, HandshakeResponse, Millis, Packet, PacketDecoder,
-    PacketKind, ServerSys,
-};
+use dunlin_wire::login::is_manual;
+use dunlin_wire::resume::{ResumeAnswer, ResumeReason, ResumeRequest, Returned, client_of};
+use dunlin_wire::{ClientSys, KickReason, Millis, Packet, PacketDecoder, PacketKind};
 
-use super::super::resume::{Denied, Loss, Resumable, Secret, Token, session_ended};
+use super::super::resume::{Denied, Ending, Loss, Resumable, Secret, TAKEN_OVER, Token, Tombstone};
 use super::output::write_framed;
-use super::{Agent, AgentContext, ConnState};
-use crate::app::{ResumeLimits, Resumed, Shared, Validate};
-use crate::session::{ClientId, CloseReason, Session, SessionChange, Transport};
+use super::{Agent, AgentContext, ConnState, ResumeClaim};
+use crate::app::{Admitted, ResumeLimits, Resumed, Shared};
+use crate::session::{ClientId, CloseReason, Session, SessionChange};
 
 /// Time within which a client acknowledges what it has received.
 const ACK_MS: u64 = 5_000;
@@ -47,16 +44,6 @@ pub(super) enum ResumeState {
     Left(super::handover::Left),
 }
 
-/// The handshake of a client that wants to resume its session.
-#[derive(Debug)]
-pub(crate) struct ResumeClaim {
-    pub(crate) token: Token,
-    pub(crate) request: ResumeRequest,
-    handshake: HandshakeRequest,
-    /// Whether the application's validator has accepted the client.
-    is_admitted: bool,
-}
-
 /// A claim that was granted: the client gets its session back.
 pub(crate) struct ResumeGrant {
     pub(crate) claim: ResumeClaim,
@@ -64,21 +51,6 @@ pub(crate) struct ResumeGrant {
     pub(crate) secret: Secret,
     /// What the client is sent about its session.
     pub(crate) returned: Returned,
-}
-
-impl ResumeClaim {
-    /// Capabilities of the client.
-    #[cfg(feature = "cluster")]
-    pub(crate) fn abilities(&self) -> ClientAbilities {
-        ClientAbilities::from(&self.handshake.sys)
-    }
-
-    /// The validator that has to accept the client first; `None` if the token is enough, or the validator has
-    /// accepted it already.
-    pub(crate) fn validator(&self, app: &Shared) -> Option<Arc<dyn Validate>> {
-        let is_wanted = app.gate.resume.is_some_and(|limits| limits.validates_again);
-        app.validator.clone().filter(|_| is_wanted && !self.is_admitted)
-    }
 }
 
 impl Agent {
@@ -102,101 +74,6 @@ impl Agent {
         self.state == ConnState::Detached
     }
 
-    /// Whether the shard has to find the session of this client.
-    pub(crate) fn has_claim(&self) -> bool {
-        matches!(self.resume_state.as_deref(), Some(ResumeState::Requested(_)))
-    }
-
-    pub(crate) fn take_claim(&mut self) -> Option<ResumeClaim> {
-        let resume_state =
-            self.resume_state.take_if(|resume_state| matches!(**resume_state, ResumeState::Requested(_)))?;
-        match *resume_state {
-            ResumeState::Requested(claim) => Some(*claim),
-            _ => None,
-        }
-    }
-
-    /// Reads from the handshake whether the client can resume sessions. Returns the handshake of a client
-    /// that gets a new session. One that wants to resume a session waits for the shard.
-    pub(super) fn take_resume_request(
-        &mut self,
-        mut handshake: HandshakeRequest,
-        ctx: &AgentContext<'_>,
-    ) -> Option<HandshakeRequest> {
-        if ctx.app().gate.resume.is_none() {
-            return Some(handshake);
-        }
-        let Some(request) = ResumeRequest::take_from(&mut handshake.sys) else { return Some(handshake) };
-        let returned = match request.token.as_deref().map(Token::parse) {
-            None => None,
-            Some(None) => Some(session_ended(ResumeReason::Unknown)),
-            Some(Some(token)) if !ctx.app().can_find(&token) => {
-                Some(session_ended(ctx.app().reason_of_other_process(token.process)))
-            }
-            Some(Some(token)) => {
-                self.protocol.set_abilities(ClientAbilities::from(&handshake.sys));
-                let claim = ResumeClaim { token, request, handshake, is_admitted: false };
-                self.resume_state = Some(Box::new(ResumeState::Requested(Box::new(claim))));
-                return None;
-            }
-        };
-        self.resume_state = Some(Box::new(ResumeState::NewSession { request, returned }));
-        Some(handshake)
-    }
-
-    /// Asks the application's validator whether the client may resume the session.
-    pub(crate) fn validate_resume(
-        &mut self,
-        validator: Arc<dyn Validate>,
-        session: Session,
-        claim: ResumeClaim,
-        ctx: &mut AgentContext<'_>,
-    ) {
-        let handshake = claim.handshake.clone();
-        self.resume_state = Some(Box::new(ResumeState::Validating(Box::new(claim))));
-        self.validate(validator, session, handshake, ctx);
-    }
-
-    /// The validator has accepted the client. `true`: the client resumes a session, which the shard now has
-    /// to find again.
-    pub(super) fn restore_claim(&mut self) -> bool {
-        let validating =
-            self.resume_state.take_if(|resume_state| matches!(**resume_state, ResumeState::Validating(_)));
-        let Some(ResumeState::Validating(mut claim)) = validating.map(|resume_state| *resume_state) else {
-            return false;
-        };
-        claim.is_admitted = true;
-        self.resume_state = Some(Box::new(ResumeState::Requested(claim)));
-        true
-    }
-
-    /// The client cannot resume the session it asked for. It gets a new one, or is refused if the session has
-    /// ended for good.
-    pub(crate) fn start_new_session(
-        &mut self,
-        claim: ResumeClaim,
-        returned: Returned,
-        ctx: &mut AgentContext<'_>,
-    ) {
-        let ResumeClaim { request, handshake, .. } = claim;
-        if returned.outcome != ResumeOutcome::Ended {
-            self.resume_state = Some(Box::new(ResumeState::NewSession { request, returned: Some(returned) }));
-            return self.begin_session(handshake, ctx);
-        }
-        ctx.app().stats.resumes_refused.add(1);
-        let mut answer = ResumeAnswer::default();
-        answer.returned = Some(returned);
-        let mut sys = ServerSys::default();
-        answer.put_into(&mut sys);
-        let message = Some("the session was ended".to_owned());
-        let response =
-            HandshakeResponse { code: HandshakeResponse::CODE_GONE, message, sys: Some(sys), user: None };
-        let mut body = Vec::new();
-        response.encode(&mut body);
-        self.write_handshake(body.into(), ctx);
-        self.close(&CloseReason::ByServer, ctx);
-    }
-
     /// Records which client object has opened the connection, and how many it has opened: automatic
     /// reconnects do not take a login back.
     pub(super) fn note_client(&self, session: &Session, sys: &ClientSys) {
@@ -207,6 +84,7 @@ impl Agent {
         if let Some((client, connection)) = client {
             let connection = u32::try_from(connection).unwrap_or(u32::MAX);
             session.set_client_id(ClientId { client, connection });
+            session.set_manual(is_manual(sys).unwrap_or(connection <= 1));
         }
     }
 
@@ -247,13 +125,20 @@ impl Agent {
         self.session.clone()
     }
 
+    /// The kick with which the session is about to end, for a client with this secret.
+    pub(crate) fn pending_kick(&mut self, secret: &Secret) -> Option<Ending> {
+        self.resumable().filter(|resumable| resumable.opens_with(secret))?;
+        let ending = Ending::of(&self.session.as_ref()?.closing()?)?;
+        matches!(ending.reason, ResumeReason::Kicked | ResumeReason::Replaced).then_some(ending)
+    }
+
     /// Decides on a claim to the session of this agent.
     pub(crate) fn handle_reconnect(
         &mut self,
         claim: &ResumeClaim,
         secret: Secret,
     ) -> Result<Returned, Denied> {
-        let abilities = ClientAbilities::from(&claim.handshake.sys);
+        let abilities = claim.abilities();
         let Some(session) = self.session.clone() else { return Err(Denied::Over(ResumeReason::Unknown)) };
         let has_changed = abilities != session.abilities();
         let Some(resumable) = self.resumable().filter(|_| !session.is_closed()) else {
@@ -272,7 +157,7 @@ impl Agent {
     /// Continues the session on the connection of `newcomer`, and answers the client's handshake.
     pub(crate) fn adopt_connection(
         &mut self,
-        newcomer: Self,
+        mut newcomer: Self,
         grant: &ResumeGrant,
         ctx: &mut AgentContext<'_>,
     ) {
@@ -281,6 +166,7 @@ impl Agent {
             ctx.detached.remove(number);
         }
         self.drop_input();
+        let headers = newcomer.take_upgrade_headers();
         self.adopt_input(newcomer.backlog);
         (self.protocol, self.packets, self.frames) = (newcomer.protocol, newcomer.packets, newcomer.frames);
         (self.state, self.flood, self.is_paused) = (newcomer.state, newcomer.flood, newcomer.is_paused);
@@ -289,12 +175,16 @@ impl Agent {
         self.deadline = ctx.now.plus(ctx.app().gate.handshake_timeout_ms);
         ctx.wake_by(self.deadline);
         let Some(session) = self.session.clone() else { return };
-        let transport =
-            if self.state == ConnState::WebSocket { Transport::WebSocket } else { Transport::Tcp };
-        session.move_to((ctx.peer)(), transport);
+        session.move_to(self.endpoint(ctx));
+        session.keep_upgrade_headers(headers);
+        if ctx.app().logins.is_some() && is_manual(&claim.handshake.sys) == Some(true) {
+            session.set_manual(true);
+        }
         let answer = self.resume_answer(*secret, Some(*returned), ctx);
         let wanted = ctx.app().wanted_by(&claim.handshake.sys);
-        let body = ctx.app().welcome(&session, wanted, None, answer);
+        session.set_takes_expiry(wanted.takes_expiry());
+        let user = claim.admitted.clone().and_then(Admitted::into_user);
+        let body = ctx.app().welcome(&session, wanted, user, answer);
         self.protocol.accept(ctx.now);
         self.write_handshake(body, ctx);
     }
@@ -316,6 +206,7 @@ impl Agent {
         ctx.is_blocked = false;
         let Some(session) = &self.session else { return };
         session.raise_dirty();
+        session.repeat_expiry();
         if back.away_ms.is_some() {
             session.announce(SessionChange::Detached(false));
         }
@@ -407,21 +298,27 @@ impl Agent {
             return Millis::MAX;
         };
         if ctx.now >= until {
-            self.end_detached(ResumeReason::Expired, ctx);
+            self.end_detached(ResumeReason::Expired, false, ctx);
         }
         until
     }
 
-    /// Ends a session whose client has not reconnected, or may not.
-    pub(crate) fn end_detached(&mut self, reason: ResumeReason, ctx: &mut AgentContext<'_>) {
+    /// Ends a session whose client has not reconnected, or may not. `is_taken_over`: another page has asked for it in vain.
+    pub(crate) fn end_detached(
+        &mut self,
+        reason: ResumeReason,
+        is_taken_over: bool,
+        ctx: &mut AgentContext<'_>,
+    ) {
         let loss = self.resumable().and_then(|resumable| resumable.absence()).unwrap_or(Loss::Closed);
-        self.leave_tombstone(Some(reason), ctx);
+        let tombstone = self.resumable().map(|resumable| resumable.tombstone(reason.into(), is_taken_over));
+        self.leave_tombstone(tombstone, ctx);
         self.end_session(&loss.into(), ctx);
         self.state = ConnState::Closed;
     }
 
     /// Records why the session ends, for a client that tries to resume it later.
-    pub(super) fn leave_tombstone(&mut self, tombstone: Option<ResumeReason>, ctx: &mut AgentContext<'_>) {
+    pub(super) fn leave_tombstone(&mut self, tombstone: Option<Tombstone>, ctx: &mut AgentContext<'_>) {
         self.stop_counting_absence(ctx);
         let Some(resume_state) = self.resume_state.take() else { return };
         let resumable = match *resume_state {
@@ -434,8 +331,8 @@ impl Agent {
         if let Some(number) = resumable.detached_as {
             ctx.detached.remove(number);
         }
-        if let Some(reason) = tombstone {
-            ctx.detached.tombstones.insert(ctx.now, session.id(), resumable.tombstone(reason));
+        if let Some(tombstone) = tombstone {
+            ctx.detached.tombstones.insert(ctx.now, session.id(), tombstone);
         }
     }
 
@@ -479,15 +376,16 @@ impl Agent {
         Self { state: self.state, protocol: self.protocol.clone(), ..Self::new(now, app) }
     }
 
-    /// Notifies the client on its previous connection that the session has moved, and closes that connection.
-    pub(crate) fn close_replaced(&mut self, ctx: &mut AgentContext<'_>) {
+    /// Closes the previous connection of a session. With `is_final` its client is notified that the session has moved; otherwise it reconnects.
+    pub(crate) fn close_replaced(&mut self, is_final: bool, ctx: &mut AgentContext<'_>) {
         let mut packet = Vec::new();
         // A few bytes always fit a packet.
-        if dunlin_wire::encode_kick_code("moved", "taken over", &mut packet).is_ok() {
+        if is_final && dunlin_wire::encode_kick_code(KickReason::MOVED, TAKEN_OVER, &mut packet).is_ok() {
             self.write_packet(&packet, ctx);
         }
         if self.state == ConnState::WebSocket {
-            dunlin_wire::ws::encode_close(&mut ctx.out.bytes, 1008, "taken over", None);
+            let code = if is_final { 1008 } else { 1001 };
+            dunlin_wire::ws::encode_close(&mut ctx.out.bytes, code, TAKEN_OVER, None);
         }
         self.protocol.refuse();
         self.linger(ctx);

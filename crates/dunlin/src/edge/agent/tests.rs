@@ -60,7 +60,7 @@ impl Harness {
         Self {
             shard,
             user,
-            detached: DetachedSessions::new(10),
+            detached: DetachedSessions::new(10, 0),
             agent,
             out: Vec::new(),
             now: Millis(0),

@@ -11,7 +11,7 @@ use super::super::SlotKey;
 use super::super::agent::{Agent, ResumeClaim};
 use super::super::net::Net;
 use super::super::pending::{Completed, Outcome};
-use super::super::resume::{Denied, session_ended};
+use super::super::resume::Denied;
 use super::EventLoop;
 use super::table::Slot;
 use crate::cluster::{ClaimDecision, ClaimOutcome, GateClaim, Reclaimed, SessionGate};
@@ -81,7 +81,7 @@ impl<N: Net> EventLoop<N> {
     fn handle_claimed(&mut self, done: Completed<ClaimOutcome, Option<ResumeClaim>>, now: Millis) {
         let Completed { key, label, outcome } = done;
         let Some(mut claim) = label else { return };
-        let reason = match outcome {
+        let ending = match outcome {
             Outcome::Returned(ClaimOutcome::Granted(arrival)) => {
                 // Also if the client has gone: the other gate has given the session away.
                 let owner = self.table.insert(Slot::without_conn(Agent::new(now, &self.shard.app)));
@@ -92,22 +92,25 @@ impl<N: Net> EventLoop<N> {
             Outcome::Returned(ClaimOutcome::Busy) => {
                 return self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
             }
-            Outcome::Returned(ClaimOutcome::Refused(reason)) => reason,
-            Outcome::Panicked | Outcome::TimedOut | Outcome::Overloaded => ResumeReason::GateLost,
+            Outcome::Returned(ClaimOutcome::Refused(reason)) => reason.into(),
+            Outcome::Panicked | Outcome::TimedOut | Outcome::Overloaded => ResumeReason::GateLost.into(),
         };
-        self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, session_ended(reason), ctx));
+        self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
     }
 
     /// Decides on the claim of another gate.
     pub(super) fn answer_claim(&mut self, claim: GateClaim, now: Millis) {
         let (token, is_stopping) = (claim.token, self.stop_by.is_some());
         let Some(cluster) = self.shard.app.cluster.get().cloned() else { return };
+        let is_other_page = claim.request.received.is_none();
+        if let Some(ending) = self.ending_of(&token, is_other_page, now) {
+            return claim.answer.refuse(ending.reason);
+        }
         let is_owner = |slot: &&mut Slot<N::Conn>| {
             slot.agent.session().is_some_and(|session| session.id() == token.session)
         };
         let Some(owner) = self.table.get_mut(token.slot).filter(is_owner) else {
-            let found = self.detached.tombstones.find(now, token.session, &token.secret);
-            return claim.answer.refuse(found.unwrap_or(ResumeReason::Unknown));
+            return claim.answer.refuse(ResumeReason::Unknown);
         };
         if let Some(gate) = cluster.gate_for(token.session, owner.agent.opens_with(&token.secret)) {
             return claim.answer.redirect(gate);
@@ -117,7 +120,7 @@ impl<N: Net> EventLoop<N> {
             Err(Denied::Moved) => return claim.answer.refuse(ResumeReason::Moved),
             Err(Denied::Over(reason)) => {
                 // The client gets another session and will not ask for this one again.
-                self.run_agent(token.slot, now, |agent, ctx| agent.end_detached(reason, ctx));
+                self.run_agent(token.slot, now, |agent, ctx| agent.end_detached(reason, is_other_page, ctx));
                 return claim.answer.refuse(reason);
             }
         }
@@ -126,7 +129,9 @@ impl<N: Net> EventLoop<N> {
             ClaimDecision::Busy => claim.answer.refuse_for_now(),
             ClaimDecision::Moved(gate) => claim.answer.redirect(gate),
             ClaimDecision::Granted { epoch, may_start } => {
-                self.release_conn(token.slot, now);
+                // The other gate may still refuse a page. A client that is connected here then gets its session back.
+                let is_final = !is_other_page || self.shard.app.validator.is_none();
+                self.release_conn(token.slot, is_final, now);
                 self.run_agent(token.slot, now, |agent, ctx| {
                     agent.thaw(may_start, ctx);
                     agent.hand_over(claim, epoch, ctx);

@@ -123,6 +123,7 @@ pub(crate) struct EventLoop<N: Net> {
 impl<N: Net> EventLoop<N> {
     pub(crate) fn new(net: N, shard: Arc<ShardHandle>) -> Self {
         let timeout = shard.app.gate.request_timeout;
+        let grace_ms = shard.app.gate.resume.map_or(0, |limits| limits.grace_ms);
         let tombstones_max = TOMBSTONES_MAX / shard.app.inboxes.len().max(1);
         Self {
             net,
@@ -135,7 +136,7 @@ impl<N: Net> EventLoop<N> {
                 claims: PendingSet::new(timeout),
             },
             shard,
-            detached: DetachedSessions::new(tombstones_max),
+            detached: DetachedSessions::new(tombstones_max, grace_ms),
             clock: ShardClock::new(),
             wheel: Wheel::new(),
             read_buffer: vec![0; BUFFER_LEN].into_boxed_slice(),

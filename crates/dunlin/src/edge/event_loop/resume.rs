@@ -12,7 +12,7 @@ use super::super::SlotKey;
 use super::super::agent::{Agent, ResumeClaim, ResumeGrant};
 use super::super::inbox::ShardMessage;
 use super::super::net::{Conn, Net};
-use super::super::resume::{Denied, session_ended};
+use super::super::resume::{Denied, Ending, Token};
 use super::super::socket::Permit;
 use super::EventLoop;
 use super::table::Slot;
@@ -49,7 +49,7 @@ impl<N: Net> EventLoop<N> {
             inbox.send(ShardMessage::Connection(handoff));
         } else {
             self.run_agent(key, now, |agent, ctx| {
-                agent.start_new_session(claim, session_ended(ResumeReason::Unknown), ctx);
+                agent.start_new_session(claim, ResumeReason::Unknown.into(), ctx);
             });
         }
     }
@@ -82,7 +82,10 @@ impl<N: Net> EventLoop<N> {
     pub(super) fn resume_claim(&mut self, key: SlotKey, claim: ResumeClaim, now: Millis) {
         #[cfg(feature = "cluster")]
         let Some(claim) = self.take_back(key, claim, now) else { return };
-        let token = claim.token;
+        let (token, is_other_page) = (claim.token, claim.is_other_page());
+        if let Some(ending) = self.ending_of(&token, is_other_page, now) {
+            return self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
+        }
         let has_session = |slot: &&mut Slot<N::Conn>| {
             slot.agent.session().is_some_and(|session| session.id() == token.session)
         };
@@ -95,9 +98,8 @@ impl<N: Net> EventLoop<N> {
         }
         let owner = self.table.get_mut(token.slot).filter(has_session);
         let (Some(owner), Some(secret)) = (owner, self.shard.app.tokens.secret()) else {
-            let found = self.detached.tombstones.find(now, token.session, &token.secret);
-            let returned = session_ended(found.unwrap_or(ResumeReason::Unknown));
-            return self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, returned, ctx));
+            let ending = ResumeReason::Unknown.into();
+            return self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
         };
         let reason = match owner.agent.handle_reconnect(&claim, secret) {
             Ok(returned) => {
@@ -106,11 +108,24 @@ impl<N: Net> EventLoop<N> {
             Err(Denied::Moved) => ResumeReason::Moved,
             Err(Denied::Over(reason)) => {
                 // The client gets another session and will not ask for this one again.
-                self.run_agent(token.slot, now, |agent, ctx| agent.end_detached(reason, ctx));
+                self.run_agent(token.slot, now, |agent, ctx| agent.end_detached(reason, is_other_page, ctx));
                 reason
             }
         };
-        self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, session_ended(reason), ctx));
+        self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, reason.into(), ctx));
+    }
+
+    /// Why the session of a token has ended, or is about to end for good. `None` if it goes on, or is unknown.
+    pub(super) fn ending_of(&mut self, token: &Token, is_other_page: bool, now: Millis) -> Option<Ending> {
+        let has_session = |slot: &&mut Slot<N::Conn>| {
+            slot.agent.session().is_some_and(|session| session.id() == token.session)
+        };
+        match self.table.get_mut(token.slot).filter(has_session) {
+            Some(owner) => owner.agent.pending_kick(&token.secret),
+            None => Some(
+                self.detached.tombstones.find(now, token.session, &token.secret)?.ending_for(is_other_page),
+            ),
+        }
     }
 
     /// Gives the session that was granted the connection in slot `newcomer`. From here on, events of its old
@@ -120,7 +135,7 @@ impl<N: Net> EventLoop<N> {
         let Some(mut arrived) = self.table.remove(newcomer) else { return };
         let Some(mut conn) = arrived.conn.take() else { return };
         self.net.deregister(&mut conn);
-        self.release_conn(owner, now);
+        self.release_conn(owner, true, now);
         let Some(slot) = self.table.get_mut(owner) else { return };
         (slot.conn, slot.permit) = (Some(conn), arrived.permit);
         (slot.is_read_closed, slot.has_unread_input) = (arrived.is_read_closed, true);
@@ -137,9 +152,9 @@ impl<N: Net> EventLoop<N> {
         }
     }
 
-    /// Takes the connection out of the slot of a session, and closes it with a notification for the client on it. From here on,
-    /// its events are stale.
-    pub(super) fn release_conn(&mut self, owner: SlotKey, now: Millis) {
+    /// Takes the connection out of the slot of a session, and closes it. From here on, its events are stale. `is_final`: the
+    /// client on it is notified that it has lost the session.
+    pub(super) fn release_conn(&mut self, owner: SlotKey, is_final: bool, now: Millis) {
         let Some(slot) = self.table.next_conn(owner) else { return };
         let (permit, unsent) = (slot.permit.take(), slot.unsent.take());
         let Some(mut conn) = slot.conn.take() else { return };
@@ -147,7 +162,7 @@ impl<N: Net> EventLoop<N> {
         self.net.deregister(&mut conn);
         let key = self.table.insert(Slot::new(conn, permit, agent));
         if self.register(key, unsent) {
-            self.run_agent(key, now, |agent, ctx| agent.close_replaced(ctx));
+            self.run_agent(key, now, |agent, ctx| agent.close_replaced(is_final, ctx));
         }
     }
 
@@ -196,7 +211,7 @@ impl<N: Net> EventLoop<N> {
             let is_over = self.detached.len() > limits.detached_max
                 || self.shard.detached_bytes.get() > limits.detached_bytes_max;
             let Some(key) = self.detached.oldest().filter(|_| is_over) else { return };
-            self.run_agent(key, now, |agent, ctx| agent.end_detached(ResumeReason::Memory, ctx));
+            self.run_agent(key, now, |agent, ctx| agent.end_detached(ResumeReason::Memory, false, ctx));
         }
     }
 }

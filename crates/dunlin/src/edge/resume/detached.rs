@@ -19,9 +19,9 @@ pub(crate) struct DetachedSessions {
 }
 
 impl DetachedSessions {
-    pub(crate) fn new(tombstones_max: usize) -> Self {
+    pub(crate) fn new(tombstones_max: usize, grace_ms: u64) -> Self {
         Self {
-            tombstones: Tombstones::new(tombstones_max),
+            tombstones: Tombstones::new(tombstones_max, grace_ms),
             by_age: BTreeMap::new(),
             last: AbsenceNumber::MIN,
         }

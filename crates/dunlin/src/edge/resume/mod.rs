@@ -41,7 +41,7 @@ pub(crate) use self::moved::MovedSession;
 #[cfg(feature = "cluster")]
 pub(crate) use self::running::RunningCalls;
 pub(crate) use self::token::{Secret, Token};
-pub(crate) use self::tombstones::{Tombstone, Tombstones};
+pub(crate) use self::tombstones::{Ending, TAKEN_OVER, Tombstone, Tombstones};
 use crate::session::CloseReason;
 
 /// State of a session that its client can resume.
@@ -289,9 +289,9 @@ impl Resumable {
     }
 
     /// Record of the session when it ends.
-    pub(crate) fn tombstone(&self, reason: ResumeReason) -> Tombstone {
+    pub(crate) fn tombstone(&self, ending: Ending, is_taken_over: bool) -> Tombstone {
         let offered = self.offer.as_ref().map(|offer| offer.secret);
-        Tombstone { secrets: [self.secret, offered.unwrap_or(self.secret)], reason }
+        Tombstone { secrets: [self.secret, offered.unwrap_or(self.secret)], ending, is_taken_over }
     }
 
     fn accept_offer(&mut self) -> Option<Returned> {

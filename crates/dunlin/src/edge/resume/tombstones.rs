@@ -3,22 +3,75 @@
 
 use std::collections::VecDeque;
 
-use dunlin_wire::Millis;
 use dunlin_wire::resume::ResumeReason;
+use dunlin_wire::{KickReason, Millis};
 use hashbrown::HashMap;
 
 use super::Secret;
-use crate::session::SessionId;
+use crate::session::{CloseReason, SessionId};
 
-/// Time for which a record is kept.
-const KEPT_MS: u64 = 60_000;
+/// Minimum time for which a record is kept.
+const KEPT_MS_MIN: u64 = 60_000;
+
+/// Reason in the kick of a connection whose session continues on another one.
+pub(crate) const TAKEN_OVER: &str = "taken over";
+
+/// Why a client cannot resume a session.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Ending {
+    pub(crate) reason: ResumeReason,
+    /// The application's text, for [`ResumeReason::Kicked`].
+    pub(crate) text: Box<str>,
+}
+
+impl Ending {
+    /// The record of a session that ends for this reason; `None` if its client needs none.
+    pub(crate) fn of(reason: &CloseReason) -> Option<Self> {
+        match reason {
+            CloseReason::Kicked { reason } => {
+                let text = KickReason::new(None, reason).into_string().into();
+                Some(Self { reason: ResumeReason::Kicked, text })
+            }
+            CloseReason::Replaced => Some(ResumeReason::Replaced.into()),
+            CloseReason::TooSlow => Some(ResumeReason::TooSlow.into()),
+            _ => None,
+        }
+    }
+
+    /// The kick that a connected client would have received.
+    pub(crate) fn into_kick(self) -> Option<KickReason> {
+        match self.reason {
+            ResumeReason::Kicked => Some(KickReason::new(None, &self.text)),
+            ResumeReason::Replaced => {
+                Some(KickReason::new(Some(KickReason::REPLACED), &CloseReason::Replaced.to_string()))
+            }
+            ResumeReason::Moved => Some(KickReason::new(Some(KickReason::MOVED), TAKEN_OVER)),
+            _ => None,
+        }
+    }
+}
+
+impl From<ResumeReason> for Ending {
+    fn from(reason: ResumeReason) -> Self {
+        Self { reason, text: Box::default() }
+    }
+}
 
 /// Record of an ended session.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Tombstone {
     /// Secrets of the tokens that the client may have.
     pub(super) secrets: [Secret; 2],
-    pub(super) reason: ResumeReason,
+    pub(super) ending: Ending,
+    /// The session ended because another page has asked for it and could not continue it.
+    pub(super) is_taken_over: bool,
+}
+
+impl Tombstone {
+    /// The answer for a client. The page that had the session does not reconnect, so that it does not take the login back from the newer page.
+    pub(crate) fn ending_for(&self, is_other_page: bool) -> Ending {
+        if self.is_taken_over && !is_other_page { ResumeReason::Moved.into() } else { self.ending.clone() }
+    }
 }
 
 /// The tombstones of one shard.
@@ -28,11 +81,14 @@ pub(crate) struct Tombstones {
     /// Session ids and the times at which their records expire, oldest first.
     order: VecDeque<(Millis, u64)>,
     count_max: usize,
+    kept_ms: u64,
 }
 
 impl Tombstones {
-    pub(crate) fn new(count_max: usize) -> Self {
-        Self { by_session: HashMap::default(), order: VecDeque::new(), count_max }
+    /// A list that keeps records for at least the grace period, within which a client may still return.
+    pub(crate) fn new(count_max: usize, grace_ms: u64) -> Self {
+        let kept_ms = grace_ms.max(KEPT_MS_MIN);
+        Self { by_session: HashMap::default(), order: VecDeque::new(), count_max, kept_ms }
     }
 
     /// Adds a session that has ended. If the list is full, the oldest record is removed.
@@ -42,14 +98,13 @@ impl Tombstones {
             self.forget_first();
         }
         self.by_session.insert(session.get(), tombstone);
-        self.order.push_back((now.plus(KEPT_MS), session.get()));
+        self.order.push_back((now.plus(self.kept_ms), session.get()));
     }
 
-    /// Why a session has ended; `None` if it is unknown, or the secret is not that of its client.
-    pub(crate) fn find(&mut self, now: Millis, session: SessionId, secret: &Secret) -> Option<ResumeReason> {
+    /// The record of a session; `None` if it is unknown, or the secret is not that of its client.
+    pub(crate) fn find(&mut self, now: Millis, session: SessionId, secret: &Secret) -> Option<&Tombstone> {
         self.forget_old(now);
-        let tombstone = self.by_session.get(&session.get())?;
-        tombstone.secrets.contains(secret).then_some(tombstone.reason)
+        self.by_session.get(&session.get()).filter(|tombstone| tombstone.secrets.contains(secret))
     }
 
     fn forget_old(&mut self, now: Millis) {
@@ -74,15 +129,17 @@ mod tests {
     use super::*;
 
     fn tombstone(byte: u8, reason: ResumeReason) -> Tombstone {
-        Tombstone { secrets: [Secret::new([byte; 16]); 2], reason }
+        Tombstone { secrets: [Secret::new([byte; 16]); 2], ending: reason.into(), is_taken_over: false }
     }
 
     #[test]
     fn reason_is_returned_only_for_the_secret_of_the_session_and_for_a_minute() {
-        let mut tombstones = Tombstones::new(10);
+        let mut tombstones = Tombstones::new(10, 1_000);
         let session = SessionId::of(7);
         tombstones.insert(Millis(1000), session, tombstone(1, ResumeReason::Kicked));
-        let mut find = |now, byte| tombstones.find(Millis(now), session, &Secret::new([byte; 16]));
+        let mut find = |now, byte| {
+            tombstones.find(Millis(now), session, &Secret::new([byte; 16])).map(|found| found.ending.reason)
+        };
         assert_eq!(find(1000, 1), Some(ResumeReason::Kicked));
         assert_eq!(find(1000, 2), None);
         assert_eq!(find(60_999, 1), Some(ResumeReason::Kicked));
@@ -91,7 +148,7 @@ mod tests {
 
     #[test]
     fn oldest_record_is_removed_when_the_list_is_full() {
-        let mut tombstones = Tombstones::new(2);
+        let mut tombstones = Tombstones::new(2, 1_000);
         for session in 0..3 {
             tombstones.insert(Millis(0), SessionId::of(session), tombstone(1, ResumeReason::Expired));
         }

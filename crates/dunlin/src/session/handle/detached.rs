@@ -32,9 +32,9 @@ pub(super) struct ReturnedSession {
 
 /// Where a client connects from, and how.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Endpoint {
-    pub(super) remote_addr: Option<SocketAddr>,
-    pub(super) transport: Transport,
+pub(crate) struct Endpoint {
+    pub(crate) remote_addr: Option<SocketAddr>,
+    pub(crate) transport: Transport,
 }
 
 impl Resumable {
@@ -143,14 +143,15 @@ impl Session {
     }
 
     /// Notes the client's address and transport after its return.
-    pub(crate) fn move_to(&self, remote_addr: Option<SocketAddr>, transport: Transport) {
+    pub(crate) fn move_to(&self, endpoint: Endpoint) {
         if let Some(resumable) = self.out().resumable.as_mut() {
-            resumable.returned.get_or_insert_default().endpoint = Some(Endpoint { remote_addr, transport });
+            resumable.returned.get_or_insert_default().endpoint = Some(endpoint);
         }
     }
 
     /// The client's address and transport since its return; `None` if it has not returned yet.
     pub(super) fn later_endpoint(&self) -> Option<Endpoint> {
-        self.out().resumable.as_ref()?.returned.as_ref()?.endpoint
+        let returning = self.trial().and_then(|trial| trial.endpoint());
+        returning.or_else(|| self.out().resumable.as_ref()?.returned.as_ref()?.endpoint)
     }
 }

@@ -1,14 +1,12 @@
-//! Binds a session to its user, and ends it when the login expires.
+//! Binds a session to its user.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use dunlin_directory::LoginToken;
 use dunlin_directory::limits::NAME_LEN_MAX;
 
-use super::{Expiry, Home, Session, SessionChange, State};
-use crate::session::CloseReason;
-use crate::timer::TimerError;
+use super::{Home, Session, SessionChange, State};
+use crate::app::UpgradeHeaders;
 
 /// Why a uid could not be bound to a session.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -82,6 +80,9 @@ impl Session {
         if uid.is_empty() {
             return Err(BindError::Empty);
         }
+        if let Some(trial) = self.trial() {
+            return trial.bind(uid);
+        }
         if let Some(logins) = self.own_logins() {
             // Boxed, because the future of a handler contains this one.
             return Box::pin(logins.log_in(self, uid)).await;
@@ -116,8 +117,13 @@ impl Session {
         Ok(())
     }
 
-    /// Removes the uid from the session and returns it.
+    /// Logs the user out: removes the uid from the session and returns it. The login's [expiry](Self::expires_at) ends with it.
+    ///
+    /// Other values, groups and rooms stay with the session. Close the session instead if another user may follow.
     pub fn unbind(&self) -> Option<Arc<str>> {
+        if let Some(trial) = self.trial() {
+            return trial.unbind();
+        }
         self.uid()?;
         if let Some(logins) = self.own_logins() {
             logins.log_out(self.id());
@@ -130,8 +136,17 @@ impl Session {
             self.app().sessions.remove(&uid, self.id());
             uid
         };
+        self.clear_login();
         self.announce(SessionChange::Unbound);
         Some(uid)
+    }
+
+    /// Drops what belonged to the login of the previous user. Each node does that when it learns of the logout.
+    pub(in crate::session) fn clear_login(&self) {
+        if let Some(state) = self.state().as_mut() {
+            state.is_bound_by_validator = false;
+        }
+        self.clear_expiry();
     }
 
     /// The fencing token of the session's login. It is greater than the tokens of all earlier logins of the user, so a database that stores the
@@ -181,30 +196,37 @@ impl Session {
         self.state().get_or_insert_default().client = Some(client);
     }
 
-    /// Ends the session at this time, with the code `expired` for the client. Another call replaces the time, for example when a validator runs
-    /// again because the client renews its login (see [`App::logins`](crate::App::logins)).
-    ///
-    /// Call it on the client's gate, for example in [`App::validate`](crate::App::validate).
-    ///
-    /// # Errors
-    ///
-    /// [`TimerError`] when the session is closed or has too many timers. An earlier time stays valid.
-    pub fn expires_at(&self, time: SystemTime) -> Result<(), TimerError> {
-        let delay = time.duration_since(SystemTime::now()).unwrap_or_default();
-        let session = self.clone();
-        let expiry = self.timers().after(delay, || async move {
-            // The session may have ended in the meantime.
-            session.end(CloseReason::Expired).ok();
-        })?;
-        let expiry = Expiry {
-            #[cfg(feature = "cluster")]
-            at: time,
-            timer: expiry,
-        };
-        let earlier = self.state().get_or_insert_default().expiry.replace(expiry);
-        if let Some(earlier) = earlier {
-            earlier.timer.stop();
+    /// Whether the user has asked for the connection, so that a login displaces the user's session on another client.
+    pub(crate) fn is_manual(&self) -> bool {
+        self.state().as_ref().is_some_and(|state| state.is_manual)
+    }
+
+    pub(crate) fn set_manual(&self, is_manual: bool) {
+        self.state().get_or_insert_default().is_manual = is_manual;
+    }
+
+    /// Notes that the validators have admitted the session with its current user, so another page has to prove that user.
+    pub(crate) fn note_admitted_user(&self) {
+        if let Some(state) = self.state().as_mut() {
+            state.is_bound_by_validator = state.uid.is_some();
         }
-        Ok(())
+    }
+
+    pub(super) fn is_bound_by_validator(&self) -> bool {
+        self.state().as_ref().is_some_and(|state| state.is_bound_by_validator)
+    }
+
+    /// Keeps the headers of the client's current connection for renewals of the login.
+    pub(crate) fn keep_upgrade_headers(&self, headers: Option<UpgradeHeaders>) {
+        let mut guard = self.state();
+        match (headers, guard.as_mut()) {
+            (Some(headers), _) => drop(guard.get_or_insert_default().scratch.set(headers)),
+            (None, Some(state)) => drop(state.scratch.remove::<UpgradeHeaders>()),
+            (None, None) => {}
+        }
+    }
+
+    pub(crate) fn upgrade_headers(&self) -> Option<UpgradeHeaders> {
+        self.state().as_ref()?.scratch.get().cloned()
     }
 }

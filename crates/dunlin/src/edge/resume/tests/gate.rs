@@ -65,7 +65,7 @@ impl PlainGate {
             now: Millis::ZERO,
             lines: Vec::new(),
             sessions: Vec::new(),
-            tombstones: Tombstones::new(100),
+            tombstones: Tombstones::new(100, 0),
             handled: Vec::new(),
             replay_bytes_max,
         }
@@ -113,8 +113,8 @@ impl PlainGate {
     ) -> Returned {
         let at = token.slot.index as usize;
         if self.sessions[at].is_over {
-            let reason = self.tombstones.find(self.now, token.session, &token.secret);
-            return session_ended(reason.unwrap_or(ResumeReason::Unknown));
+            let found = self.tombstones.find(self.now, token.session, &token.secret);
+            return session_ended(found.map_or(ResumeReason::Unknown, |found| found.ending.reason));
         }
         if self.has(Fault::CounterReset) {
             request.received = Some(0);
@@ -200,7 +200,11 @@ impl PlainGate {
     fn end(&mut self, at: usize, reason: ResumeReason) {
         let live = &mut self.sessions[at];
         live.is_over = true;
-        self.tombstones.insert(self.now, SessionId::of(at as u64), live.resumable.tombstone(reason));
+        self.tombstones.insert(
+            self.now,
+            SessionId::of(at as u64),
+            live.resumable.tombstone(reason.into(), false),
+        );
         if let Some(line) = live.line.take() {
             self.lines[line].is_closed = true;
         }

@@ -1,0 +1,97 @@
+//! Ends a session when its login expires, and sends the remaining time to a client that can renew the login.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+use dunlin_wire::login::{EXPIRES_ROUTE, encode_expiry};
+use tokio::time::Instant;
+
+use super::Session;
+use crate::session::CloseReason;
+use crate::timer::{Timer, TimerError};
+
+/// The end of a login, on the runtime's clock.
+pub(super) struct Expiry {
+    #[cfg(feature = "cluster")]
+    pub(super) at: SystemTime,
+    since: Instant,
+    delay: Duration,
+    pub(super) timer: Timer,
+}
+
+impl Session {
+    /// Ends the session at this time, with the code `expired` for the client. Another call replaces the time, for example when a validator runs
+    /// again because the client renews its login. Clients that can renew are notified of the time.
+    ///
+    /// Call it on the client's gate, for example in [`App::validate`](crate::App::validate).
+    ///
+    /// # Errors
+    ///
+    /// [`TimerError`] when the session is closed or has too many timers. An earlier time stays valid.
+    pub fn expires_at(&self, time: SystemTime) -> Result<(), TimerError> {
+        if let Some(trial) = self.trial() {
+            trial.staged().expiry = Some(time);
+            return Ok(());
+        }
+        let delay = time.duration_since(SystemTime::now()).unwrap_or_default();
+        let session = self.clone();
+        let timer = self.timers().after(delay, || async move {
+            // The session may have ended in the meantime.
+            session.end(CloseReason::Expired).ok();
+        })?;
+        self.replace_expiry(Some(Expiry {
+            #[cfg(feature = "cluster")]
+            at: time,
+            since: Instant::now(),
+            delay,
+            timer,
+        }));
+        // A client that returns gets the time that remains then.
+        if !self.is_detached() {
+            self.send_expiry();
+        }
+        Ok(())
+    }
+
+    /// Lets the session outlive its login.
+    pub(super) fn clear_expiry(&self) {
+        if self.replace_expiry(None) {
+            self.send_expiry();
+        }
+    }
+
+    /// Notes whether the client of the current connection gets the time of the expiry.
+    pub(crate) fn set_takes_expiry(&self, takes_expiry: bool) {
+        self.0.takes_expiry.store(takes_expiry, Ordering::Relaxed);
+    }
+
+    /// Sends the time of the expiry, if there is one, to a client that has completed its handshake.
+    pub(crate) fn repeat_expiry(&self) {
+        if self.expires_in().is_some() {
+            self.send_expiry();
+        }
+    }
+
+    fn send_expiry(&self) {
+        if self.0.takes_expiry.load(Ordering::Relaxed) {
+            // A client that misses the push gets the kick `expired`, and logs in again.
+            self.push_raw(EXPIRES_ROUTE, encode_expiry(self.expires_in().map(as_ms))).ok();
+        }
+    }
+
+    fn expires_in(&self) -> Option<Duration> {
+        let state = self.state();
+        let expiry = state.as_ref()?.expiry.as_ref()?;
+        Some(expiry.delay.saturating_sub(expiry.since.elapsed()))
+    }
+
+    /// Returns whether there was an earlier expiry.
+    fn replace_expiry(&self, expiry: Option<Expiry>) -> bool {
+        let earlier = std::mem::replace(&mut self.state().get_or_insert_default().expiry, expiry);
+        earlier.map(|earlier| earlier.timer.stop()).is_some()
+    }
+}
+
+fn as_ms(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
