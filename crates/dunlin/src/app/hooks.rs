@@ -10,6 +10,8 @@ type Opened = Box<dyn Fn(&Session) + Send + Sync>;
 type Returned = Box<dyn Fn(&Session, &Resumed) + Send + Sync>;
 type Lost = Box<dyn Fn(&Session, &str) + Send + Sync>;
 type Closed = Box<dyn Fn(&Session, &CloseReason) + Send + Sync>;
+#[cfg(feature = "cluster")]
+type Moved = Box<dyn Fn(&Session, dunlin_ids::NodeId) + Send + Sync>;
 type Started = Box<dyn Fn(&Node) + Send + Sync>;
 type GroupChanged = Box<dyn Fn(&Group) + Send + Sync>;
 
@@ -22,6 +24,8 @@ pub(crate) struct Hooks {
     pub(crate) on_closed: Vec<Closed>,
     pub(crate) on_detached: Vec<Opened>,
     pub(crate) on_resumed: Vec<Returned>,
+    #[cfg(feature = "cluster")]
+    pub(crate) on_moved: Vec<Moved>,
     pub(crate) on_lost: Vec<Lost>,
     pub(crate) on_group_changed: Vec<GroupChanged>,
 }
@@ -55,6 +59,14 @@ impl Hooks {
     pub(crate) fn resumed(&self, session: &Session, resumed: &Resumed) {
         for hook in &self.on_resumed {
             contain("on_resumed hook", || hook(session, resumed));
+        }
+    }
+
+    /// The session has come from the gate `from`.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn moved(&self, session: &Session, from: dunlin_ids::NodeId) {
+        for hook in &self.on_moved {
+            contain("on_moved hook", || hook(session, from));
         }
     }
 

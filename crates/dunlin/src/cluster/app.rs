@@ -9,6 +9,7 @@ use dunlin_cluster::{Cluster as Links, ClusterConfig, Offer, StartOptions};
 use dunlin_registry::nodes::{NodeRecord, RoomService};
 
 use super::ClusterHost;
+use super::handover::GROUPS_FEATURE;
 use crate::app::{App, Shared, StartError};
 use crate::service::{Call, RouteInfo, Router, service_name};
 use crate::session::Session;
@@ -162,7 +163,7 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
     let rooms = room_services(routes);
     let logins = has_logins.then_some([NodeRecord::DIRECTORY, NodeRecord::OWNER]);
     let rooms_feature = (!rooms.is_empty()).then_some(NodeRecord::ROOMS);
-    let features = [NodeRecord::MOVE, NodeRecord::MOVE_IN_ORDER, NodeRecord::KEYS]
+    let features = [NodeRecord::MOVE, NodeRecord::MOVE_IN_ORDER, NodeRecord::KEYS, GROUPS_FEATURE]
         .into_iter()
         .chain(logins.into_iter().flatten())
         .chain(rooms_feature);

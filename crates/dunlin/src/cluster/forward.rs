@@ -10,6 +10,7 @@ use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
 
 use super::app::Dispatch;
+use super::handover::KeyedCall;
 use super::target::{Target, takes_calls};
 use super::{ClusterHost, convert};
 use crate::error::{Error, Result};
@@ -99,6 +100,7 @@ impl ClusterHost {
                         // It has ended before the key was held.
                         self.keys.end_session(call.session().id());
                     }
+                    let _keyed = KeyedCall::begin(call.session());
                     return here.clone().call(call).await;
                 }
                 (Target::Here, None) => return Err(unreached()),

@@ -2,14 +2,18 @@
 //!
 //! A session has an entry from its first move to its end. `handover/claims.rs` claims sessions of other gates and answers their claims,
 //! `handover/departure.rs` gives a session's rooms and groups to the next gate, `handover/passing.rs` keeps pushes in order while other nodes learn of
-//! the move, `handover/frames.rs` has sessions as frames. The agents of the shards freeze and continue sessions (`edge/agent/handover.rs`).
+//! the move, `handover/groups.rs` selects the groups that move, `handover/pushes.rs` moves them without a lost or repeated broadcast.
+//! `handover/frames.rs` has sessions as frames. The agents of the shards freeze and continue sessions (`edge/agent/handover.rs`).
 //!
 //! Invariant: frames about one session leave in the order in which its entry has changed.
 
 mod claims;
 mod departure;
 mod frames;
+mod groups;
+mod journal;
 mod passing;
+mod pushes;
 #[cfg(test)]
 mod tests;
 
@@ -18,7 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Claimed, Installed, Late, Revoke, RoomState};
+use dunlin_cluster::frame::{Claimed, Installed, Late, Revoke, RoomState, SessionState};
 use dunlin_handover::{Reclaim, Residence, Revocation, Time};
 use dunlin_ids::NodeId;
 use dunlin_wire::ClientAbilities;
@@ -27,10 +31,15 @@ use tokio::time::Instant;
 pub(crate) use self::claims::{ClaimDecision, ClaimOutcome, GateClaim, SessionGate};
 use self::departure::Leaving;
 pub(crate) use self::frames::{Arrival, Departure};
+use self::groups::Splits;
+pub(super) use self::groups::{GROUPS_FEATURE, KeyedCall, built_in_route};
+use self::pushes::Transits;
+pub use self::pushes::{Audience, ClusterPush};
 use super::ClusterHost;
 use super::forward::lost;
 use super::gate_link::GateLink;
 use super::requests::Requests;
+use crate::app::App;
 use crate::edge::{Inbox, MoveEvent, ShardHandle, ShardMessage, SlotKey, Token};
 use crate::service::with_session_rooms;
 use crate::session::{
@@ -45,6 +54,8 @@ pub(super) struct Handovers {
     claims: Requests<(Arc<Peer>, Claimed)>,
     /// Held while a session is looked for and created, so that this node never has two copies of one session.
     creating: Mutex<()>,
+    transits: Transits,
+    splits: Splits,
 }
 
 struct Entry {
@@ -109,6 +120,8 @@ impl Default for Handovers {
             sessions: Mutex::default(),
             claims: Requests::default(),
             creating: Mutex::default(),
+            transits: Transits::default(),
+            splits: Splits::default(),
         }
     }
 }
@@ -139,18 +152,34 @@ impl Handovers {
     }
 }
 
+/// Sessions that move. Only with the feature `cluster`.
+impl App {
+    /// Runs `hook` when a session has moved to this gate, on the session's shard: do not block there. It gets the ID of the previous gate. The session's rooms and
+    /// groups follow when its calls at that gate have ended; [`on_resumed`](Self::on_resumed) follows when the client has completed its handshake.
+    #[must_use]
+    pub fn on_moved(self, hook: impl Fn(&Session, NodeId) + Send + Sync + 'static) -> Self {
+        self.with(|parts| parts.hooks.on_moved.push(Box::new(hook)))
+    }
+}
+
 /// A gate that had the session.
 impl ClusterHost {
     /// Takes a session back from the gate that has claimed it, because its client has returned here.
     pub(crate) fn reclaim(&self, id: SessionId) -> Reclaimed {
-        let (may_start, reclaim) = {
+        let (session, may_start, reclaim) = {
             let mut sessions = self.handovers.sessions();
             let Some(entry) = sessions.get_mut(&id) else { return Reclaimed::Here { may_start: true } };
-            (entry.residence.has_waiting_calls(), entry.residence.reclaim(self.handovers.now()))
+            let may_start = entry.residence.has_waiting_calls();
+            (entry.session.clone(), may_start, entry.residence.reclaim(self.handovers.now()))
         };
         match reclaim {
             Reclaim::Here { revoked } => {
+                self.handovers.transits.set_leaving(id, false);
                 self.revoke(id, revoked, None);
+                if let Some(Revocation { gate, .. }) = revoked {
+                    // That gate may have reported the session as its own.
+                    session.app().hooks.moved(&session, gate);
+                }
                 Reclaimed::Here { may_start }
             }
             Reclaim::Moved { .. } | Reclaim::Busy => Reclaimed::Elsewhere,
@@ -176,6 +205,7 @@ impl ClusterHost {
             }
             sessions.remove(&session.id()).and_then(|mut entry| entry.residence.end())
         };
+        self.handovers.transits.end(session.id());
         self.revoke(session.id(), revoked, Some(reason));
     }
 }
@@ -191,9 +221,9 @@ impl ClusterHost {
             slot,
             inbox: shard.inbox.clone(),
         };
+        self.handovers.transits.expect(state, from.node_id());
         let creating = self.handovers.creating();
-        let session =
-            self.take_copy(id, Home::Shard { shard: shard.clone(), slot }, *abilities, state.age_ms);
+        let session = self.take_copy(id, Home::Shard { shard: shard.clone(), slot }, *abilities, state);
         session.make_resumable();
         session.expect_answers(state.running.clone(), state.dropped);
         let copies = Copies::moved(state.bound.clone());
@@ -225,7 +255,13 @@ impl ClusterHost {
     }
 
     /// The session that this node knows from calls, or had before, and otherwise a new one.
-    fn take_copy(&self, id: SessionId, home: Home, abilities: ClientAbilities, age_ms: u64) -> Session {
+    fn take_copy(
+        &self,
+        id: SessionId,
+        home: Home,
+        abilities: ClientAbilities,
+        state: &SessionState,
+    ) -> Session {
         if let Some(known) = self.remote_copy(id) {
             if let Home::Gate(gate) = &*known.home() {
                 known.begin_detour(gate.clone());
@@ -235,10 +271,11 @@ impl ClusterHost {
             known.move_home(home, abilities);
             return known;
         }
-        let age = Duration::from_millis(age_ms);
+        let age = Duration::from_millis(state.age_ms);
         let began = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
-        // The address and the transport follow with the client's connection.
-        let (remote_addr, transport) = (None, Transport::Tcp);
+        // The current address and transport follow with the client's connection.
+        let remote_addr = state.client.as_ref().and_then(|client| client.remote_addr.parse().ok());
+        let transport = Transport::Tcp;
         Session::since(began, SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya: false })
     }
 
@@ -260,10 +297,11 @@ impl ClusterHost {
         Some(entry.session.clone())
     }
 
-    /// Confirms to the other gate that the session is here.
+    /// Reports to the application and confirms to the other gate that the session is here.
     pub(crate) fn confirm(&self, session: &Session, from: &Arc<Peer>) {
         let id = session.id();
         let epoch = self.handovers.sessions().get(&id).map_or(0, |entry| entry.residence.installed_since());
+        session.app().hooks.moved(session, from.node_id());
         // It is repeated on the next link.
         from.send(Installed { session: id.get(), epoch }).ok();
         if !from.is_up() {
@@ -278,10 +316,12 @@ impl ClusterHost {
             return self.handle_passed(id, late);
         }
         let session = self.handovers.sessions().get(&id).map(|entry| entry.session.clone());
-        if let Some(session) = session.filter(|_| !late.packet.is_empty()) {
-            session.take_late(late.packet);
+        let Some(session) = session else { return };
+        if !late.packet.is_empty() {
+            session.take_late(late.packet.clone());
         }
         if late.ends_ordered_call {
+            self.handovers.transits.arrive(&session, peer.node_id(), Some(&late));
             self.add_known_to(id, peer.node_id(), &late.known_to);
             self.handle_previous_done(id, peer.node_id(), false);
         }
@@ -310,6 +350,10 @@ impl ClusterHost {
 
     /// The calls that began at the other gate have ended, or it is lost.
     fn handle_previous_done(&self, id: SessionId, gate: NodeId, is_lost: bool) {
+        let session = self.handovers.sessions().get(&id).map(|entry| entry.session.clone());
+        if let Some(session) = session.filter(|_| is_lost) {
+            self.handovers.transits.arrive(&session, gate, None);
+        }
         let (session, is_here) = {
             let mut sessions = self.handovers.sessions();
             let Some(entry) = sessions.get_mut(&id) else { return };

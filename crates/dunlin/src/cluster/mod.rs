@@ -57,6 +57,7 @@ pub(crate) use convert::altered;
 pub(crate) use handover::{
     Arrival, ClaimDecision, ClaimOutcome, Departure, GateClaim, Reclaimed, SessionGate,
 };
+pub use handover::{Audience, ClusterPush};
 pub(crate) use host::ClusterHost;
 pub(crate) use logins::{login_of, token_bytes};
 pub use node::LinkState;

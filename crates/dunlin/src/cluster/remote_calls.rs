@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use super::gate_link::GateLink;
-use super::keys;
 use super::rooms::{self, TakesAddress};
 use super::users::REACH_USER;
+use super::{handover, keys};
 use crate::app::{printable, who};
 use crate::edge::{Outcome, run_until};
 use crate::error::{Error, Result};
@@ -105,6 +105,7 @@ impl Runner {
         }
         let entry = self.router.own(&route).or_else(|| rooms::built_in_route(&self.router, &route));
         let entry = entry.or_else(|| keys::built_in_route(&self.router, &route));
+        let entry = entry.or_else(|| handover::built_in_route(&self.router, &route));
         let entry = entry.or_else(|| self.router.fallback(&route));
         // A gate does not know which routes are internal, so calls of clients to them are refused here.
         let Some(entry) = entry.filter(|entry| is_of_node || !entry.is_internal()) else {

@@ -1,10 +1,13 @@
 //! Groups of sessions. A broadcast is encoded once, and never waits for a client.
 //!
-//! A named group exists while it has members or there is a handle to it. Membership ends with the session.
+//! A named group exists while it has members or there is a handle to it. Membership ends with the session. Each node has its own groups; `cluster.rs` has
+//! what a cluster needs of them.
 //!
 //! Lock order: the session's lock, then the group's. So a session that ends while it is being added does not
 //! remain in the group.
 
+#[cfg(feature = "cluster")]
+mod cluster;
 mod leave;
 mod registry;
 
@@ -64,8 +67,23 @@ pub struct Delivery {
 }
 
 /// A set of sessions that can be addressed together. Cloning is cheap, and all clones are the same group.
+///
+/// Each node of a cluster has its own group of a name. `Clients::broadcast` of `dunlin-reach` sends an event to all of them.
 #[derive(Clone)]
-pub struct Group(Arc<GroupInner>);
+pub struct Group(
+    Arc<GroupInner>,
+    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only a cluster can split a group"))]
+    Origin,
+);
+
+/// The code that got a handle to groups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// The handler of a client's call, which runs on one node.
+    ClientCall,
+    /// A tick, a hook, the call of a node, or the framework.
+    Other,
+}
 
 pub(crate) struct GroupInner {
     name: Arc<str>,
@@ -82,16 +100,19 @@ struct Members {
     /// after a change.
     snapshot: Option<Arc<[Session]>>,
     is_closed: bool,
+    /// Whether a key or a function has brought the calls that use the group to this node.
+    #[cfg(feature = "cluster")]
+    is_keyed: bool,
 }
 
 impl Group {
     /// A group that cannot be found by its name.
     pub(crate) fn new(name: Arc<str>, app: Weak<Shared>) -> Self {
-        Self(Arc::new(GroupInner { name, is_named: false, app, members: Mutex::default() }))
+        Self(Arc::new(GroupInner { name, is_named: false, app, members: Mutex::default() }), Origin::Other)
     }
 
-    fn named(name: Arc<str>, app: Weak<Shared>) -> Self {
-        Self(Arc::new(GroupInner { name, is_named: true, app, members: Mutex::default() }))
+    fn named(name: Arc<str>, app: Weak<Shared>, origin: Origin) -> Self {
+        Self(Arc::new(GroupInner { name, is_named: true, app, members: Mutex::default() }), origin)
     }
 
     /// Name of the group.
@@ -107,6 +128,16 @@ impl Group {
     ///
     /// [`GroupError::Closed`], [`GroupError::AlreadyMember`] or [`GroupError::SessionClosed`].
     pub fn add(&self, session: &Session) -> Result<(), GroupError> {
+        #[cfg(feature = "cluster")]
+        self.note_keyed_call(session);
+        if self.admit(session)? {
+            self.0.run_hooks();
+        }
+        Ok(())
+    }
+
+    /// Adds a session without running hooks. Returns whether it is the first member.
+    pub(crate) fn admit(&self, session: &Session) -> Result<bool, GroupError> {
         if self.0.lock().is_closed {
             return Err(GroupError::Closed);
         }
@@ -117,10 +148,7 @@ impl Group {
                 outcome.ok()
             })
             .map_err(|_| GroupError::SessionClosed)?;
-        if outcome? {
-            self.0.run_hooks();
-        }
-        Ok(())
+        outcome
     }
 
     /// Removes a session.
@@ -129,14 +157,28 @@ impl Group {
     ///
     /// [`GroupError::Closed`] or [`GroupError::NotMember`].
     pub fn remove(&self, session: &Session) -> Result<(), GroupError> {
+        #[cfg(feature = "cluster")]
+        self.note_removal(session);
+        if self.release(session)? {
+            self.0.run_hooks();
+        }
+        Ok(())
+    }
+
+    /// Removes a session without running hooks. Returns whether it was the last member.
+    pub(crate) fn release(&self, session: &Session) -> Result<bool, GroupError> {
         if self.0.lock().is_closed {
             return Err(GroupError::Closed);
         }
-        if !self.0.forget(session.id()) {
-            return Err(GroupError::NotMember);
-        }
+        let was_last = self.0.take_out(session.id()).ok_or(GroupError::NotMember)?;
         session.leave(&self.0);
-        Ok(())
+        Ok(was_last)
+    }
+
+    /// The member with this ID.
+    #[must_use]
+    pub fn member(&self, id: SessionId) -> Option<Session> {
+        self.0.lock().by_id.get(&id).cloned()
     }
 
     /// Whether the session is a member.
@@ -186,7 +228,7 @@ impl Group {
     ) -> Result<Delivery, BroadcastError> {
         let app = self.0.app.upgrade().ok_or(BroadcastError::Closed)?;
         let mut outgoing = Outgoing::event(&app, event)?;
-        self.0.deliver(&app, &mut outgoing, filter)
+        self.deliver(&app, &mut outgoing, filter)
     }
 
     /// Sends unchanged bytes to every member under a route.
@@ -210,7 +252,18 @@ impl Group {
         filter: impl FnMut(&Session) -> bool,
     ) -> Result<Delivery, BroadcastError> {
         let app = self.0.app.upgrade().ok_or(BroadcastError::Closed)?;
-        self.0.deliver(&app, &mut Outgoing::raw(&app, route, body.into()), filter)
+        self.deliver(&app, &mut Outgoing::raw(&app, route, body.into()), filter)
+    }
+
+    fn deliver(
+        &self,
+        app: &Shared,
+        outgoing: &mut Outgoing<'_>,
+        filter: impl FnMut(&Session) -> bool,
+    ) -> Result<Delivery, BroadcastError> {
+        #[cfg(feature = "cluster")]
+        self.note_broadcast(app);
+        deliver(app, &self.0.snapshot()?, outgoing, filter)
     }
 
     /// Closes the group: its members leave, and later operations fail.
@@ -270,17 +323,19 @@ impl GroupInner {
         Ok(members.by_id.len() == 1)
     }
 
-    /// Removes a session. Returns whether it was a member.
-    pub(crate) fn forget(self: &Arc<Self>, id: SessionId) -> bool {
+    /// Removes a session. Returns whether it was the last member; `None` if it was not a member.
+    fn take_out(&self, id: SessionId) -> Option<bool> {
         let mut members = self.lock();
+        members.by_id.remove(&id)?;
         members.snapshot = None;
-        let was_member = members.by_id.remove(&id).is_some();
-        let is_last = was_member && members.by_id.is_empty();
-        drop(members);
-        if is_last {
+        Some(members.by_id.is_empty())
+    }
+
+    /// Removes a session that has ended.
+    fn forget(self: &Arc<Self>, id: SessionId) {
+        if self.take_out(id) == Some(true) {
             self.run_hooks();
         }
-        was_member
     }
 
     /// Runs the hooks of [`App::on_group_changed`](crate::App::on_group_changed). Groups of rooms have none.
@@ -313,15 +368,6 @@ impl GroupInner {
         let snapshot: Arc<[Session]> = sessions.into();
         members.snapshot = Some(snapshot.clone());
         Ok(snapshot)
-    }
-
-    fn deliver(
-        &self,
-        app: &Shared,
-        outgoing: &mut Outgoing<'_>,
-        filter: impl FnMut(&Session) -> bool,
-    ) -> Result<Delivery, BroadcastError> {
-        deliver(app, &self.snapshot()?, outgoing, filter)
     }
 }
 
@@ -376,17 +422,17 @@ pub(crate) fn deliver(
 
 /// Sessions of one other gate that get the same push. The members of a group are sorted by gate.
 #[derive(Default)]
-struct RemoteBatch {
+struct RemoteBatch<'a> {
     gate: Option<Arc<dyn RemoteGate>>,
-    sessions: Vec<SessionId>,
+    sessions: Vec<&'a Session>,
 }
 
-impl RemoteBatch {
+impl<'a> RemoteBatch<'a> {
     fn add(
         &mut self,
         gate: &Arc<dyn RemoteGate>,
-        session: &Session,
-        outgoing: &Outgoing<'_>,
+        session: &'a Session,
+        outgoing: &mut Outgoing<'_>,
         delivery: &mut Delivery,
     ) {
         if session.is_closed() {
@@ -398,13 +444,26 @@ impl RemoteBatch {
             self.send(outgoing, delivery);
             self.gate = Some(gate.clone());
         }
-        self.sessions.push(session.id());
+        self.sessions.push(session);
     }
 
-    fn send(&mut self, outgoing: &Outgoing<'_>, delivery: &mut Delivery) {
-        let sessions = std::mem::take(&mut self.sessions);
-        let Some(gate) = self.gate.as_ref().filter(|_| !sessions.is_empty()) else { return };
+    fn send(&mut self, outgoing: &mut Outgoing<'_>, delivery: &mut Delivery) {
+        let Some(gate) = &self.gate else { return };
+        let mut sessions = Vec::with_capacity(self.sessions.len());
+        for session in self.sessions.drain(..) {
+            // A session may have moved while a large group was visited, and its previous gate may stop now.
+            if matches!(&*session.home(), Home::Gate(home) if Arc::ptr_eq(home, gate)) {
+                sessions.push(session.id());
+            } else if session.send(outgoing).is_ok() {
+                delivery.queued += 1;
+            } else {
+                delivery.refused += 1;
+            }
+        }
         let count = sessions.len();
+        if count == 0 {
+            return;
+        }
         match gate.push(outgoing.content(), sessions) {
             Ok(()) => delivery.queued += count,
             Err(_) => delivery.refused += count,

@@ -2,14 +2,15 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use super::{Group, GroupInner};
+use super::{Group, GroupInner, Origin};
 use crate::app::Shared;
+use crate::session::{Session, SessionId};
 use crate::striped_map::StripedMap;
 
 /// The groups of an application. A named group is created when it is first requested, and removed when it has
 /// neither handles nor members.
 #[derive(Clone)]
-pub struct Groups(Arc<Registry>);
+pub struct Groups(Arc<Registry>, Origin);
 
 #[derive(Default)]
 pub(crate) struct Registry {
@@ -19,7 +20,12 @@ pub(crate) struct Registry {
 
 impl Groups {
     pub(crate) fn new() -> Self {
-        Self(Arc::default())
+        Self(Arc::default(), Origin::Other)
+    }
+
+    /// The same groups, for the handler of a call of this session.
+    pub(crate) fn for_call_of(&self, session: &Session) -> Self {
+        Self(self.0.clone(), if session.id() == SessionId::NONE { Origin::Other } else { Origin::ClientCall })
     }
 
     /// Sets the application of the groups. Called once, when the application is built.
@@ -42,13 +48,13 @@ impl Groups {
         let mut by_name = self.0.by_name.lock(name);
         if let Some(group) = by_name.get(name).and_then(Weak::upgrade) {
             if !group.lock().is_closed {
-                return Group(group);
+                return Group(group, self.1);
             }
             closed = group;
             tracing::trace!(group = %closed.name, "a closed group is replaced");
         }
         let name: Arc<str> = name.into();
-        let group = Group::named(name.clone(), self.0.app.get().cloned().unwrap_or_default());
+        let group = Group::named(name.clone(), self.app(), self.1);
         by_name.insert(name, Arc::downgrade(&group.0));
         group
     }
@@ -56,7 +62,7 @@ impl Groups {
     /// The group with this name, if it exists.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<Group> {
-        self.0.by_name.lock(name).get(name).and_then(Weak::upgrade).map(Group)
+        self.0.by_name.lock(name).get(name).and_then(Weak::upgrade).map(|group| Group(group, self.1))
     }
 
     /// Number of named groups.
@@ -74,7 +80,8 @@ impl Groups {
         };
         let mut largest: Vec<(usize, Group)> = Vec::new();
         for by_name in self.0.by_name.stripes() {
-            let groups: Vec<Group> = by_name.values().filter_map(Weak::upgrade).map(Group).collect();
+            let groups: Vec<Group> =
+                by_name.values().filter_map(Weak::upgrade).map(|group| Group(group, self.1)).collect();
             // Dropping the last handle of a group takes this lock.
             drop(by_name);
             largest.extend(groups.into_iter().map(|group| (group.count(), group)));

@@ -151,7 +151,7 @@ impl<T: Send + Sync + 'static> Extract for State<T> {
 
 impl Extract for Groups {
     fn extract(call: &mut Call) -> Result<Self> {
-        Ok(call.groups().clone())
+        Ok(call.groups().for_call_of(call.session()))
     }
 }
 

@@ -64,6 +64,8 @@ pub(crate) struct GateClaim {
 pub(crate) struct ClaimAnswer {
     /// The gate that waits for it.
     gate: NodeId,
+    /// Whether that gate takes the groups of a session. Earlier versions do not.
+    pub(crate) takes_groups: bool,
     /// `None` when the answer is sent. A function, so that messages to shards do not contain the types of links.
     send: Option<Box<dyn FnOnce(Claimed) + Send>>,
 }
@@ -88,7 +90,7 @@ impl ClaimAnswer {
     }
 
     pub(crate) fn grant(mut self, departure: &Departure<'_>) {
-        let state = Some(Box::new(departure.frame()));
+        let state = Some(Box::new(departure.frame(Some(self.gate).filter(|_| self.takes_groups))));
         self.send(ClaimStatus::Ok, Claimed { state, ..Claimed::default() });
     }
 }
@@ -145,7 +147,7 @@ impl ClusterHost {
             received,
             abilities: claim.abilities().to_bits().into(),
             dictionary,
-            takes_groups: false,
+            takes_groups: true,
         };
         let (host, abilities) = (self.clone(), claim.abilities());
         Box::pin(async move {
@@ -227,7 +229,8 @@ impl ClusterHost {
         let send = move |claimed| {
             link.send(Claimed { id, ..claimed }).ok();
         };
-        let answer = ClaimAnswer { gate: gate.node(), send: Some(Box::new(send)) };
+        let answer =
+            ClaimAnswer { gate: gate.node(), takes_groups: claim.takes_groups, send: Some(Box::new(send)) };
         let token = token_of(&claim.resume_token);
         let (Some(mut token), Some(app)) = (token, self.app.upgrade()) else {
             return answer.refuse(ResumeReason::Unknown);
@@ -287,6 +290,7 @@ impl ClusterHost {
             Decision::Busy => ClaimDecision::Busy,
             Decision::Moved { to } => ClaimDecision::Moved(to),
             Decision::Granted { epoch, revoked } => {
+                self.handovers.transits.set_leaving(session.id(), claim.answer.takes_groups);
                 self.revoke(session.id(), revoked, None);
                 ClaimDecision::Granted { epoch, may_start }
             }
@@ -301,7 +305,7 @@ impl ClusterHost {
                 && node.can(NodeRecord::MOVE)
                 && node.roles().any(|role| role == NodeRole::Gate)
         };
-        self.nodes().iter().any(is_gate) && session.can_move() && !session.must_stay()
+        self.nodes().iter().any(is_gate) && session.can_move() && !session.must_stay(true)
     }
 }
 

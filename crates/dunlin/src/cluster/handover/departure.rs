@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! installed   the next gate has the client: pushes go there. Calls that began here still run, and may enter rooms or follow them.
-//! done        no ordered call runs here: the next gate gets the rooms and the nodes with copies, and starts its own calls.
+//! done        no ordered call runs here: the next gate gets the rooms, the groups and the nodes with copies, and starts its own calls.
 //! ```
 //!
 //! Invariant: one gate at a time routes a session's calls to its rooms. So the call that follows a room reaches the next host before all others. A room on
@@ -151,11 +151,25 @@ impl ClusterHost {
         nodes.retain(|node| self.has_node(*node));
         let known_to = nodes.iter().map(|node| node.0).collect();
         entry.leaving.passing = Some((nodes, Instant::now() + PASS_TIMEOUT));
-        // A gate without a link continues by itself, with the state at the time of its claim.
-        let Some(gate) = self.gate(next) else { return };
-        self.send_rooms(&entry.session, &gate);
+        let (session, gate) = (entry.session.clone(), self.gate(next));
+        if let Some(gate) = &gate {
+            self.send_rooms(&session, gate);
+        }
         drop(sessions);
-        gate.send(Late { session: id.get(), ends_ordered_call: true, known_to, ..Late::default() }).ok();
+        let (groups, delivered) =
+            self.handovers.transits.depart(&session, &self.moving_groups(&session, next));
+        let late = Late {
+            session: id.get(),
+            ends_ordered_call: true,
+            known_to,
+            groups,
+            delivered,
+            ..Late::default()
+        };
+        // A gate without a link continues by itself, with the state at the time of its claim.
+        if let Some(gate) = gate {
+            gate.send(late).ok();
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Call, QueuedPacket, SessionState};
+use dunlin_ids::NodeId;
 use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{Kept, SentState};
 
@@ -44,7 +45,8 @@ fn ms(time: Duration) -> u64 {
 }
 
 impl Departure<'_> {
-    pub(super) fn frame(&self) -> SessionState {
+    /// `groups_to` is the next gate, if it takes groups.
+    pub(super) fn frame(&self, groups_to: Option<NodeId>) -> SessionState {
         let Self { session, moved, .. } = self;
         let (known_to, bound) = session
             .with_copies(|copies| {
@@ -71,6 +73,8 @@ impl Departure<'_> {
             };
             QueuedPacket { packet: queued.packet.clone(), coalesce_key, is_answer, number: 0 }
         };
+        let cluster = session.app().cluster.get();
+        let groups = cluster.zip(groups_to).map(|(cluster, next)| cluster.moving_groups(session, next));
         SessionState {
             session: session.id().get(),
             epoch: self.epoch,
@@ -91,8 +95,9 @@ impl Departure<'_> {
             away_ms: moved.away_ms,
             age_ms: ms(session.age()),
             expires_ms: session.expires_ms(),
-            rooms: session.app().cluster.get().map(|cluster| cluster.rooms_of(session)).unwrap_or_default(),
-            ..SessionState::default()
+            rooms: cluster.map(|cluster| cluster.rooms_of(session)).unwrap_or_default(),
+            groups: groups.iter().flatten().map(|group| group.name().to_owned()).collect(),
+            sends_groups: groups_to.is_some(),
         }
     }
 }

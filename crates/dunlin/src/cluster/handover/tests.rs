@@ -1,5 +1,8 @@
 //! Clients that return to other gates than before.
 
+mod groups;
+mod rooms;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -333,12 +336,9 @@ async fn a_client_that_is_away_while_its_gate_stops_finds_its_session_on_another
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_with_a_group_at_its_gate_does_not_move() {
+async fn a_session_with_a_value_at_its_gate_does_not_move() {
     let (mut cluster, _) = two_gates().await;
-    let lobby = gate().on_opened(|session| {
-        session.app().groups.group("lobby").add(session).unwrap();
-    });
-    cluster.start("three", lobby).await.unwrap();
+    cluster.start("three", gate().on_opened(|session| assert_eq!(session.set(7_u8), None))).await.unwrap();
     let mut player = Player::connect(cluster.node("three")).await;
     assert_eq!(player.lose_at(cluster.node("two")).await, Some(ResumeReason::StateLost));
 }
@@ -352,9 +352,9 @@ async fn the_log_names_the_type_that_keeps_a_session_on_its_gate() {
     let line_after = |keep: fn(&Session)| {
         let session = Session::unconnected(App::new().into_shard().app.clone());
         keep(&session);
-        lines_of(|| assert!(session.must_stay())).concat()
+        lines_of(|| assert!(session.must_stay(true))).concat()
     };
-    let line = line_after(|session| drop(session.set(Basket)));
+    let line = line_after(|session| assert!(session.set(Basket).is_none()));
     assert!(line.contains("part=\"values\"") && line.contains("::Basket"), "{line}");
     let line = line_after(|session| session.on_close(say_goodbye).unwrap());
     assert!(line.contains("part=\"on_close callbacks\"") && line.contains("::say_goodbye"), "{line}");

@@ -82,8 +82,9 @@ impl Agent {
         if !session.can_move() {
             return Err(Denied::Over(ResumeReason::OldNodes));
         }
-        // Handlers at the other gate would miss values and groups.
-        if session.must_stay() || (is_stopping && !self.drain_phase.keeps_session()) {
+        // Handlers at the other gate would miss values.
+        if session.must_stay(claim.answer.takes_groups) || (is_stopping && !self.drain_phase.keeps_session())
+        {
             return Err(Denied::Over(ResumeReason::StateLost));
         }
         if self.is_opened { Ok(()) } else { Err(Denied::Over(ResumeReason::Unknown)) }

@@ -12,10 +12,29 @@ use dunlin_wire::{ClientAbilities, MessageHead, PACKET_HEADER_LEN};
 use super::detached::ReturnedSession;
 use super::{Home, Session};
 use crate::error::Error;
+use crate::group::Group;
 use crate::session::RemoteGate;
 use crate::session::outbox::Outbox;
 
+/// The kind of a local part that can move.
+const GROUPS: &str = "groups";
+/// Bytes of the names of all groups that move with one session. A link holds 16 MiB.
+const GROUP_NAMES_LEN_MAX: usize = 1 << 20;
+
 impl Session {
+    /// Whether other nodes have a copy of the session, because its client is connected to one of them or because they have answered its calls. Only with the
+    /// feature `cluster`.
+    #[must_use]
+    pub fn is_on_other_nodes(&self) -> bool {
+        self.is_remote() || self.with_copies(|copies| copies.peers().next().is_some()) == Some(true)
+    }
+
+    /// The session's groups on this node, without those of rooms.
+    pub(crate) fn named_groups(&self) -> Vec<Group> {
+        let groups = self.state().as_ref().map(|state| state.groups.to_vec()).unwrap_or_default();
+        groups.into_iter().filter(|group| group.name().is_some()).map(Group::of).collect()
+    }
+
     /// Whether both are the same copy of a session, not only the same session.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -26,16 +45,18 @@ impl Session {
         self.0.has_moved.load(Ordering::Acquire)
     }
 
-    /// Whether the session cannot move, because this node has values, groups, timers or callbacks of it. The log says which.
-    pub(crate) fn must_stay(&self) -> bool {
-        let part = self.local_part();
+    /// Whether the session cannot move, because this node has values, timers or callbacks of it, or groups that the next gate does not take. The log says which.
+    pub(crate) fn must_stay(&self, takes_groups: bool) -> bool {
+        let names_len = || self.named_groups().iter().map(|group| group.name().len()).sum::<usize>();
+        let can_move = |part: &str| part == GROUPS && takes_groups && names_len() <= GROUP_NAMES_LEN_MAX;
+        let part = self.local_part().filter(|(part, _)| !can_move(part));
         if let Some((part, name)) = &part {
             self.app().client_log.kept_session(part, name, self);
         }
         part.is_some()
     }
 
-    /// Any part of the session that the application keeps on this node: its kind, and its type or name.
+    /// Any part of the session that the application keeps on this node: its kind, and its type or name. A group comes last.
     pub(crate) fn local_part(&self) -> Option<(&'static str, String)> {
         let guard = self.state();
         let state = guard.as_ref()?;
@@ -48,7 +69,7 @@ impl Session {
         } else if let Some(closure) = state.timers.any_work(expiry) {
             Some(("timers", closure.to_owned()))
         } else {
-            state.groups.to_vec().iter().find_map(|group| Some(("groups", group.name()?.to_string())))
+            state.groups.to_vec().iter().find_map(|group| Some((GROUPS, group.name()?.to_string())))
         }
     }
 

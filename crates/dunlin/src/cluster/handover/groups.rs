@@ -1,0 +1,141 @@
+//! Which named groups move with a session, and the warning about a group that is split over nodes by accident.
+//!
+//! A membership belongs to the node that answers the calls which use the group. That is the session's gate, so the membership moves, unless the calls still go
+//! to the previous gate: because a key or a function selects their node, or because the next gate lacks one of its services.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use dunlin_cluster::frame;
+use dunlin_ids::NodeId;
+use dunlin_net::LogLimit;
+use dunlin_registry::nodes::{NodeRecord, NodeState};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use crate::app::printable;
+use crate::cluster::ClusterHost;
+use crate::cluster::app::Dispatch;
+use crate::cluster::calls::{self, Sent};
+use crate::error::{Error, Result};
+use crate::group::Group;
+use crate::service::codegen::route_fn;
+use crate::service::{Call, Reply, RouteEntry, Router};
+use crate::session::{Session, SessionId};
+
+/// Feature of nodes that answer [`HAS_MEMBERS`].
+pub(in crate::cluster) const GROUPS_FEATURE: &str = "groups/1";
+/// Route of the call that asks whether a node has members in the group whose name is the body. The answer is empty if it has none.
+const HAS_MEMBERS: &str = "$groups.has_members";
+/// Time for that answer. A later sample asks again.
+const ANSWER_TIME: Duration = Duration::from_secs(1);
+
+/// Number of the [`KeyedCall`] values of a session.
+#[derive(Default)]
+struct KeyedCalls(usize);
+
+/// A call that runs on the session's gate because its key or a function has selected this node.
+pub(in crate::cluster) struct KeyedCall(Session);
+
+impl KeyedCall {
+    pub(in crate::cluster) fn begin(session: &Session) -> Self {
+        session.with_scratch(KeyedCalls::default, |calls| calls.0 += 1);
+        Self(session.clone())
+    }
+}
+
+impl Drop for KeyedCall {
+    fn drop(&mut self) {
+        self.0.with_scratch(KeyedCalls::default, |calls| calls.0 -= 1);
+    }
+}
+
+/// The search for groups that are split by accident.
+#[derive(Default)]
+pub(super) struct Splits {
+    /// Other nodes are asked for one group in a second.
+    samples: LogLimit<1>,
+    is_logged: AtomicBool,
+}
+
+impl ClusterHost {
+    /// The groups that a session takes with it to the gate `next`.
+    pub(super) fn moving_groups(&self, session: &Session, next: NodeId) -> Vec<Group> {
+        let (nodes, own) = (self.nodes(), self.record());
+        let lacks_service =
+            |next: &NodeRecord| own.iter().flat_map(|own| &own.services).any(|service| !next.has(service));
+        if nodes.get(next).is_some_and(lacks_service) {
+            return Vec::new();
+        }
+        let mut groups = session.named_groups();
+        groups.retain(|group| !group.is_keyed());
+        groups
+    }
+
+    /// Whether the call that adds a session to a group may be on this node because a key or a function has selected it.
+    pub(crate) fn is_in_keyed_call(&self, session: &Session) -> bool {
+        self.dispatch.values().any(Dispatch::is_for_all_nodes)
+            && (session.is_remote()
+                || session.with_scratch(KeyedCalls::default, |calls| calls.0 > 0) == Some(true))
+    }
+
+    /// The application has removed a session from a group of which it is not a member here. It may be about to bring the group from another gate.
+    pub(crate) fn handle_absent_member(&self, session: &Session, group: &Group) {
+        self.handovers.transits.note_left(session.id(), group.name());
+    }
+
+    /// The handler of a client's call broadcasts to a group. For some of these groups, other nodes are asked for members that miss the broadcast.
+    pub(crate) fn handle_broadcast(self: &Arc<Self>, group: &Group) {
+        let splits = &self.handovers.splits;
+        if !splits.is_logged.load(Ordering::Relaxed)
+            && splits.samples.admit().is_some()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(self.clone().look_for_split(group.name().to_owned()));
+        }
+    }
+
+    async fn look_for_split(self: Arc<Self>, name: String) {
+        // Keys leave a node that stops before their members do.
+        let is_up = |node: NodeId| self.nodes().get(node).is_some_and(|node| node.state() == NodeState::Up);
+        let peers = self.links().map(|links| links.peers()).unwrap_or_default();
+        for peer in peers.iter().filter(|peer| peer.record().can(GROUPS_FEATURE)) {
+            let call = frame::Call {
+                route: HAS_MEMBERS.to_owned(),
+                body: name.clone().into(),
+                ..frame::Call::default()
+            };
+            let answer = calls::send(peer, call, Instant::now() + ANSWER_TIME).await;
+            if matches!(answer, Sent::Answered(Ok(reply)) if !reply.body().is_empty())
+                && is_up(self.id())
+                && is_up(peer.node_id())
+                && !self.handovers.splits.is_logged.swap(true, Ordering::Relaxed)
+            {
+                tracing::warn!(
+                    group = %printable(name.as_bytes()),
+                    other_node = peer.record().name,
+                    "members of a group on another node miss the broadcasts of this one, because each node has its own group of that name; \
+                     use a room, `App::dispatch_by`, or `Clients::broadcast` of dunlin-reach"
+                );
+            }
+        }
+    }
+}
+
+/// The route with which other nodes ask for members of a group.
+pub(in crate::cluster) fn built_in_route(router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
+    (route == HAS_MEMBERS).then(|| router.built_in(HAS_MEMBERS, route_fn(has_members)))
+}
+
+/// Answers [`HAS_MEMBERS`].
+async fn has_members(call: Call) -> Result<Reply> {
+    // The answer is for nodes only.
+    if call.session().id() != SessionId::NONE {
+        return Err(Error::unknown_route());
+    }
+    let group = call.groups().get(&String::from_utf8_lossy(call.body()));
+    let has_members = group.is_some_and(|group| group.count() > 0 && !group.is_keyed());
+    Ok(if has_members { Reply::raw(Bytes::from_static(&[1])) } else { Reply::empty() })
+}

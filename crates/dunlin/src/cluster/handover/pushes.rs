@@ -1,0 +1,244 @@
+//! Pushes that all nodes get, each for its own clients, and the groups of sessions that move meanwhile. `journal.rs` has the rules.
+//!
+//! Invariants: one gate at a time delivers such pushes to a session; a session leaves or joins its groups under the same lock under which a push finds its
+//! recipients; no code of the application runs under that lock.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use dunlin_cluster::frame::{Late, SessionState};
+use dunlin_ids::NodeId;
+use tokio::time::Instant;
+
+use super::journal::Journal;
+use crate::app::{Cluster, Shared};
+use crate::error::Result;
+use crate::event::Event;
+use crate::group::{Delivery, Group, deliver};
+use crate::session::{Outgoing, PushContent, Session, SessionId};
+
+/// A push that every node gets, to deliver it with [`Cluster::push_here`]. Applications use `Clients` of `dunlin-reach`, which does that.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterPush {
+    /// Random number that is the same on all nodes. With 0, a session that moves to another gate may miss the push or get it twice.
+    pub id: u64,
+    /// Name of the event.
+    pub route: String,
+    /// Encoded payload.
+    pub body: Bytes,
+    /// Whether the payload is JSON text, which some clients need escaped.
+    pub is_text: bool,
+    /// See [`Event::coalesce_key`].
+    pub coalesce_key: Option<u64>,
+    /// The clients that get it.
+    pub to: Audience,
+    /// IDs of sessions that do not get it.
+    pub except: BTreeSet<u64>,
+}
+
+/// The clients that get a [`ClusterPush`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Audience {
+    /// The members of the groups with this name.
+    Group(String),
+    /// All sessions of these users.
+    Users(Vec<String>),
+    /// One session.
+    Session(SessionId),
+}
+
+impl ClusterPush {
+    /// A push with a new ID, whose payload is sent as it is.
+    #[must_use]
+    pub fn raw(route: impl Into<String>, body: impl Into<Bytes>, to: Audience) -> Self {
+        let (id, route, body) = (fastrand::u64(1..), route.into(), body.into());
+        Self { id, route, body, is_text: false, coalesce_key: None, to, except: BTreeSet::new() }
+    }
+
+    /// Whether it is for a session that is a member of these groups.
+    fn is_for(&self, id: SessionId, uid: Option<&str>, groups: &BTreeSet<&str>) -> bool {
+        let is_named = match &self.to {
+            Audience::Group(name) => groups.contains(&**name),
+            Audience::Users(uids) => uid.is_some_and(|uid| uids.iter().any(|named| named == uid)),
+            Audience::Session(named) => *named == id,
+        };
+        is_named && !self.except.contains(&id.get())
+    }
+
+    fn send(&self, app: &Shared, sessions: &[Session], have_it: &[SessionId]) -> Delivery {
+        let (body, is_text, coalesce_key) = (self.body.clone(), self.is_text, self.coalesce_key);
+        let content = PushContent { route: self.route.as_str().into(), body, is_text, coalesce_key };
+        let lacks_it = |session: &Session| {
+            !self.except.contains(&session.id().get()) && !have_it.contains(&session.id())
+        };
+        let delivery = deliver(app, sessions, &mut Outgoing::new(app, content), lacks_it);
+        // The packet would be too long for all of them.
+        delivery.unwrap_or(Delivery { queued: 0, refused: sessions.len() })
+    }
+}
+
+impl Cluster {
+    /// An event as a push for all nodes, written by the application's serializer. Only with the feature `cluster`.
+    ///
+    /// # Errors
+    ///
+    /// Code 500 if the event cannot be encoded, and 503 when the node has stopped.
+    pub fn encode_push<E: Event>(&self, event: &E, to: Audience) -> Result<ClusterPush> {
+        let app = self.app()?;
+        let PushContent { body, is_text, coalesce_key, .. } = Outgoing::event(&app, event)?.content().clone();
+        Ok(ClusterPush { is_text, coalesce_key, ..ClusterPush::raw(E::ROUTE, body, to) })
+    }
+
+    /// Delivers the share of this node of a push that all nodes get: to the members of its group, or to its own clients among the sessions. A session that
+    /// moves between gates meanwhile gets it once. `find` returns this node's session with an ID. Only with the feature `cluster`.
+    #[must_use]
+    pub fn push_here(&self, push: ClusterPush, find: impl FnOnce(SessionId) -> Option<Session>) -> Delivery {
+        let Ok(app) = self.app() else { return Delivery::default() };
+        let push = Arc::new(push);
+        let named = if let Audience::Session(id) = push.to { find(id) } else { None };
+        let cluster = app.cluster.get().filter(|_| app.gate.resume.is_some());
+        let mut state = cluster.map(|cluster| cluster.handovers.transits.lock());
+        let is_own = |session: &Session| match &state {
+            Some(state) => state.delivers_to(session),
+            None => !session.is_remote(),
+        };
+        let sessions: Arc<[Session]> = match &push.to {
+            Audience::Group(name) => app.groups.get(name).map(|group| group.snapshot()).unwrap_or_default(),
+            Audience::Users(uids) => {
+                uids.iter().flat_map(|uid| app.sessions.of_uid(uid)).filter(is_own).collect()
+            }
+            Audience::Session(_) => named.iter().filter(|session| is_own(session)).cloned().collect(),
+        };
+        let have_it =
+            state.as_mut().filter(|_| push.id != 0).map(|state| state.add(&push)).unwrap_or_default();
+        drop(state);
+        push.send(&app, &sessions, &have_it)
+    }
+}
+
+/// The sessions that are on their way from or to this gate, and the pushes that they may need.
+#[derive(Default)]
+pub(super) struct Transits(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    journal: Journal,
+    /// Sessions that another gate has claimed, with the time of the claim.
+    leaving: HashMap<SessionId, Instant>,
+    arriving: HashMap<SessionId, Arriving>,
+}
+
+/// A session that has moved here, and whose previous gate still has its groups.
+struct Arriving {
+    from: NodeId,
+    began: Instant,
+    /// The groups at the time of the claim.
+    claimed: Vec<String>,
+    /// Groups from which it was removed here, while they were on their way.
+    left: Vec<Arc<str>>,
+}
+
+impl State {
+    fn delivers_to(&self, session: &Session) -> bool {
+        let id = session.id();
+        !self.arriving.contains_key(&id) && (!session.is_remote() || self.leaving.contains_key(&id))
+    }
+
+    fn add(&mut self, push: &Arc<ClusterPush>) -> Vec<SessionId> {
+        let is_in_use = !self.leaving.is_empty() || !self.arriving.is_empty();
+        self.journal.add(Instant::now(), push.clone(), is_in_use)
+    }
+}
+
+impl Transits {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes whether a gate that takes groups has claimed the session.
+    pub(super) fn set_leaving(&self, id: SessionId, is_leaving: bool) {
+        let mut state = self.lock();
+        if is_leaving {
+            state.leaving.insert(id, Instant::now());
+        } else {
+            state.leaving.remove(&id);
+        }
+    }
+
+    /// Removes a session that has moved away from the groups that it takes with it. Returns their names, and the IDs of the pushes that it has got.
+    pub(super) fn depart(&self, session: &Session, groups: &[Group]) -> (Vec<String>, Vec<u64>) {
+        let (id, uid) = (session.id(), session.uid());
+        let mut state = self.lock();
+        let Some(began) = state.leaving.remove(&id) else { return Default::default() };
+        let left: Vec<_> =
+            groups.iter().filter_map(|group| Some((group, group.release(session).ok()?))).collect();
+        let names: BTreeSet<&str> = left.iter().map(|(group, _)| group.name()).collect();
+        let seen = state.journal.seen(began, id, |push| push.is_for(id, uid.as_deref(), &names));
+        drop(state);
+        left.iter().filter(|(_, was_last)| *was_last).for_each(|(group, _)| group.run_hooks());
+        (names.into_iter().map(str::to_owned).collect(), seen)
+    }
+
+    /// Notes a session that this gate has claimed from another.
+    pub(super) fn expect(&self, session: &SessionState, from: NodeId) {
+        if session.sends_groups {
+            let arriving =
+                Arriving { from, began: Instant::now(), claimed: session.groups.clone(), left: Vec::new() };
+            self.lock().arriving.insert(SessionId::of(session.session), arriving);
+        }
+    }
+
+    /// Keeps a session out of a group that it may still bring from its previous gate.
+    pub(super) fn note_left(&self, id: SessionId, group: &str) {
+        if let Some(arriving) = self.lock().arriving.get_mut(&id) {
+            arriving.left.push(group.into());
+        }
+    }
+
+    /// Adds a session to the groups that it brings from the gate `from`, after the pushes that it lacks. Without `late` that gate is lost, and it is unknown which
+    /// pushes it has delivered.
+    pub(super) fn arrive(&self, session: &Session, from: NodeId, late: Option<&Late>) {
+        let (id, uid, app) = (session.id(), session.uid(), session.app());
+        let mut state = self.lock();
+        let Some(arriving) = state.arriving.get(&id).filter(|arriving| arriving.from == from) else { return };
+        let names = late.map_or(&arriving.claimed, |late| &late.groups);
+        let mut groups: Vec<Group> = names.iter().map(|name| app.groups.group(name)).collect();
+        groups.retain(|group| !group.contains(session));
+        let seen: HashSet<u64> = late.iter().flat_map(|late| &late.delivered).copied().collect();
+        let mut position = 0;
+        loop {
+            // The session may have ended while the lock was released.
+            let Some(Arriving { began, left, .. }) = state.arriving.get(&id) else { return };
+            groups.retain(|group| left.iter().all(|left| **left != *group.name()));
+            let names: BTreeSet<&str> = groups.iter().map(Group::name).collect();
+            let is_missed = |push: &&Arc<ClusterPush>| {
+                late.is_some() && !seen.contains(&push.id) && push.is_for(id, uid.as_deref(), &names)
+            };
+            let missed: Vec<_> = state.journal.recent(*began, position).filter(is_missed).cloned().collect();
+            if missed.is_empty() {
+                break;
+            }
+            position = state.journal.end();
+            drop(state);
+            for push in missed {
+                push.send(app, std::slice::from_ref(session), &[]);
+            }
+            state = self.lock();
+        }
+        state.arriving.remove(&id);
+        state.journal.expect(Instant::now(), id, seen);
+        let occupied: Vec<&Group> = groups.iter().filter(|group| group.admit(session) == Ok(true)).collect();
+        drop(state);
+        occupied.into_iter().for_each(Group::run_hooks);
+    }
+
+    /// Forgets a session that has ended.
+    pub(super) fn end(&self, id: SessionId) {
+        let mut state = self.lock();
+        state.leaving.remove(&id);
+        state.arriving.remove(&id);
+    }
+}

@@ -1,0 +1,50 @@
+//! Groups on a node of a cluster: what decides whether their members take them to another gate, and whether they are split by accident.
+
+use std::sync::Arc;
+
+use super::{Group, GroupInner, Origin};
+use crate::app::Shared;
+use crate::session::Session;
+
+impl Group {
+    pub(crate) const fn of(inner: Arc<GroupInner>) -> Self {
+        Self(inner, Origin::Other)
+    }
+
+    /// The current members; none if the group is closed.
+    pub(crate) fn snapshot(&self) -> Arc<[Session]> {
+        self.0.snapshot().unwrap_or_default()
+    }
+
+    /// Runs the hooks for a first or a last member.
+    pub(crate) fn run_hooks(&self) {
+        self.0.run_hooks();
+    }
+
+    /// Whether a key or a function has brought the calls that use the group to this node. Its members then remain here, whichever gate they have.
+    pub(crate) fn is_keyed(&self) -> bool {
+        self.0.lock().is_keyed
+    }
+
+    pub(super) fn note_keyed_call(&self, session: &Session) {
+        let cluster = session.app().cluster.get().filter(|_| self.0.is_named);
+        if cluster.is_some_and(|cluster| cluster.is_in_keyed_call(session)) {
+            self.0.lock().is_keyed = true;
+        }
+    }
+
+    pub(super) fn note_removal(&self, session: &Session) {
+        if let Some(cluster) =
+            session.app().cluster.get().filter(|_| self.0.is_named && !self.contains(session))
+        {
+            cluster.handle_absent_member(session, self);
+        }
+    }
+
+    pub(super) fn note_broadcast(&self, app: &Shared) {
+        if let Some(cluster) = app.cluster.get().filter(|_| self.1 == Origin::ClientCall && !self.is_keyed())
+        {
+            cluster.handle_broadcast(self);
+        }
+    }
+}
