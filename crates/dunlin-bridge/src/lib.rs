@@ -38,7 +38,7 @@ pub use settings::{
     HttpService, IDLE_TIMEOUT_DEFAULT, REQUESTS_MAX_DEFAULT, RESPONSE_MAX_DEFAULT, SetupError,
     TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT,
 };
-pub use webhooks::{WEBHOOK_EVENTS, Webhook, Webhooks};
+pub use webhooks::{SESSION_MOVED, WEBHOOK_EVENTS, Webhook, Webhooks};
 
 use handler::HttpHandler;
 use login::HttpLogin;

@@ -1,7 +1,7 @@
 //! The JSON object with which a web application answers, and its effects on the session.
 
-use dunlin::{Error, GroupError, Groups, Result, Session};
-use dunlin_reach::Base64;
+use dunlin::{Result, Session};
+use dunlin_reach::{Base64, Clients};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -61,7 +61,7 @@ impl Reply {
         if !session.is_closed() {
             change_login(route, session, uid).await?;
             change_attributes(session, set)?;
-            change_groups(session, &leave, &join)?;
+            change_groups(session, &leave, &join).await?;
         }
         push.into_iter().try_for_each(|event| event.send(session))?;
         if let Some(reason) = kick {
@@ -100,19 +100,16 @@ fn change_attributes(session: &Session, set: Map<String, Value>) -> Result<()> {
     Ok(())
 }
 
-fn change_groups(session: &Session, leave: &[String], join: &[String]) -> Result<()> {
-    let groups: Groups = session.extract()?;
+async fn change_groups(session: &Session, leave: &[String], join: &[String]) -> Result<()> {
+    if leave.is_empty() && join.is_empty() {
+        return Ok(());
+    }
+    let clients: Clients = session.extract()?;
     for name in leave {
-        if let Some(group) = groups.get(name) {
-            // Leaving a group twice is no error.
-            group.remove(session).ok();
-        }
+        clients.leave(session, name).await?;
     }
     for name in join {
-        match groups.group(name).add(session) {
-            Ok(()) | Err(GroupError::AlreadyMember) => {}
-            Err(error) => return Err(Error::from(error)),
-        }
+        clients.join(session, name).await?;
     }
     Ok(())
 }

@@ -45,7 +45,7 @@ pub enum SetupError {
     #[error("cannot set up TLS")]
     TlsSetup(#[source] rustls::Error),
     /// There is no such event.
-    #[error("there is no event `{name}`; the events are {}", crate::WEBHOOK_EVENTS.join(", "))]
+    #[error("there is no event `{name}`; the events are {}, {}", crate::WEBHOOK_EVENTS.join(", "), crate::SESSION_MOVED)]
     Event {
         /// The name.
         name: String,

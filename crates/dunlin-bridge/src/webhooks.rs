@@ -12,23 +12,24 @@ mod occupancy;
 mod queue;
 mod watch;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-use dunlin::service::{Mount, RouteOptions, Service, Stage};
-use dunlin::{App, CloseReason, Node, NodeId, Raw, Session};
+use dunlin::service::{FromApp as _, Mount, RouteOptions, Service, Stage};
+use dunlin::{App, CloseReason, Cluster, Node, NodeId, Raw, Session};
 use dunlin_reach::Clients;
 use futures_util::future::join_all;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
 use self::delivery::Delivery;
-use self::watch::{GROUP_ROUTE, Watch};
+use self::watch::{ADOPT_ROUTE, GROUP_ROUTE, OCCUPIED_ROUTE, Watch};
 use crate::settings::{HttpService, SetupError};
 
-/// Names of all events that [`Webhook::events`] selects from.
+/// Names of the events that [`Webhook::events`] selects from, beside [`SESSION_MOVED`].
 pub const WEBHOOK_EVENTS: [&str; 7] = [
     "session.opened",
     "session.login",
@@ -38,6 +39,10 @@ pub const WEBHOOK_EVENTS: [&str; 7] = [
     "node.started",
     "node.lost",
 ];
+
+/// Name of the event that reports the new gate of a session. An application that does not name it in [`Webhook::events`] may keep the previous gate, and so gets
+/// `events.lost` when that one has left the cluster.
+pub const SESSION_MOVED: &str = "session.moved";
 
 /// Reports that events are missing. Every application receives it.
 const EVENTS_LOST: &str = "events.lost";
@@ -64,7 +69,7 @@ impl Webhook {
         Self { endpoint, events: Vec::new() }
     }
 
-    /// Names of the events that are sent, from [`WEBHOOK_EVENTS`]. Default: all.
+    /// Names of the events that are sent, from [`WEBHOOK_EVENTS`] and [`SESSION_MOVED`]. Default: all.
     pub fn events(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.events = names.into_iter().map(Into::into).collect();
         self
@@ -81,7 +86,7 @@ impl Webhook {
     }
 
     fn check_events(&self) -> Result<(), SetupError> {
-        match self.events.iter().find(|name| !WEBHOOK_EVENTS.contains(&&***name)) {
+        match self.events.iter().find(|name| !WEBHOOK_EVENTS.contains(&&***name) && *name != SESSION_MOVED) {
             Some(name) => Err(SetupError::Event { name: name.clone() }),
             None => Ok(()),
         }
@@ -109,15 +114,11 @@ impl Webhooks for App {
         node: &str,
         webhooks: impl IntoIterator<Item = (String, Webhook)>,
     ) -> Result<Self, SetupError> {
-        let deliveries = webhooks.into_iter().map(|(name, webhook)| {
-            webhook.check_events()?;
-            Ok(Arc::new(Delivery::new(&name, &webhook.endpoint, webhook.events)?))
-        });
-        let events = Arc::new(Events::new(deliveries.collect::<Result<_, SetupError>>()?));
+        let events = Arc::new(Events::new(webhooks)?);
         let watch = Arc::new(Watch::new(events.clone()));
         let tasks = Tasks::default();
-        let (opened, bound, closed) = (events.clone(), events.clone(), events.clone());
-        let (changed, answering, starting) = (watch.clone(), watch.clone(), watch);
+        let (opened, bound, moved, closed) = (events.clone(), events.clone(), events.clone(), events.clone());
+        let (changed, starting) = (watch.clone(), watch.clone());
         let (node_name, running) = (node.to_owned(), Arc::downgrade(&tasks.0));
         let app = dunlin_reach::reachable(self)
             .on_started(move |node| {
@@ -125,24 +126,30 @@ impl Webhooks for App {
                 let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
                 start(node, &node_name, &starting, &mut running);
             })
-            .on_opened(move |session| {
-                session.set(Opened);
-                opened.session("session.opened", session, None);
-            })
+            .on_opened(move |session| opened.session("session.opened", session, None))
             .on_bound(move |session| {
                 // A login of the handshake is part of `session.opened`.
-                if session.get::<Opened>().is_some() {
+                if session.extract::<Clients>().is_ok_and(|clients| clients.is_open_here(session)) {
                     bound.session("session.login", session, None);
                 }
             })
+            .on_moved(move |session, from| moved.session_moved(session, from))
             .on_closed(move |session, reason| closed.session("session.closed", session, Some(reason)))
-            .on_group_changed(move |group| changed.group_changed(group.name()))
-            .route_with(GROUP_ROUTE, RouteOptions::default().internal(), move |Raw(name): Raw| {
-                answering.handle_group(&String::from_utf8_lossy(&name));
-                async { Ok(()) }
-            });
-        Ok(app.service(Sender { events, _tasks: tasks }))
+            .on_group_changed(move |group| changed.group_changed(group.name()));
+        let app = answering(app, GROUP_ROUTE, &watch, Watch::handle_group);
+        let app = answering(app, OCCUPIED_ROUTE, &watch, Watch::handle_occupied);
+        let app = answering(app, ADOPT_ROUTE, &watch, Watch::handle_adopted);
+        Ok(app.service(Sender { events, watch, _tasks: tasks }))
     }
+}
+
+/// Adds a route by which other nodes send a text about groups.
+fn answering(app: App, route: &'static str, watch: &Arc<Watch>, handle: fn(&Watch, &str)) -> App {
+    let watch = watch.clone();
+    app.route_with(route, RouteOptions::default().internal(), move |Raw(text): Raw| {
+        handle(&watch, &String::from_utf8_lossy(&text));
+        async { Ok(()) }
+    })
 }
 
 /// Starts to send events, and to observe groups and nodes.
@@ -156,17 +163,14 @@ fn start(node: &Node, name: &str, watch: &Arc<Watch>, running: &mut JoinSet<()>)
     running.spawn(watch.clone().run(clients, node.cluster()));
 }
 
-/// Marks sessions whose client has completed its handshake.
-#[derive(Debug, Clone, Copy)]
-struct Opened;
-
 /// Tasks that end with the node.
 #[derive(Debug, Default)]
 struct Tasks(Arc<Mutex<JoinSet<()>>>);
 
-/// The service that sends remaining events when the node stops.
+/// The service that gives groups to other nodes and sends remaining events when the node stops.
 struct Sender {
     events: Arc<Events>,
+    watch: Arc<Watch>,
     _tasks: Tasks,
 }
 
@@ -182,6 +186,13 @@ impl Service for Sender {
 
     fn mount(self, mount: Mount<'_>) {
         let mut service = mount.shared(self);
+        service.hook(
+            Stage::BeforeShutdown,
+            |_| {},
+            |service, parts| {
+                Box::pin(async move { service.watch.give_away(&Cluster::from_app(parts)?).await })
+            },
+        );
         service.hook(Stage::Shutdown, |_| {}, |service, _| Box::pin(service.finish()));
         service.done();
     }
@@ -191,6 +202,10 @@ impl Service for Sender {
 #[derive(Debug)]
 pub(crate) struct Events {
     deliveries: Vec<Arc<Delivery>>,
+    /// Those that follow sessions and nodes, and do not name [`SESSION_MOVED`].
+    without_moves: Vec<Arc<Delivery>>,
+    /// Nodes from which sessions have moved to this one.
+    previous_gates: Mutex<BTreeSet<NodeId>>,
     /// Random, so that ids of events do not repeat after a restart.
     process: u64,
     count: AtomicU64,
@@ -213,6 +228,9 @@ struct SessionData {
     uid: Option<String>,
     node: String,
     address: Option<IpAddr>,
+    /// The previous gate of a session that has moved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -239,8 +257,20 @@ struct LostData {
 }
 
 impl Events {
-    fn new(deliveries: Vec<Arc<Delivery>>) -> Self {
-        Self { deliveries, process: fastrand::u64(..), count: AtomicU64::new(0) }
+    fn new(webhooks: impl IntoIterator<Item = (String, Webhook)>) -> Result<Self, SetupError> {
+        let (mut deliveries, mut without_moves) = (Vec::new(), Vec::new());
+        for (name, webhook) in webhooks {
+            webhook.check_events()?;
+            let names_moves = webhook.events.iter().any(|event| event == SESSION_MOVED);
+            let delivery = Arc::new(Delivery::new(&name, &webhook.endpoint, webhook.events)?);
+            let follows_nodes = delivery.wants("node.lost") || delivery.wants("node.started");
+            if !names_moves && follows_nodes && delivery.wants("session.opened") {
+                without_moves.push(delivery.clone());
+            }
+            deliveries.push(delivery);
+        }
+        let (previous_gates, process, count) = (Mutex::default(), fastrand::u64(..), AtomicU64::new(0));
+        Ok(Self { deliveries, without_moves, previous_gates, process, count })
     }
 
     /// Sends an event to all applications that want it.
@@ -271,21 +301,37 @@ impl Events {
 
     fn session(&self, kind: &str, session: &Session, closed: Option<&CloseReason>) {
         // Other nodes have copies of sessions, whose logins they see as well.
-        if session.is_remote() {
-            return;
+        if !session.is_remote() {
+            let (reason, seconds) = (closed.map(word), closed.map(|_| session.age().as_secs()));
+            self.emit(kind, &SessionData { reason, seconds, ..SessionData::of(session) });
         }
+    }
+
+    fn session_moved(&self, session: &Session, from: NodeId) {
+        self.previous_gates.lock().unwrap_or_else(PoisonError::into_inner).insert(from);
+        self.emit(SESSION_MOVED, &SessionData { from: Some(from.to_string()), ..SessionData::of(session) });
+    }
+
+    /// A node has left the cluster. Applications that do not follow moves take the sessions that came from there for ended, and have to read them again.
+    pub(crate) fn handle_node_lost(&self, node: NodeId) {
+        if self.previous_gates.lock().unwrap_or_else(PoisonError::into_inner).remove(&node) {
+            self.without_moves.iter().for_each(|delivery| delivery.push(lost(0)));
+        }
+    }
+}
+
+impl SessionData {
+    fn of(session: &Session) -> Self {
         let node = session.extract::<Clients>().map_or(NodeId::default(), |clients| clients.node_id());
-        self.emit(
-            kind,
-            &SessionData {
-                session: session.id().to_string(),
-                uid: session.uid().map(|uid| uid.to_string()),
-                node: node.to_string(),
-                address: session.remote_addr().map(|addr| addr.ip()),
-                reason: closed.map(word),
-                seconds: closed.map(|_| session.age().as_secs()),
-            },
-        );
+        Self {
+            session: session.id().to_string(),
+            uid: session.uid().map(|uid| uid.to_string()),
+            node: node.to_string(),
+            address: session.remote_addr().map(|addr| addr.ip()),
+            from: None,
+            reason: None,
+            seconds: None,
+        }
     }
 }
 

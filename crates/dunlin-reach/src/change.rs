@@ -1,6 +1,8 @@
 //! Changes of sessions: their end, and their groups.
 
-use dunlin::{GroupError, Session};
+use std::collections::BTreeSet;
+
+use dunlin::{GroupError, Session, SessionId};
 use serde::{Deserialize, Serialize};
 
 use crate::Request;
@@ -16,6 +18,18 @@ pub enum Client {
 }
 
 impl Client {
+    /// Those that are members of this node's group, wherever their clients are connected.
+    fn members(&self, local: &LocalClients, group: &str) -> Vec<Session> {
+        let Some(group) = local.groups.get(group) else { return Vec::new() };
+        match self {
+            Self::User(uid) => {
+                local.users.sessions(uid).into_iter().filter(|session| group.contains(session)).collect()
+            }
+            Self::Session(id) => group.member(SessionId::of(*id)).into_iter().collect(),
+        }
+    }
+
+    /// Those whose clients are connected to this node.
     fn sessions(&self, local: &LocalClients) -> Vec<Session> {
         match self {
             Self::User(uid) => local.of_user(uid).collect(),
@@ -58,20 +72,54 @@ pub struct Membership {
     pub is_member: bool,
 }
 
-impl Request for Membership {
+/// Finds the sessions that are members of a group. A service on a backend adds them to the group of that node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Memberships {
+    pub(crate) group: String,
+    pub(crate) client: Client,
+}
+
+impl Request for Memberships {
+    const ROUTE: &'static str = "$http.memberships";
+    const IS_FOR_GATES: bool = false;
+    type Answer = BTreeSet<u64>;
+
+    fn run(&self, local: &LocalClients) -> BTreeSet<u64> {
+        self.client.members(local, &self.group).iter().map(|session| session.id().get()).collect()
+    }
+
+    fn add(&self, sum: &mut BTreeSet<u64>, other: BTreeSet<u64>) {
+        sum.extend(other);
+    }
+}
+
+/// A [`Membership`] on its way between nodes.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Change {
+    #[serde(flatten)]
+    pub(crate) membership: Membership,
+    /// Sessions that are members on some node already. Earlier versions neither send nor read it.
+    #[serde(default)]
+    pub(crate) members: BTreeSet<u64>,
+}
+
+impl Request for Change {
     const ROUTE: &'static str = "$http.member";
     type Answer = usize;
 
     fn run(&self, local: &LocalClients) -> usize {
-        let sessions = self.client.sessions(local).into_iter();
-        if self.is_member {
-            let group = local.groups.group(&self.group);
-            let is_member =
-                |session: &Session| matches!(group.add(session), Ok(()) | Err(GroupError::AlreadyMember));
-            return sessions.filter(is_member).count();
+        let Membership { group: name, client, is_member } = &self.membership;
+        let (group, mut sessions) = (local.groups.group(name), client.sessions(local));
+        if *is_member {
+            let joins = |session: &&Session| {
+                self.members.contains(&session.id().get())
+                    || matches!(group.add(session), Ok(()) | Err(GroupError::AlreadyMember))
+            };
+            return sessions.iter().filter(joins).count();
         }
-        let Some(group) = local.groups.get(&self.group) else { return 0 };
-        sessions.filter(|session| group.remove(session).is_ok()).count()
+        // Also those of this gate that are not members yet: they may be about to bring the group from another gate.
+        sessions.extend(client.members(local, name).into_iter().filter(Session::is_remote));
+        sessions.iter().filter(|session| group.remove(session).is_ok()).count()
     }
 
     fn add(&self, sum: &mut usize, other: usize) {

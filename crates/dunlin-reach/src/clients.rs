@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Waker};
 
+use dunlin::service::codegen::Audience;
 use dunlin::service::{AppParts, Call, Extract, FromApp, Needs};
-use dunlin::{CallOptions, Delivery, NodeId, NodeRecord, NodeRole, NodeTable, Result};
+use dunlin::{
+    CallOptions, Delivery, Event, GroupError, NodeId, NodeRecord, NodeRole, NodeTable, Result, Session,
+};
 use futures_util::future::join_all;
 
-use crate::change::{Client, Kick, Membership};
+use crate::change::{Change, Client, Kick, Membership, Memberships};
 use crate::list::{GroupCounts, GroupMembers, ListedSession, Online, SessionList};
 use crate::local::LocalClients;
-use crate::push::{Push, Recipients};
+use crate::push::{NumberedPush, Push, Recipients};
 use crate::{ANSWER_TIMEOUT, Request, encode};
 
 /// The clients of all gates. Handlers, hooks and ticks take it as an argument; other code gets it by [`Node::extract`](dunlin::Node::extract).
@@ -33,6 +36,25 @@ impl Clients {
         self.0.node_id()
     }
 
+    /// Whether the client of a session is connected to this node, and has completed its handshake.
+    #[must_use]
+    pub fn is_open_here(&self, session: &Session) -> bool {
+        self.0.sessions.get(session.id().get()).is_some()
+    }
+
+    /// Sends an event to the members of a group on all nodes, as [`Group::broadcast`](dunlin::Group::broadcast) does on one. It never waits. Events reach each
+    /// member in the order of the calls.
+    ///
+    /// # Errors
+    ///
+    /// Code 500 if the event cannot be encoded, and 503 when the node has stopped.
+    pub fn broadcast<E: Event>(&self, group: &str, event: &E) -> Result<()> {
+        let push = self.0.cluster.encode_push(event, Audience::Group(group.to_owned()))?;
+        let (clients, push) = (self.clone(), NumberedPush::for_group(group, push));
+        send_without_waiting(async move { clients.on_all_nodes(&push).await.map(drop) });
+        Ok(())
+    }
+
     /// Sends an event to clients. On this node it is queued when the future is polled for the first time.
     ///
     /// # Errors
@@ -46,22 +68,14 @@ impl Clients {
         if let Some(delivery) = self.push_by_directory(push).await {
             return Ok(Reached { answer: delivery?, missing: Vec::new() });
         }
-        let Reached { answer, missing } = self.on_all_nodes(push).await?;
+        let Reached { answer, missing } = self.on_all_nodes(&NumberedPush::new(push)).await?;
         Ok(Reached { answer: answer.into(), missing })
     }
 
     /// Sends an event to clients without waiting for other nodes. Events reach each node in the order of the calls.
     pub fn push_without_waiting(&self, push: Push) {
         let clients = self.clone();
-        let mut pushing = Box::pin(async move { clients.push(&push).await });
-        // The first poll puts the calls on the links, which keep their order.
-        if pushing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-            tokio::spawn(async move {
-                if let Err(error) = pushing.await {
-                    tracing::debug!(%error, "an event did not reach all nodes");
-                }
-            });
-        }
+        send_without_waiting(async move { clients.push(&push).await.map(drop) });
     }
 
     /// Ends sessions. Returns their number.
@@ -83,7 +97,7 @@ impl Clients {
         self.on_all_nodes(kick).await
     }
 
-    /// Adds sessions to a group on the nodes of their clients, or removes them. Returns their number.
+    /// Adds sessions to a group on the nodes of their clients, unless they are members on any node, or removes them on all nodes. Returns their number.
     ///
     /// # Errors
     ///
@@ -93,7 +107,54 @@ impl Clients {
     ///
     /// Dropped before it is ready, the change may apply to some sessions.
     pub async fn change_membership(&self, change: &Membership) -> Result<Reached<usize>> {
-        self.on_all_nodes(change).await
+        let mut members = BTreeSet::new();
+        if change.is_member {
+            let memberships = Memberships { group: change.group.clone(), client: change.client.clone() };
+            members = self.on_all_nodes(&memberships).await?.answer;
+        }
+        self.on_all_nodes(&Change { membership: change.clone(), members }).await
+    }
+
+    /// Adds the session of a call to a group on this node, unless it is a member on any node.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 when the node is stopping, and an error if the session is closed.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropped before it is ready, the future has no effect.
+    pub async fn join(&self, session: &Session, group: &str) -> Result<()> {
+        if session.is_on_other_nodes() {
+            let memberships =
+                Memberships { group: group.to_owned(), client: Client::Session(session.id().get()) };
+            if !self.on_all_nodes(&memberships).await?.answer.is_empty() {
+                return Ok(());
+            }
+        }
+        match self.0.groups.group(group).add(session) {
+            Ok(()) | Err(GroupError::AlreadyMember) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Removes the session of a call from a group on all nodes, if it is a member.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 when the node is stopping.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropped before it is ready, the session may remain a member on other nodes.
+    pub async fn leave(&self, session: &Session, group: &str) -> Result<()> {
+        // Leaving a group twice is no error.
+        self.0.groups.group(group).remove(session).ok();
+        if session.is_on_other_nodes() {
+            let client = Client::Session(session.id().get());
+            self.change_membership(&Membership { group: group.to_owned(), client, is_member: false }).await?;
+        }
+        Ok(())
     }
 
     /// Counts the sessions of users.
@@ -207,13 +268,25 @@ impl Clients {
         let missing = missing(&nodes, self.0.cluster.node_id(), &answered);
         let unable = missing.iter().filter(|node| !node.has(service_of(R::ROUTE)));
         let unable: Vec<&str> = unable.map(|node| &*node.name).collect();
-        if !unable.is_empty() && self.0.sessions.is_warning_due() {
+        if R::IS_FOR_GATES && !unable.is_empty() && self.0.sessions.is_warning_due() {
             tracing::warn!(
                 nodes = unable.join(", "),
                 "cannot reach the clients of gates without an HTTP service, webhook or server API"
             );
         }
         Ok(Reached { answer, missing: missing.iter().map(|node| node.name.clone()).collect() })
+    }
+}
+
+/// Begins to send an event. The first poll puts the calls on the links, which keep their order.
+fn send_without_waiting(sending: impl Future<Output = Result<()>> + Send + 'static) {
+    let mut sending = Box::pin(sending);
+    if sending.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+        tokio::spawn(async move {
+            if let Err(error) = sending.await {
+                tracing::debug!(%error, "an event did not reach all nodes");
+            }
+        });
     }
 }
 
@@ -228,7 +301,7 @@ fn missing<'a>(nodes: &'a NodeTable, own: Option<NodeId>, answered: &BTreeSet<u6
     // The record of an earlier process of this node stays until its lease ends.
     let is_own = |node: &NodeRecord| own.is_some_and(|own| own.name == node.name && own.urls == node.urls);
     let has_clients = |node: &NodeRecord| {
-        node.roles().any(|role| role == NodeRole::Gate) || node.has(service_of(Push::ROUTE))
+        node.roles().any(|role| role == NodeRole::Gate) || node.has(service_of(NumberedPush::ROUTE))
     };
     nodes.iter().filter(|node| has_clients(node) && !is_own(node) && !answered.contains(&node.id)).collect()
 }

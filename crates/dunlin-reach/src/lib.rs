@@ -1,5 +1,19 @@
 //! Reaches clients on all gates of a cluster: by session, by user, or by group.
 //!
+//! ```
+//! use dunlin::{App, Event, Groups, Msg, Session};
+//! use dunlin_reach::{Clients, reachable};
+//!
+//! #[derive(serde::Serialize, Event)]
+//! #[event("onNews")]
+//! struct News(String);
+//!
+//! let app = reachable(App::new())
+//!     .route("News.follow", |session: Session, groups: Groups| async move { Ok(groups.group("news").add(&session)?) })
+//!     .route("News.post", |clients: Clients, Msg(text): Msg<String>| async move { clients.broadcast("news", &News(text)) });
+//! # drop(app);
+//! ```
+//!
 //! - `clients.rs`: [`Clients`], which sends a request to this node and all others, and adds up their answers.
 //! - `push.rs`, `change.rs`, `list.rs`: the requests, which each node carries out for its own clients.
 //! - `local.rs`: the clients of this node. `base64.rs`: payloads that are not JSON.
@@ -7,7 +21,7 @@
 //! A group is the group of its name on every node, also if services have made it. Users are found by the directory of logins
 //! ([`App::logins`]) where the nodes have one, and by asking all nodes otherwise.
 //!
-//! Invariants: an event reaches each session once, unless it is a member of the group on several nodes; a node that does not answer within
+//! Invariants: an event reaches each session once, also while it moves to another gate, unless [`dunlin::Group::add`] has added it on several nodes; a node that does not answer within
 //! [`ANSWER_TIMEOUT`] is named in the result.
 
 mod base64;
@@ -25,10 +39,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use self::base64::Base64;
+use self::change::{Change, Memberships};
 pub use self::change::{Client, Kick, Membership};
 pub use self::clients::{Clients, Reached};
 pub use self::list::{GroupCounts, GroupMembers, ListedSession, Online, SessionFilter, SessionList};
 use self::local::{LocalClients, Sessions};
+use self::push::NumberedPush;
 pub use self::push::{Push, Recipients, payload};
 
 /// Time that other nodes have for an answer.
@@ -38,6 +54,9 @@ pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The internal route by which other nodes receive it.
     const ROUTE: &'static str;
+
+    /// Whether the result is incomplete without a gate that does not answer such requests. Such a gate has no groups that they reach.
+    const IS_FOR_GATES: bool = true;
 
     /// The result on one node, and the sum of several.
     type Answer: Serialize + DeserializeOwned + Send;
@@ -53,20 +72,19 @@ trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
 /// argument [`Clients`]. A second call changes nothing.
 #[must_use]
 pub fn reachable(app: App) -> App {
-    if app.routes().is_ok_and(|routes| routes.iter().any(|route| &*route.name == Push::ROUTE)) {
+    if app.routes().is_ok_and(|routes| routes.iter().any(|route| &*route.name == NumberedPush::ROUTE)) {
         return app;
     }
     let sessions = Sessions::new();
-    let (opened, resumed, closed) = (sessions.clone(), sessions.clone(), sessions.clone());
+    let (opened, moved, closed) = (sessions.clone(), sessions.clone(), sessions.clone());
     let app = app
         .state(sessions)
         .on_opened(move |session| opened.add(session))
-        // The session may come from another gate.
-        .on_resumed(move |session, _| resumed.add(session))
+        .on_moved(move |session, _| moved.add(session))
         .on_closed(move |session, _| closed.remove(session));
-    let app = answering::<Membership>(answering::<Kick>(answering::<Push>(app)));
+    let app = answering::<Change>(answering::<Kick>(answering::<NumberedPush>(app)));
     let app = answering::<GroupMembers>(answering::<GroupCounts>(answering::<Online>(app)));
-    answering::<SessionList>(app)
+    answering::<Memberships>(answering::<SessionList>(app))
 }
 
 /// Adds the route by which other nodes send a request.

@@ -45,8 +45,14 @@ impl Sessions {
         drop(removed);
     }
 
+    /// A session that is or was one of this gate.
+    pub(crate) fn find(&self, id: u64) -> Option<Session> {
+        self.lock().get(&id).cloned()
+    }
+
+    /// A session whose client is connected to this gate.
     pub(crate) fn get(&self, id: u64) -> Option<Session> {
-        self.lock().get(&id).filter(|session| !session.is_remote()).cloned()
+        self.find(id).filter(|session| !session.is_remote())
     }
 
     /// The first sessions after an id, in the order of ids.

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use dunlin::{BroadcastError, Delivery, Session};
+use dunlin::service::codegen::{Audience, ClusterPush};
+use dunlin::{Delivery, SessionId};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -52,21 +53,55 @@ impl Push {
     pub(crate) fn bytes(&self) -> Bytes {
         payload(&self.body, self.body_base64.as_ref())
     }
+}
 
-    fn is_for(&self, session: &Session) -> bool {
-        !self.except.contains(&session.id().get())
+/// A [`Push`] on its way between nodes. Earlier versions neither send nor read the last three fields.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NumberedPush {
+    event: String,
+    body: Box<RawValue>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    body_base64: Option<Base64>,
+    to: Recipients,
+    except: BTreeSet<u64>,
+    /// See [`ClusterPush::id`].
+    #[serde(default)]
+    id: u64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_text: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    coalesce_key: Option<u64>,
+}
+
+impl NumberedPush {
+    pub(crate) fn new(push: &Push) -> Self {
+        let Push { event, body, body_base64, to, except } = push.clone();
+        Self {
+            event,
+            body,
+            body_base64,
+            to,
+            except,
+            id: fastrand::u64(1..),
+            is_text: false,
+            coalesce_key: None,
+        }
     }
 
-    fn send_to(&self, sessions: impl Iterator<Item = Session>) -> Sent {
-        let body = self.bytes();
-        let mut sent = Sent::default();
-        for session in sessions.filter(|session| self.is_for(session)) {
-            match session.push_raw(&self.event, body.clone()) {
-                Ok(_) => sent.queued += 1,
-                Err(_) => sent.refused += 1,
-            }
+    /// An encoded event for the members of a group.
+    pub(crate) fn for_group(group: &str, push: ClusterPush) -> Self {
+        let ClusterPush { id, route: event, body, is_text, coalesce_key, except, .. } = push;
+        let (body, body_base64) = (RawValue::NULL.to_owned(), Some(Base64(body)));
+        Self {
+            event,
+            body,
+            body_base64,
+            to: Recipients::Group(group.to_owned()),
+            except,
+            id,
+            is_text,
+            coalesce_key,
         }
-        sent
     }
 }
 
@@ -89,25 +124,21 @@ impl From<Sent> for Delivery {
     }
 }
 
-impl Request for Push {
+impl Request for NumberedPush {
     const ROUTE: &'static str = "$http.push";
     type Answer = Sent;
 
     fn run(&self, local: &LocalClients) -> Sent {
-        match &self.to {
-            Recipients::Group(name) => {
-                let Some(group) = local.groups.get(name) else { return Sent::default() };
-                match group.multicast_raw(&self.event, self.bytes(), |session| self.is_for(session)) {
-                    Ok(delivery) => delivery.into(),
-                    // It has no members.
-                    Err(BroadcastError::Closed) => Sent::default(),
-                    // The packet would be too long for all of them.
-                    Err(_) => Sent { queued: 0, refused: group.count() },
-                }
-            }
-            Recipients::Users(uids) => self.send_to(uids.iter().flat_map(|uid| local.of_user(uid))),
-            Recipients::Session(id) => self.send_to(local.sessions.get(*id).into_iter()),
-        }
+        let to = match self.to.clone() {
+            Recipients::Group(name) => Audience::Group(name),
+            Recipients::Users(uids) => Audience::Users(uids),
+            Recipients::Session(id) => Audience::Session(SessionId::of(id)),
+        };
+        let mut push =
+            ClusterPush::raw(self.event.clone(), payload(&self.body, self.body_base64.as_ref()), to);
+        (push.id, push.is_text, push.coalesce_key) = (self.id, self.is_text, self.coalesce_key);
+        push.except.clone_from(&self.except);
+        local.cluster.push_here(push, |id| local.sessions.find(id.get())).into()
     }
 
     fn add(&self, sum: &mut Sent, other: Sent) {

@@ -36,10 +36,14 @@ impl Occupancy {
         self.groups.insert(group, at).is_none()
     }
 
+    /// The occupied groups.
+    pub(super) fn groups(&self) -> Vec<Arc<str>> {
+        self.groups.keys().cloned().collect()
+    }
+
     /// Handles the loss of a node, which reports its groups no more.
     pub(super) fn handle_node_lost(&mut self, now: Instant) {
-        let groups: Vec<Arc<str>> = self.groups.keys().cloned().collect();
-        for group in groups {
+        for group in self.groups() {
             self.handle_change(now, &group);
         }
     }

@@ -1,14 +1,16 @@
 //! Observes the groups and nodes of the cluster.
 //!
 //! One node decides on each group: the one that the group's name selects among the nodes with webhooks. Others report to it by [`GROUP_ROUTE`].
+//! A node that stops sends its groups to the others, which report them to the next deciding nodes. So members that move cause no events.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dunlin::{CallOptions, Cluster};
+use dunlin::{CallOptions, Cluster, Error, Result};
 use dunlin_reach::{ANSWER_TIMEOUT, Clients, GroupCounts};
 use futures_util::StreamExt as _;
+use futures_util::future::try_join_all;
 use futures_util::stream::iter;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -19,6 +21,10 @@ use super::{Events, GroupData, NodeData};
 
 /// The internal route by which nodes report groups that were empty, or are now.
 pub(super) const GROUP_ROUTE: &str = "$webhooks.group";
+/// The same for a group that applications know as occupied.
+pub(super) const OCCUPIED_ROUTE: &str = "$webhooks.occupied";
+/// The internal route by which a stopping node sends the groups on which it has decided, as a JSON list.
+pub(super) const ADOPT_ROUTE: &str = "$webhooks.adopt";
 
 /// How often nodes and due counts are looked at.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -29,13 +35,31 @@ const REPORTS_MAX: usize = 64;
 /// Groups that wait for their report. Beyond this number `events.lost` says that some are missing.
 const CHANGED_MAX: usize = 100_000;
 
+/// What a node reports about a group. Of two reports the later variant is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Report {
+    /// It has its first member on this node, or none any more.
+    Changed,
+    /// A node that stops has reported it to applications as occupied.
+    Occupied,
+}
+
+impl Report {
+    const fn route(self) -> &'static str {
+        match self {
+            Self::Changed => GROUP_ROUTE,
+            Self::Occupied => OCCUPIED_ROUTE,
+        }
+    }
+}
+
 /// Groups and nodes as this node observes them.
 #[derive(Debug)]
 pub(super) struct Watch {
     pub(super) events: Arc<Events>,
     occupancy: Mutex<Occupancy>,
-    /// Groups of this node that were empty, or are now, and are not reported yet.
-    changed: Mutex<BTreeSet<String>>,
+    /// Groups that are not reported yet.
+    changed: Mutex<BTreeMap<String, Report>>,
     has_changed: Notify,
 }
 
@@ -48,19 +72,48 @@ impl Watch {
         self.occupancy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn changed(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    fn changed(&self) -> MutexGuard<'_, BTreeMap<String, Report>> {
         self.changed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes that a group has its first member on this node, or none any more.
     pub(super) fn group_changed(&self, name: &str) {
+        self.report_later(name, Report::Changed);
+    }
+
+    fn report_later(&self, name: &str, report: Report) {
         let mut changed = self.changed();
         if changed.len() < CHANGED_MAX {
-            changed.insert(name.to_owned());
+            let waiting = changed.entry(name.to_owned()).or_insert(report);
+            *waiting = report.max(*waiting);
             self.has_changed.notify_one();
-        } else if !changed.contains(name) {
+        } else if !changed.contains_key(name) {
             self.events.report_lost(1);
         }
+    }
+
+    /// Sends the groups on which this node decides to the others, because it stops.
+    pub(super) async fn give_away(&self, cluster: &Cluster) -> Result<()> {
+        let groups = self.occupancy().groups();
+        let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
+        let lists =
+            groups.chunks(COUNTS_MAX).map(|groups| groups.iter().map(|group| &**group).collect::<Vec<_>>());
+        let lists: Vec<_> = lists.map(|names| serde_json::to_vec(&names).unwrap_or_default()).collect();
+        // One node that gets a list is enough, and nodes of earlier versions do not know the route.
+        try_join_all(lists.into_iter().map(|list| cluster.call_others_raw(ADOPT_ROUTE, list, &options)))
+            .await
+            .map(drop)
+    }
+
+    /// Handles the groups of a node that stops.
+    pub(super) fn handle_adopted(&self, list: &str) {
+        let names: Vec<String> = serde_json::from_str(list).unwrap_or_default();
+        names.iter().for_each(|name| self.report_later(name, Report::Occupied));
+    }
+
+    /// Takes over the decision on a group that applications know as occupied.
+    pub(super) fn handle_occupied(&self, name: &str) {
+        self.occupancy().handle_change(Instant::now(), name);
     }
 
     /// Handles the report of a node about a group on which this one decides.
@@ -91,6 +144,7 @@ impl Watch {
             // All nodes report it with the same id.
             let data = NodeData { node: id.to_string(), name: name.clone() };
             self.events.emit_as(&format!("node_lost_{id}"), "node.lost", &data);
+            self.events.handle_node_lost(*id);
         }
         if !changes.lost.is_empty() {
             self.occupancy().handle_node_lost(Instant::now());
@@ -104,15 +158,21 @@ impl Watch {
     /// Reports the groups of this node to the nodes that decide on them.
     async fn report_groups(&self, cluster: &Cluster) {
         let changed = std::mem::take(&mut *self.changed());
-        let report = |name: String| async move {
+        let report = |(name, kind): (String, Report)| async move {
             let options = CallOptions::default().key(name.clone()).timeout(ANSWER_TIMEOUT);
-            cluster.call_raw(GROUP_ROUTE, name.clone(), &options).await.err().map(|error| (name, error))
+            cluster
+                .call_raw(kind.route(), name.clone(), &options)
+                .await
+                .err()
+                .map(|error| (name, kind, error))
         };
         let mut failed = iter(changed.into_iter().map(report)).buffer_unordered(REPORTS_MAX);
         while let Some(failure) = failed.next().await {
-            if let Some((name, error)) = failure {
+            if let Some((name, kind, error)) = failure {
                 tracing::debug!(name, %error, "cannot report a group; trying again");
-                self.changed().insert(name);
+                // A node of an earlier version knows only the first route.
+                let kind = if error.code() == Error::NOT_FOUND { Report::Changed } else { kind };
+                self.changed().insert(name, kind);
             }
         }
     }

@@ -7,6 +7,7 @@ mod effects;
 mod failures;
 mod faults;
 mod idle;
+mod moving;
 mod nodes;
 mod rig;
 mod webhooks;
