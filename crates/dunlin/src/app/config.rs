@@ -58,6 +58,9 @@ pub struct GateConfig {
     pub compress_from: Option<usize>,
     /// Maximum number of messages of one session that run or wait. While there are as many, nothing is read from the client. Default 128.
     pub unanswered_max: u16,
+    /// Maximum number of rooms that one session opens in a minute: clients choose keys, and each new one costs memory and an `#[init]`. It is checked on the
+    /// nodes that have the service. Default 10.
+    pub rooms_per_minute_max: usize,
     /// Messages per second of one connection, its heartbeats and pings included. Beyond that the connection is read more slowly, and closed after ten
     /// seconds. Default 1,000; `None` is no limit.
     pub messages_per_second_max: Option<u32>,
@@ -103,6 +106,7 @@ impl Default for GateConfig {
             inflated_len_max: dunlin_wire::INFLATED_LEN_MAX_DEFAULT,
             compress_from: None,
             unanswered_max: 128,
+            rooms_per_minute_max: 10,
             messages_per_second_max: Some(1_000),
             messages_burst_max: 2_000,
             send_queue: SendQueue::default(),
@@ -170,6 +174,7 @@ pub(crate) struct EdgeLimits {
     pub(crate) inflated_len_max: usize,
     pub(crate) compress_from: Option<usize>,
     pub(crate) unanswered_max: u16,
+    pub(crate) rooms_per_minute_max: usize,
     pub(crate) flood: FloodLimit,
     pub(crate) send_queue: SendQueue,
     pub(crate) resume: Option<ResumeLimits>,
@@ -197,6 +202,7 @@ impl EdgeLimits {
             inflated_len_max: config.inflated_len_max.max(config.packet_body_in_max),
             compress_from: config.compress_from,
             unanswered_max: config.unanswered_max.max(1),
+            rooms_per_minute_max: config.rooms_per_minute_max,
             flood: FloodLimit::new(config.messages_per_second_max, config.messages_burst_max),
             send_queue: config.send_queue,
             resume: config.resume.as_ref().map(|resume| ResumeLimits::new(resume, shard_count)),

@@ -68,8 +68,8 @@ pub(crate) use push_filter::PushFilters;
 pub use rate_limit::{RateLimit, RateLimited};
 pub use room::{
     EarlierRoom, FileStore, FileStoreError, FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, Room,
-    RoomArgument, RoomEnded, RoomHook, RoomList, RoomLost, RoomMount, RoomRef, RoomService, RoomStore,
-    RoomStoreError, Rooms, SaveId,
+    RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomRef, RoomService,
+    RoomStore, RoomStoreError, Rooms, SaveId,
 };
 pub(crate) use room::{
     EnteredRoom, HostsRooms, OnStopped, RemoteRoom, RoomAddress, RoomHosts, Stay, refusal as room_refusal,

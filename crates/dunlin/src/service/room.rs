@@ -3,6 +3,7 @@
 //!
 //! - `room/state.rs`, `room/session_rooms.rs`, `room/schedule.rs`: state machines without IO, clock or randomness, for
 //!   the lifecycle of a room, the rooms of a session, and scheduled calls. `room/limits.rs` has all limits.
+//! - `room/reservations.rs`: the reserved seats of a room. `room/succession.rs`: which member a later session of its user replaces.
 //! - `room/call.rs`: finds the room of a call. `room/job.rs`: the call in the mailbox of the room. `room/refusal.rs`:
 //!   errors for refused calls.
 //! - `room/actor.rs`: the task of a room. `room/table.rs`: the rooms of a service. `room/meter.rs`: metrics.
@@ -33,6 +34,7 @@ mod meter;
 mod mount;
 mod packed;
 pub(crate) mod refusal;
+mod reservations;
 mod rooms;
 mod saves;
 mod schedule;
@@ -43,6 +45,7 @@ mod stay;
 mod stopping;
 mod storage;
 mod store;
+mod succession;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -52,7 +55,7 @@ pub(crate) use call::RoomAddress;
 pub(super) use call::due_call;
 pub use call::{RoomTarget, in_room, room_key};
 pub use codec::EarlierRoom;
-pub use event::{RoomEnded, RoomLost};
+pub use event::{RoomEnded, RoomLeft, RoomLost};
 pub use file_store::{FileStore, FileStoreError};
 pub use handle::Room;
 pub(crate) use handle::with_session_rooms;

@@ -22,6 +22,7 @@ use super::parts::{AppParts, Needs};
 use super::{BoxFuture, contain};
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
+use crate::session::Session;
 
 /// A hook or tick of a serial service.
 pub type SerialHook<S> = for<'a> fn(&'a mut S, &'a AppParts) -> BoxFuture<'a, Result<()>>;
@@ -100,6 +101,11 @@ impl<'a, S: Service> SerialMount<'a, S> {
 pub(super) trait Job<S>: Send {
     /// Whether the caller no longer waits for the outcome.
     fn is_abandoned(&self) -> bool;
+
+    /// The session that enters a room with this job.
+    fn entering(&self) -> Option<&Session> {
+        None
+    }
 
     /// Runs the job and sends its outcome to the caller. Does not panic, and ends after `limit` at the
     /// latest.

@@ -3,6 +3,7 @@
 mod ending;
 mod lobby;
 pub(crate) mod order;
+mod seats;
 pub(crate) mod stored;
 
 use std::sync::Arc;

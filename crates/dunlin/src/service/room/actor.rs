@@ -231,12 +231,24 @@ impl<S: Send + 'static> Actor<S> {
                         if !self.has_begun {
                             self.begin().await;
                         }
-                        job.run(&mut self.instance, self.parts.call_timeout).await;
-                        self.changed();
+                        self.run_job(job).await;
                     }
                 }
             }
         }
+    }
+
+    /// Runs a call. A session that enters comes after `#[left]` of the members that it replaces.
+    async fn run_job(&mut self, job: Box<dyn Job<Instance<S>>>) {
+        if let Some(session) = job.entering().cloned() {
+            self.instance.room.make_place(&session);
+            self.run_left_hooks().await;
+            if self.instance.room.is_ending() {
+                return job.refuse(None);
+            }
+        }
+        job.run(&mut self.instance, self.parts.call_timeout).await;
+        self.changed();
     }
 
     /// Waits until a strict room may run, or ends. Its calls wait, too, but not for long.

@@ -22,6 +22,16 @@ use crate::service::call::{Call, Reply};
 use crate::service::serial::Mailbox;
 use crate::session::Session;
 
+tokio::task_local! {
+    /// The room that the current task runs. Calls that its handlers, hooks and ticks make to this node are polled in that task.
+    static OWN_ROOM: Room;
+}
+
+/// The room whose handler, hook or tick is running now.
+pub(super) fn own_room() -> Option<Room> {
+    OWN_ROOM.try_with(Room::clone).ok()
+}
+
 /// The room that a call is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RoomTarget {
@@ -205,6 +215,8 @@ impl<S: Send + 'static> RoomHost<S> {
         for _ in 0..ATTEMPTS_MAX {
             let here = self.table.lock().by_key.get(key).cloned();
             match here {
+                // The call would wait for its own caller.
+                Some(room) if own_room().as_ref() == Some(&room) => return Err(refusal::own_room(&room)),
                 Some(room) if !room.is_ending() => return Ok(Located::Here(room)),
                 Some(room) if mode == FindMode::Look && !room.has_moved() && !self.table.is_saved() => {
                     return Err(refusal::no_room());
@@ -285,6 +297,7 @@ impl<S: Send + 'static> RoomHost<S> {
             room.unpack(moved);
         }
         let task = actor::run(self.clone(), started.parts.clone(), room.clone(), jobs, moved);
+        let task = OWN_ROOM.scope(room.clone(), task);
         started.parts.tasks.spawn(task).map_err(|_| refusal::no_host("the node is stopping"))?;
         rooms.by_key.insert(key, room.clone());
         self.table.count(RoomMeter::add_room);
@@ -308,8 +321,9 @@ impl Rooms {
 /// Counts a room that a session is about to open.
 fn count_opened(session: &Session) -> Result<()> {
     let now = tokio::time::Instant::now();
-    match with_session_rooms(session, |rooms| rooms.open(now)) {
-        Some(false) => Err(refusal::too_many_opened()),
+    let opens_max = session.app().gate.rooms_per_minute_max;
+    match with_session_rooms(session, |rooms| rooms.open(opens_max, now)) {
+        Some(false) => Err(refusal::too_many_opened(opens_max)),
         _ => Ok(()),
     }
 }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::state::Left;
 use crate::event::Event;
 use crate::serializer::{SerializeError, SerializerKind};
 
@@ -26,6 +27,38 @@ pub struct RoomLost {
     pub service: String,
     /// Key of the room.
     pub room: String,
+}
+
+/// A session is no longer a member of a room that continues. It receives this as `$room.left`, in JSON with every serializer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RoomLeft {
+    /// Name of the service.
+    pub service: String,
+    /// Key of the room.
+    pub room: String,
+    /// Reason: `removed` by the service, or `replaced` by a later session of the user. Later versions may have others.
+    pub reason: String,
+}
+
+impl RoomLeft {
+    /// The event for a member that has left. `None`: its client has caused that, or gets another event.
+    pub(super) fn new(service: &str, room: &str, why: Left) -> Option<Self> {
+        let reason = match why {
+            Left::Removed => "removed",
+            Left::Replaced => "replaced",
+            Left::Closed | Left::Changed | Left::Ended | Left::Unanswered => return None,
+        };
+        Some(Self { service: service.to_owned(), room: room.to_owned(), reason: reason.to_owned() })
+    }
+}
+
+impl Event for RoomLeft {
+    const ROUTE: &'static str = "$room.left";
+
+    fn encode(&self, _: &SerializerKind, out: &mut Vec<u8>) -> Result<(), SerializeError> {
+        SerializerKind::Json.serialize(self, out)
+    }
 }
 
 impl RoomLost {

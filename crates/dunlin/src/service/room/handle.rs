@@ -1,8 +1,9 @@
 //! [`Room`]: the handle to one room, for its handlers and its task. `handle/moving.rs`: a room that moves to another node. `handle/listing.rs`: its entry
-//! in lists, and reserved seats. `handle/scheduled.rs`: its scheduled calls. `handle/strict.rs`: when a strict room may run.
+//! in lists. `handle/places.rs`: the places of users. `handle/scheduled.rs`: its scheduled calls. `handle/strict.rs`: when a strict room may run.
 
 mod listing;
 mod moving;
+mod places;
 mod scheduled;
 mod strict;
 
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 use self::listing::Listing;
 use self::moving::Moving;
 pub(crate) use self::scheduled::DueCall;
-use super::event::RoomEnded;
+use super::event::{RoomEnded, RoomLeft};
 use super::host::OnOpened;
 use super::meter::RoomMeter;
 use super::refusal;
@@ -169,7 +170,7 @@ impl Room {
         self.0.group.multicast(event, filter)
     }
 
-    /// Removes a member; `#[left]` runs next. `false`: the session is not a member.
+    /// Removes a member, which receives [`RoomLeft`]; `#[left]` runs next. `false`: the session is not a member.
     pub fn remove(&self, session: &Session) -> bool {
         self.leave(session, Left::Removed)
     }
@@ -251,6 +252,10 @@ impl Room {
             && let Some(cluster) = session.app().cluster.get()
         {
             cluster.send_left(gate.node(), session, self);
+        }
+        if let Some(event) = RoomLeft::new(&self.0.table.name, self.key(), why) {
+            // A client that cannot be notified is disconnected.
+            session.push(&event).ok();
         }
         self.0.changes.notify_one();
         true

@@ -14,6 +14,7 @@ use crate::error::{Error, Result};
 use crate::service::BoxFuture;
 use crate::service::call::{Call, CallKind, Reply};
 use crate::service::serial::{Job, Mailbox, run_limited};
+use crate::session::Session;
 
 /// The value of a room with its handle, owned by the room's task.
 pub(super) struct Instance<S> {
@@ -98,6 +99,10 @@ impl<F> RoomCall<F> {
 impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
     fn is_abandoned(&self) -> bool {
         self.answer.as_ref().is_none_or(oneshot::Sender::is_closed)
+    }
+
+    fn entering(&self) -> Option<&Session> {
+        Some(self.call.session()).filter(|session| self.access == Access::Enter && !is_of_node(session))
     }
 
     fn run<'a>(self: Box<Self>, instance: &'a mut Instance<S>, limit: Duration) -> BoxFuture<'a, ()>

@@ -31,10 +31,7 @@ pub(super) const SEAT_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 pub(super) const CUT_OFF_WAIT: Duration = Duration::from_secs(1);
 /// Attempts to find a room that ends or moves at the same time.
 pub(super) const ATTEMPTS_MAX: usize = 8;
-/// Rooms that one session may open within [`OPENS_PERIOD`]: clients choose keys, and each new one costs
-/// memory and an `#[init]`.
-pub(super) const OPENS_MAX: usize = 10;
-/// See [`OPENS_MAX`].
+/// Period of [`GateConfig::rooms_per_minute_max`](crate::GateConfig::rooms_per_minute_max).
 pub(super) const OPENS_PERIOD: Duration = Duration::from_secs(60);
 /// Calls that a room may have scheduled.
 pub(super) const SCHEDULED_MAX: usize = 64;

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use super::limits::{KEY_LEN_MAX, OPENS_MAX};
+use super::handle::Room;
+use super::limits::KEY_LEN_MAX;
 use crate::error::Error;
 
 fn refused(code: u32, message: impl Into<std::borrow::Cow<'static, str>>, reason: &str) -> Error {
@@ -21,8 +22,8 @@ pub(super) fn full() -> Error {
     refused(Error::CONFLICT, "the room is full", "full")
 }
 
-pub(super) fn too_many_opened() -> Error {
-    let message = format!("a session may open {OPENS_MAX} rooms a minute");
+pub(super) fn too_many_opened(opens_max: usize) -> Error {
+    let message = format!("a session may open {opens_max} rooms a minute");
     refused(Error::RATE_LIMITED, message, "rooms")
 }
 
@@ -44,6 +45,14 @@ pub(super) fn not_loaded(cause: impl Into<Box<dyn std::error::Error + Send + Syn
 
 pub(super) fn cut_off() -> Error {
     refused(Error::UNAVAILABLE, "the room is paused until its node reaches the cluster again", "cut_off")
+}
+
+pub(super) fn own_room(room: &Room) -> Error {
+    let cause = format!(
+        "a room of `{}` has called itself, and would wait for itself: use `room.later`",
+        room.service()
+    );
+    refused(Error::INTERNAL, "internal error", "own_room").with_cause(cause)
 }
 
 pub(super) fn bad_key() -> Error {

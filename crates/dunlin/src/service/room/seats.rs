@@ -1,10 +1,11 @@
 //! Reserves seats in a room on any node: a route that each service with rooms has.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::call::{RoomTarget, in_room, room_key};
+use super::call::{RoomTarget, in_room, own_room, room_key};
 use super::rooms::Rooms;
 use crate::app::CallOptions;
 use crate::error::{Error, Result};
@@ -28,6 +29,8 @@ impl Rooms {
     /// Reserves a seat for each of these users in a room, which is opened if it does not exist. A seat stays free for its user until a session of the user
     /// has entered the room, or until `time` is over, at most for a day. Sessions get their user by [`Session::bind`](crate::Session::bind) or with their login.
     ///
+    /// The seat of a user who is a member takes no further place, and stays when the member leaves.
+    ///
     /// # Errors
     ///
     /// Code 409 with the reason `full` if the room has too few free places; no seat is reserved then. Other errors are those of
@@ -43,6 +46,11 @@ impl Rooms {
         users: &[U],
         time: Duration,
     ) -> Result<()> {
+        if let Some(room) = own_room().filter(|room| **room.service() == *service && room.key() == key)
+            && Arc::ptr_eq(&room.app()?, &self.cluster().app()?)
+        {
+            return room.reserve(users, time);
+        }
         let users = users.iter().map(|user| user.as_ref().to_owned()).collect();
         let reservation = Reservation { key: key.to_owned(), users, time };
         let body = serde_json::to_vec(&reservation);
@@ -65,7 +73,7 @@ async fn reserve<S: Send + 'static>(call: Call) -> Result<Reply> {
         reservation.map_err(|error| Error::bad_request("malformed reservation").with_cause(error))?;
     let target = RoomTarget::Enter(room_key(&key)?);
     in_room::<S, _>(call, target, move |_, room, _| {
-        Box::pin(async move { room.reserve(users, time).map(|()| Reply::empty()) })
+        Box::pin(async move { room.reserve(&users, time).map(|()| Reply::empty()) })
     })
     .await
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::limits::{OPENS_MAX, OPENS_PERIOD};
+use super::limits::OPENS_PERIOD;
 
 /// See the module. Rooms are any comparable values, each with the name of its service.
 #[derive(Debug)]
@@ -61,9 +61,9 @@ impl<R: PartialEq> SessionRooms<R> {
     }
 
     /// Counts a room that the session is about to open. `false`: it has opened too many.
-    pub(super) fn open(&mut self, now: Instant) -> bool {
+    pub(super) fn open(&mut self, opens_max: usize, now: Instant) -> bool {
         self.opened.retain(|at| now.saturating_duration_since(*at) < OPENS_PERIOD);
-        if self.opened.len() >= OPENS_MAX {
+        if self.opened.len() >= opens_max {
             return false;
         }
         self.opened.push_back(now);
@@ -103,8 +103,8 @@ mod tests {
     fn a_session_opens_ten_rooms_a_minute() {
         let (mut rooms, start) = (SessionRooms::<u8>::default(), Instant::now());
         let after = |seconds| start + Duration::from_secs(seconds);
-        assert!((0..10).all(|second| rooms.open(after(second))));
-        assert!(!rooms.open(after(59)));
-        assert!(rooms.open(after(60)) && !rooms.open(after(60)), "the first one was a minute ago");
+        assert!((0..10).all(|second| rooms.open(10, after(second))));
+        assert!(!rooms.open(10, after(59)));
+        assert!(rooms.open(10, after(60)) && !rooms.open(10, after(60)), "the first one was a minute ago");
     }
 }

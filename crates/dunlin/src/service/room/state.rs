@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::limits::FIRST_CALL_TIME;
+use super::reservations::Reservations;
 
 /// Why a member has left its room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +31,8 @@ pub enum Left {
     /// The caller stopped waiting for the answer to the call with which the session entered, so the client
     /// does not know that it is a member.
     Unanswered,
+    /// A later session of the same user takes its place. The entering call of that session runs next.
+    Replaced,
 }
 
 /// Why a room ends.
@@ -100,8 +103,11 @@ pub(super) struct RoomState<M> {
     /// Members that have left, of which the application was not notified yet.
     left: VecDeque<(M, Left)>,
     members_max: usize,
-    /// Users with reserved seats, each with the time at which the seat is free for others.
-    seats: BTreeMap<Arc<str>, Instant>,
+    seats: Reservations,
+    /// The session that has replaced a member, and is admitted next.
+    successor: Option<u64>,
+    /// The admitted session whose call is running, unless it is a member.
+    entering: Option<M>,
     /// Whether a call has succeeded; `None` until the first one has ended.
     is_used: Option<bool>,
     idle: Duration,
@@ -117,7 +123,9 @@ impl<M: Member> RoomState<M> {
             members: BTreeMap::new(),
             left: VecDeque::new(),
             members_max,
-            seats: BTreeMap::new(),
+            seats: Reservations::default(),
+            successor: None,
+            entering: None,
             is_used: None,
             idle,
             idle_since: now,
@@ -148,53 +156,77 @@ impl<M: Member> RoomState<M> {
 
     /// Number of places that are not free.
     pub(super) fn taken(&self) -> usize {
-        self.members.len() + self.left.len() + self.seats.len()
+        self.members.len() + self.left.len() + self.seats.vacant()
     }
 
-    /// Whether a session may enter. Members and sessions of users with a seat always may.
-    pub(super) fn admit(&mut self, member: &M, now: Instant) -> Result<(), Full> {
+    /// Whether there is a place for a session. Members and sessions of users with a seat always have one.
+    pub(super) fn has_place(&mut self, member: &M, now: Instant) -> bool {
         self.free_seats(now);
-        let has_place = || member.user().is_some_and(|user| self.seats.contains_key(&user));
-        if self.taken() < self.members_max || self.contains(member.id()) || has_place() {
-            Ok(())
-        } else {
-            Err(Full)
-        }
+        let has_seat = || member.user().is_some_and(|user| self.seats.is_vacant(&user));
+        self.taken() < self.members_max || self.contains(member.id()) || has_seat()
     }
 
-    /// Reserves seats until a time: for all of these users, or for none. Users with members need none.
+    /// Admits a session next that has replaced a member, also if the limit was lowered since that member has entered.
+    pub(super) fn promise_place(&mut self, id: u64) {
+        self.successor = Some(id);
+    }
+
+    /// Lets the entering call of a session run, if there is a place for the session.
+    pub(super) fn admit(&mut self, member: &M, now: Instant) -> Result<(), Full> {
+        if self.successor.take() != Some(member.id()) && !self.has_place(member, now) {
+            return Err(Full);
+        }
+        if !self.contains(member.id()) {
+            if let Some(user) = member.user() {
+                self.seats.handle_admitted(&user);
+            }
+            self.entering = Some(member.clone());
+        }
+        Ok(())
+    }
+
+    /// Reserves seats until a time: for all of these users, or for none. The seat of a user with a member is the place of that member.
     pub(super) fn reserve(
         &mut self,
-        mut users: BTreeSet<Arc<str>>,
+        users: BTreeSet<Arc<str>>,
         until: Instant,
         now: Instant,
     ) -> Result<(), Full> {
         self.free_seats(now);
-        for user in self.members.values().filter_map(M::user) {
-            users.remove(&user);
-        }
-        let new = users.iter().filter(|user| !self.seats.contains_key(*user)).count();
-        if self.taken() + new > self.members_max {
+        let with_user = |member: M| Some((member.user()?, member.id()));
+        let members: BTreeMap<Arc<str>, u64> = self.known_members().filter_map(with_user).collect();
+        let is_new = |user: &&Arc<str>| !members.contains_key(*user) && !self.seats.is_vacant(user);
+        let new = users.iter().filter(is_new).count();
+        let gets_seat = |user: Arc<str>| {
+            !members.contains_key(&user) && (users.contains(&user) || self.seats.is_vacant(&user))
+        };
+        let needs_place = self.entering.as_ref().is_some_and(|member| !member.user().is_some_and(gets_seat));
+        let is_own = |user: &Arc<str>| self.entering.as_ref().and_then(M::user).as_ref() == Some(user);
+        let needs_more = users.iter().filter(is_new).any(|user| !is_own(user));
+        if needs_more && self.taken() + new + usize::from(needs_place) > self.members_max {
             return Err(Full);
         }
-        self.seats.extend(users.into_iter().map(|user| (user, until)));
+        for user in users {
+            let member = members.get(&user).copied();
+            self.seats.insert(user, until, member);
+        }
         Ok(())
     }
 
     /// Adds the seats of a room that has moved here.
     pub(super) fn add_seats(&mut self, seats: impl IntoIterator<Item = (Arc<str>, Instant)>) {
-        self.seats.extend(seats);
+        for (user, until) in seats {
+            self.seats.insert(user, until, None);
+        }
     }
 
     /// The reserved seats: their users, and the times at which they are free for others.
     pub(super) fn seats(&self) -> impl Iterator<Item = (&Arc<str>, Instant)> {
-        self.seats.iter().map(|(user, until)| (user, *until))
+        self.seats.iter()
     }
 
     fn free_seats(&mut self, now: Instant) {
-        let count = self.seats.len();
-        self.seats.retain(|_, until| *until > now);
-        if self.seats.len() < count {
+        if self.seats.expire(now) {
             self.idle_since = now;
         }
     }
@@ -202,13 +234,14 @@ impl<M: Member> RoomState<M> {
     /// Makes an admitted session a member.
     pub(super) fn enter(&mut self, member: M) -> Entered {
         let id = member.id();
+        self.entering = None;
         if self.left.iter().any(|(leaver, _)| leaver.id() == id) {
             // The application is about to be notified that the session has left, and would not learn that it
             // is back.
             return Entered::HasLeft;
         }
         if let Some(user) = member.user() {
-            self.seats.remove(&user);
+            self.seats.handle_entered(&user, id);
         }
         if self.members.insert(id, member).is_none() { Entered::New } else { Entered::AlreadyMember }
     }
@@ -233,12 +266,14 @@ impl<M: Member> RoomState<M> {
     /// The next member that has left, so that the application can be notified. Its place is free from now on.
     pub(super) fn next_left(&mut self, now: Instant) -> Option<(M, Left)> {
         let leaver = self.left.pop_front()?;
+        self.seats.handle_left(leaver.0.id());
         self.idle_since = now;
         Some(leaver)
     }
 
     /// Records the end of a call.
     pub(super) fn finish_call(&mut self, is_ok: bool, now: Instant) {
+        self.entering = None;
         self.is_used = Some(is_ok || self.is_used == Some(true));
         self.idle_since = now;
     }
@@ -276,7 +311,7 @@ impl<M: Member> RoomState<M> {
     /// What the room does next. `is_called`: calls are waiting.
     pub(super) fn next(&mut self, is_called: bool, now: Instant) -> Next {
         self.free_seats(now);
-        let seats_until = self.seats.values().min().copied();
+        let seats_until = self.seats.iter().map(|(_, until)| until).min();
         let is_needed = is_called || !self.members.is_empty() || !self.left.is_empty();
         let idle = if self.is_used.is_none() { self.idle.min(FIRST_CALL_TIME) } else { self.idle };
         let idle_until = self.idle_since + idle;

@@ -150,8 +150,9 @@ impl World {
             return;
         }
         let address = (key, room.number);
-        room.players.insert(session);
-        room.seats.remove(&session);
+        if room.players.insert(session) {
+            room.seats.remove(&session);
+        }
         let rooms = self.sessions.get_mut(&session);
         let is_closed = rooms.is_none();
         let before = rooms.and_then(|rooms| rooms.enter(&"Table".into(), address, false));
@@ -207,9 +208,7 @@ impl World {
         let (users, until) = (sessions.iter().filter_map(u64::user).collect(), self.now + time);
         if !room.state.is_ending() && room.state.reserve(users, until, self.now).is_ok() {
             room.state.finish_call(true, self.now);
-            let members = room.state.members();
-            let new = sessions.into_iter().filter(|session| !members.contains(session));
-            room.seats.extend(new.map(|session| (session, until)));
+            room.seats.extend(sessions.into_iter().map(|session| (session, until)));
         }
     }
 
@@ -237,7 +236,9 @@ impl World {
     fn check(&self) {
         let mut seen = BTreeSet::new();
         for room in self.rooms.values() {
-            let seats = room.seats.iter().filter(|(_, until)| **until > self.now).count();
+            let is_vacant =
+                |(user, until): &(&u64, &Instant)| **until > self.now && !room.players.contains(*user);
+            let seats = room.seats.iter().filter(is_vacant).count();
             let players = room.players.len();
             assert!(players + seats <= MEMBERS_MAX, "{players} players and {seats} reserved seats");
             for member in room.state.members() {
@@ -341,11 +342,14 @@ fn a_reserved_seat_is_free_for_its_user_until_it_is_used_or_its_time_is_over() {
     let users = |ids: &[u64]| ids.iter().filter_map(u64::user).collect();
     state.enter(1);
     assert!(state.reserve(users(&[2, 3, 4]), until, start).is_err(), "for all or for none");
-    assert!(state.reserve(users(&[1, 2, 3]), until, start).is_ok(), "a member needs no seat");
+    assert!(state.reserve(users(&[1, 2, 3]), until, start).is_ok(), "a member sits on its seat");
     assert!(state.reserve(users(&[3]), until, start).is_ok(), "it has one already");
     assert!(state.admit(&4, start).is_err() && state.admit(&2, start).is_ok());
     state.enter(2);
     assert!(state.admit(&4, start).is_err(), "one seat is not used yet");
+    state.leave(1, Left::Closed);
+    state.next_left(start);
+    assert!(state.admit(&4, start).is_err(), "the seat outlasts the membership");
     assert!(state.admit(&4, until).is_ok());
     // A room with nothing but seats stays open for them, and for its idle time after that.
     let mut state = RoomState::<u64>::new(3, IDLE, start);
@@ -353,4 +357,21 @@ fn a_reserved_seat_is_free_for_its_user_until_it_is_used_or_its_time_is_over() {
     state.reserve(users(&[1]), start + 2 * IDLE, start).unwrap();
     assert_eq!(state.next(false, start + IDLE), Next::Wait(Some(start + 2 * IDLE)));
     assert_eq!(state.next(false, start + 2 * IDLE), Next::Wait(Some(start + 3 * IDLE)));
+}
+
+#[test]
+fn an_entering_call_keeps_its_own_place_when_it_reserves_seats() {
+    let start = Instant::now();
+    let (until, mut state) = (start + IDLE, RoomState::<u64>::new(1, IDLE, start));
+    let users = |ids: &[u64]| ids.iter().filter_map(u64::user).collect();
+    state.admit(&1, start).unwrap();
+    assert!(state.reserve(users(&[2]), until, start).is_err());
+    state.reserve(users(&[1]), until, start).unwrap();
+    state.enter(1);
+    assert_eq!(state.taken(), 1);
+    state.leave(1, Left::Closed);
+    state.next_left(start);
+    assert!(state.admit(&2, start).is_err() && state.admit(&1, start).is_ok());
+    state.enter(1);
+    assert_eq!(state.seats().count(), 0, "the next session has used it up");
 }

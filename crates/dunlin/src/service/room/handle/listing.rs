@@ -1,4 +1,4 @@
-//! The entry of a room in lists, and the seats that it reserves.
+//! The entry of a room in lists.
 
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -10,10 +10,8 @@ use tokio::time::Instant;
 use super::{Locked, Room};
 use crate::error::{Error, Result};
 use crate::serializer::exact;
-use crate::service::room::limits::{INFO_LEN_MAX, SEAT_TIME_MAX};
+use crate::service::room::limits::INFO_LEN_MAX;
 use crate::service::room::packed::PackedEntry;
-use crate::service::room::refusal;
-use crate::service::room::state::Full;
 
 /// See the module.
 pub(super) struct Listing {
@@ -97,12 +95,5 @@ impl Room {
         if has_changed {
             self.0.table.mark_changed(&self.0.key);
         }
-    }
-
-    /// Reserves seats for users who are not members: for all of them, or for none.
-    pub(in crate::service::room) fn reserve(&self, users: Vec<String>, time: Duration) -> Result<()> {
-        let (users, now) = (users.into_iter().map(Arc::from).collect(), Instant::now());
-        let reserved = self.lock().state.reserve(users, now + time.min(SEAT_TIME_MAX), now);
-        reserved.map_err(|Full| refusal::full())
     }
 }

@@ -1,0 +1,89 @@
+//! Decides which members of a room a later session of their user replaces. Knows nothing of sessions, rooms and clocks.
+//!
+//! | the member | it is replaced |
+//! |---|---|
+//! | has an earlier login of the same class | always |
+//! | has a later login of the same class | never |
+//! | has a login of another class | if the room is full |
+//! | has no login to compare | if its client is absent, or the room is full |
+//!
+//! A full room replaces a member that seems present, too, because a dead connection looks like that until its heartbeats are missed.
+
+use tokio::time::Instant;
+
+use crate::session::SessionLogin;
+
+/// A member with the same user as a session that enters.
+#[derive(Debug, Clone)]
+pub(super) struct Predecessor<M> {
+    pub(super) member: M,
+    pub(super) login: Option<SessionLogin>,
+    /// Whether its session is closed or detached, or its gate has no link.
+    pub(super) is_absent: bool,
+    pub(super) connected_at: Instant,
+}
+
+/// The members that leave before a session with this login enters. `is_full`: the room has no place for the session otherwise.
+pub(super) fn replaced<M>(
+    login: Option<&SessionLogin>,
+    members: Vec<Predecessor<M>>,
+    is_full: bool,
+) -> Vec<M> {
+    let (mut replaced, mut others) = (Vec::new(), Vec::new());
+    for earlier in members {
+        match (login, &earlier.login) {
+            (Some(own), Some(other)) if own.class != other.class => others.push(earlier),
+            (Some(own), Some(other)) if own.token < other.token => {}
+            (Some(_), Some(_)) => replaced.push(earlier.member),
+            _ if earlier.is_absent => replaced.push(earlier.member),
+            _ => others.push(earlier),
+        }
+    }
+    if is_full && replaced.is_empty() {
+        let oldest = others.into_iter().min_by_key(|other| (!other.is_absent, other.connected_at));
+        replaced.extend(oldest.map(|oldest| oldest.member));
+    }
+    replaced
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use dunlin_directory::LoginToken;
+
+    use super::*;
+
+    fn login(class: &str, number: u64) -> SessionLogin {
+        SessionLogin { token: LoginToken::new(1, number), class: class.into() }
+    }
+
+    /// Members with greater numbers have connected later.
+    fn member(number: u64, login: Option<SessionLogin>, is_absent: bool) -> Predecessor<u64> {
+        let connected_at = Instant::now() + Duration::from_secs(60 * number);
+        Predecessor { member: number, login, is_absent, connected_at }
+    }
+
+    #[test]
+    fn a_login_replaces_the_earlier_one_of_its_class_and_never_a_later_one() {
+        let members = vec![member(1, Some(login("phone", 1)), true), member(2, Some(login("web", 2)), false)];
+        for is_full in [false, true] {
+            assert_eq!(replaced(Some(&login("web", 3)), members.clone(), is_full), [2]);
+        }
+        assert!(replaced(Some(&login("game", 3)), members.clone(), false).is_empty());
+        assert_eq!(replaced(Some(&login("game", 3)), members, true), [1]);
+        assert!(
+            replaced(Some(&login("web", 1)), vec![member(2, Some(login("web", 2)), true)], true).is_empty()
+        );
+    }
+
+    #[test]
+    fn without_logins_absent_members_are_replaced_and_in_a_full_room_the_oldest() {
+        let tabs = vec![member(2, None, false), member(1, None, false)];
+        assert!(replaced(None, tabs.clone(), false).is_empty());
+        assert_eq!(replaced(None, tabs, true), [1]);
+        for is_full in [false, true] {
+            assert_eq!(replaced(None, vec![member(1, None, false), member(2, None, true)], is_full), [2]);
+        }
+    }
+}
