@@ -2,12 +2,15 @@
 //!
 //! - `core/dispatch.rs`: which node a call goes to.
 //! - `core/queue.rs`: the bounded queue of frames for a link.
+//! - `core/replay.rs`: the frames that the next link sends again.
 //! - `core/liveness.rs`: how long a link may be silent.
 
 mod dispatch;
 mod liveness;
 mod queue;
+mod replay;
 
 pub use self::dispatch::{Candidate, Policy, choose};
 pub(crate) use self::liveness::Liveness;
 pub(crate) use self::queue::{FrameQueue, QueueError};
+pub(crate) use self::replay::{Backlog, Receipt};

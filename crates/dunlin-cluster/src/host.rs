@@ -13,7 +13,7 @@ pub trait Host: Send + Sync + 'static {
     /// Another node has opened a link. The returned handler gets its frames in order, until the link ends.
     fn accept(&self, link: Arc<IncomingLink>) -> Box<dyn LinkHandler>;
 
-    /// The last link of another node has ended, and the node did not open a new one in time. Its sessions have ended.
+    /// The last link of another node has ended, and the node did not open a new one in time, or one that cannot continue it. Its sessions have ended here.
     fn forget(&self, node: u64);
 
     /// This node no longer dials another one, because that one has left the registry or this node stops.
@@ -32,6 +32,12 @@ pub trait Host: Send + Sync + 'static {
         let _ = peer;
     }
 
+    /// No link continues the last one to a peer. Called before the next link begins, and before [`leave`](Self::leave) unless this node stops. It is
+    /// called again when a link begins later, because the peer has dropped its frames until then.
+    fn lost(&self, peer: &Peer, loss: Loss) {
+        let _ = (peer, loss);
+    }
+
     /// Answers a request that has come without a link, from a tool of an operator.
     fn answer(&self, call: Call) -> BoxFuture<'static, Outcome> {
         let message = format!("the node does not know the request `{}`", call.route);
@@ -41,6 +47,18 @@ pub trait Host: Send + Sync + 'static {
 
     /// A peer has sent a frame that is not the answer to a call, such as a push.
     fn handle_peer_frame(&self, peer: &Arc<Peer>, frame: Frame);
+}
+
+/// What a node has lost with its link to a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Loss {
+    /// Frames may be missing. The peer has a version that does not replay them, and may still know the sessions of this node.
+    Frames,
+    /// Frames may be missing, and the peer has ended its copies of the sessions of this node, or does so before the next link begins.
+    Sessions,
+    /// The peer has stopped in order, and all of its frames have arrived.
+    Stopped,
 }
 
 /// Handles the frames of one link that another node has opened.

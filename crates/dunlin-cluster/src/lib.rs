@@ -39,7 +39,7 @@ pub use cluster::{Cluster, StartOptions};
 pub use config::{ClusterConfig, Offer, Timing, VoterConfig};
 pub use dunlin_net::{is_internal, is_near};
 pub use error::{FrameError, SendError, StartError};
-pub use host::{Host, LinkHandler};
+pub use host::{Host, LinkHandler, Loss};
 pub use link::{AskError, IncomingLink, Lost, NodeClient, Outage, Peer, PendingAnswer};
 pub use net::{Io, Listening, MemoryNetwork, Network, TcpNetwork};
 pub use remote::{RemoteRegistryError, registry_over_tls};

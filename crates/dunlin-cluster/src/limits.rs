@@ -5,6 +5,9 @@ use std::time::Duration;
 /// Bytes in the send queue of a link, at each end: enough for a short stall, and the memory that a node costs that does not read.
 pub const LINK_QUEUE_LEN_MAX: usize = 16 * 1024 * 1024;
 
+/// Bytes of replayed frames after which their receiver acknowledges them, without waiting for the next ping: a small part of what the sender keeps.
+pub const ACK_LEN: usize = 256 * 1024;
+
 /// Approximate bytes of frames in one batch: large compared to the overhead of a batch, small compared to the windows of HTTP/2.
 pub const BATCH_LEN_MAX: usize = 256 * 1024;
 

@@ -4,11 +4,13 @@
 //! - `link/incoming.rs`: links that other nodes have dialed.
 //! - `link/exchange.rs`: frames and health checks while a link is connected, the same at both ends.
 //! - `link/sender.rs`: the send queue of either end. `link/codec.rs`: batches as gRPC messages.
+//! - `link/sequence.rs`: frames for clients, which the next link sends again.
 //! - `link/group.rs`: checks that both nodes use the same registry.
 //! - `link/ask.rs`: requests without a link.
 //!
 //! Invariants: frames arrive in the order in which they were sent, or the link ends; when it ends, all calls that wait for an answer fail at once;
-//! sending never waits: a frame that does not fit into the queue is refused.
+//! sending never waits: a frame that does not fit into the queue is refused; the dialing node gets each [replayed](crate::frame::Frame::is_replayed)
+//! frame once and in order, over any number of links, or its host is [notified](crate::Host::lost) before any later frame.
 
 mod ask;
 mod codec;
@@ -18,6 +20,7 @@ mod group;
 mod incoming;
 mod peer;
 mod sender;
+mod sequence;
 
 #[expect(
     unreachable_pub,

@@ -67,16 +67,20 @@ impl SharedPeers {
         self.read().by_service.get(service).cloned().unwrap_or_default()
     }
 
-    /// Whether no peer has a service, and the last one that had it was stopped in order a short time ago.
+    /// Whether no peer has a service, and the last one that had it was stopped in order a short time ago, or still has a link without a record.
     pub(crate) fn is_restarting(&self, service: &str) -> bool {
         let peers = self.read();
         let is_recent = |at: &Instant| at.elapsed() < RESTART_TIME_MAX;
-        !peers.by_service.contains_key(service) && peers.stopped.get(service).is_some_and(is_recent)
+        let is_unregistered = |peer: &Arc<Peer>| peer.is_up() && peer.record().has(service);
+        !peers.by_service.contains_key(service)
+            && (peers.stopped.get(service).is_some_and(is_recent)
+                || peers.leaving.values().any(is_unregistered))
     }
 }
 
 impl Peers {
-    /// Removes the peers of nodes that have left the registry. Their links stay until they end, so that running calls are answered.
+    /// Removes the peers of nodes that have left the registry. Their links stay for a short time, so that running calls are answered, and a node
+    /// that announces itself again has lost nothing.
     fn remove_gone(&mut self, present: &HashSet<NodeId>) {
         let Self { by_id, leaving, stopped, .. } = self;
         stopped.retain(|_, at| at.elapsed() < RESTART_TIME_MAX);
@@ -193,7 +197,7 @@ impl PeerUpdater {
             // This node does not know the protocol of that one.
             (true, None) => return,
             (false, _) => match peers.leaving.remove(&id) {
-                // The node was frozen for longer than its lease. It still has its sessions of this node.
+                // The record had expired. If the link has lasted, the node still has its sessions of this node.
                 Some(peer) => {
                     peer.set_record(record);
                     peer.set_gone(false);

@@ -47,7 +47,15 @@ impl FrameQueue {
         if !frame.must_arrive() && over(self.len_max) {
             return Err(QueueError::Full);
         }
-        self.len += len;
+        self.append(frame)
+    }
+
+    /// Like [`push`](Self::push), for a frame to which the caller has applied a limit of its own.
+    pub(crate) fn append(&mut self, frame: Frame) -> Result<bool, QueueError> {
+        if self.is_closed {
+            return Err(QueueError::Closed);
+        }
+        self.len += frame.size();
         self.frames.push_back(frame);
         Ok(self.frames.len() == 1)
     }

@@ -1,22 +1,23 @@
-//! Dials other nodes, and dials them again when a link ends.
+//! Dials other nodes, and dials them again when a link ends. A new link continues the one before, or the host is notified of the loss.
 
 use std::sync::Arc;
 
 use dunlin_files::chain;
 use dunlin_net::Backoff;
 use dunlin_registry::nodes::NodeState;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
-use super::exchange::exchange_frames;
+use super::exchange::{LinkEnd, exchange_frames, introduction};
 use super::generated::link_client::LinkClient;
 use super::group::KnownGroup;
 use super::peer::Peer;
 use super::sender::FrameSender;
 use crate::bridge::LocalNode;
-use crate::frame::{Alive, Batch, Frame, Hello, Said};
-use crate::host::Host;
+use crate::core::Receipt;
+use crate::frame::{Alive, Batch, Frame, Hello, Position, Said};
+use crate::host::{Host, Loss};
 use crate::limits::{FRAME_SESSIONS_MAX, HELLO_TIMEOUT, MESSAGE_LEN_MAX, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN};
 
 /// What all links need that this node dials.
@@ -46,18 +47,29 @@ enum LinkError {
     OtherNode,
 }
 
+/// A link whose other end has introduced itself.
+struct Opened {
+    sender: Arc<FrameSender>,
+    stream: Streaming<Batch>,
+    /// ID of the sequence of replayed frames; 0 if the node has a version without them.
+    sequence: u64,
+    /// The rest of the first batch.
+    early: Vec<Frame>,
+}
+
+/// The links to one node, one after another.
+struct Links<'a> {
+    dialer: &'a Dialer,
+    peer: &'a Arc<Peer>,
+    receipt: Receipt,
+    /// Time until which a new link may continue the one that has ended.
+    resumable_until: Option<Instant>,
+}
+
 /// Keeps a link to a node until the node has left the registry or this node stops.
 pub(crate) async fn keep_connected(dialer: &Dialer, peer: &Arc<Peer>) {
-    let mut backoff = redial_backoff();
-    let connecting = async {
-        while !peer.is_gone() {
-            if run_link(dialer, peer).await {
-                backoff.reset();
-            }
-            sleep(backoff.pause(fastrand::f64())).await;
-        }
-    };
-    dialer.node.stop.run_until_cancelled(connecting).await;
+    let links = Links { dialer, peer, receipt: Receipt::default(), resumable_until: None };
+    dialer.node.stop.run_until_cancelled(links.keep()).await;
     peer.end();
     dialer.node.host.unlinked(peer);
 }
@@ -68,39 +80,102 @@ pub fn redial_backoff() -> Backoff {
     Backoff::new(REDIAL_PAUSE_MIN, REDIAL_PAUSE_MAX)
 }
 
-/// Opens a link and handles its frames until it ends. Returns `false` if it could not be opened.
-async fn run_link(dialer: &Dialer, peer: &Arc<Peer>) -> bool {
-    let (name, host) = (peer.record().name.clone(), &*dialer.node.host);
-    let sender = Arc::new(FrameSender::default());
-    let opened = timeout(HELLO_TIMEOUT, open(dialer, peer, &sender)).await;
-    let mut stream = match opened.unwrap_or(Err(LinkError::TimedOut)) {
-        Ok(stream) => stream,
-        Err(error) => {
-            log_failure(peer, &error);
-            return false;
+impl Links<'_> {
+    async fn keep(mut self) {
+        let (dialer, peer, mut backoff) = (self.dialer, self.peer, redial_backoff());
+        while !peer.is_gone() {
+            let opening = timeout(HELLO_TIMEOUT, open(dialer, peer, self.receipt.position()));
+            let Some(opened) = self.or_give_up(opening).await else { continue };
+            match opened.unwrap_or(Err(LinkError::TimedOut)) {
+                Ok(opened) => {
+                    self.run(opened).await;
+                    backoff.reset();
+                }
+                Err(error) => log_failure(peer, &error),
+            }
+            self.or_give_up(sleep(backoff.pause(fastrand::f64()))).await;
         }
-    };
-    // Before the list of sessions is made: a session that ends from now on is reported on this link, so the other node misses no end.
-    peer.begin(sender.clone());
-    send_alive(host, peer, &sender);
-    host.linked(peer);
-    peer.set_up();
-    tracing::info!(node = %name, "opened the link to the node");
-    let handle = |frame: Frame| match frame.said {
-        Some(Said::Answer(answer)) => peer.handle_answer(answer),
-        _ => host.handle_peer_frame(peer, frame),
-    };
-    let end = exchange_frames(&dialer.node.config.timing, &sender, &mut stream, handle).await;
-    peer.end();
-    host.unlinked(peer);
-    // The record of a node that stops in order is in one of these states before its links end.
-    let is_planned = matches!(peer.record().state(), NodeState::Draining | NodeState::Down);
-    if is_planned || peer.is_gone() {
-        tracing::info!(node = %name, "the node stopped, and its link ended");
-    } else {
-        tracing::warn!(node = %name, error = chain(&end), "the link to the node ended");
+        if self.resumable_until.is_some() {
+            self.give_up(Loss::Sessions);
+        }
     }
-    true
+
+    /// Waits for `work`. If the time for a new link ends first, the last link counts as lost, and `work` is dropped.
+    async fn or_give_up<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+        let Some(deadline) = self.resumable_until else { return Some(work.await) };
+        let result = timeout_at(deadline, work).await.ok();
+        if result.is_none() {
+            self.give_up(Loss::Sessions);
+        }
+        result
+    }
+
+    /// The next link asks for a new sequence, for which the node ends its copies of this node's sessions.
+    fn give_up(&mut self, loss: Loss) {
+        (self.receipt, self.resumable_until) = (Receipt::default(), None);
+        self.peer.set_lost();
+        self.dialer.node.host.lost(self.peer, loss);
+    }
+
+    /// Handles the frames of a link until it ends.
+    async fn run(&mut self, Opened { sender, mut stream, sequence, early }: Opened) {
+        let (peer, host, timing) = (self.peer, &*self.dialer.node.host, self.dialer.node.config.timing);
+        self.begin(sequence);
+        // Before the list of sessions is made: a session that ends from now on is reported on this link, so the other node misses no end.
+        peer.begin(sender.clone());
+        send_alive(host, peer, &sender);
+        host.linked(peer);
+        peer.set_up();
+        let name = peer.record().name.clone();
+        tracing::info!(node = %name, "opened the link to the node");
+        for frame in early {
+            self.handle_frame(&sender, frame);
+        }
+        let end = tokio::select! {
+            end = exchange_frames(&timing, &sender, &mut stream, |frame| self.handle_frame(&sender, frame)) => end,
+            // Other nodes take over its rooms and keys, so its sessions have to leave it, as they leave a node that is cut off.
+            () = peer.gone_for(timing.silence_max + timing.comeback) => LinkEnd::Unregistered,
+        };
+        peer.end();
+        host.unlinked(peer);
+        // The record of a node that stops in order is in one of these states before its links end.
+        if matches!(peer.record().state(), NodeState::Draining | NodeState::Down)
+            || self.receipt.is_complete()
+        {
+            tracing::info!(node = %name, "the node stopped, and its link ended");
+        } else {
+            tracing::warn!(node = %name, error = chain(&end), "the link to the node ended");
+        }
+        if self.receipt.is_complete() {
+            self.give_up(Loss::Stopped);
+        } else {
+            self.resumable_until = Some(Instant::now() + timing.comeback);
+        }
+    }
+
+    /// Notifies the host unless the new link continues the one before.
+    fn begin(&mut self, sequence: u64) {
+        let is_in_time = self.resumable_until.take().is_some();
+        if sequence != 0 && sequence == self.receipt.position().sequence {
+            return;
+        }
+        if self.peer.links() > 0 {
+            self.give_up(if sequence == 0 && is_in_time { Loss::Frames } else { Loss::Sessions });
+        }
+        self.receipt = Receipt::new(sequence);
+    }
+
+    fn handle_frame(&mut self, sender: &FrameSender, frame: Frame) {
+        // If the queue is full, the next frame causes another attempt.
+        if self.receipt.handle_frame(&frame) && sender.send(self.receipt.position().into()).is_ok() {
+            self.receipt.handle_acked();
+        }
+        match frame.said {
+            Some(Said::Answer(answer)) => self.peer.handle_answer(answer),
+            Some(Said::Ping(_) | Said::Pong(_) | Said::Parting(_)) | None => {}
+            _ => self.dialer.node.host.handle_peer_frame(self.peer, frame),
+        }
+    }
 }
 
 /// Logs why there is no link: a new cause as a warning, and repetitions at `debug`, because a node is dialed every second.
@@ -113,29 +188,26 @@ fn log_failure(peer: &Peer, error: &LinkError) {
     }
 }
 
-async fn open(
-    dialer: &Dialer,
-    peer: &Peer,
-    sender: &Arc<FrameSender>,
-) -> Result<Streaming<Batch>, LinkError> {
+/// Opens a link that continues at `position` if the node can do that.
+async fn open(dialer: &Dialer, peer: &Peer, position: Position) -> Result<Opened, LinkError> {
     let mut client = LinkClient::new(channel(dialer, peer).await?)
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX);
-    // An empty queue accepts it.
-    sender.send(Hello { to: peer.node_id().0, group: dialer.group.get(), ..dialer.me.clone() }.into()).ok();
+    let sender = Arc::new(FrameSender::default());
+    sender.append(Hello { to: peer.node_id().0, group: dialer.group.get(), ..dialer.me.clone() }.into());
+    sender.append(position.into());
     let request = Request::new(sender.clone().batches());
     let refused = |status| LinkError::Refused(Box::new(status));
     let mut stream = client.open(request).await.map_err(refused)?.into_inner();
     let first = stream.message().await.map_err(refused)?;
-    let first = first.and_then(|batch| batch.frames.into_iter().next());
-    match first.and_then(|frame| frame.said) {
-        Some(Said::Hello(hello)) if !dialer.group.matches(hello.group, &hello.name, &hello.url) => {
-            Err(LinkError::OtherGroup)
-        }
-        Some(Said::Hello(hello)) if peer.node_id() == hello.node => Ok(stream),
-        Some(Said::Hello(_)) => Err(LinkError::OtherNode),
-        _ => Err(LinkError::NoHello),
+    let (hello, position, early) = first.and_then(introduction).ok_or(LinkError::NoHello)?;
+    if !dialer.group.matches(hello.group, &hello.name, &hello.url) {
+        return Err(LinkError::OtherGroup);
     }
+    if peer.node_id() != hello.node {
+        return Err(LinkError::OtherNode);
+    }
+    Ok(Opened { sender, stream, sequence: position.map_or(0, |position| position.sequence), early })
 }
 
 async fn channel(dialer: &Dialer, peer: &Peer) -> Result<Channel, LinkError> {

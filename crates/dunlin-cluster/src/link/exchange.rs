@@ -6,7 +6,7 @@ use tonic::{Status, Streaming};
 use super::sender::FrameSender;
 use crate::config::Timing;
 use crate::core::Liveness;
-use crate::frame::{Batch, Frame, Ping, Pong, Said};
+use crate::frame::{Batch, Frame, Hello, Ping, Pong, Position, Said};
 
 /// Why a link has ended.
 #[derive(Debug, thiserror::Error)]
@@ -19,9 +19,22 @@ pub(super) enum LinkEnd {
     Silent,
     #[error("the node does not read what it is sent")]
     Overflowed,
+    #[error("the node is not in the registry any more")]
+    Unregistered,
 }
 
-/// Passes frames to `handle` until the link ends.
+/// Splits the first batch of a link: the sender, its position unless its version has none, and all other frames. `None` without a [`Hello`].
+pub(super) fn introduction(first: Batch) -> Option<(Hello, Option<Position>, Vec<Frame>)> {
+    let mut frames = first.frames.into_iter().peekable();
+    let Said::Hello(hello) = frames.next()?.said? else { return None };
+    let position = match frames.peek() {
+        Some(Frame { said: Some(Said::Position(position)) }) => Some(*position),
+        _ => None,
+    };
+    Some((hello, position, frames.skip(usize::from(position.is_some())).collect()))
+}
+
+/// Passes all frames but pongs to `handle` until the link ends.
 pub(super) async fn exchange_frames(
     timing: &Timing,
     sender: &FrameSender,
@@ -31,8 +44,11 @@ pub(super) async fn exchange_frames(
     let started_at = Instant::now();
     let now_us = || u64::try_from(started_at.elapsed().as_micros()).unwrap_or(u64::MAX);
     let mut handle_frame = |frame: Frame| match frame.said {
-        // A full queue proves as much as a pong.
-        Some(Said::Ping(Ping { sent_us })) => drop(sender.send(Pong { sent_us }.into())),
+        Some(Said::Ping(Ping { sent_us })) => {
+            // A full queue proves as much as a pong.
+            sender.send(Pong { sent_us }.into()).ok();
+            handle(frame);
+        }
         Some(Said::Pong(Pong { sent_us })) => sender.set_round_trip_us(now_us().saturating_sub(sent_us)),
         Some(_) => handle(frame),
         None => {}

@@ -13,13 +13,14 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::exchange::exchange_frames;
+use super::exchange::{exchange_frames, introduction};
 use super::generated::link_server::{Link, LinkServer};
 use super::group::KnownGroup;
 use super::sender::FrameSender;
+use super::sequence::Sequence;
 use crate::bridge::LocalNode;
 use crate::error::SendError;
-use crate::frame::{Answer, Batch, Frame, Hello, Said};
+use crate::frame::{Answer, Batch, Frame, Hello, Parting, Position, Said};
 use crate::limits::{HELLO_TIMEOUT, MESSAGE_LEN_MAX};
 
 /// A link that another node has dialed. It is about sessions of that node.
@@ -28,12 +29,14 @@ pub struct IncomingLink {
     node: NodeId,
     name: String,
     sender: Arc<FrameSender>,
+    /// `None` for nodes of earlier versions and of other protocols.
+    sequence: Option<Arc<Sequence>>,
 }
 
 impl IncomingLink {
     /// A link from the node with this ID and name.
     pub(crate) fn new(node: NodeId, name: String, sender: Arc<FrameSender>) -> Self {
-        Self { node, name, sender }
+        Self { node, name, sender, sequence: None }
     }
 
     /// ID of the node that dialed.
@@ -61,13 +64,37 @@ impl IncomingLink {
         self.sender.queued_len()
     }
 
-    /// Sends a frame after all earlier ones.
+    /// Whether the next link may continue this one. Not so with nodes of earlier versions and of other protocols.
+    #[must_use]
+    pub const fn is_resumable(&self) -> bool {
+        self.sequence.is_some()
+    }
+
+    /// Sends a frame after all earlier ones. A [replayed](Frame::is_replayed) frame is also accepted after the end of the link, as long as the next one may
+    /// continue it. The sessions of a push that is refused as [`SendError::Overloaded`] get a [`Gap`](crate::frame::Gap).
     ///
     /// # Errors
     ///
     /// [`SendError`]; [`SendError::Unreachable`] once the link has ended.
     pub fn send(&self, frame: impl Into<Frame>) -> Result<(), SendError> {
-        self.sender.send(frame.into())
+        let frame = frame.into();
+        match &self.sequence {
+            Some(sequence) if frame.is_replayed() => sequence.send(frame),
+            _ => self.sender.send(frame),
+        }
+    }
+
+    /// Notifies the node that this one stops in order, and waits until it has all replayed frames. Later ones are refused.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped early, the frames are still sent while there is a link.
+    pub async fn part(&self) {
+        if let Some(sequence) = &self.sequence {
+            // A sequence that has ended counts as lost at the other end.
+            sequence.send(Parting {}.into()).ok();
+            sequence.settled().await;
+        }
     }
 }
 
@@ -83,8 +110,8 @@ pub(crate) struct IncomingLinks {
 struct NodeLinks {
     /// Ends the current link.
     stop: CancellationToken,
-    /// Locked by the current link, so that the next one starts after its end.
-    current: Arc<tokio::sync::Mutex<()>>,
+    /// Locked by the current link, so that the next one starts after its end. It has the sequence that the next one may continue.
+    current: Arc<tokio::sync::Mutex<Option<Arc<Sequence>>>>,
     /// Number of links so far.
     count: u64,
 }
@@ -96,7 +123,7 @@ struct Turn {
     number: u64,
     /// Cancelled by the next link of the node, and when this node stops.
     stop: CancellationToken,
-    current: OwnedMutexGuard<()>,
+    current: OwnedMutexGuard<Option<Arc<Sequence>>>,
 }
 
 impl IncomingLinks {
@@ -125,19 +152,35 @@ impl IncomingLinks {
         Turn { node, number, stop, current: current.lock_owned().await }
     }
 
+    /// The sequence for a new link: the current one if it can continue at `position`, or else a new one.
+    fn sequence(&self, turn: &mut Turn, position: Position, sender: &Arc<FrameSender>) -> Arc<Sequence> {
+        match turn.current.take() {
+            Some(sequence) if sequence.resume(position, sender) => {
+                return turn.current.insert(sequence).clone();
+            }
+            Some(lost) => {
+                lost.end();
+                self.node.host.forget(turn.node.0);
+            }
+            None => {}
+        }
+        turn.current.insert(Arc::new(Sequence::begin(sender))).clone()
+    }
+
     /// Forgets the node of a link that has ended, unless it comes back in time.
     async fn forget(&self, node: NodeId, number: u64) {
         self.node.stop.run_until_cancelled(sleep(self.node.config.timing.comeback)).await;
-        let is_last = {
-            let mut by_node = self.by_node();
-            let is_last = by_node.get(&node).is_some_and(|links| links.count == number);
-            if is_last {
-                by_node.remove(&node);
-            }
-            is_last
-        };
-        if is_last {
-            self.node.host.forget(node.0);
+        let is_last = |links: &&NodeLinks| links.count == number;
+        let current = self.by_node().get(&node).filter(is_last).map(|links| links.current.clone());
+        // With the lock, so that a link which comes at this moment begins when the host has forgotten the node.
+        let Some(mut current) = current.and_then(|current| current.try_lock_owned().ok()) else { return };
+        if let Some(sequence) = current.take() {
+            sequence.end();
+        }
+        self.node.host.forget(node.0);
+        let mut by_node = self.by_node();
+        if by_node.get(&node).filter(is_last).is_some() {
+            by_node.remove(&node);
         }
     }
 
@@ -176,20 +219,19 @@ impl Link for Service {
         let first = timeout(HELLO_TIMEOUT, stream.message())
             .await
             .map_err(|_| Status::deadline_exceeded("no `Hello` in time"))??;
-        let mut frames = first.ok_or_else(|| Status::cancelled("the link has ended"))?.frames.into_iter();
-        let Some(Said::Hello(hello)) = frames.next().and_then(|frame| frame.said) else {
-            return Err(Status::invalid_argument("the first frame is not `Hello`"));
-        };
+        let first = first.ok_or_else(|| Status::cancelled("the link has ended"))?;
+        let (hello, position, early) =
+            introduction(first).ok_or_else(|| Status::invalid_argument("the first frame is not `Hello`"))?;
         // Before the turn: a refused link must not end the current one.
         self.0.check(&hello)?;
         let links = self.0.clone();
         let node = NodeId(hello.node);
-        let turn = links.take_turn(node).await;
+        let mut turn = links.take_turn(node).await;
         let sender = Arc::new(FrameSender::default());
-        // An empty queue accepts it.
-        sender.send(Hello { group: links.group.get(), ..links.me.clone() }.into()).ok();
-        let link = Arc::new(IncomingLink::new(node, hello.name, sender.clone()));
-        let (tasks, early) = (links.node.tasks.clone(), frames.collect());
+        sender.append(Hello { group: links.group.get(), ..links.me.clone() }.into());
+        let sequence = position.map(|position| links.sequence(&mut turn, position, &sender));
+        let link = Arc::new(IncomingLink { node, name: hello.name, sender: sender.clone(), sequence });
+        let tasks = links.node.tasks.clone();
         tasks.spawn(run(links, link, stream, early, turn));
         Ok(Response::new(Box::pin(sender.batches().map(Ok))))
     }
@@ -221,9 +263,13 @@ async fn run(
 ) {
     tracing::info!(node = %link.name, "a node opened a link");
     let mut handler = links.node.host.accept(link.clone());
-    early.into_iter().for_each(|frame| handler.handle_frame(frame));
-    let timing = &links.node.config.timing;
-    let exchanging = exchange_frames(timing, &link.sender, &mut stream, |frame| handler.handle_frame(frame));
+    let mut handle = |frame: Frame| match (&frame.said, &link.sequence) {
+        (Some(Said::Position(position)), Some(sequence)) => sequence.handle_ack(*position),
+        (Some(Said::Ping(_)), _) => {}
+        _ => handler.handle_frame(frame),
+    };
+    early.into_iter().for_each(&mut handle);
+    let exchanging = exchange_frames(&links.node.config.timing, &link.sender, &mut stream, handle);
     let end = turn.stop.run_until_cancelled(exchanging).await;
     let reason =
         end.map_or_else(|| "the node opened another link, or this node stops".to_owned(), |end| chain(&end));

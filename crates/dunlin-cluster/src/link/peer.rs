@@ -10,7 +10,7 @@ use std::time::Duration;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::sync::{oneshot, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::sender::FrameSender;
 use crate::core::Candidate;
@@ -51,6 +51,7 @@ pub struct Peer {
     outage: Mutex<Option<Outage>>,
     /// The node has left the registry: it gets nothing new.
     is_gone: AtomicBool,
+    is_lost: AtomicBool,
     /// The node is connected, in the registry, and not draining. Read for each call.
     takes_new: AtomicBool,
     pending: Mutex<PendingCalls>,
@@ -79,6 +80,7 @@ impl Peer {
             is_up: watch::Sender::new(false),
             outage: Mutex::new(Some(Outage::begin())),
             is_gone: AtomicBool::new(false),
+            is_lost: AtomicBool::new(true),
             takes_new: AtomicBool::new(false),
             pending: Mutex::new(PendingCalls { last_id, by_id: HashMap::new() }),
             in_flight: AtomicUsize::new(0),
@@ -125,6 +127,30 @@ impl Peer {
     pub(crate) fn set_gone(&self, is_gone: bool) {
         self.is_gone.store(is_gone, Ordering::Release);
         self.update_takes_new();
+        // Wakes callers of `gone_for`.
+        self.is_up.send_modify(|_| {});
+    }
+
+    /// Waits until the node has been missing from the registry for `time` without a break.
+    pub(crate) async fn gone_for(&self, time: Duration) {
+        let mut changes = self.is_up.subscribe();
+        loop {
+            // The channel stays open: its sender is in `self`.
+            changes.wait_for(|_| self.is_gone()).await.ok();
+            if timeout(time, changes.wait_for(|_| !self.is_gone())).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Whether there is no link, and the next one will not continue an earlier one: before the first link, and after [`Host::lost`](crate::Host::lost).
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_lost(&self) {
+        self.is_lost.store(true, Ordering::SeqCst);
     }
 
     pub(crate) fn is_gone(&self) -> bool {
@@ -170,7 +196,7 @@ impl Peer {
         self.in_flight.load(Ordering::Relaxed)
     }
 
-    /// Number of links to the node so far. Frames sent on a link that has ended may not have arrived.
+    /// Number of links to the node so far. Frames that this node has sent on a link that has ended may not have arrived.
     #[must_use]
     pub fn links(&self) -> u64 {
         self.links.load(Ordering::Acquire)
@@ -267,6 +293,7 @@ impl Peer {
     pub(crate) fn begin(&self, sender: Arc<FrameSender>) {
         self.links.fetch_add(1, Ordering::AcqRel);
         *self.sender() = Some(sender);
+        self.is_lost.store(false, Ordering::SeqCst);
     }
 
     /// The link works in both directions.

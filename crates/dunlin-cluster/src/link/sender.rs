@@ -45,11 +45,24 @@ impl FrameSender {
             }
             Err(QueueError::Full) => Err(SendError::Overloaded),
             Err(QueueError::Overflowed) => {
-                self.overflowed.cancel();
+                self.overflow();
                 Err(SendError::Unreachable)
             }
             Err(QueueError::Closed) => Err(SendError::Unreachable),
         }
+    }
+
+    /// Appends a frame to which the caller has applied a limit of its own. It is dropped if the link has ended.
+    pub(super) fn append(&self, frame: Frame) {
+        let appended = self.queue().append(frame);
+        if appended == Ok(true) {
+            self.waker.wake();
+        }
+    }
+
+    /// Ends the link, because a frame that must arrive did not fit.
+    pub(super) fn overflow(&self) {
+        self.overflowed.cancel();
     }
 
     /// Approximate bytes of the queued frames.

@@ -1,5 +1,7 @@
 //! Links between nodes.
 
+mod replay;
+
 use std::time::Duration;
 
 use dunlin_cluster::frame::{Call, Outcome, Push, Said};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dunlin_cluster::frame::{Answer, Call, Frame, Outcome, Reply, Said};
 use dunlin_cluster::{
-    Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, MemoryNetwork, Offer, Peer, StartError,
+    Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, Loss, MemoryNetwork, Offer, Peer, StartError,
 };
 use dunlin_registry::MemoryRegistry;
 use tokio::time::{Instant, timeout};
@@ -27,6 +27,10 @@ pub(crate) struct Notes {
     pub(crate) frames: Mutex<Vec<Said>>,
     pub(crate) forgotten: Mutex<Vec<(u64, Instant)>>,
     pub(crate) alive: Mutex<Vec<u64>>,
+    /// Calls of `Host::lost`, each with the number of frames that had arrived.
+    pub(crate) losses: Mutex<Vec<(Loss, usize)>>,
+    /// The last link that another node has opened.
+    pub(crate) link: Mutex<Option<Arc<IncomingLink>>>,
 }
 
 struct EchoHost(Arc<Notes>);
@@ -35,6 +39,7 @@ struct Echo(Arc<Notes>, Arc<IncomingLink>);
 
 impl Host for EchoHost {
     fn accept(&self, link: Arc<IncomingLink>) -> Box<dyn LinkHandler> {
+        *self.0.link.lock().unwrap() = Some(link.clone());
         Box::new(Echo(self.0.clone(), link))
     }
 
@@ -43,6 +48,10 @@ impl Host for EchoHost {
     }
 
     fn leave(&self, _peer: &Peer) {}
+
+    fn lost(&self, _peer: &Peer, loss: Loss) {
+        self.0.losses.lock().unwrap().push((loss, self.0.frames.lock().unwrap().len()));
+    }
 
     fn alive(&self, _peer: &Peer) -> Vec<u64> {
         self.0.alive.lock().unwrap().clone()

@@ -1,0 +1,259 @@
+//! The frames for the clients of another node, as a sequence that outlives single links: [`Backlog`] at the sender, [`Receipt`] at the receiver.
+//!
+//! Invariants: the receiver gets each accepted frame once and in order, or the sequence ends; a session for which a push was refused is named in a [`Gap`]
+//! before any later frame.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::QueueError;
+use crate::frame::{Frame, Gap, Position, Said};
+use crate::limits::{ACK_LEN, FRAME_SESSIONS_MAX, LINK_QUEUE_LEN_MAX};
+
+/// The frames that the receiver has not acknowledged.
+#[derive(Debug)]
+pub(crate) struct Backlog {
+    frames: VecDeque<Frame>,
+    /// Number of frames before the first one in `frames`.
+    acked: u64,
+    /// Number of `frames` that the current link has taken.
+    sent: usize,
+    len: usize,
+    len_max: usize,
+    /// Sessions whose pushes were refused. While there are any, all pushes are refused, so an overload causes one gap and not one for each push.
+    refused: BTreeSet<u64>,
+    is_closed: bool,
+    /// A frame that must arrive did not fit, so no link can continue the sequence.
+    is_broken: bool,
+}
+
+impl Default for Backlog {
+    fn default() -> Self {
+        Self {
+            frames: VecDeque::new(),
+            acked: 0,
+            sent: 0,
+            len: 0,
+            len_max: LINK_QUEUE_LEN_MAX,
+            refused: BTreeSet::new(),
+            is_closed: false,
+            is_broken: false,
+        }
+    }
+}
+
+impl Backlog {
+    /// Appends a frame. For frames other than pushes the limit is twice as high.
+    pub(crate) fn push(&mut self, frame: Frame) -> Result<(), QueueError> {
+        if self.is_closed {
+            return Err(QueueError::Closed);
+        }
+        match &frame.said {
+            Some(Said::Push(push)) if self.len >= self.len_max || !self.refused.is_empty() => {
+                self.refused.extend(&push.sessions);
+                return Err(QueueError::Full);
+            }
+            Some(Said::Push(_)) => {}
+            _ if self.len >= 2 * self.len_max => {
+                (self.is_closed, self.is_broken) = (true, true);
+                return Err(QueueError::Overflowed);
+            }
+            said => {
+                self.is_closed = matches!(said, Some(Said::Parting(_)));
+                // The frame may lead a session to another node, whose pushes must not arrive before the gap.
+                self.report_refused();
+            }
+        }
+        self.append(frame);
+        Ok(())
+    }
+
+    fn append(&mut self, frame: Frame) {
+        self.len += frame.size();
+        self.frames.push_back(frame);
+    }
+
+    fn report_refused(&mut self) {
+        let refused: Vec<u64> = std::mem::take(&mut self.refused).into_iter().collect();
+        for sessions in refused.chunks(FRAME_SESSIONS_MAX) {
+            self.append(Gap { sessions: sessions.to_vec(), ..Gap::default() }.into());
+        }
+    }
+
+    /// The receiver has `count` frames. Returns `false`, and changes nothing, if that is less than it had before or more than there are.
+    pub(crate) fn handle_ack(&mut self, count: u64) -> bool {
+        let new = count.checked_sub(self.acked).and_then(|new| usize::try_from(new).ok());
+        let Some(new) = new.filter(|new| *new <= self.frames.len()) else { return false };
+        self.len -= self.frames.drain(..new).map(|frame| frame.size()).sum::<usize>();
+        (self.acked, self.sent) = (count, self.sent.saturating_sub(new));
+        if self.len <= self.len_max / 2 {
+            self.report_refused();
+        }
+        true
+    }
+
+    /// A new link has begun, whose other end has `count` frames. Returns whether the link can continue the sequence.
+    pub(crate) fn handle_link(&mut self, count: u64) -> bool {
+        self.sent = 0;
+        !self.is_broken && self.handle_ack(count)
+    }
+
+    /// The next frame for the current link.
+    pub(crate) fn poll_frame(&mut self) -> Option<Frame> {
+        let frame = self.frames.get(self.sent)?.clone();
+        self.sent += 1;
+        Some(frame)
+    }
+
+    /// Whether no frame waits for an acknowledgement that may still come.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.frames.is_empty() || self.is_broken
+    }
+
+    /// Ends the sequence, and drops its frames.
+    pub(crate) fn end(&mut self) {
+        *self = Self { is_closed: true, is_broken: true, ..Self::default() };
+    }
+}
+
+/// What the receiver has of a sequence. The default is no sequence, as with a node of an earlier version.
+#[derive(Debug, Default)]
+pub(crate) struct Receipt {
+    position: Position,
+    /// Bytes of the frames that were not acknowledged.
+    unacked_len: usize,
+    is_complete: bool,
+}
+
+impl Receipt {
+    /// The beginning of a sequence.
+    pub(crate) fn new(sequence: u64) -> Self {
+        Self { position: Position { sequence, count: 0 }, ..Self::default() }
+    }
+
+    pub(crate) const fn position(&self) -> Position {
+        self.position
+    }
+
+    /// Whether the sender has stopped in order, and all of its frames have arrived.
+    pub(crate) const fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Counts a frame of any type. Returns whether an acknowledgement is due.
+    pub(crate) fn handle_frame(&mut self, frame: &Frame) -> bool {
+        if self.position.sequence != 0 && frame.is_replayed() {
+            self.position.count += 1;
+            self.unacked_len += frame.size();
+            self.is_complete = matches!(frame.said, Some(Said::Parting(_)));
+        }
+        let is_time = self.is_complete || matches!(frame.said, Some(Said::Ping(_)));
+        self.unacked_len >= ACK_LEN || (self.unacked_len > 0 && is_time)
+    }
+
+    /// The current position was sent.
+    pub(crate) const fn handle_acked(&mut self) {
+        self.unacked_len = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::frame::{Close, Parting, Ping, Push};
+
+    fn push(session: u64, number: u64) -> Frame {
+        let body = vec![0; 100].into();
+        Push { sessions: vec![session], body, coalesce_key: Some(number), ..Push::default() }.into()
+    }
+
+    /// Three sessions that get numbered pushes.
+    #[derive(Default)]
+    struct Clients {
+        next: [u64; 3],
+        has_gap: [bool; 3],
+    }
+
+    impl Clients {
+        fn receive(&mut self, frame: Frame) {
+            let index = |session: u64| usize::try_from(session).unwrap();
+            match frame.said {
+                Some(Said::Push(push)) => {
+                    let (session, number) = (index(push.sessions[0]), push.coalesce_key.unwrap());
+                    if std::mem::take(&mut self.has_gap[session]) {
+                        assert!(number > self.next[session], "a gap without a missing push");
+                    } else {
+                        assert_eq!(number, self.next[session]);
+                    }
+                    self.next[session] = number + 1;
+                }
+                Some(Said::Gap(gap)) => gap.sessions.iter().for_each(|id| self.has_gap[index(*id)] = true),
+                _ => {}
+            }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_session_gets_each_push_once_or_a_gap_before_the_next_one(
+            steps in proptest::collection::vec((0_u8..12, 0_u8..3), 0..400),
+        ) {
+            let (mut backlog, mut receipt) = (Backlog { len_max: 1_000, ..Backlog::default() }, Receipt::new(1));
+            let (mut link, mut clients, mut made) = (VecDeque::new(), Clients::default(), [0; 3]);
+            // The last steps deliver everything.
+            let rest = [(0, 0); 100].into_iter().chain([(3, 0)]).chain([(0, 0); 2]);
+            for (step, session) in steps.into_iter().chain(rest) {
+                match step {
+                    0..=2 => {
+                        if let Some(frame) = link.pop_front() {
+                            receipt.handle_frame(&frame);
+                            clients.receive(frame);
+                        }
+                    }
+                    3 => prop_assert!(backlog.handle_ack(receipt.position().count)),
+                    4 => {
+                        link.clear();
+                        prop_assert!(backlog.handle_link(receipt.position().count));
+                    }
+                    5 if backlog.len < 1_500 => backlog.push(Close::default().into()).unwrap(),
+                    _ => {
+                        backlog.push(push(session.into(), made[usize::from(session)])).ok();
+                        made[usize::from(session)] += 1;
+                    }
+                }
+                link.extend(std::iter::from_fn(|| backlog.poll_frame()));
+                prop_assert!(backlog.len < 2_000);
+            }
+            for (session, made) in made.into_iter().enumerate() {
+                prop_assert_eq!(clients.next[session] < made, clients.has_gap[session]);
+            }
+        }
+    }
+
+    #[test]
+    fn no_link_continues_from_a_place_that_the_backlog_does_not_have() {
+        let mut backlog = Backlog::default();
+        (0..3).for_each(|number| backlog.push(push(1, number)).unwrap());
+        assert!(backlog.handle_ack(2));
+        assert_eq!([1, 4, u64::MAX, 2].map(|count| backlog.handle_link(count)), [false, false, false, true]);
+        assert_eq!((backlog.poll_frame(), backlog.poll_frame()), (Some(push(1, 2)), None));
+    }
+
+    #[test]
+    fn a_sequence_ends_when_a_frame_that_must_arrive_does_not_fit() {
+        let mut backlog = Backlog { len_max: 1_000, ..Backlog::default() };
+        let refusal = (0..100).find_map(|_| backlog.push(Close::default().into()).err());
+        assert_eq!(refusal, Some(QueueError::Overflowed));
+        assert!(!backlog.handle_link(0));
+    }
+
+    #[test]
+    fn frames_are_acknowledged_at_the_next_ping_and_the_last_one_at_once() {
+        let mut receipt = Receipt::new(1);
+        let frames = [Ping::default().into(), push(1, 0), Ping::default().into(), Parting {}.into()];
+        assert_eq!(frames.each_ref().map(|frame| receipt.handle_frame(frame)), [false, false, true, true]);
+        assert!(receipt.is_complete());
+        assert!(!frames.iter().any(|frame| Receipt::default().handle_frame(frame)), "no sequence");
+    }
+}
