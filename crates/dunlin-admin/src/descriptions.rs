@@ -124,6 +124,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_rooms", "Open rooms."),
     ("dunlin_rooms_ended_total", "Rooms that ended, by reason."),
     ("dunlin_rooms_opened_total", "Rooms that were opened, or refused by their service, by result."),
+    (
+        "dunlin_session_gaps_total",
+        "Notices to clients that pushes or state of another node may be missing, by reason.",
+    ),
     ("dunlin_sessions", "Open sessions."),
     ("dunlin_sessions_closed_total", "Sessions that ended."),
     ("dunlin_sessions_detached", "Sessions whose clients are disconnected and may resume."),

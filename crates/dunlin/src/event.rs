@@ -1,5 +1,8 @@
 //! Events: typed pushes to clients, each type with its own route.
 
+mod gap;
+
+pub use self::gap::SessionGap;
 use crate::serializer::{SerializeError, SerializerKind};
 
 /// A value that is pushed to clients under a route of its own.

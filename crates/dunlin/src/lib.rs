@@ -159,7 +159,7 @@ pub use dunlin_wire::ws::{OriginPolicy, WsLimits};
 pub use dunlin_wire::{ClientConfig, ClientSys, HandshakeRequest};
 pub use edge::{Listen, ServerTls, TlsError, TlsFiles};
 pub use error::{Error, Result, ResultExt};
-pub use event::Event;
+pub use event::{Event, SessionGap};
 pub use group::{BroadcastError, Delivery, Group, GroupError, Groups};
 pub use login::{LoginStats, Logins};
 #[cfg(not(feature = "cluster"))]

@@ -24,6 +24,7 @@ const REFUSED: u32 = 10;
 const HANDSHAKE_TIMEOUT: u32 = 11;
 const REPLACED: u32 = 12;
 const EXPIRED: u32 = 13;
+const BACKEND_STOPPED: u32 = 14;
 
 /// The result of a call, for the node that has sent it.
 pub(super) fn outcome(result: Result<Reply>) -> Outcome {
@@ -83,6 +84,7 @@ pub(super) fn ended(session: SessionId, reason: &CloseReason) -> Ended {
         CloseReason::Protocol { fault } => (PROTOCOL, &**fault),
         CloseReason::Shutdown => (SHUTDOWN, ""),
         CloseReason::GateLost => (GATE_LOST, ""),
+        CloseReason::BackendStopped => (BACKEND_STOPPED, ""),
         CloseReason::Replaced => (REPLACED, ""),
         CloseReason::Expired => (EXPIRED, ""),
     };
@@ -102,6 +104,7 @@ pub(super) fn reason(ended: Ended) -> CloseReason {
         HANDSHAKE_TIMEOUT => CloseReason::HandshakeTimeout,
         SHUTDOWN => CloseReason::Shutdown,
         GATE_LOST => CloseReason::GateLost,
+        BACKEND_STOPPED => CloseReason::BackendStopped,
         REPLACED => CloseReason::Replaced,
         EXPIRED => CloseReason::Expired,
         // A reason of a newer version, or of a node in Go, which sends none.
@@ -181,6 +184,7 @@ mod tests {
             CloseReason::Protocol { fault: text() },
             CloseReason::Shutdown,
             CloseReason::GateLost,
+            CloseReason::BackendStopped,
             CloseReason::Replaced,
             CloseReason::Expired,
         ];

@@ -253,13 +253,11 @@ impl ClusterHost {
         let Some(app) = self.app.upgrade() else { return };
         let ids: Vec<SessionId> = push.sessions.iter().copied().map(SessionId::of).collect();
         let mut sessions = self.copied.get_all(&ids);
-        if sessions.len() < ids.len()
-            && let Some(logins) = &app.logins
-        {
+        if sessions.len() < ids.len() {
             // A push to a user may be for a session of which no other node has a copy.
             let known: HashSet<SessionId> = sessions.iter().map(crate::Session::id).collect();
             let others = ids.iter().filter(|id| !known.contains(id));
-            sessions.extend(others.filter_map(|id| logins.session(*id)));
+            sessions.extend(others.filter_map(|id| self.session(*id)));
         }
         // Sessions that have ended in the meantime.
         let missing = ids.len() - sessions.len();

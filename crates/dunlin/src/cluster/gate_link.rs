@@ -5,15 +5,17 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use dunlin_cluster::frame::{self, Alive, Answer, BindResult, Client, Frame, Late, Rehome, Said};
+use dunlin_cluster::frame::{self, Alive, Answer, BindResult, Client, Frame, Gap, Late, Rehome, Said};
 use dunlin_cluster::limits::FRAME_SESSIONS_MAX;
 use dunlin_cluster::{IncomingLink, LinkHandler, SendError};
 use dunlin_handover::KnownGate;
 use dunlin_ids::NodeId;
+use dunlin_registry::nodes::NodeRecord;
 
 use super::convert;
 use super::remote_calls::{RemoteSession, Runner};
 use super::requests::Requests;
+use super::rooms::FOLLOW;
 use crate::app::{Shared, contain};
 use crate::error::{Error, Result};
 use crate::service::{BoxFuture, Reply, Router, Starters};
@@ -55,7 +57,11 @@ impl GateLink {
         &self.binds
     }
 
+    /// Whether the gate knows where rooms are. Its record shows that before its first call; a call shows it while the record is missing.
     pub(super) fn takes_address(&self) -> bool {
+        if !self.takes_address.load(Ordering::Relaxed) && self.can(NodeRecord::MOVE_IN_ORDER) {
+            self.set_takes_address();
+        }
         self.takes_address.load(Ordering::Relaxed)
     }
 
@@ -75,10 +81,31 @@ impl GateLink {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn known_sessions(&self) -> Vec<Session> {
+        self.sessions().values().map(|known| known.session.clone()).collect()
+    }
+
+    fn link(&self) -> Arc<IncomingLink> {
+        self.link.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Queues a message to the gate.
     pub(super) fn send(&self, frame: impl Into<Frame>) -> Result<(), SendError> {
-        let link = self.link.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        link.send(frame)
+        self.link().send(frame)
+    }
+
+    /// Tells the gate that this node has lost what it kept for some sessions.
+    pub(super) fn send_state_lost(&self, sessions: impl IntoIterator<Item = SessionId>) {
+        let sessions: Vec<u64> = sessions.into_iter().map(SessionId::get).collect();
+        for sessions in sessions.chunks(FRAME_SESSIONS_MAX) {
+            // A gate that misses it has lost the link, and notifies its sessions for that reason.
+            self.send(Gap { sessions: sessions.to_vec(), is_state_lost: true, from: 0 }).ok();
+        }
+    }
+
+    /// Tells the gate that this node stops, and waits until it has all pushes.
+    pub(super) async fn part(&self) {
+        self.link().part().await;
     }
 
     /// Sends the result of a call, unless it was a notify.
@@ -154,7 +181,7 @@ impl GateLink {
         }
     }
 
-    fn is_home_of(&self, session: &Session) -> bool {
+    pub(super) fn is_home_of(&self, session: &Session) -> bool {
         matches!(&*session.home(), Home::Gate(gate) if gate.node() == self.node)
     }
 
@@ -172,7 +199,7 @@ impl GateLink {
 impl GateLink {
     /// Approximate bytes that wait on the link to the gate.
     pub(super) fn queued_len(&self) -> usize {
-        self.link.lock().unwrap_or_else(PoisonError::into_inner).queued_len()
+        self.link().queued_len()
     }
 
     pub(super) fn known_session(&self, id: SessionId) -> Option<Session> {
@@ -196,9 +223,12 @@ impl GateLink {
     /// Adds a session that has moved to the gate, and that this node does not know any more.
     pub(super) fn add_unknown_session(self: &Arc<Self>, id: SessionId, rehome: &Rehome) {
         drop(self.session(id, rehome.client.as_ref()));
-        if let Some(added) = self.sessions().get_mut(&id) {
-            added.known.handle_rehome(self.node, rehome.epoch);
-        }
+        self.note_move(id, rehome.epoch);
+    }
+
+    /// Notes that a session has moved to the gate. Returns `false` if that was known.
+    pub(super) fn note_move(&self, id: SessionId, epoch: u64) -> bool {
+        self.sessions().get_mut(&id).is_some_and(|remote| remote.known.handle_rehome(self.node, epoch))
     }
 
     /// Removes a session that has moved to another gate. `None` if a newer move is known.
@@ -246,7 +276,7 @@ impl RemoteGate for GateLink {
     }
 
     fn forward(&self, session: SessionId, packet: Bytes) {
-        // If the link has ended, the gate answers the session's requests itself, and pushes are lost as those of any node.
+        // If the link is lost, the gate answers the session's requests itself, and notifies the client.
         self.send(Late { session: session.get(), packet, ..Late::default() }).ok();
     }
 
@@ -288,10 +318,13 @@ pub(super) struct Handler {
 
 impl Handler {
     pub(super) fn new(gate: Arc<GateLink>, link: Arc<IncomingLink>, router: &Router) -> Self {
+        let repeats_moves = link.is_resumable();
         *gate.link.lock().unwrap_or_else(PoisonError::into_inner) = link;
-        let known: Vec<Session> = gate.sessions().values().map(|known| known.session.clone()).collect();
-        // The gate may have confirmed on the lost link that it has all earlier pushes.
-        known.iter().for_each(Session::release_pushes);
+        let known = gate.known_sessions();
+        if !repeats_moves {
+            // The gate may have confirmed on the lost link that it has all earlier pushes.
+            known.iter().for_each(Session::release_pushes);
+        }
         let unconfirmed = known.iter().map(Session::id).collect();
         let router = Arc::new(router.for_shard());
         let starters = router.starters();
@@ -307,6 +340,9 @@ impl Handler {
         self.gate.app.stats.forwarded_in.add(1);
         self.gate.app.stats.forwarded_in_of_clients.add(u64::from(call.session != 0));
         self.unconfirmed.remove(&SessionId::of(call.session));
+        if call.route == FOLLOW {
+            return self.gate.answer(call.id, self.gate.follow(&call));
+        }
         self.runner.handle_call(call, &mut self.starters);
     }
 

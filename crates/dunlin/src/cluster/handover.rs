@@ -304,7 +304,7 @@ impl ClusterHost {
         session.app().hooks.moved(session, from.node_id());
         // It is repeated on the next link.
         from.send(Installed { session: id.get(), epoch }).ok();
-        if !from.is_up() {
+        if from.is_lost() {
             self.handle_previous_done(id, from.node_id(), true);
         }
     }
@@ -336,7 +336,7 @@ impl ClusterHost {
         entry.known_to.dedup();
     }
 
-    /// The link to another gate has ended: calls of sessions that came from there fail.
+    /// The link to another gate is lost: calls of sessions that came from there fail.
     pub(super) fn handle_previous_lost(&self, gate: NodeId) {
         let waits = |entry: &&Entry| entry.residence.waits_for(gate);
         let waiting: Vec<SessionId> = {
@@ -368,6 +368,8 @@ impl ClusterHost {
         };
         if is_lost {
             session.fail_elsewhere(&lost());
+            // Pushes of any node may have been on their way through that gate.
+            self.report_missed(&session, None);
         }
         let through = Some(gate).filter(|_| !is_lost);
         if is_here && self.rehome(id, None, through) {

@@ -1,16 +1,20 @@
-//! [`ClusterHost`]: this node among the others, and what it does with their messages.
+//! [`ClusterHost`]: this node among the others, and what it does with their messages. `host/gaps.rs`: what it does when messages are lost.
+
+mod gaps;
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
-use dunlin_cluster::frame::{Call, Frame, Outcome};
-use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Peer};
+use dunlin_cluster::bridge::is_bridged;
+use dunlin_cluster::frame::{Call, Frame, Outcome, Said};
+use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use futures_util::future::BoxFuture;
 
+pub(super) use self::gaps::notify;
 use super::app::Dispatch;
 use super::convert::{altered, ended};
 use super::copied_sessions::CopiedSessions;
@@ -19,7 +23,7 @@ use super::gate_link::{self, GateLink};
 use super::handover::Handovers;
 use super::keys::Keys;
 use super::operators;
-use super::rooms::{self, RoomNode};
+use super::rooms::{self, Leaves, RoomNode};
 use crate::app::Shared;
 use crate::error::Error;
 use crate::service::{RouteEntry, Router, service_name};
@@ -48,8 +52,11 @@ pub(crate) struct ClusterHost {
     pub(super) has_reached_all: AtomicBool,
     /// The directory of rooms. Unset while the node joins, and on a node without rooms.
     pub(super) rooms: OnceLock<Arc<RoomNode>>,
-    /// How long a node may be unreachable before its rooms count as lost.
-    pub(super) comeback: Duration,
+    pub(super) leaves: Leaves,
+    /// Time in which a new link may continue one that has ended.
+    comeback: Duration,
+    /// Whether this node has notified the gates that it stops.
+    is_parting: AtomicBool,
 }
 
 impl ClusterHost {
@@ -72,7 +79,9 @@ impl ClusterHost {
             routes: RwLock::default(),
             has_reached_all: AtomicBool::new(false),
             rooms: OnceLock::new(),
+            leaves: Leaves::default(),
             comeback,
+            is_parting: AtomicBool::new(false),
         })
     }
 
@@ -140,7 +149,10 @@ impl ClusterHost {
             }
             None => self.router.forwarded(name, forward::forward_fn(self), false),
         };
-        routes.insert(route.name().clone(), route.clone());
+        // Without a record it is unknown whether the service has rooms.
+        if record.is_some() {
+            routes.insert(route.name().clone(), route.clone());
+        }
         Some(route)
     }
 
@@ -180,8 +192,7 @@ impl ClusterHost {
     pub(super) fn end_remote_sessions(&self) {
         let gates: Vec<_> = self.gates().drain().collect();
         for (_, gate) in gates {
-            // Sessions that have moved away continue, so their end is not reported here.
-            gate.end_all(&CloseReason::GateLost, |id| !self.handovers.has_moved(id));
+            self.end_copies(&gate);
         }
     }
 
@@ -215,7 +226,7 @@ impl Host for ClusterHost {
         let node = NodeId(node);
         let gate = self.gates().remove(&node);
         if let Some(gate) = gate {
-            gate.end_all(&CloseReason::GateLost, |_| true);
+            self.end_copies(&gate);
         }
         if let Some(logins) = self.logins() {
             logins.handle_gate_lost(node);
@@ -223,8 +234,18 @@ impl Host for ClusterHost {
     }
 
     fn leave(&self, peer: &Peer) {
-        self.handle_loss(peer);
+        // A bridge reports no other loss.
+        if is_bridged(&peer.record()) {
+            self.handle_loss(peer, Loss::Sessions);
+        }
         self.copied.forget_node(peer.node_id());
+    }
+
+    fn lost(&self, peer: &Peer, loss: Loss) {
+        if loss != Loss::Frames {
+            drop(self.leaves.take(peer.node_id()));
+        }
+        self.handle_loss(peer, loss);
     }
 
     fn alive(&self, peer: &Peer) -> Vec<u64> {
@@ -233,6 +254,7 @@ impl Host for ClusterHost {
 
     fn linked(&self, peer: &Peer) {
         self.handle_linked(peer);
+        self.repeat_leaves(peer);
         // A node of another version may have other routes that name rooms.
         self.routes.write().unwrap_or_else(PoisonError::into_inner).clear();
         self.keys.handle_link(peer.node_id(), true);
@@ -245,8 +267,6 @@ impl Host for ClusterHost {
     }
 
     fn unlinked(&self, peer: &Peer) {
-        self.handle_previous_lost(peer.node_id());
-        self.watch_loss(peer);
         self.keys.handle_link(peer.node_id(), false);
         if let Some(rooms) = self.rooms.get() {
             rooms.handle_link(peer.node_id(), false);
@@ -261,7 +281,10 @@ impl Host for ClusterHost {
     }
 
     fn handle_peer_frame(&self, peer: &Arc<Peer>, frame: Frame) {
-        self.handle_frame_of(peer, frame);
+        match &frame.said {
+            Some(Said::Gap(gap)) => self.handle_gap(peer, gap),
+            _ => self.handle_frame_of(peer, frame),
+        }
     }
 }
 

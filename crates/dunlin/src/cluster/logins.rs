@@ -63,9 +63,9 @@ impl ClusterHost {
         }
     }
 
-    /// A session of this gate: one of which other nodes have copies, or that is logged in.
+    /// A session of this gate: one of which other nodes have copies, that is logged in, or that has just moved away, which the owner of its user may not know yet.
     pub(super) fn session(&self, id: SessionId) -> Option<Session> {
-        self.copied.get(id).or_else(|| self.logins()?.session(id))
+        self.copied.get(id).or_else(|| self.logins()?.session(id)).or_else(|| self.moved_session(id))
     }
 }
 

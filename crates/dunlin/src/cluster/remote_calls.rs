@@ -224,10 +224,14 @@ impl Runner {
     fn answer(&self, session: &Session, label: &Label, outcome: Outcome<Result<Reply>>) {
         let Label { entry, reply_to } = label;
         let result = outcome.into_result(entry.name(), reply_to.kind, self.gate.app(), || who(session));
-        if session.is_holding() {
+        // Held pushes wait for the ordered call that enters a room, or for a move of the session.
+        let is_ordered = !entry.is_concurrent();
+        if is_ordered && session.is_holding() {
             self.gate.send_entered(session, reply_to.id);
         }
         self.gate.answer(reply_to.id, result);
-        session.release_pushes();
+        if is_ordered {
+            session.release_pushes();
+        }
     }
 }

@@ -4,7 +4,7 @@
 //! - `rooms/lists.rs`: lists of rooms. `rooms/lease.rs`: when strict rooms may run.
 //! - `rooms/calls.rs`: sends calls to the nodes that have their rooms.
 //! - `rooms/moves.rs`: moves rooms to other nodes. `rooms/follow.rs`: their members follow them.
-//! - `rooms/stays.rs`: the rooms of a gate's sessions on other nodes, and what happens when such a node is lost.
+//! - `rooms/stays.rs`: the rooms of a gate's sessions on other nodes. `rooms/leaves.rs`: how a gate removes a session from such a room.
 //!
 //! The host of a room knows its members. The gate of a member knows the address of the room: the host sends it with the answer to the call that
 //! has entered, and revokes it when the session has left. So calls of members go straight to the host.
@@ -13,6 +13,7 @@ mod calls;
 mod follow;
 mod frames;
 mod lease;
+mod leaves;
 mod lists;
 mod moves;
 mod node;
@@ -21,17 +22,15 @@ mod stays;
 use std::sync::Arc;
 
 pub(super) use self::calls::{TakesAddress, distribute, forward_fn};
-use self::follow::{FOLLOW, follow};
+pub(super) use self::follow::FOLLOW;
+pub(super) use self::leaves::Leaves;
+use self::leaves::{LEAVE, leave};
 pub(super) use self::node::RoomNode;
-use self::stays::{LEAVE, leave};
+pub(super) use self::stays::lose_rooms;
 use crate::service::codegen::route_fn;
 use crate::service::{RouteEntry, Router};
 
-/// The routes with which gates change the rooms of their sessions on this node.
+/// The route with which gates remove their sessions from rooms of this node.
 pub(super) fn built_in_route(router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
-    match route {
-        LEAVE => Some(router.built_in(LEAVE, route_fn(leave))),
-        FOLLOW => Some(router.built_in(FOLLOW, route_fn(follow))),
-        _ => None,
-    }
+    (route == LEAVE).then(|| router.built_in(LEAVE, route_fn(leave)))
 }

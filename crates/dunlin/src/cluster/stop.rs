@@ -71,6 +71,7 @@ impl ClusterHost {
             );
             self.router.parts().losses.count(|losses| losses.calls += calls);
         }
+        self.part(deadline).await;
         links.stop().await;
         self.end_remote_sessions();
     }

@@ -58,7 +58,7 @@ impl ClusterHost {
         let uid: Arc<str> = request.uid.as_str().into();
         loop {
             match logins.locate(&uid) {
-                Located::Here(places) => return self.reach_all(app, logins, &places, request),
+                Located::Here(places) => return self.reach_all(app, &places, request),
                 Located::At(node) => {
                     if let Some(result) = self.ask_owner(node, request, deadline).await? {
                         return Ok(result);
@@ -101,19 +101,13 @@ impl ClusterHost {
         let app = self.app.upgrade().ok_or_else(|| Error::unavailable("the node is stopping"))?;
         let request = ToUser::decode(body).map_err(|error| Error::bad_request(error.to_string()))?;
         let result = match logins.locate(&request.uid.as_str().into()) {
-            Located::Here(places) => self.reach_all(&app, logins, &places, &request)?,
+            Located::Here(places) => self.reach_all(&app, &places, &request)?,
             Located::At(_) | Located::Nowhere => ToUserResult::default(),
         };
         Ok(Reply::raw(result.encode_to_vec()))
     }
 
-    fn reach_all(
-        &self,
-        app: &Shared,
-        logins: &LoginDirectory,
-        places: &[Place],
-        request: &ToUser,
-    ) -> Result<ToUserResult> {
+    fn reach_all(&self, app: &Shared, places: &[Place], request: &ToUser) -> Result<ToUserResult> {
         let mut by_gate: BTreeMap<NodeId, Vec<SessionId>> = BTreeMap::new();
         for Place { gate, session } in places {
             by_gate.entry(*gate).or_default().push(*session);
@@ -121,7 +115,7 @@ impl ClusterHost {
         let mut refused = 0;
         for (gate, sessions) in by_gate {
             refused += if gate == self.id() {
-                let sessions: Vec<Session> = sessions.iter().filter_map(|id| logins.session(*id)).collect();
+                let sessions: Vec<Session> = sessions.iter().filter_map(|id| self.session(*id)).collect();
                 reach_here(app, &sessions, request)?
             } else {
                 self.reach_gate(gate, &sessions, request)

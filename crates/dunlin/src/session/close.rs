@@ -35,8 +35,10 @@ pub enum CloseReason {
     },
     /// The server is stopping.
     Shutdown,
-    /// The gate of the client has left the cluster.
+    /// The gate of the client has left the cluster, or its link to this node was lost for longer than `Timing::comeback`.
     GateLost,
+    /// This node stops, and ends its copy of a session of another gate. The session continues there.
+    BackendStopped,
     /// The user has logged in with another session ([`App::logins`](crate::App::logins)).
     Replaced,
     /// The login has expired ([`Session::expires_at`](crate::Session::expires_at)).
@@ -48,7 +50,7 @@ impl CloseReason {
     pub(crate) fn websocket_code(&self) -> u16 {
         match self {
             Self::ByClient | Self::ByServer => 1000,
-            Self::Shutdown | Self::GateLost => 1001,
+            Self::Shutdown | Self::GateLost | Self::BackendStopped => 1001,
             Self::Protocol { .. } => 1002,
             Self::Kicked { .. }
             | Self::TooSlow
@@ -76,6 +78,9 @@ impl fmt::Display for CloseReason {
             Self::Protocol { fault } => write!(f, "protocol violation: {fault}"),
             Self::Shutdown => f.write_str("the server is stopping"),
             Self::GateLost => f.write_str("the gate of the client has left the cluster"),
+            Self::BackendStopped => {
+                f.write_str("this node is stopping, and the session continues on its gate")
+            }
             Self::Replaced => f.write_str("logged in elsewhere"),
             Self::Expired => f.write_str("the login has expired"),
         }

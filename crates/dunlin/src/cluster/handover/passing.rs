@@ -2,12 +2,14 @@
 //!
 //! Until then they send through the previous gate. Each one then holds its pushes back, and sends a confirmation the old way; when that arrives, so have its
 //! earlier pushes. The new gate does the same with its own pushes if it has answered calls of the session before: they take a *detour* through the previous gate.
+//!
+//! Invariant: a node whose confirmation is missing sends its next push only after the client was notified of a gap.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Installed, Late, Rehome};
+use dunlin_cluster::frame::{Gap, Installed, Late, Rehome};
+use dunlin_cluster::{Loss, Peer};
 use dunlin_handover::limits::PASS_TIMEOUT;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
@@ -22,8 +24,21 @@ use crate::session::{Home, RemoteGate as _, Session, SessionId};
 /// Interval between two checks whether pushes still pass through a stopping gate.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
+/// How long a session waits for the confirmations. Links with the default times have delivered their frames by then, or are lost; with a shorter wait, old
+/// pushes could arrive behind the notice of the gap.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
+
 /// A gate that had the session.
 impl ClusterHost {
+    /// A session that has moved to another gate.
+    pub(in crate::cluster) fn moved_session(&self, id: SessionId) -> Option<Session> {
+        let sessions = self.handovers.sessions();
+        sessions
+            .get(&id)
+            .filter(|entry| entry.residence.moved_to().is_some())
+            .map(|entry| entry.session.clone())
+    }
+
     /// Waits until no node sends pushes through this gate any more, for [`PASS_TIMEOUT`] at most. They would be lost with its links.
     pub(crate) async fn pushes_passed(&self, deadline: Instant) {
         let is_in_use = || self.handovers.sessions().values().any(Entry::is_passed_through);
@@ -65,7 +80,7 @@ impl ClusterHost {
             let Some(entry) = sessions.get_mut(&id) else { return };
             if let Some(peer) = self.links().and_then(|links| links.peer(node)) {
                 let epoch = entry.residence.installed_since();
-                // A new link has the same effect.
+                // It is repeated on the next link.
                 peer.send(Rehome { session: id.get(), epoch, ..Rehome::default() }).ok();
             }
             if node == self.id() && entry.residence.awaited_nodes().contains(&node) {
@@ -82,20 +97,91 @@ impl ClusterHost {
     pub(super) fn limit_passing(&self, id: SessionId) {
         let app = self.app.upgrade();
         let Some(cluster) = app.and_then(|app| app.cluster.get().map(Arc::downgrade)) else { return };
+        let epoch = self.handovers.sessions().get(&id).map(|entry| entry.residence.installed_since());
         tokio::spawn(async move {
-            sleep(PASS_TIMEOUT).await;
+            sleep(CONFIRM_TIMEOUT).await;
             let Some(cluster) = cluster.upgrade() else { return };
             let awaited = {
                 let sessions = cluster.handovers.sessions();
-                sessions.get(&id).map(|entry| entry.residence.awaited_nodes().to_vec())
+                let entry =
+                    sessions.get(&id).filter(|entry| Some(entry.residence.installed_since()) == epoch);
+                entry.map(|entry| entry.residence.awaited_nodes().to_vec())
             };
-            awaited.into_iter().flatten().for_each(|node| cluster.end_passing(id, node));
+            awaited.into_iter().flatten().for_each(|node| cluster.give_up_passing(id, node));
         });
+    }
+
+    /// The session, unless it has moved on.
+    fn session_here(&self, id: SessionId) -> Option<Session> {
+        let sessions = self.handovers.sessions();
+        sessions
+            .get(&id)
+            .filter(|entry| entry.residence.moved_to().is_none())
+            .map(|entry| entry.session.clone())
+    }
+
+    fn give_up_passing(&self, id: SessionId, node: NodeId) {
+        if let Some(session) = self.session_here(id) {
+            self.report_missed(&session, Some(node));
+        }
+        self.end_passing(id, node);
+    }
+
+    /// The link to a node is lost: sessions stop waiting for confirmations from it, and for those that had to come through it.
+    pub(in crate::cluster) fn interrupt_passing(&self, lost: NodeId, loss: Loss) {
+        let mut waits = Vec::new();
+        for (id, entry) in self.handovers.sessions().iter() {
+            // The confirmation of a node that has stopped in order is still on its way.
+            let is_missing = |node: &&NodeId| {
+                entry.before.last() == Some(&lost) || (**node == lost && loss != Loss::Stopped)
+            };
+            waits.extend(entry.residence.awaited_nodes().iter().filter(is_missing).map(|node| (*id, *node)));
+        }
+        for (id, node) in waits {
+            if node == lost {
+                // The session had a copy there, so it was notified.
+                self.end_passing(id, node);
+            } else {
+                self.give_up_passing(id, node);
+            }
+        }
+    }
+
+    /// The sessions that have moved here, and of which a lost node has a copy without knowing that.
+    pub(in crate::cluster) fn unannounced_moves(&self, node: NodeId, loss: Loss) -> Vec<Session> {
+        let mut sessions = Vec::new();
+        for entry in self.handovers.sessions().values_mut().filter(|entry| entry.known_to.contains(&node)) {
+            if loss == Loss::Stopped {
+                entry.known_to.retain(|known| *known != node);
+            }
+            sessions.extend(entry.residence.is_settled().then(|| entry.session.clone()));
+        }
+        sessions
     }
 
     /// Informs nodes with copies of a session that it is here: all of them, or `only` one whose link has begun. Returns whether to wait for their confirmations,
     /// which come `through` the previous gate.
     pub(super) fn rehome(&self, id: SessionId, only: Option<NodeId>, through: Option<NodeId>) -> bool {
+        let (Some(session), Some(links)) = (self.session_here(id), self.links()) else { return false };
+        let nodes = links.nodes();
+        // Earlier gates without services have no pushes for the session.
+        let may_push = |node: NodeId| nodes.get(node).is_none_or(|node| !node.services.is_empty());
+        if only.is_some_and(may_push) {
+            // Its pushes may overtake those that it has sent through the previous gate.
+            self.report_missed(&session, only);
+        }
+        let waits = self.send_rehomes(id, only, through);
+        let unreached = self.handovers.sessions().get(&id).map(|entry| entry.known_to.clone());
+        for node in unreached.into_iter().flatten().filter(|node| only.is_none() && may_push(*node)) {
+            // A node whose link may still return is handled when that is decided.
+            if links.peer(node).is_none_or(|peer| peer.is_lost()) {
+                self.report_state_lost(std::slice::from_ref(&session), node, nodes.get(node));
+            }
+        }
+        waits
+    }
+
+    fn send_rehomes(&self, id: SessionId, only: Option<NodeId>, through: Option<NodeId>) -> bool {
         let Some(links) = self.links() else { return false };
         let nodes = links.nodes();
         let is_in_order =
@@ -145,6 +231,14 @@ impl ClusterHost {
             let (session, epoch) = (entry.session.id().get(), entry.residence.installed_since());
             peer.send(Installed { session, epoch }).ok();
         }
+        for entry in self.handovers.sessions().values().filter(|entry| entry.residence.is_settled()) {
+            let Entry { session, residence, .. } = entry;
+            if session.with_copies(|copies| copies.peers().any(|peer| peer.node_id() == node)) == Some(true) {
+                let (epoch, waits) = (residence.installed_since(), residence.awaited_nodes().contains(&node));
+                let client = Some(session.description());
+                peer.send(Rehome { session: session.id().get(), epoch, client, waits }).ok();
+            }
+        }
         let is_missing = |entry: &&Entry| entry.known_to.contains(&node) && entry.residence.is_settled();
         let missing: Vec<SessionId> = {
             let sessions = self.handovers.sessions();
@@ -155,11 +249,15 @@ impl ClusterHost {
         }
     }
 
-    /// Holds back the pushes of this node that take a detour, and sends a confirmation behind the earlier ones. Returns whether it was sent.
+    /// Holds back the pushes of this node that take a detour, and sends a confirmation behind the earlier ones. Returns whether there is a detour.
     fn confirm_detour(&self, session: &Session) -> bool {
-        let Some(gate) = session.detour().and_then(|gate| self.gate(gate.node())) else { return false };
+        let Some(detour) = session.detour() else { return false };
         session.hold_pushes();
-        gate.send(Late { session: session.id().get(), passed_by: self.id().0, ..Late::default() }).is_ok()
+        if let Some(gate) = self.gate(detour.node()) {
+            // Without it the session's wait ends with a gap.
+            gate.send(Late { session: session.id().get(), passed_by: self.id().0, ..Late::default() }).ok();
+        }
+        true
     }
 }
 
@@ -172,6 +270,7 @@ impl ClusterHost {
         let holder = self.remote_copy(id).and_then(|session| Some((self.gate(session.gate()?)?, session)));
         let Some((holder, session)) = holder else {
             gate.add_unknown_session(id, rehome);
+            gate.send_state_lost([id]);
             if rehome.waits {
                 // If the link has ended, the gate stops waiting.
                 gate.send(passed).ok();
@@ -179,9 +278,12 @@ impl ClusterHost {
             return;
         };
         if holder.node() == gate.node() {
+            let is_new = gate.note_move(id, rehome.epoch);
             if rehome.waits {
-                // The first call came from the new gate, so nothing was sent through the one before.
-                gate.send(passed).ok();
+                // If the first call came from the new gate, nothing was sent through the one before. Otherwise the gate repeats its message on a new link.
+                if is_new {
+                    gate.send(passed).ok();
+                }
                 return;
             }
             // The gate has everything that was sent through the one before.
@@ -194,6 +296,7 @@ impl ClusterHost {
         session.move_home(Home::Gate(gate.clone()), ClientAbilities::default());
         gate.add_moved_session(session.clone(), known);
         if rehome.waits && holder.send(passed.clone()).is_err() {
+            gate.send(Gap { sessions: vec![rehome.session], ..Gap::default() }).ok();
             gate.send(passed).ok();
         }
         if let Some(client) = &rehome.client {

@@ -201,7 +201,7 @@ async fn pushes_and_answers_do_not_overtake_a_push_that_is_on_its_way_to_the_old
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_does_not_wait_long_for_pushes_through_its_old_gate() {
+async fn a_session_stops_waiting_for_pushes_through_its_old_gate_and_is_notified() {
     let (cluster, kept) = two_gates().await;
     let mut player = Player::connect(cluster.node("one")).await;
     player.request("Keep.me", "hi").await;
@@ -212,8 +212,9 @@ async fn a_session_does_not_wait_long_for_pushes_through_its_old_gate() {
     session.push_raw("onNote", "held").unwrap();
     let asked = Instant::now();
     player.ask("Keep.me", "hi");
+    assert_eq!(player.push().await, r#"{"reason":"link"}"#);
     assert_eq!([player.push().await, player.answer().await], ["held", "hi"]);
-    assert!(asked.elapsed() < Duration::from_secs(1), "{:?}", asked.elapsed());
+    assert!(asked.elapsed() < Duration::from_secs(4), "{:?}", asked.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

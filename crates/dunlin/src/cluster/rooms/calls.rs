@@ -101,8 +101,8 @@ impl ClusterHost {
 
     /// Sends a call of a session to a node, and waits for the answer.
     async fn call_host(&self, call: &Call, node: NodeId) -> Result<Reply> {
-        let peer = self.reached(node)?;
         let session = call.session();
+        let peer = self.reached_by(session, node)?;
         if let Home::Gate(_) = &*session.home() {
             let labels = [("service", service_name(call.route()).to_owned())];
             metrics::counter!("dunlin_room_calls_relayed_total", &labels).increment(1);
@@ -153,9 +153,21 @@ impl ClusterHost {
         is_own || first().unwrap_or_default()
     }
 
-    pub(super) fn reached(&self, node: NodeId) -> Result<Arc<Peer>> {
+    fn reached(&self, node: NodeId) -> Result<Arc<Peer>> {
         let peer = self.links().and_then(|links| links.peer(node));
         peer.filter(|peer| peer.is_up()).ok_or_else(room_refusal::lost)
+    }
+
+    /// Like [`reached`](Self::reached), for the calls of a session.
+    pub(super) fn reached_by(&self, session: &Session, node: NodeId) -> Result<Arc<Peer>> {
+        self.peer_of(session, node).filter(|peer| peer.is_up()).ok_or_else(room_refusal::lost)
+    }
+
+    /// A node for the calls of a session. One whose record has expired keeps the sessions that it has, until it is back or its link ends.
+    pub(super) fn peer_of(&self, session: &Session, node: NodeId) -> Option<Arc<Peer>> {
+        let holder =
+            || session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
+        self.links()?.peer(node).or_else(|| holder()?)
     }
 
     /// Any node that has the service of a call.

@@ -1,20 +1,24 @@
 //! Members follow their room when it moves to another node.
 //!
 //! The host sends the next address to the gate of each member, after all pushes of the room. The gate calls [`FOLLOW`] on the next host, which makes the
-//! session a member there. Later calls of the session arrive behind that one.
+//! session a member there. It runs at once, ahead of the session's other calls on that node: the room waits for its members only briefly, and those calls
+//! may wait for the room. Later calls of the session arrive behind it.
 
-use dunlin_cluster::frame::{RoomState, StayState};
+use std::sync::Arc;
+
+use dunlin_cluster::frame::{self, RoomState, StayState};
 
 use super::frames::{call_body, named_room, token_bytes};
 use super::stays::{lose_rooms, state_of};
+use crate::cluster::gate_link::GateLink;
 use crate::cluster::{ClusterHost, convert};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::service::codegen::route_fn;
-use crate::service::{Call, CallKind, RemoteRoom, Reply, Room, Stay, room_refusal};
-use crate::session::Session;
+use crate::service::{Call, CallKind, RemoteRoom, Reply, Room, Stay, room_refusal, with_session_rooms};
+use crate::session::{RemoteGate as _, Session, SessionId};
 
 /// Route of the call with which a session follows its room.
-pub(super) const FOLLOW: &str = "$room.follow";
+pub(in crate::cluster) const FOLLOW: &str = "$room.follow";
 
 impl ClusterHost {
     /// Lets a member of a room of this node follow it to the next one.
@@ -43,9 +47,10 @@ impl ClusterHost {
             }
             return;
         }
-        let entry = self.router.built_in(FOLLOW, route_fn(follow));
+        // The entry only names the route.
+        let entry = self.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
         let call = Call::new(session.clone(), entry, CallKind::Request, call_body(next));
-        let sent = self.reached(next.host).and_then(|peer| self.send(&call, &peer, true));
+        let sent = self.reached_by(session, next.host).and_then(|peer| self.send(&call, &peer, true));
         let Ok(Ok(answering)) = sent else { return lose_room(session, next) };
         let (session, next, hold) = (session.clone(), next.clone(), Self::hold_rooms(session));
         tokio::spawn(async move {
@@ -68,11 +73,27 @@ fn enter_again(session: &Session, room: &RemoteRoom) -> Result<()> {
     service.ok_or_else(room_refusal::no_room)?.follow(&room.key, room.token, session)
 }
 
-/// Answers [`FOLLOW`].
-pub(super) async fn follow(call: Call) -> Result<Reply> {
-    let id = named_room(&call)?;
-    let host = call.session().app().cluster.get().map(|cluster| cluster.id()).unwrap_or_default();
-    let room = RemoteRoom { service: id.key.service, key: id.key.key, token: id.token, host };
-    enter_again(call.session(), &room)?;
-    Ok(Reply::empty())
+impl GateLink {
+    /// Answers [`FOLLOW`]. Layers of the application do not see it, because they could delay or refuse it.
+    pub(in crate::cluster) fn follow(self: &Arc<Self>, call: &frame::Call) -> Result<Reply> {
+        let (id, session) = (named_room(&call.body)?, SessionId::of(call.session));
+        if session == SessionId::NONE {
+            return Err(Error::bad_request("only sessions follow rooms"));
+        }
+        self.set_takes_address();
+        let session = self.session(session, call.client.as_ref());
+        let host = self.app().cluster.get().map(|cluster| cluster.id()).unwrap_or_default();
+        let room = RemoteRoom { service: id.key.service, key: id.key.key, token: id.token, host };
+        // The gate will learn of that room, and the session would leave it by following this one.
+        let is_other = |stay: &Stay| match stay {
+            Stay::Here(other) => *other.service() == room.service && !other.keeps_others(),
+            Stay::Away(_) => false,
+        };
+        if session.is_outdated()
+            || with_session_rooms(&session, |rooms| rooms.all().any(is_other)) == Some(true)
+        {
+            return Err(Error::conflict("the session has entered another room, or was replaced"));
+        }
+        enter_again(&session, &room).map(|()| Reply::empty())
+    }
 }

@@ -10,7 +10,7 @@ use dunlin_ids::NodeId;
 use prost::Message as _;
 
 use crate::error::{Error, Result};
-use crate::service::{Call, RemoteRoom};
+use crate::service::RemoteRoom;
 
 /// The token in a frame; `None` if it is malformed.
 pub(super) fn token_of(bytes: &[u8]) -> Option<RoomToken> {
@@ -45,9 +45,9 @@ pub(super) fn call_body(room: &RemoteRoom) -> Bytes {
 }
 
 /// The room that a call between nodes names.
-pub(super) fn named_room(call: &Call) -> Result<RoomId> {
+pub(super) fn named_room(body: &Bytes) -> Result<RoomId> {
     let frame::Open { service, key, token } =
-        frame::Open::decode(call.body().clone()).map_err(|error| Error::bad_request(error.to_string()))?;
+        frame::Open::decode(body.clone()).map_err(|error| Error::bad_request(error.to_string()))?;
     id_of(&service, &key, &token).ok_or_else(|| Error::bad_request("malformed token of a room"))
 }
 

@@ -3,21 +3,16 @@
 use std::sync::Arc;
 
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{self, RoomState, StayState};
-use dunlin_directory::{RoomId, RoomKey};
+use dunlin_cluster::frame::{RoomState, StayState};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
-use tokio::time::sleep;
 
-use super::frames::{call_body, named_room, token_bytes, token_of};
+use super::frames::{token_bytes, token_of};
 use crate::cluster::ClusterHost;
 use crate::cluster::gate_link::GateLink;
-use crate::error::Result;
-use crate::service::{Call, EnteredRoom, RemoteRoom, Reply, Room, RoomLost, Stay, with_session_rooms};
+use crate::cluster::host::notify;
+use crate::service::{EnteredRoom, RemoteRoom, Room, RoomLost, Stay, with_session_rooms};
 use crate::session::{RemoteGate as _, Session, SessionId};
-
-/// Route of the call with which a gate removes a session from a room. As a call it keeps its place among those of the session.
-pub(super) const LEAVE: &str = "$room.leave";
 
 /// On the host of a room.
 impl GateLink {
@@ -75,26 +70,18 @@ impl ClusterHost {
 }
 
 /// Removes a session of this gate from rooms of other nodes that are lost, and notifies it.
-pub(super) fn lose_rooms(session: &Session, is_lost: impl Fn(&Stay) -> bool) {
+pub(in crate::cluster) fn lose_rooms(session: &Session, is_lost: impl Fn(&Stay) -> bool) {
     let stays = with_session_rooms(session, |rooms| rooms.leave_where(is_lost));
     for stay in stays.into_iter().flatten() {
-        if let Stay::Away(room) = stay {
-            // A client that cannot be notified is disconnected.
-            session.push(&RoomLost::new(&room.service, &room.key)).ok();
-        }
+        notify(session, &lost_event(&stay));
     }
 }
 
-/// Answers [`LEAVE`].
-pub(super) async fn leave(call: Call) -> Result<Reply> {
-    let RoomId { key: RoomKey { service, key, .. }, token } = named_room(&call)?;
-    let is_meant = |stay: &Stay| match stay {
-        Stay::Here(room) => *room.service() == service && *room.key() == *key && room.token() == token,
-        Stay::Away(_) => false,
-    };
-    let left = with_session_rooms(call.session(), |rooms| rooms.leave_where(is_meant));
-    left.iter().flatten().for_each(|stay| stay.leave(call.session()));
-    Ok(Reply::empty())
+fn lost_event(stay: &Stay) -> RoomLost {
+    match stay {
+        Stay::Here(room) => RoomLost::new(room.service(), room.key()),
+        Stay::Away(room) => RoomLost::new(&room.service, &room.key),
+    }
 }
 
 /// On the gate of a session.
@@ -140,7 +127,7 @@ impl ClusterHost {
     }
 
     /// The gate that routes the calls of a session which has left this one. Sessions of an earlier version's gate do not move; this node has their rooms.
-    fn gate_after_move(&self, session: &Session) -> Option<Arc<GateLink>> {
+    pub(in crate::cluster) fn gate_after_move(&self, session: &Session) -> Option<Arc<GateLink>> {
         let gate = session.gate().filter(|_| !self.routes_calls_of(session))?;
         self.gate(gate).filter(|gate| gate.can(NodeRecord::MOVE))
     }
@@ -162,9 +149,15 @@ impl ClusterHost {
             Ok(StayState::Here) => {
                 let before =
                     with_session_rooms(&session, |rooms| rooms.enter(&service, stay, state.keeps_others));
-                // The host removes the session from its own rooms.
-                if let Some(before) = before.flatten().filter(|stay| stay.host() != Some(host)) {
-                    before.leave(&session);
+                if let Some(before) = before.flatten() {
+                    if state.call != 0 && !peer.awaits(state.call) {
+                        // The client got an error for its call, so it counts on the previous room.
+                        notify(&session, &lost_event(&before));
+                    }
+                    // The host removes the session from its own rooms.
+                    if before.host() != Some(host) {
+                        before.leave(&session);
+                    }
                 }
                 hold_until_answered(&session, peer, state);
             }
@@ -189,68 +182,6 @@ impl ClusterHost {
             }
             // A state of a later version.
             Err(_) => {}
-        }
-    }
-
-    /// Removes a session of this gate from a room of another node.
-    pub(crate) fn leave_room(&self, session: &Session, room: &RemoteRoom) {
-        if self.takes_address(session) {
-            // The gate of the session does so. This node had the room before it has moved.
-            return;
-        }
-        let call = frame::Call {
-            session: session.id().get(),
-            route: LEAVE.to_owned(),
-            body: call_body(room),
-            timeout_ms: u32::try_from(session.app().gate.request_timeout.as_millis()).unwrap_or(u32::MAX),
-            is_notify: true,
-            ..frame::Call::default()
-        };
-        if let Some(peer) = self.links().and_then(|links| links.peer(room.host)) {
-            // A node that is not reached ends its copy of the session.
-            peer.send(call).ok();
-        }
-    }
-
-    /// The link to a node has ended. If it does not come back in time, what the node had for the sessions of this gate is lost.
-    pub(in crate::cluster) fn watch_loss(&self, peer: &Peer) {
-        let Some(app) = self.app.upgrade() else { return };
-        let peer = self.links().and_then(|links| links.peer(peer.node_id()));
-        let Some((cluster, peer)) = app.cluster.get().zip(peer) else { return };
-        let (cluster, links, comeback) = (Arc::downgrade(cluster), peer.links(), self.comeback);
-        tokio::spawn(async move {
-            sleep(comeback).await;
-            if let Some(cluster) = cluster.upgrade()
-                && peer.links() == links
-            {
-                cluster.handle_loss(&peer);
-            }
-        });
-    }
-
-    /// Notifies the sessions of this gate that were in rooms of a lost node, and the application of those that have used its other services.
-    pub(in crate::cluster) fn handle_loss(&self, peer: &Peer) {
-        let Some(app) = self.app.upgrade() else { return };
-        let (node, record) = (peer.node_id(), peer.record());
-        if record.rooms.is_empty() && app.hooks.on_lost.is_empty() {
-            return;
-        }
-        let sessions: Vec<SessionId> = self.copied.known_to(node).into_iter().map(SessionId::of).collect();
-        let mut lost = Vec::new();
-        let sessions = self.copied.get_all(&sessions).into_iter();
-        for session in sessions.filter(|session| self.gate_after_move(session).is_none()) {
-            lose_rooms(&session, |stay| stay.host() == Some(node));
-            if !app.hooks.on_lost.is_empty() {
-                let services = session.unbind_node(node).into_iter();
-                let others = services.filter(|service| record.room_service(service).is_none());
-                lost.extend(others.map(|service| (session.clone(), service)));
-            }
-        }
-        if !lost.is_empty() {
-            // In a task, because the caller may hold locks.
-            tokio::spawn(async move {
-                lost.iter().for_each(|(session, service)| app.hooks.lost(session, service));
-            });
         }
     }
 }

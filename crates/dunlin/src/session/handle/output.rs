@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::detached::Resumable;
 use super::{Home, Session, SessionClosed};
+use crate::event::SessionGap;
 use crate::session::outbox::{Outbox, Queued, Refused};
 use crate::session::outgoing::{Outgoing, PushContent, PushError};
 use crate::session::{CloseReason, Pushed, RemoteGate, SendQueue};
@@ -215,7 +216,14 @@ impl Session {
         }
         let mut out = self.out();
         let held = &mut out.rare.as_mut()?.held.as_mut()?.contents;
-        if held.len() >= self.app().gate.send_queue.packets_max as usize {
+        let len_max = self.app().gate.send_queue.packets_max as usize;
+        if held.len() == len_max
+            && let Ok(gap) = Outgoing::event(self.app(), &SessionGap::counted(SessionGap::LINK))
+        {
+            // In the place of this push, and of all others until the release.
+            held.push(gap.content().to_owned());
+        }
+        if held.len() >= len_max {
             return Some(Err(PushError::QueueFull { disconnecting: false }));
         }
         held.push(outgoing.content().to_owned());
@@ -235,7 +243,7 @@ impl Session {
         while let Some(contents) = self.take_held() {
             for content in contents {
                 let mut outgoing = Outgoing::new(self.app(), content);
-                // A gate that is not reached has lost the earlier pushes, too.
+                // The gate notifies the client of a push that the link refuses.
                 match &*self.home() {
                     Home::Gate(gate) => drop(outgoing.send_to_gate(&**gate, self)),
                     Home::Shard { .. } | Home::NoClient(_) => drop(self.send(&mut outgoing)),

@@ -1,5 +1,8 @@
 //! What happens to calls when nodes die, freeze, or stop.
 
+mod gaps;
+mod listener;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,0 +1,209 @@
+//! A client has missed nothing of other nodes, or it is notified.
+//!
+//! Links deliver each push once and in order, also when they break and return. Whatever they cannot deliver ends here, at the gate, in its place among the
+//! pushes of the node: a loss of the link ([`ClusterHost::handle_loss`]), a [`Gap`] from the node, or a move between gates that was interrupted
+//! (`handover/passing.rs`). The client gets `$room.lost` for its rooms on that node, and then `$session.gap`. Both are ordinary pushes, so they wait for a client
+//! that is away, and follow a session to its next gate.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use dunlin_cluster::frame::Gap;
+use dunlin_cluster::{Loss, Peer};
+use dunlin_directory::Located;
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::{NodeRecord, NodeState};
+use futures_util::future::join_all;
+use tokio::time::{Instant, timeout_at};
+
+use super::ClusterHost;
+use crate::cluster::gate_link::GateLink;
+use crate::cluster::rooms::lose_rooms;
+use crate::event::{Event, SessionGap};
+use crate::service::RoomLost;
+use crate::session::{CloseReason, Outgoing, RemoteGate as _, Session, SessionId};
+
+/// Shortest time for which a stopping node waits until the gates have its last pushes, even after its deadline. They need one round trip.
+const PARTING_TIME_MIN: Duration = Duration::from_millis(250);
+
+/// Pushes a notice. It takes no detour through the session's previous gate, which may be the cause.
+pub(in crate::cluster) fn notify(session: &Session, event: &impl Event) {
+    if let Ok(outgoing) = Outgoing::event(session.app(), event) {
+        // A client whose queue is full is disconnected, or learns of dropped pushes when it returns.
+        session.send(&mut Outgoing::relayed(session.app(), outgoing.content().clone())).ok();
+    }
+}
+
+/// On the gate of a session.
+impl ClusterHost {
+    /// Notifies a session that pushes of a node may be missing, or those of any node. It stays a member of its rooms.
+    pub(in crate::cluster) fn report_missed(&self, session: &Session, node: Option<NodeId>) {
+        let _hold = Self::hold_rooms(session);
+        if !self.pass_gap_on(session, node.unwrap_or_else(|| self.id()), false) {
+            let rooms = self.rooms_of(session).into_iter();
+            for room in rooms.filter(|room| node.is_none_or(|node| node.0 == room.from)) {
+                notify(session, &RoomLost::new(&room.service, &room.key));
+            }
+            notify(session, &SessionGap::counted(SessionGap::LINK));
+        }
+    }
+
+    /// Notifies sessions that a node has ended its copies of them, and removes them from its rooms.
+    pub(in crate::cluster) fn report_state_lost(
+        &self,
+        sessions: &[Session],
+        node: NodeId,
+        record: Option<&NodeRecord>,
+    ) {
+        let mut here = Vec::new();
+        for session in sessions {
+            let _hold = Self::hold_rooms(session);
+            if !self.pass_gap_on(session, node, true) {
+                lose_rooms(session, |stay| stay.host() == Some(node));
+                notify(session, &SessionGap::counted(SessionGap::STATE));
+                here.push(session.clone());
+            }
+        }
+        self.run_lost_hooks(&here, node, record);
+    }
+
+    /// Sends a gap to the gate to which a session has moved. Returns `false` if this gate still has the session's rooms.
+    fn pass_gap_on(&self, session: &Session, from: NodeId, is_state_lost: bool) -> bool {
+        let Some(gate) = self.gate_after_move(session) else { return false };
+        // A gate that loses this link notifies the session for that reason.
+        gate.send(Gap { sessions: vec![session.id().get()], is_state_lost, from: from.0 }).ok();
+        true
+    }
+
+    /// Runs the hooks of [`App::on_lost`](crate::App::on_lost) for the services without rooms that a node has answered.
+    fn run_lost_hooks(&self, sessions: &[Session], node: NodeId, record: Option<&NodeRecord>) {
+        let Some(app) = self.app.upgrade().filter(|app| !app.hooks.on_lost.is_empty()) else { return };
+        let has_rooms = |service: &str| {
+            record.map_or_else(|| self.has_rooms(service), |record| record.room_service(service).is_some())
+        };
+        let mut lost = Vec::new();
+        for session in sessions {
+            let others = session.unbind_node(node).into_iter().filter(|service| !has_rooms(service));
+            lost.extend(others.map(|service| (session.clone(), service)));
+        }
+        if !lost.is_empty() {
+            // In a task, so that the hooks do not delay the link.
+            tokio::spawn(async move {
+                lost.iter().for_each(|(session, service)| app.hooks.lost(session, service));
+            });
+        }
+    }
+
+    pub(super) fn handle_gap(&self, peer: &Peer, gap: &Gap) {
+        let node = if gap.from == 0 { peer.node_id() } else { NodeId(gap.from) };
+        let sessions: Vec<Session> =
+            gap.sessions.iter().filter_map(|id| self.session(SessionId::of(*id))).collect();
+        if gap.is_state_lost {
+            return self.report_state_lost(&sessions, node, self.nodes().get(node));
+        }
+        for session in &sessions {
+            self.report_missed(session, Some(node));
+        }
+    }
+
+    /// No link continues the last one to a node.
+    pub(super) fn handle_loss(&self, peer: &Peer, loss: Loss) {
+        let (node, record) = (peer.node_id(), peer.record());
+        self.handle_previous_lost(node);
+        let ids: Vec<SessionId> = self.copied.known_to(node).into_iter().map(SessionId::of).collect();
+        let mut sessions = self.copied.get_all(&ids);
+        // Their next gates have links of their own to the node.
+        sessions.retain(|session| self.gate_after_move(session).is_none());
+        sessions.extend(self.unannounced_moves(node, loss));
+        if record.services.is_empty() {
+            // An earlier gate of these sessions, with nothing of them.
+            sessions.clear();
+        }
+        let mut notified = sessions.len();
+        match loss {
+            Loss::Frames => sessions.iter().for_each(|session| self.report_missed(session, Some(node))),
+            // The node has named the sessions that lose anything else.
+            Loss::Stopped => {
+                sessions.iter().for_each(|session| lose_rooms(session, |stay| stay.host() == Some(node)));
+                self.run_lost_hooks(&sessions, node, Some(&record));
+            }
+            _ => self.report_state_lost(&sessions, node, Some(&record)),
+        }
+        if loss != Loss::Frames {
+            self.copied.forget_node(node);
+        }
+        self.interrupt_passing(node, loss);
+        if loss != Loss::Stopped {
+            notified += self.report_to_users(&record, &sessions);
+            if notified > 0 {
+                tracing::warn!(node = %record.name, sessions = notified, "notified sessions that pushes of a node may be missing");
+            }
+        }
+    }
+
+    /// Notifies the sessions for whose users a lost node may have had pushes, except those in `notified`. Returns their number.
+    fn report_to_users(&self, owner: &NodeRecord, notified: &[Session]) -> usize {
+        let logins = self.logins().filter(|_| owner.can(NodeRecord::OWNER));
+        let (Some(app), Some(logins)) = (self.app.upgrade(), logins) else { return 0 };
+        // Other nodes have taken over its users, and the directory no longer shows which ones they were.
+        let is_replaced = owner.state() == NodeState::Up && !self.has_node(owner.node_id());
+        // If this gate was cut off, the node may have taken over the users that this one owns.
+        let has_other_owner =
+            |uid: Arc<str>| matches!(logins.locate(&uid), Located::At(other) if other != owner.node_id());
+        let notified: HashSet<SessionId> = notified.iter().map(Session::id).collect();
+        let mut sessions = app.sessions.find("", None, usize::MAX);
+        sessions.retain(|session| {
+            !notified.contains(&session.id()) && (is_replaced || !session.uid().is_some_and(has_other_owner))
+        });
+        for session in &sessions {
+            self.report_missed(session, Some(owner.node_id()));
+        }
+        sessions.len()
+    }
+}
+
+/// On a node with copies of sessions.
+impl ClusterHost {
+    /// Tells each gate which of its sessions lose values, groups, timers or callbacks with this node, and waits until the gates have all pushes.
+    pub(in crate::cluster) async fn part(&self, deadline: Instant) {
+        self.is_parting.store(true, Ordering::Release);
+        let gates: Vec<Arc<GateLink>> = self.gates().values().cloned().collect();
+        for gate in &gates {
+            let mut sessions = gate.known_sessions();
+            sessions.retain(|session| gate.is_home_of(session) && session.local_part().is_some());
+            gate.send_state_lost(sessions.iter().map(Session::id));
+        }
+        let now = Instant::now();
+        let deadline = deadline.min(now + self.comeback).max(now + PARTING_TIME_MIN);
+        // A gate that does not get everything notifies all sessions that have called this node.
+        timeout_at(deadline, join_all(gates.iter().map(|gate| gate.part()))).await.ok();
+    }
+
+    /// Ends the copies of a gate's sessions, because its link is lost or this node stops.
+    pub(super) fn end_copies(&self, gate: &GateLink) {
+        if self.is_parting.load(Ordering::Acquire) {
+            // Sessions that have moved away continue, so their end is not reported here.
+            return gate.end_all(&CloseReason::BackendStopped, |id| !self.handovers.has_moved(id));
+        }
+        let sessions = gate.known_sessions();
+        gate.end_all(&CloseReason::GateLost, |_| true);
+        let others: Vec<Arc<GateLink>> = self.gates().values().cloned().collect();
+        for session in &sessions {
+            if session.detour().is_some_and(|detour| detour.node() == gate.node()) {
+                self.report_missed(session, Some(self.id()));
+                session.end_detour();
+            }
+            // The session's next gate has called this node before it has announced the move.
+            let has_copy = |other: &&Arc<GateLink>| {
+                session.is_closed()
+                    && other.known_session(session.id()).is_some_and(|known| known.is_same(session))
+            };
+            for other in others.iter().filter(has_copy) {
+                other.forget_session(session.id());
+                other.send_state_lost([session.id()]);
+            }
+        }
+    }
+}

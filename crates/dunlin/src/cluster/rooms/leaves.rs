@@ -1,0 +1,100 @@
+//! A gate removes a session from a room of another node, because the session has entered another room.
+//!
+//! Invariant: the call is repeated on the next link until it is answered, and before later calls of the session. Otherwise the session would stay a member
+//! of a room that its gate has forgotten.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use dunlin_cluster::Peer;
+use dunlin_directory::{RoomId, RoomKey};
+use dunlin_ids::NodeId;
+
+use super::frames::{call_body, named_room};
+use crate::cluster::ClusterHost;
+use crate::error::Result;
+use crate::service::codegen::route_fn;
+use crate::service::{Call, CallKind, RemoteRoom, Reply, Stay, with_session_rooms};
+use crate::session::Session;
+
+/// Route of the call with which a gate removes a session from a room. As a call it keeps its place among those of the session.
+pub(super) const LEAVE: &str = "$room.leave";
+
+/// Calls of [`LEAVE`] without an answer.
+#[derive(Default, Clone)]
+pub(in crate::cluster) struct Leaves(Arc<Mutex<Unanswered>>);
+
+#[derive(Default)]
+struct Unanswered {
+    last_number: u64,
+    by_number: BTreeMap<u64, (Session, RemoteRoom)>,
+}
+
+impl Leaves {
+    fn lock(&self) -> MutexGuard<'_, Unanswered> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Removes and returns the calls for a node.
+    pub(in crate::cluster) fn take(&self, node: NodeId) -> Vec<(Session, RemoteRoom)> {
+        let mut unanswered = self.lock();
+        let all = std::mem::take(&mut unanswered.by_number).into_iter();
+        let (taken, others): (BTreeMap<_, _>, _) = all.partition(|(_, (_, room))| room.host == node);
+        unanswered.by_number = others;
+        taken.into_values().collect()
+    }
+}
+
+impl ClusterHost {
+    /// Removes a session of this gate from a room of another node.
+    pub(crate) fn leave_room(&self, session: &Session, room: &RemoteRoom) {
+        // The gate of the session does so. This node had the room before it has moved.
+        if self.takes_address(session) {
+            return;
+        }
+        // A node that is lost ends its copy of the session.
+        let Some(peer) = self.peer_of(session, room.host).filter(|peer| !peer.is_lost()) else { return };
+        let number = {
+            let mut unanswered = self.leaves.lock();
+            unanswered.last_number += 1;
+            let number = unanswered.last_number;
+            unanswered.by_number.insert(number, (session.clone(), room.clone()));
+            number
+        };
+        let entry = self.router.built_in(LEAVE, route_fn(leave));
+        let sent =
+            self.send(&Call::new(session.clone(), entry, CallKind::Notify, call_body(room)), &peer, true);
+        let leaves = self.leaves.clone();
+        match sent {
+            Ok(Ok(answering)) => {
+                tokio::spawn(async move {
+                    if answering.await.is_ok() {
+                        leaves.lock().by_number.remove(&number);
+                    }
+                });
+            }
+            Ok(Err(_)) => {}
+            // The session has ended, and with it its membership.
+            Err(_) => drop(leaves.lock().by_number.remove(&number)),
+        }
+    }
+
+    /// A link to a node has begun: it gets the calls again that may have been lost with the one before.
+    pub(in crate::cluster) fn repeat_leaves(&self, peer: &Peer) {
+        for (session, room) in self.leaves.take(peer.node_id()) {
+            self.leave_room(&session, &room);
+        }
+    }
+}
+
+/// Answers [`LEAVE`].
+pub(super) async fn leave(call: Call) -> Result<Reply> {
+    let RoomId { key: RoomKey { service, key, .. }, token } = named_room(call.body())?;
+    let is_meant = |stay: &Stay| match stay {
+        Stay::Here(room) => *room.service() == service && *room.key() == *key && room.token() == token,
+        Stay::Away(_) => false,
+    };
+    let left = with_session_rooms(call.session(), |rooms| rooms.leave_where(is_meant));
+    left.iter().flatten().for_each(|stay| stay.leave(call.session()));
+    Ok(Reply::empty())
+}
