@@ -1,6 +1,7 @@
 //! Values that a session carries from node to node, under names and as JSON.
 
 use serde::de::DeserializeOwned;
+use serde::ser::{Error as _, SerializeMap as _};
 use serde::{Serialize, Serializer};
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use serde_json::value::RawValue;
 
 use super::Session;
 use super::home::SessionChange;
+use crate::serializer::exact;
 
 /// Bytes of the shared values of one session. Each node that answers calls of the session gets all of them.
 pub(crate) const SHARED_VALUES_LEN_MAX: usize = 16 * 1024;
@@ -49,8 +51,10 @@ impl Session {
     ///
     /// [`ShareError`]; the shared values stay as they were.
     pub fn share<T: Serialize + ?Sized>(&self, name: &str, value: &T) -> Result<(), ShareError> {
-        let value = serde_json::to_vec(value)
-            .map_err(|source| ShareError::Serialize { name: name.to_owned(), source })?;
+        let value = exact::write(value).map(String::into_bytes).map_err(|error| ShareError::Serialize {
+            name: name.to_owned(),
+            source: serde_json::Error::custom(error),
+        })?;
         self.share_json(name, value.into())
     }
 
@@ -92,14 +96,14 @@ impl Session {
     #[must_use]
     pub fn shared<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
         let value = self.with_shared(|values| values.get(name).cloned())??;
-        serde_json::from_slice(&value).ok()
+        exact::read(&value).ok()
     }
 
     /// All shared values by their names.
     #[must_use]
     pub fn shared_values(&self) -> BTreeMap<String, Value> {
         let values = self.with_shared(|values| values.clone()).unwrap_or_default();
-        let read = |(name, value): (String, Bytes)| Some((name, serde_json::from_slice(&value).ok()?));
+        let read = |(name, value): (String, Bytes)| Some((name, exact::read(&value).ok()?));
         values.into_iter().filter_map(read).collect()
     }
 
@@ -115,10 +119,16 @@ impl Session {
         let state = staged.is_none().then(|| self.state());
         let kept = state.as_ref().and_then(|state| state.as_deref()).map(|state| &state.shared);
         let values = staged.as_ref().map(|staged| &staged.shared).or(kept).into_iter().flatten();
+        let mut map = serializer.serialize_map(None)?;
         // Other nodes have sent them, so they may be no JSON.
-        serializer.collect_map(
-            values.filter_map(|(name, value)| Some((name, serde_json::from_slice::<&RawValue>(value).ok()?))),
-        )
+        for (name, value) in values {
+            if exact::is_tagged(value) {
+                exact::read::<Value>(value).map_or(Ok(()), |value| map.serialize_entry(name, &value))?;
+            } else if let Ok(value) = serde_json::from_slice::<&RawValue>(value) {
+                map.serialize_entry(name, value)?;
+            }
+        }
+        map.end()
     }
 
     /// Removes a shared value. Returns whether there was one.
