@@ -145,6 +145,7 @@ fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
     gate.inflated_len_max = clients.inflated_len_max.len();
     gate.compress_from = clients.compress_from.map(super::units::Size::len);
     gate.unanswered_max = clients.unanswered_max;
+    gate.rooms_per_minute_max = clients.rooms_per_minute_max;
     gate.send_queue = SendQueue {
         bytes_max: u32::try_from(clients.send_queue_bytes_max.0).unwrap_or(u32::MAX),
         packets_max: clients.send_queue_packets_max,

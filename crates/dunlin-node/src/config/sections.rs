@@ -92,6 +92,8 @@ pub struct ClientsSection {
     pub compress_from: Option<Size>,
     /// Maximum number of unanswered messages of a session. The client is not read while it has that many.
     pub unanswered_max: u16,
+    /// Maximum number of rooms that a session opens in a minute. Nodes with rooms check it, also those without clients.
+    pub rooms_per_minute_max: usize,
     /// Maximum number of bytes in the send queue of a client.
     #[serde(serialize_with = "bytes")]
     pub send_queue_bytes_max: Size,
@@ -515,6 +517,7 @@ impl Default for ClientsSection {
             inflated_len_max: size(gate.inflated_len_max),
             compress_from: gate.compress_from.map(size),
             unanswered_max: gate.unanswered_max,
+            rooms_per_minute_max: gate.rooms_per_minute_max,
             send_queue_bytes_max: Size(gate.send_queue.bytes_max.into()),
             send_queue_packets_max: gate.send_queue.packets_max,
             send_queue_when_full: gate.send_queue.when_full.into(),
