@@ -23,6 +23,7 @@ pub(crate) struct ClientLog {
     protocol_faults: LogLimit<1>,
     floods: LogLimit<1>,
     slow_clients: LogLimit<1>,
+    unhandled_calls: LogLimit<1>,
     #[cfg(feature = "cluster")]
     refused_claims: LogLimit<1>,
     #[cfg(feature = "cluster")]
@@ -98,6 +99,21 @@ impl ClientLog {
             user,
             left_out,
             "a session cannot move to another gate: a part of it is local"
+        );
+    }
+
+    /// Logs a session that ends before all messages of its client were handled.
+    #[cold]
+    pub(crate) fn unhandled_calls(&self, calls: u16, session: &Session) {
+        let Some(left_out) = self.unhandled_calls.admit() else { return };
+        let (session, user) = who(session);
+        let user = user.map(display);
+        tracing::warn!(
+            calls,
+            session,
+            user,
+            left_out,
+            "dropped calls of a client that has left: earlier ones took too long"
         );
     }
 

@@ -1,5 +1,7 @@
 //! Messages of one session are handled in order, and sessions do not wait for each other.
 
+mod leaving;
+
 use std::time::Duration;
 
 use dunlin::{App, Event, Msg, Result, Session, service};

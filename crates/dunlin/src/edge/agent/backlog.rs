@@ -69,6 +69,10 @@ impl Agent {
         self.order.must_wait(self.backlog.as_ref().map(|backlog| &backlog.calls))
     }
 
+    pub(super) fn has_waiting_calls(&self) -> bool {
+        self.backlog.as_ref().is_some_and(|backlog| !backlog.calls.is_empty())
+    }
+
     /// Whether a waiting call could start.
     pub(super) fn has_ready_call(&self) -> bool {
         self.order.has_next(self.backlog.as_ref().map(|backlog| &backlog.calls))

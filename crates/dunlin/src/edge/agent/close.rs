@@ -67,7 +67,7 @@ impl Agent {
     /// Ends the session of a lost connection, without a notification.
     pub(crate) fn abort(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
         if !self.is_closing() {
-            if self.detach(reason, ctx) {
+            if self.detach(reason, ctx) || (*reason == CloseReason::ByClient && self.keep_for_calls(ctx)) {
                 return;
             }
             self.end_session(&self.session_end_reason(reason), ctx);
@@ -88,7 +88,7 @@ impl Agent {
         } else {
             ws::encode_close(&mut ctx.out.bytes, frame.map_or(1000, |frame| frame.code), "", None);
         }
-        if !is_detached {
+        if !is_detached && !self.keep_for_calls(ctx) {
             self.end_session(&reason, ctx);
             self.linger(ctx);
         }

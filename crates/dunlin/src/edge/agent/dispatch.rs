@@ -89,6 +89,7 @@ impl Agent {
             }
             Poll::Pending => {
                 self.unanswered += 1;
+                self.running_notifies += u16::from(reply_to.kind == CallKind::Notify);
                 #[cfg(feature = "cluster")]
                 if let Some(running) = self.running_calls() {
                     running.begin(reply_to, entry.is_concurrent());
@@ -111,6 +112,8 @@ impl Agent {
             return;
         }
         let Completed { label: CallLabel { entry, mut reply_to, is_ordered, page }, outcome, .. } = done;
+        self.running_notifies =
+            self.running_notifies.saturating_sub((reply_to.kind == CallKind::Notify).into());
         if page != self.page() {
             // The page was loaded again, and the new one may have used the same id for another request.
             reply_to.kind = CallKind::Notify;

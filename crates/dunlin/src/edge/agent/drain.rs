@@ -87,6 +87,9 @@ impl Agent {
     /// Starts to drain the connection.
     pub(crate) fn begin_drain(&mut self, limits: DrainLimits, ctx: &mut AgentContext<'_>) {
         let DrainLimits { patience_ms, away_ms } = limits;
+        if self.is_leaving() {
+            return;
+        }
         if self.can_move(ctx) {
             return self.send_to_other_gate(away_ms, ctx);
         }

@@ -19,7 +19,7 @@ impl Agent {
                 let remainder = self.process_input(input, ctx);
                 self.keep_input(input, remainder);
             }
-            ConnState::Closing | ConnState::Closed | ConnState::Detached => {}
+            ConnState::Closing | ConnState::Closed | ConnState::Detached | ConnState::Leaving => {}
         }
     }
 

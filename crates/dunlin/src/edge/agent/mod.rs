@@ -12,7 +12,7 @@
 //!   was received. `returning.rs` is the agent of that next connection, until it has a session.
 //! - `handover.rs` hands the session to another gate, and continues one that comes from there.
 //! - `close.rs` ends the connection, `drain.rs` does so when the node stops, `replaced.rs` when the user has logged in
-//!   elsewhere.
+//!   elsewhere. `leaving.rs` handles the last messages of a client that has left.
 //!
 //! Invariants: messages of a session start in the order in which they arrive, and one after another unless their route
 //! is concurrent; every request is answered once; at most `unanswered_max` messages are running or waiting, beyond that
@@ -28,6 +28,7 @@ mod flood;
 mod handover;
 mod handshake;
 mod input;
+mod leaving;
 mod output;
 mod replaced;
 mod resume;
@@ -131,6 +132,8 @@ enum ConnState {
     WebSocket,
     /// The connection is lost, and the session waits for its client to reconnect.
     Detached,
+    /// The client has left for good, and the session ends after its last calls.
+    Leaving,
     /// Output that was written before is still sent; input is ignored.
     Closing,
     /// The connection can be dropped.
@@ -153,6 +156,8 @@ pub(crate) struct Agent {
     flood: FloodMeter,
     /// Messages that are running or waiting.
     unanswered: u16,
+    /// Notifications among those that are running.
+    running_notifies: u16,
     /// Heartbeats answered since the last tick although they followed one of ours closely.
     answered_heartbeats: u8,
     state: ConnState,
@@ -182,6 +187,7 @@ impl Agent {
             deadline: now.plus(app.gate.handshake_timeout_ms),
             flood: FloodMeter::default(),
             unanswered: 0,
+            running_notifies: 0,
             answered_heartbeats: 0,
             state: ConnState::Sniffing,
             order: CallOrder::Idle,
@@ -232,7 +238,7 @@ impl Agent {
     fn has_capacity(&self, app: &Shared) -> bool {
         // A client that resumes its session is read until it has acknowledged the handshake, however much is
         // unanswered.
-        self.state != ConnState::Detached
+        !self.is_detached()
             && !self.is_replaced
             && (self.is_output_held()
                 || (self.unanswered < app.gate.unanswered_max && !self.is_paused && !self.is_queue_full()))

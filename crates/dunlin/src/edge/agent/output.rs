@@ -17,6 +17,9 @@ impl Agent {
         if self.has_left() {
             return self.finish_leaving(ctx);
         }
+        if self.is_leaving() {
+            return self.continue_leaving(ctx);
+        }
         if self.session.as_ref().is_some_and(Session::is_closed) && self.yield_to_new_login(ctx) {
             return;
         }

@@ -69,9 +69,9 @@ impl Agent {
         self.resume_state.is_some() && self.is_opened && !self.protocol.is_working() && !self.is_closing()
     }
 
-    /// Whether the session waits for its client, so that the connection can be dropped.
+    /// Whether the session waits for its client or for its last calls, so that the connection can be dropped.
     pub(crate) fn is_detached(&self) -> bool {
-        self.state == ConnState::Detached
+        matches!(self.state, ConnState::Detached | ConnState::Leaving)
     }
 
     /// Records which client object has opened the connection, and how many it has opened: automatic
@@ -367,8 +367,10 @@ impl Agent {
 
     /// The client ends its session. Over WebSocket, close code 1000 means the same.
     pub(super) fn handle_end_packet(&mut self, ctx: &mut AgentContext<'_>) {
-        self.end_session(&self.session_end_reason(&CloseReason::ByClient), ctx);
-        self.linger(ctx);
+        if !self.keep_for_calls(ctx) {
+            self.end_session(&self.session_end_reason(&CloseReason::ByClient), ctx);
+            self.linger(ctx);
+        }
     }
 
     /// An agent that only closes the previous connection of a client that has reconnected.

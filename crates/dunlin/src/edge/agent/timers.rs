@@ -27,6 +27,10 @@ impl Agent {
         if self.state == ConnState::Detached {
             return self.check_grace_period(ctx);
         }
+        if self.is_leaving() {
+            // `continue_leaving` checks the deadline after each input.
+            return self.deadline;
+        }
         if self.state == ConnState::Closing {
             if ctx.now >= self.deadline {
                 self.state = ConnState::Closed;

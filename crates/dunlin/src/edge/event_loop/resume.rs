@@ -191,7 +191,11 @@ impl<N: Net> EventLoop<N> {
     pub(super) fn detach_conn(&mut self, key: SlotKey) {
         let Some(slot) = self.table.get_mut(key) else { return };
         let is_stuck = slot.unsent.is_some();
-        (slot.unsent, slot.permit, slot.has_unread_input, slot.is_read_closed) = (None, None, false, false);
+        (slot.unsent, slot.has_unread_input, slot.is_read_closed) = (None, false, false);
+        // The limits on detached sessions do not count one that only finishes its calls.
+        if !slot.agent.is_leaving() {
+            slot.permit = None;
+        }
         if let Some(mut conn) = slot.conn.take() {
             conn.shutdown_write();
             self.close_conn(conn, is_stuck);

@@ -23,6 +23,11 @@ impl<R> Default for SessionRooms<R> {
 }
 
 impl<R: PartialEq> SessionRooms<R> {
+    /// Whether the session is in no room.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.rooms.is_empty()
+    }
+
     /// The session's room of a service; the last one it has entered, if it may be in several.
     pub(crate) fn room_of(&self, service: &str) -> Option<&R> {
         self.rooms.iter().rev().find(|(of, _)| **of == *service).map(|(_, room)| room)
