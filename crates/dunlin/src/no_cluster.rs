@@ -39,6 +39,10 @@ impl ClusterHost {
         match *self {}
     }
 
+    pub(crate) fn has_link_from(&self, _: NodeId) -> bool {
+        match *self {}
+    }
+
     pub(crate) fn can_find(&self, _: &Token) -> bool {
         match *self {}
     }

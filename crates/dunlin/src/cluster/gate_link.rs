@@ -12,10 +12,10 @@ use dunlin_handover::KnownGate;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 
-use super::convert;
 use super::remote_calls::{RemoteSession, Runner};
 use super::requests::Requests;
 use super::rooms::FOLLOW;
+use super::{ClusterHost, convert};
 use crate::app::{Shared, contain};
 use crate::error::{Error, Result};
 use crate::service::{BoxFuture, Reply, Router, Starters};
@@ -36,6 +36,8 @@ pub(super) struct GateLink {
     binds: Requests<BindResult>,
     /// Calls that run or wait.
     running: AtomicUsize,
+    /// Whether `link` has not ended.
+    is_linked: AtomicBool,
     /// Whether the gate sends a call again when it gets the address of the call's room.
     takes_address: AtomicBool,
 }
@@ -49,6 +51,7 @@ impl GateLink {
             sessions: Mutex::default(),
             binds: Requests::default(),
             running: AtomicUsize::new(0),
+            is_linked: AtomicBool::new(false),
             takes_address: AtomicBool::new(false),
         })
     }
@@ -253,6 +256,13 @@ impl GateLink {
     }
 }
 
+impl ClusterHost {
+    /// Whether a gate has a link to this node now.
+    pub(crate) fn has_link_from(&self, gate: NodeId) -> bool {
+        self.gate(gate).is_some_and(|gate| gate.is_linked.load(Ordering::Relaxed))
+    }
+}
+
 impl RemoteGate for GateLink {
     fn node(&self) -> NodeId {
         self.node
@@ -331,6 +341,7 @@ impl Handler {
         if let Some(logins) = &gate.app.logins {
             logins.handle_gate_link(gate.node, true);
         }
+        gate.is_linked.store(true, Ordering::Relaxed);
         gate.notify_rooms(true);
         gate.notify_keys(true);
         Self { runner: Runner { gate: gate.clone(), router }, gate, starters, unconfirmed }
@@ -404,6 +415,7 @@ impl LinkHandler for Handler {
 impl Drop for Handler {
     /// The link has ended.
     fn drop(&mut self) {
+        self.gate.is_linked.store(false, Ordering::Relaxed);
         self.gate.binds.clear();
         if let Some(cluster) = self.gate.app.cluster.get() {
             cluster.handovers.handle_link_lost(self.gate.node);

@@ -180,7 +180,7 @@ mod in_a_cluster {
 
     #[tokio::test(start_paused = true)]
     async fn after_a_crash_of_its_gate_a_member_leaves_before_the_next_session_of_its_user_enters() {
-        for (has_logins, is_full) in [(true, true), (true, false), (false, true)] {
+        for (has_logins, is_full) in [(true, true), (true, false), (false, true), (false, false)] {
             let (journal, mut cluster) = (Journal::default(), TestCluster::new());
             let with_logins = |app: App| if has_logins { app.logins(Logins::newest_wins()) } else { app };
             cluster.start("backend", with_logins(duels(&journal))).await.unwrap();
