@@ -59,7 +59,7 @@ impl Client {
     /// session.
     ///
     /// `entered` gets the answer each time. It also gets permanent errors, such as code 403; the call is then repeated with the next session. Temporary
-    /// errors are retried after a growing pause: code 503 for example, and 409 `full` from a room that was entered before. `entered` gets one of them if they
+    /// errors are retried after a growing pause: code 503 for example, and 401, 404 or 409 `full` after an earlier success. `entered` gets one of them if they
     /// last for 10 seconds, and code 429 at once. The client still closes with its last handle, after a running call.
     ///
     /// # Panics
@@ -223,8 +223,7 @@ impl Failures {
 /// Whether the call may succeed later. An internal error of the service may not.
 fn is_repeated(error: &RequestError, was_entered: bool) -> bool {
     match error {
-        // The previous session of this client may still have the seat.
-        RequestError::Server(error) if is_full(error) => was_entered,
+        RequestError::Server(error) if is_too_early(error) => was_entered,
         RequestError::Server(error) => error.code != 500 && u16::try_from(error.code).is_ok_and(is_temporary),
         RequestError::TimedOut { .. }
         | RequestError::Disconnected
@@ -237,7 +236,14 @@ fn is_repeated(error: &RequestError, was_entered: bool) -> bool {
     }
 }
 
-fn is_full(error: &ServerError) -> bool {
-    let reason = error.details.as_ref().and_then(|details| details.get("reason"));
-    error.code == 409 && reason.is_some_and(|reason| reason == "full")
+/// Whether a call that has succeeded before may only be too early: the previous session still has the seat, the new one has not logged in or entered its
+/// room yet, or the only node with the route restarts.
+fn is_too_early(error: &ServerError) -> bool {
+    let reason = error.details.as_ref().and_then(|details| details.get("reason")?.as_str());
+    match error.code {
+        401 => true,
+        404 => reason != Some("no_room"),
+        409 => matches!(reason, Some("full" | "not_in_room")),
+        _ => false,
+    }
 }

@@ -92,7 +92,7 @@ async fn events_concern_only_the_room_that_they_name_however_many_arrive() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn full_room_is_retried_only_if_it_was_entered_before() {
+async fn full_room_and_missing_login_or_route_are_retried_only_after_an_earlier_success() {
     let (mut gate, client) = Gate::connect(|builder| builder).await;
     let (_stay, mut outcomes) = stay(&client, "Table.join", &json!("pond"));
     gate.refuse(409, "full").await;
@@ -100,10 +100,13 @@ async fn full_room_is_retried_only_if_it_was_entered_before() {
     gate.new_session().await;
     gate.answer(json!(1)).await;
     gate.new_session().await;
-    gate.refuse(409, "full").await;
-    gate.refuse(409, "full").await;
+    for (code, reason) in [(409, "full"), (401, ""), (404, "")] {
+        gate.refuse(code, reason).await;
+    }
     gate.answer(json!(2)).await;
-    for expected in [Err(409), Ok(json!(1)), Ok(json!(2))] {
+    gate.new_session().await;
+    gate.refuse(404, "no_room").await;
+    for expected in [Err(409), Ok(json!(1)), Ok(json!(2)), Err(404)] {
         assert_eq!(outcomes.recv().await, Some(expected));
     }
 }
