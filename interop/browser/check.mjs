@@ -61,7 +61,9 @@ async function waitMoved(page) {
     page,
     (earlier) => {
       const now = window.__pond().tadpoles;
-      const moved = Object.keys(now).filter((key) => earlier[key] && Math.hypot(now[key].x - earlier[key].x, now[key].y - earlier[key].y) > 0.01);
+      // A pond that was opened again has other tadpoles.
+      for (const [key, { x, y }] of Object.entries(now)) earlier[key] ??= { x, y };
+      const moved = Object.keys(now).filter((key) => Math.hypot(now[key].x - earlier[key].x, now[key].y - earlier[key].y) > 0.01);
       return moved.length >= 10;
     },
     before,
@@ -128,12 +130,14 @@ async function checkLooks(browser) {
           width: document.documentElement.scrollWidth,
           moving: document.getAnimations().length,
         }));
+        const last = await page.locator("[data-testid=drain-n3]").boundingBox();
         await shoot(page, `${name}-${colorScheme}`);
         if (folder && name === "phone") {
           await page.screenshot({ path: join(folder, `${name}-${colorScheme}-whole.png`), fullPage: true });
         }
         await page.context().close();
         assert(width <= viewport.width, `the page is ${width} wide`);
+        assert(last.y + last.height <= viewport.height, "the buttons are below the first screen");
         assert(moving === 0, `${moving} animations run`);
       });
     }
@@ -215,6 +219,24 @@ async function checkCut(a) {
   });
 }
 
+async function checkMove(a) {
+  await claim("the node of the pond drains: the room moves, and every tadpole keeps its seat", async () => {
+    const { host, mine } = await a.evaluate(() => window.__pond());
+    const before = Object.keys(await tadpoles(a));
+    await action(a, "drain", host).last().click();
+    await waitFor(a, (old) => ![old, null].includes(window.__pond().host) && window.__state.me && window.__state.me !== old, host);
+    await waitFor(a, (old) => document.querySelector(`.node[data-node="${old}"][data-phase="down"]`), host);
+    const after = await a.evaluate(() => window.__pond());
+    await shoot(a, "moved");
+    assert(after.mine.key === mine.key, "this page has another tadpole");
+    const gone = before.filter((key) => !after.tadpoles[key]);
+    assert(gone.length === 0, `${gone.length} of ${before.length} tadpoles are gone`);
+    await waitWhole(a);
+    await assertZeros(a);
+    return `${host}, then ${after.host}`;
+  });
+}
+
 async function checkDrain(a) {
   await claim("a node that is drained goes and comes back, and what runs is finished", async () => {
     const { me } = await state(a);
@@ -245,6 +267,10 @@ try {
   const a = await openPage(browser, { viewport: DESKTOP, colorScheme: "light" }, "tab=0");
   const b = await openPage(browser, { viewport: DESKTOP, colorScheme: "dark" }, "tab=1");
   await checkPond(a, b);
+  // First, because the pages and bots of other checks leave the pond a while later.
+  isBroken = true;
+  await checkMove(a);
+  isBroken = false;
   await checkLooks(browser);
   await claim("the console stayed silent and every resource came from the gate", () => {
     assert(complaints.length === 0, complaints.slice(0, 3).join(" | "));

@@ -26,6 +26,8 @@ let gates = null;
 let client = null;
 /** ID of the own tadpole. */
 let key = null;
+/** The node that has the room of the pond. */
+let host;
 let lostTimer = 0;
 let last = null;
 let refused = [];
@@ -33,7 +35,7 @@ let refused = [];
 document.documentElement.classList.toggle("static", isStatic);
 // For tests: the last snapshot of the cluster, and the pond as it is drawn.
 window.__state = null;
-window.__pond = () => ({ mine: { ...mine, key }, tadpoles: Object.fromEntries(school.tadpoles) });
+window.__pond = () => ({ mine: { ...mine, key }, host, tadpoles: Object.fromEntries(school.tadpoles) });
 
 // ---- The connection.
 
@@ -54,15 +56,21 @@ async function run() {
       return new WebSocket(`${scheme}://${location.hostname}:${gates.port}/`);
     },
   });
-  client.on("onPond", ({ schools }) => school.handlePond(schools, key));
+  client.on("onPond", ({ host: node, schools }) => {
+    school.handlePond(schools, key);
+    showHost(node);
+  });
+  client.on("$room.lost", () => showHost(null));
   client.on("onCluster", show);
   client.on("state", ({ state, resume }) => {
+    // The node of the previous session may have had the pond.
+    if (resume?.outcome === "new") showHost(null);
     if (state === "connected") arrive(resume, store);
     else if (state === "dropped") leave();
-    // The session continues in a copy of this tab, so this one begins another.
+    // An operator has kicked this page on the cluster page.
     else if (state === "closed") setTimeout(run, 1_000);
   });
-  const enter = { get at() { return mine.spot; } };
+  const enter = { pond: "pond", get at() { return mine.spot; } };
   client.stay("Pond.enter", enter, ({ id, at }) => {
     if (key === null) mine.place(at);
     key = id;
@@ -121,7 +129,11 @@ function tabNumber() {
   }
 }
 
-setInterval(() => client?.notify("Pond.swim", mine.spot), SWIM_EVERY);
+// Only the latest position counts, so the next one waits for the answer. Errors mean that the pond is out of reach, which the page shows.
+let swimming = null;
+setInterval(() => {
+  swimming ??= client?.request("Pond.swim", mine.spot).catch(() => {}).finally(() => (swimming = null));
+}, SWIM_EVERY);
 setInterval(async () => {
   try {
     const rtt = await client?.ping({ timeout: PING_EVERY });
@@ -148,6 +160,15 @@ function show(snapshot) {
   $("leader").dataset.term = snapshot.term;
   showAdmin(snapshot.admin_port);
   if (isStatic) draw();
+}
+
+/** @param {string | null} node The node that has the room of the pond; `null` while this page cannot reach it. */
+function showHost(node) {
+  if (node === host) return;
+  host = node;
+  graph.showHost(node);
+  $("notice").hidden = node !== null;
+  if (node === null) school.handlePond([], key);
 }
 
 /** Shows the link to the cluster page, which only works on the machine of the demo. */

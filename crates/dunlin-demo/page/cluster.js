@@ -73,9 +73,15 @@ export class Graph {
     title.textContent = name;
     const side = name === "n1" ? " beside" : "";
     const [sessions, rate] = ["node-line", "node-line faint"].map((line) => element("text", { class: line + side }));
-    group.append(element("circle", { class: "back", r: 30 }), disc, title, crown, sessions, rate);
+    const pond = element("text", { class: "node-pond", y: 18 }, "pond");
+    group.append(element("circle", { class: "back", r: 30 }), disc, title, pond, crown, sessions, rate);
     this.#nodes.set(name, { group, disc, crown, sessions, rate });
     svg.append(group);
+  }
+
+  /** @param {string | null} host The node that has the room of the pond. */
+  showHost(host) {
+    for (const [name, { group }] of this.#nodes) group.classList.toggle("host", name === host);
   }
 
   /** Draws a snapshot. */

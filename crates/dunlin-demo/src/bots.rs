@@ -1,19 +1,20 @@
 //! The bots: clients over WebSocket or TCP whose tadpoles swim in the pond.
 //!
-//! Each also sends numbered requests to the ledger, and reports the results to the checker. A bot has a home gate. While that is down it connects to another one,
-//! and returns after some seconds.
+//! Each also sends numbered requests to the ledger, and reports the results to the checker. A bot has a home gate. While that is down it continues its
+//! session on another one, and returns with a new session after some seconds.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{io, thread};
 
-use anyhow::Context;
-use dunlin_client::{Client, RequestError};
+use dunlin_client::{Client, Reconnect, RequestError, State};
+use tokio::net::TcpStream;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::checker::{ANSWER_TIMEOUT, Outcome};
 use crate::ledger::SharedChecker;
@@ -29,11 +30,11 @@ const STROKES_PER_REQUEST: u64 = 3;
 /// Maximum number of unanswered requests of a bot.
 const UNDER_WAY_MAX: usize = 8;
 
-/// Time limit for connecting and for entering the pond.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const RECONNECT: Reconnect = Reconnect::full_jitter(Duration::from_millis(100), Duration::from_millis(500));
 
-/// Time that a bot stays at another gate, in seconds.
-const AWAY_SECS: std::ops::Range<f64> = 8.0..16.0;
+/// Time that a bot stays at another gate, in milliseconds.
+const AWAY_MS: std::ops::Range<u64> = 8_000..16_000;
 
 /// The running bots. They end when this is dropped.
 #[derive(Default)]
@@ -87,95 +88,118 @@ impl Bot {
     async fn run(self) {
         let mut swimmer = Swimmer::new(fastrand::f64);
         let home = self.number % self.gates.len();
-        let mut gate = home;
+        let mut first = home;
         loop {
-            let stay = (gate != home).then(|| {
-                Duration::from_secs_f64(AWAY_SECS.start + fastrand::f64() * (AWAY_SECS.end - AWAY_SECS.start))
-            });
-            gate = match self.visit(gate, &mut swimmer, stay).await {
+            first = match self.visit(first, home, &mut swimmer).await {
                 Ok(()) => home,
                 Err(error) => {
-                    tracing::info!(
-                        bot = self.number,
-                        gate,
-                        error = format!("{error:#}"),
-                        "a bot changes its gate"
-                    );
-                    (gate + fastrand::usize(1..self.gates.len().max(2))) % self.gates.len()
+                    tracing::info!(bot = self.number, error = format!("{error:#}"), "a bot changes its gate");
+                    sleep(Duration::from_millis(fastrand::u64(50..200))).await;
+                    (first + 1) % self.gates.len()
                 }
             };
-            // Bots of a lost gate reconnect one after another.
-            sleep(Duration::from_millis(fastrand::u64(50..500))).await;
         }
     }
 
-    /// Swims at a gate until the connection ends, which is an error, or until `stay` is over.
-    async fn visit(&self, gate: usize, swimmer: &mut Swimmer, stay: Option<Duration>) -> anyhow::Result<()> {
-        let addr = self.gates.get(gate).context("unknown gate")?;
-        // Each gate has bots over both transports.
-        let scheme = if (self.number / self.gates.len()).is_multiple_of(2) { "ws" } else { "tcp" };
-        let builder = Client::builder(&format!("{scheme}://{addr}")).connect_timeout(CONNECT_TIMEOUT);
-        let client = builder.connect().await?;
-        let entered = enter(&client, swimmer).await?;
-        let mut visit = Visit { client, session: entered.session.parse()?, checker: self.checker.clone() };
-        visit.swim(swimmer, stay).await
-    }
-}
-
-/// Enters the pond.
-///
-/// # Errors
-///
-/// When the gate refuses, or does not answer in time.
-pub(crate) async fn enter(client: &Client, swimmer: &Swimmer) -> anyhow::Result<Entered> {
-    let enter = Enter { at: swimmer.spot(), bot: true };
-    let entering = client.request_timeout("Pond.enter", &enter, CONNECT_TIMEOUT);
-    entering.await.context("cannot enter the pond")
-}
-
-/// A bot that is in the pond.
-struct Visit {
-    client: Client,
-    session: u64,
-    checker: SharedChecker,
-}
-
-impl Visit {
-    async fn swim(&mut self, swimmer: &mut Swimmer, stay: Option<Duration>) -> anyhow::Result<()> {
-        let mut asking = JoinSet::new();
-        let swimming = async {
-            tokio::select! {
-                reason = self.client.closed() => Err(anyhow::Error::from(reason)),
-                never = self.strokes(swimmer, &mut asking) => match never {},
+    /// Swims with one client, from the gate `first` on, until it has been away from `home` for some seconds.
+    async fn visit(&self, first: usize, home: usize, swimmer: &mut Swimmer) -> anyhow::Result<()> {
+        let (client, attempts) = self.connect(first).await?;
+        let _stay =
+            client.stay("Pond.enter", &Enter::of_bot(swimmer.spot()), |entered: Result<Entered, _>| {
+                if let Err(error) = entered {
+                    tracing::info!(error = ?error, "a bot cannot enter the pond");
+                }
+            });
+        let is_home = || (first + attempts.load(Ordering::Relaxed) - 1) % self.gates.len() == home;
+        let homesick = async {
+            while is_home() {
+                sleep(STROKE).await;
             }
+            sleep(Duration::from_millis(fastrand::u64(AWAY_MS))).await;
         };
-        let ended = match stay {
-            // A bot that is still connected leaves by itself.
-            Some(stay) => timeout(stay, swimming).await.unwrap_or(Ok(())),
-            None => swimming.await,
+        let mut visit =
+            Visit { client, checker: self.checker.clone(), session: None, asking: JoinSet::new() };
+        let ended = tokio::select! {
+            () = homesick => Ok(()),
+            error = visit.swim(swimmer) => Err(error),
         };
-        self.client.close().await;
-        self.checker.lock().handle_gone(Instant::now(), self.session);
+        visit.client.close().await;
+        visit.end_session();
         // The remaining requests have ended with the connection; their tasks report that to the checker.
-        while asking.join_next().await.is_some() {}
+        while visit.asking.join_next().await.is_some() {}
         ended
     }
 
-    async fn strokes(&self, swimmer: &mut Swimmer, asking: &mut JoinSet<()>) -> std::convert::Infallible {
+    /// Connects a client that tries the gates in turn, as behind a load balancer. Also returns the number of its attempts.
+    async fn connect(&self, first: usize) -> anyhow::Result<(Client, Arc<AtomicUsize>)> {
+        let attempts = Arc::new(AtomicUsize::new(0));
+        let (gates, counted) = (self.gates.clone(), attempts.clone());
+        let dial = move || {
+            let gate =
+                gates.iter().cycle().nth((first + counted.fetch_add(1, Ordering::Relaxed)) % gates.len());
+            let gate = gate.copied();
+            async move {
+                let stream = TcpStream::connect(gate.ok_or(io::ErrorKind::NotFound)?).await?;
+                stream.set_nodelay(true)?;
+                Ok(stream)
+            }
+        };
+        // Each gate has bots over both transports.
+        let scheme = if (self.number / self.gates.len()).is_multiple_of(2) { "ws" } else { "tcp" };
+        let builder = Client::builder(&format!("{scheme}://localhost:1")).connect_timeout(CONNECT_TIMEOUT);
+        Ok((builder.dial_with(dial).reconnect(RECONNECT).resume().connect().await?, attempts))
+    }
+}
+
+/// A bot with its client.
+struct Visit {
+    client: Client,
+    checker: SharedChecker,
+    /// Number of the client's session, and its ID in the cluster.
+    session: Option<(u64, u64)>,
+    /// The unanswered requests.
+    asking: JoinSet<()>,
+}
+
+impl Visit {
+    /// Swims until the client is closed, and returns the reason.
+    async fn swim(&mut self, swimmer: &mut Swimmer) -> anyhow::Error {
         let mut strokes = interval(STROKE);
-        let mut number = 0;
-        for count in 1_u64.. {
+        strokes.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut count = 0_u64;
+        loop {
             strokes.tick().await;
+            let session = match self.client.state() {
+                State::Connected { connection } => self.session_id(connection).await,
+                State::Closed { reason } => return reason.into(),
+                _ => None,
+            };
+            let Some(session) = session else { continue };
+            count += 1;
             swimmer.swim(STROKE.as_secs_f64(), fastrand::f64());
-            // `client.closed()` reports the end of the connection.
-            self.client.notify("Pond.swim", &swimmer.spot()).await.ok();
-            while asking.try_join_next().is_some() {}
-            if count.is_multiple_of(STROKES_PER_REQUEST) && asking.len() < UNDER_WAY_MAX {
-                number += 1;
-                asking.spawn(ask(self.client.clone(), self.session, number, self.checker.clone()));
+            // This fails while the pond is out of reach. The numbered request follows it, and so does not wait behind it.
+            self.client.request::<_, ()>("Pond.swim", &swimmer.spot()).await.ok();
+            while self.asking.try_join_next().is_some() {}
+            if count.is_multiple_of(STROKES_PER_REQUEST) && self.asking.len() < UNDER_WAY_MAX {
+                let number = count / STROKES_PER_REQUEST;
+                self.asking.spawn(ask(self.client.clone(), session, number, self.checker.clone()));
             }
         }
-        std::future::pending().await
+    }
+
+    /// The ID of the client's session with this number. `None` if the gate does not answer.
+    async fn session_id(&mut self, number: u64) -> Option<u64> {
+        if self.session.is_none_or(|(known, _)| known != number) {
+            self.end_session();
+            self.session = Some((number, self.client.request("Lab.session", &()).await.ok()?));
+        }
+        self.session.map(|(_, id)| id)
+    }
+
+    fn end_session(&mut self) {
+        if let Some((_, id)) = self.session.take() {
+            self.checker.lock().handle_gone(Instant::now(), id);
+        }
     }
 }
 

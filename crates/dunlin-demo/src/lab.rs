@@ -19,9 +19,10 @@ use crate::ledger::{SharedChecker, serve_ledger};
 use crate::messages::Phase;
 use crate::nodes::{NAMES, Nodes, name};
 use crate::pages::serve_pages;
-use crate::pond::Pond;
+use crate::pond::serve_pond;
 use crate::routes::LabRoutes;
 use crate::slow_client::SlowClient;
+use crate::snapshot::Watchers;
 
 /// Time that a killed or drained node stays down.
 const AWAY: Duration = Duration::from_secs(6);
@@ -41,6 +42,7 @@ pub(crate) struct Lab {
     pub(crate) nodes: Nodes,
     pub(crate) checker: SharedChecker,
     pub(crate) events: Events,
+    pub(crate) watchers: Watchers,
     runtime: Handle,
     tasks: Mutex<JoinSet<()>>,
     /// Ends the cut in progress, if there is one.
@@ -55,6 +57,7 @@ impl Lab {
             nodes,
             checker: SharedChecker::default(),
             events: Events::new(Instant::now()),
+            watchers: Watchers::default(),
             runtime: Handle::current(),
             tasks: Mutex::default(),
             restoring: Mutex::default(),
@@ -76,7 +79,7 @@ impl Lab {
         let name = name(index);
         let app = serve_pages(App::new(), self.nodes.client_addrs());
         let app = serve_ledger(app, name, incarnation, &self.checker);
-        let app = Pond::serve(app, name).service_as("Lab", LabRoutes).state(self.clone());
+        let app = serve_pond(app, name).service_as("Lab", LabRoutes).state(self.clone());
         self.nodes.start(index, app).await?;
         self.drain_on_request(index, name);
         Ok(())
@@ -239,8 +242,8 @@ impl Lab {
     }
 
     async fn be_slow(&self, index: usize) -> anyhow::Result<()> {
-        let pond = self.nodes.pond(index).context("the node has ended")?;
-        let (took, flooded) = SlowClient::enter(self.gate(index)?).await?.stop_reading(&pond).await?;
+        let (took, flooded) =
+            SlowClient::enter(self.gate(index)?).await?.stop_reading(&self.watchers).await?;
         let (took, mib) = (took.as_secs_f64(), flooded as f64 / f64::from(1 << 20));
         let name = name(index);
         self.events.add(format!("{name} ended the slow client after {took:.1} s and {mib:.1} MiB"));

@@ -1,4 +1,4 @@
-//! The demo: a cluster of three nodes in one process, a pond that they share, and a page to break them on.
+//! The demo: a cluster of three nodes in one process, a room that their clients share, and a page to break them on.
 //!
 //! - `pond.rs` is the server to learn from; the page shows its source. `pages.rs` serves the page, whose messages are in `messages.rs`.
 //! - `nodes.rs` runs the three nodes over a network whose links can be cut (`network.rs`), on the ports of `ports.rs`.

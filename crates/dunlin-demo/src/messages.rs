@@ -23,28 +23,33 @@ impl Spot {
 /// Request to enter the pond.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Enter {
+    /// Key of the room.
+    pub(crate) pond: String,
     pub(crate) at: Spot,
     #[serde(default)]
     pub(crate) bot: bool,
 }
 
+impl Enter {
+    /// The request of a bot, for the pond that the page enters.
+    pub(crate) fn of_bot(at: Spot) -> Self {
+        Self { pond: "pond".to_owned(), at, bot: true }
+    }
+}
+
 /// Response to [`Enter`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Entered {
-    /// The node of the client, which determines the colour of its tadpole.
-    pub(crate) node: String,
     /// ID of the tadpole.
     pub(crate) id: u32,
     /// Position of the tadpole.
     pub(crate) at: Spot,
-    /// ID of the session, as text because it exceeds the integers of JavaScript.
-    pub(crate) session: String,
 }
 
 /// One tadpole.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tadpole {
-    /// Random, and the same on all nodes.
+    /// Random, and the same while its session is in the room.
     pub(crate) id: u32,
     #[serde(flatten)]
     pub(crate) at: Spot,
@@ -57,7 +62,7 @@ impl Tadpole {
     }
 }
 
-/// The tadpoles of one node's clients, as nodes send them to each other.
+/// The tadpoles of one node's clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct School {
     pub(crate) node: String,
@@ -68,6 +73,8 @@ pub(crate) struct School {
 #[derive(Debug, Clone, Serialize, Deserialize, Event)]
 #[event("onPond")]
 pub(crate) struct PondState {
+    /// The node that has the room.
+    pub(crate) host: String,
     pub(crate) schools: Vec<School>,
 }
 

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use dunlin::service::{MeterLayer, RateLimit};
 use dunlin::{
-    App, ClusterConfig, Node, OriginPolicy, Resume, SendQueue, StartError, State, Timing, VoterConfig,
-    WhenFull,
+    App, ClusterConfig, Node, OriginPolicy, Resume, SendQueue, StartError, Timing, VoterConfig, WhenFull,
 };
 use dunlin_admin::Admin;
 use dunlin_rafthttp::{MemberId, Transport};
@@ -20,7 +19,6 @@ use dunlin_registry::State as Voter;
 use crate::checker::Incarnation;
 use crate::messages::{LinkPhase, Phase};
 use crate::network::CutNetwork;
-use crate::pond::Pond;
 
 /// Names of the nodes.
 pub(crate) const NAMES: [&str; 3] = ["n1", "n2", "n3"];
@@ -129,11 +127,6 @@ impl Nodes {
     /// The node, if it runs.
     pub(crate) fn node(&self, index: usize) -> Option<Arc<Node>> {
         self.lock(index)?.node.clone()
-    }
-
-    /// The pond as a node knows it, if the node runs.
-    pub(crate) fn pond(&self, index: usize) -> Option<Arc<Pond>> {
-        self.node(index)?.extract::<State<Pond>>().ok().map(|State(pond)| pond)
     }
 
     /// Starts a node with the services of `app`, from its directory if it ran before. It is up when this returns.

@@ -30,8 +30,7 @@ const FILES: [File; 11] = [
     file("/water.js", SCRIPT, include_str!("../page/water.js")),
     file("/cluster.js", SCRIPT, include_str!("../page/cluster.js")),
     file("/source.js", SCRIPT, include_str!("../page/source.js")),
-    // A symbolic link to the client for browsers, so that the published crate contains it.
-    file("/dunlin.js", SCRIPT, include_str!("../page/dunlin.js")),
+    file("/dunlin.js", SCRIPT, include_str!("../../../clients/web/dunlin.js")),
     file("/style.css", STYLE, include_str!("../page/style.css")),
     file("/icon.svg", IMAGE, include_str!("../page/icon.svg")),
     file("/pond.rs", PLAIN, include_str!("pond.rs")),
@@ -61,9 +60,7 @@ mod tests {
     #[test]
     fn the_page_contains_the_source_of_the_handlers() {
         let source = FILES.iter().find(|file| file.path == "/pond.rs").unwrap();
-        for handler in
-            ["async fn enter", "async fn swim", "async fn receive", "async fn publish", "async fn show"]
-        {
+        for handler in ["async fn enter", "async fn swim", "async fn left", "async fn show"] {
             assert!(source.text.contains(handler), "{handler} is missing");
         }
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin::{Msg, Result, State, service};
+use dunlin::{Msg, Result, Session, State, service};
 
 use crate::lab::Lab;
 use crate::messages::{Done, NodeName, Pair, Snapshot};
@@ -13,10 +13,17 @@ pub(crate) struct LabRoutes;
 
 #[service]
 impl LabRoutes {
-    /// Returns the current snapshot. All clients in the pond receive the later ones.
+    /// Returns the current snapshot. The client receives the later ones while it is connected to this node.
     #[request]
-    async fn watch(&self, State(lab): State<Arc<Lab>>) -> Result<Snapshot> {
+    async fn watch(&self, session: Session, State(lab): State<Arc<Lab>>) -> Result<Snapshot> {
+        lab.watchers.add(session);
         Ok(snapshot(&lab, &[]))
+    }
+
+    /// Returns the ID of the caller's session, by which the checker compares the reports of bots and nodes.
+    #[request]
+    async fn session(&self, session: Session) -> Result<u64> {
+        Ok(session.id().get())
     }
 
     /// Kills the leader.

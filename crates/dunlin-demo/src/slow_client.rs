@@ -10,9 +10,8 @@ use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, interval, sleep, timeout};
 
-use crate::bots;
-use crate::messages::Flood;
-use crate::pond::Pond;
+use crate::messages::{Enter, Entered, Flood, Snapshot};
+use crate::snapshot::Watchers;
 use crate::swimmer::Swimmer;
 use crate::valve::{Valve, Valved};
 
@@ -35,7 +34,6 @@ const STROKE: Duration = Duration::from_millis(120);
 pub(crate) struct SlowClient {
     client: Client,
     valve: Valve,
-    session: String,
     swimmer: Swimmer,
 }
 
@@ -52,8 +50,9 @@ impl SlowClient {
         let stream = Valved { stream: socket.connect(gate).await?, valve: valve.clone() };
         let client = Client::builder(&format!("tcp://{gate}")).connect_over(stream).await?;
         let swimmer = Swimmer::new(fastrand::f64);
-        let session = bots::enter(&client, &swimmer).await?.session;
-        Ok(Self { client, valve, session, swimmer })
+        let enter = Enter::of_bot(swimmer.spot());
+        client.request::<_, Entered>("Pond.enter", &enter).await.context("cannot enter the pond")?;
+        Ok(Self { client, valve, swimmer })
     }
 
     /// Swims for a while.
@@ -64,7 +63,7 @@ impl SlowClient {
                 strokes.tick().await;
                 self.swimmer.swim(STROKE.as_secs_f64(), fastrand::f64());
                 // An error means that the connection has ended.
-                self.client.notify("Pond.swim", &self.swimmer.spot()).await.ok();
+                self.client.request::<_, ()>("Pond.swim", &self.swimmer.spot()).await.ok();
             }
         };
         timeout(time, swimming).await.unwrap_or(());
@@ -75,10 +74,11 @@ impl SlowClient {
     /// # Errors
     ///
     /// When the node does not have the session, or does not disconnect it.
-    pub(crate) async fn stop_reading(mut self, pond: &Pond) -> anyhow::Result<(Duration, usize)> {
+    pub(crate) async fn stop_reading(mut self, watchers: &Watchers) -> anyhow::Result<(Duration, usize)> {
         self.swim(SWIM_FIRST).await;
-        let session = pond.clients().into_iter().find(|client| client.id().to_string() == self.session);
-        let session = session.context("the node does not have the session")?;
+        self.client.request::<_, Snapshot>("Lab.watch", &()).await?;
+        let id = self.client.request("Lab.session", &()).await?;
+        let session = watchers.get(id).context("the node does not have the session")?;
         let (tell, ended) = oneshot::channel();
         // The receiver may have timed out.
         session.on_close(move |_, reason| drop(tell.send(reason.clone())))?;

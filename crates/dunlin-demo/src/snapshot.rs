@@ -1,8 +1,10 @@
 //! Snapshots of the cluster, which pages receive twice a second.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use dunlin::Session;
 use tokio::time::{Instant, interval};
 
 use crate::lab::Lab;
@@ -12,7 +14,31 @@ use crate::nodes::{NAMES, name};
 /// Interval of snapshots.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// Sends snapshots to all clients in the pond, at the interval and for each event, and updates the checker. Runs until it is cancelled.
+/// The sessions that receive snapshots, by ID. They are in no room or group, so that the page also shows faults that end those.
+#[derive(Default)]
+pub(crate) struct Watchers(Mutex<BTreeMap<u64, Session>>);
+
+impl Watchers {
+    /// Adds a session at its gate, in place of the same session at an earlier one.
+    pub(crate) fn add(&self, session: Session) {
+        self.lock().insert(session.id().get(), session);
+    }
+
+    pub(crate) fn get(&self, id: u64) -> Option<Session> {
+        self.lock().get(&id).cloned()
+    }
+
+    /// Sends a snapshot, and removes the sessions that have ended.
+    fn push(&self, snapshot: &Snapshot) {
+        self.lock().retain(|_, session| session.push(snapshot).is_ok() || !session.is_closed());
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Session>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Sends snapshots to all watchers, at the interval and for each event, and updates the checker. Runs until it is cancelled.
 pub(crate) async fn send_snapshots(lab: Arc<Lab>) {
     let mut ticks = interval(PERIOD);
     let (mut rates, mut led) = (Rates::default(), None);
@@ -30,12 +56,7 @@ pub(crate) async fn send_snapshots(lab: Arc<Lab>) {
             lab.events.add(format!("{leader} is the leader of term {}", snapshot.term));
             led = Some((snapshot.leader.clone(), snapshot.term));
         }
-        for index in 0..NAMES.len() {
-            for client in lab.nodes.pond(index).iter().flat_map(|pond| pond.clients()) {
-                // It may have left at this moment.
-                client.push(&snapshot).ok();
-            }
-        }
+        lab.watchers.push(&snapshot);
     }
 }
 

@@ -1,10 +1,12 @@
 //! The whole demo over real sockets, on free ports: three nodes, bots, and all faults.
 
+use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::net::TcpStream;
 
-use dunlin_client::{Client, Pushes, RequestError};
+use dunlin_client::{Client, Pushes, Reconnect, RequestError, Stay};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::*;
@@ -22,18 +24,32 @@ struct Page {
     client: Client,
     pond: Pushes,
     cluster: Pushes,
-    me: Entered,
+    /// ID of its tadpole.
+    me: watch::Receiver<u32>,
+    _stay: Stay,
     last: Snapshot,
 }
 
 impl Page {
     async fn at(demo: &Demo, gate: usize) -> Self {
-        let mut builder = Client::builder(&format!("ws://{}", demo.gates[gate])).push_queue(4_096);
+        let gates = std::sync::Mutex::new(Vec::from(&*demo.gates).into_iter().cycle().skip(gate));
+        let mut builder = Client::builder(&format!("ws://{}", demo.gates[gate]))
+            .dial_with(move || tokio::net::TcpStream::connect(gates.lock().unwrap().next().unwrap()))
+            .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_millis(500)))
+            .resume()
+            .push_queue(4_096);
         let (pond, cluster) = (builder.subscribe("onPond"), builder.subscribe("onCluster"));
         let client = builder.connect().await.unwrap();
-        let me = client.request("Pond.enter", &json!({ "at": { "x": 1, "y": 2 } })).await.unwrap();
+        let (entered, mut me) = watch::channel(0);
+        let enter = json!({ "pond": "pond", "at": { "x": 1, "y": 2 } });
+        let _stay = client.stay("Pond.enter", &enter, move |answer: Result<Entered, _>| {
+            if let Ok(Entered { id, .. }) = answer {
+                entered.send_replace(id);
+            }
+        });
+        timeout(TIMEOUT, me.changed()).await.unwrap().unwrap();
         let last = client.request("Lab.watch", &json!({})).await.unwrap();
-        Self { client, pond, cluster, me, last }
+        Self { client, pond, cluster, me, _stay, last }
     }
 
     async fn press(&self, button: &str, body: Value) -> Result<String, u32> {
@@ -73,6 +89,11 @@ impl Page {
 
 fn count(pond: &PondState, node: &str) -> usize {
     pond.schools.iter().filter(|school| school.node == node).map(|school| school.tadpoles.len()).sum()
+}
+
+/// The IDs of all tadpoles.
+fn ids(pond: &PondState) -> BTreeSet<u32> {
+    pond.schools.iter().flat_map(|school| &school.tadpoles).map(|tadpole| tadpole.id).collect()
 }
 
 fn is_whole(snapshot: &Snapshot) -> bool {
@@ -125,7 +146,6 @@ async fn every_gate_serves_the_page() {
 async fn all_tadpoles_are_visible_at_every_gate() {
     let demo = demo(6).await;
     let (mut one, mut other) = (Page::at(&demo, 0).await, Page::at(&demo, 1).await);
-    assert_eq!((&*one.me.node, &*other.me.node), ("n1", "n2"));
     for page in [&mut one, &mut other] {
         let all = |pond: &PondState| NAMES.map(|node| count(pond, node)) == [3, 3, 2];
         let before = page.pond("all tadpoles", all).await;
@@ -139,25 +159,16 @@ async fn all_tadpoles_are_visible_at_every_gate() {
         };
         page.pond("all schools moved", moved).await;
     }
-    one.client.notify("Pond.swim", &json!({ "x": 4_321, "y": 60_000 })).await.unwrap();
-    let (id, node) = (one.me.id, one.me.node.clone());
+    one.client.request::<_, ()>("Pond.swim", &json!({ "x": 4_321, "y": 60_000 })).await.unwrap();
+    let id = *one.me.borrow();
     let is_there = |pond: &PondState| {
-        let schools = pond.schools.iter().filter(|school| school.node == node);
+        let schools = pond.schools.iter().filter(|school| school.node == "n1");
         let mut mine = schools.flat_map(|school| &school.tadpoles).filter(|tadpole| tadpole.id == id);
         mine.any(|tadpole| !tadpole.bot && (tadpole.at.x, tadpole.at.y) == (4_321, 10_000))
     };
     other.pond("the other tadpole at its place, no further than the shore", is_there).await;
     one.client.close().await;
     other.pond("the tadpole gone with its client", |pond| count(pond, "n1") == 2).await;
-}
-
-#[tokio::test]
-async fn clients_cannot_call_internal_routes() {
-    let demo = demo(0).await;
-    let page = Page::at(&demo, 0).await;
-    let forged =
-        page.client.request::<_, Value>("Pond.receive", &json!({ "node": "n2", "tadpoles": [] })).await;
-    assert!(matches!(forged, Err(RequestError::Server(error)) if error.code == 404));
 }
 
 #[tokio::test]
@@ -168,6 +179,7 @@ async fn after_the_leader_is_killed_requests_continue_and_it_restarts() {
     let old = before.leader.clone().unwrap();
     // The page is connected to a gate that stays up.
     let safe = (index_of(&old) + 1) % NAMES.len();
+    page.client.close().await;
     let mut page = Page::at(&demo, safe).await;
     assert!(page.press("kill_leader", json!({})).await.unwrap().contains(&old));
     assert_eq!(page.press("kill_leader", json!({})).await, Err(409));
@@ -177,10 +189,8 @@ async fn after_the_leader_is_killed_requests_continue_and_it_restarts() {
     assert_eq!(after.nodes[index_of(&old)].phase, Phase::Down);
     let answered = after.counters.answered;
     page.cluster("requests go on", |now| now.counters.answered > answered + 30).await;
-    page.pond("all bots swim on, wherever", |pond| {
-        NAMES.iter().map(|node| count(pond, node)).sum::<usize>() == 10
-    })
-    .await;
+    while page.pond.try_recv().is_some() {}
+    page.pond("all bots swim on, wherever", |pond| ids(pond).len() == 10).await;
     let back = page.cluster("the node back and all links up", is_whole).await;
     assert!(back.counters.is_clean(), "{:?}", back.counters);
     page.pond("bots at home again", |pond| count(pond, &old) > 0).await;
@@ -189,41 +199,53 @@ async fn after_the_leader_is_killed_requests_continue_and_it_restarts() {
 }
 
 #[tokio::test]
-async fn a_cut_link_separates_two_schools_until_it_is_restored() {
+async fn members_behind_a_cut_link_leave_the_pond_and_return_when_it_is_restored() {
     let demo = demo(6).await;
     let mut page = Page::at(&demo, 0).await;
+    let host = page.pond("any state", |_| true).await.host;
+    page.client.close().await;
+    let behind = NAMES[(index_of(&host) + 1) % NAMES.len()];
+    let mut page = Page::at(&demo, index_of(&host)).await;
     page.cluster("a whole cluster", is_whole).await;
+    page.pond("all tadpoles", |pond| ids(pond).len() == 7).await;
     assert_eq!(page.press("restore", json!({})).await, Err(409));
     assert_eq!(page.press("cut", json!({ "one": "n1", "other": "n9" })).await, Err(404));
-    page.press("cut", json!({ "one": "n1", "other": "n2" })).await.unwrap();
+    page.press("cut", json!({ "one": host, "other": behind })).await.unwrap();
     assert_eq!(page.press("cut", json!({ "one": "n2", "other": "n3" })).await, Err(409));
-    page.cluster("the link shown as cut", |now| now.links[0].phase == LinkPhase::Cut).await;
-    let parted = |pond: &PondState| [1, 0, 1] == NAMES.map(|node| usize::from(count(pond, node) > 0));
-    page.pond("the school behind the cut gone", parted).await;
+    let is_cut = |now: &Snapshot| now.links.iter().any(|link| link.phase == LinkPhase::Cut);
+    page.cluster("the link shown as cut", is_cut).await;
+    page.pond("the school behind the cut gone", |pond| count(pond, behind) == 0 && ids(pond).len() == 5)
+        .await;
     page.press("restore", json!({})).await.unwrap();
-    page.pond("it is back", |pond| NAMES.iter().all(|node| count(pond, node) > 0)).await;
+    page.pond("it is back", |pond| count(pond, behind) == 2).await;
     let healed = page.cluster("a whole cluster again", is_whole).await;
     assert!(healed.counters.is_clean(), "{:?}", healed.counters);
 }
 
 #[tokio::test]
-async fn a_drained_node_sends_its_clients_away_and_restarts() {
+async fn all_sessions_keep_their_tadpoles_when_the_node_of_the_pond_drains() {
     let demo = demo(6).await;
     let mut page = Page::at(&demo, 0).await;
     page.cluster("a whole cluster", is_whole).await;
-    page.press("drain", json!({ "node": "n3" })).await.unwrap();
+    let before = page.pond("all tadpoles", |pond| ids(pond).len() == 7).await;
+    let (host, session) = (&before.host, page.client.request::<_, u64>("Lab.session", &()).await.unwrap());
+    page.press("drain", json!({ "node": host })).await.unwrap();
     assert_eq!(page.press("drain", json!({ "node": "n2" })).await, Err(409));
-    page.cluster("it drains", |now| now.nodes[2].phase == Phase::Draining).await;
-    page.cluster("it is down", |now| now.nodes[2].phase == Phase::Down).await;
-    let all_left = |pond: &PondState| count(pond, "n3") == 0 && count(pond, "n1") + count(pond, "n2") == 7;
-    page.pond("its bots at other nodes", all_left).await;
+    let moved = |pond: &PondState| {
+        assert_eq!(ids(pond), ids(&before));
+        pond.host != *host && count(pond, host) <= usize::from(host == "n1")
+    };
+    page.pond("the pond and the bots at other nodes", moved).await;
+    while demo.lab.nodes.phase(index_of(host)) == Phase::Draining {
+        sleep(Duration::from_millis(20)).await;
+    }
+    assert_eq!(page.client.request::<_, u64>("Lab.session", &()).await.unwrap(), session);
+    while page.cluster.try_recv().is_some() {}
+    page.last = page.client.request("Lab.watch", &json!({})).await.unwrap();
     let back = page.cluster("a whole cluster again", is_whole).await;
     assert!(back.counters.is_clean(), "{:?}", back.counters);
-    assert!(
-        back.events.iter().any(|event| event.text.contains("nothing was cut short")),
-        "{:?}",
-        back.events
-    );
+    let is_clean_stop = back.events.iter().any(|event| event.text.contains("nothing was cut short"));
+    assert!(is_clean_stop, "{:?}", back.events);
 }
 
 #[tokio::test]

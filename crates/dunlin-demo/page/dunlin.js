@@ -1,1 +1,0 @@
-../../../clients/web/dunlin.js
