@@ -245,7 +245,9 @@ impl Frame {
             Some(Said::Alive(alive)) => 8 * alive.sessions.len(),
             Some(Said::Gap(gap)) => 8 * gap.sessions.len(),
             Some(Said::Close(close)) => close.reason.len(),
-            Some(Said::Altered(altered)) => altered.attributes.as_ref().map_or(0, Bytes::len),
+            Some(Said::Altered(altered)) => {
+                altered.attributes.iter().chain(&altered.claims).map(Bytes::len).sum()
+            }
             Some(Said::Ended(ended)) => ended.detail.len(),
             Some(Said::Report(report)) => report.encoded_len(),
             Some(Said::Check(check)) => check.encoded_len(),
@@ -423,6 +425,15 @@ pub struct Client {
     /// Class of devices of the session's login.
     #[prost(string, tag = "6")]
     pub login_class: String,
+    /// Claims of the session's login as a JSON object; empty without any.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub claims: Bytes,
+    /// Whether a call has bound the session, and not a handshake.
+    #[prost(bool, tag = "8")]
+    pub is_bound_by_handler: bool,
+    /// Whether a login of the session counts as a manual one.
+    #[prost(bool, tag = "9")]
+    pub is_manual: bool,
 }
 
 /// The answer to a call.
@@ -544,6 +555,9 @@ pub struct Altered {
     /// Class of devices of the session's login, with the token.
     #[prost(string, tag = "6")]
     pub login_class: String,
+    /// Claims of the session's login from now on, as in [`Client::claims`]. Unset: unchanged.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub claims: Option<Bytes>,
 }
 
 /// Attributes of a session that are shared between nodes.

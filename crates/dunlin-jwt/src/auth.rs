@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin::{Admission, Admitted, HandshakeRequest, Session};
+use dunlin::{Admission, Admitted, Claims, HandshakeRequest, Session};
 use dunlin_files::Renewed;
 use futures_util::future::BoxFuture;
 use jsonwebtoken::Validation;
@@ -20,25 +20,6 @@ use crate::refused::Refused;
 const TOKEN_LEN_MAX: usize = 16 * 1024;
 /// The minimum time between two checks for changed keys. A check happens when a client connects.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The claims of an accepted token. The session keeps them: handlers read them with `Session::get`.
-#[derive(Clone, PartialEq)]
-pub struct Claims(Arc<Map<String, Value>>);
-
-impl Claims {
-    /// One claim.
-    #[must_use]
-    pub fn get(&self, name: &str) -> Option<&Value> {
-        self.0.get(name)
-    }
-}
-
-/// Shows only the names, because the values may be private.
-impl fmt::Debug for Claims {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
-    }
-}
 
 /// Authenticates clients with the tokens of an issuer.
 ///
@@ -127,8 +108,8 @@ impl Builder {
         self
     }
 
-    /// Ends sessions when their tokens expire, as [`Session::expires_at`] does. Clients can renew their login before, with the route `$login.refresh` of an
-    /// application with [`App::logins`](dunlin::App::logins). By default a session may outlive its token.
+    /// Ends sessions when their tokens expire, as [`Session::expires_at`] does. Clients can renew their login before, with the route `$login.refresh`.
+    /// By default a session may outlive its token.
     pub fn ends_sessions(mut self) -> Self {
         self.ends_sessions = true;
         self
@@ -201,7 +182,7 @@ impl JwtAuth {
         }
     }
 
-    /// Does the same for a handshake, for use in your own validator.
+    /// Does the same for a handshake, for use in your own validator, such as one that also admits guests.
     ///
     /// # Errors
     ///
@@ -218,7 +199,6 @@ impl JwtAuth {
         if let Some(time) = self.session_end(&claims) {
             session.expires_at(time)?;
         }
-        // This fails if the session has ended, which then needs no claims.
         session.set(claims);
         Ok(Admitted::new())
     }
@@ -253,7 +233,7 @@ impl JwtAuth {
             let mut validation = self.0.rules.validation.clone();
             validation.algorithms.clone_from(&key.algorithms);
             match jsonwebtoken::decode::<Map<String, Value>>(token, &key.key, &validation) {
-                Ok(token) => return Ok(Claims(Arc::new(token.claims))),
+                Ok(token) => return Ok(Claims::from(token.claims)),
                 // Another key with this name may have signed the token.
                 Err(error) if *error.kind() == ErrorKind::InvalidSignature => refused = Refused::Invalid,
                 Err(error) => return Err(Refused::of(&error)),

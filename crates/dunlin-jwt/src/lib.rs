@@ -17,6 +17,7 @@ mod keys;
 mod refused;
 
 pub use algorithm::{Algorithm, UnknownAlgorithm};
-pub use auth::{Builder, Claims, JwtAuth};
+pub use auth::{Builder, JwtAuth};
+pub use dunlin::Claims;
 pub use keys::KeyError;
 pub use refused::Refused;

@@ -172,7 +172,7 @@ pub use service::{
     RoomRef, RoomStore, RoomStoreError, Rooms, Route, RouteOptions, SaveId, State, Uid,
 };
 pub use session::{
-    BindError, CloseReason, PushError, Pushed, SendQueue, Session, SessionClosed, SessionId, Sessions,
-    ShareError, Transport, Users, WhenFull,
+    BindError, Claims, CloseReason, PushError, Pushed, SendQueue, Session, SessionClosed, SessionId,
+    Sessions, ShareError, Transport, Users, WhenFull,
 };
 pub use timer::{Timer, TimerError, Timers};

@@ -36,6 +36,9 @@ pub struct Claim {
     /// Whether the sender adds a session to its groups of the same names.
     #[prost(bool, tag = "8")]
     pub takes_groups: bool,
+    /// Whether the sender keeps [`Client::claims`].
+    #[prost(bool, tag = "15")]
+    pub takes_claims: bool,
 }
 
 /// Without the token.
@@ -67,6 +70,9 @@ pub struct Claimed {
     /// The session.
     #[prost(message, optional, boxed, tag = "5")]
     pub state: Option<Box<SessionState>>,
+    /// The text of the kick that has ended the session.
+    #[prost(string, tag = "15")]
+    pub kick: String,
 }
 
 /// The decision on a claim, as a number.

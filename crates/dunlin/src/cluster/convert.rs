@@ -8,7 +8,7 @@ use dunlin_ids::NodeId;
 use super::token_bytes;
 use crate::error::{Error, Result};
 use crate::service::Reply;
-use crate::session::{CloseReason, PushContent, Session, SessionChange, SessionId, SessionLogin};
+use crate::session::{Claims, CloseReason, PushContent, Session, SessionChange, SessionId, SessionLogin};
 
 /// Codes of reasons. A code never changes its meaning.
 const BY_CLIENT: u32 = 1;
@@ -157,6 +157,9 @@ pub(crate) fn altered(session: &Session, change: SessionChange<'_>) -> Altered {
         SessionChange::Login(login) => with_login(login),
         SessionChange::SharedValues => {
             Altered { attributes: Some(session.encoded_shared_values()), ..Altered::default() }
+        }
+        SessionChange::Claims => {
+            Altered { claims: Some(Claims::encode(session.get().as_ref())), ..Altered::default() }
         }
         SessionChange::Detached(is_detached) => {
             Altered { is_detached: Some(is_detached), ..Altered::default() }

@@ -41,9 +41,9 @@ pub(crate) use memory::MemoryPipe;
 pub(crate) use memory::{MemoryConnector, MemoryNet};
 pub(crate) use output::Output;
 pub(crate) use pending::{Outcome, run_until};
-#[cfg(feature = "cluster")]
-pub(crate) use resume::MovedSession;
 pub(crate) use resume::{DetachedBytes, Secret, Token};
+#[cfg(feature = "cluster")]
+pub(crate) use resume::{Ending, MovedSession};
 pub(crate) use shard::{Shard, ShardHandle};
 pub(crate) use socket::{
     AcceptLimits, BoundListener, ConnectionLimiter, Proxies, SocketNet, bind_shards, descriptors,

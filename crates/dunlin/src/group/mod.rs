@@ -128,6 +128,10 @@ impl Group {
     ///
     /// [`GroupError::Closed`], [`GroupError::AlreadyMember`] or [`GroupError::SessionClosed`].
     pub fn add(&self, session: &Session) -> Result<(), GroupError> {
+        if let Some(trial) = session.trial() {
+            trial.set_member(self, true);
+            return Ok(());
+        }
         #[cfg(feature = "cluster")]
         self.note_keyed_call(session);
         if self.admit(session)? {
@@ -157,6 +161,10 @@ impl Group {
     ///
     /// [`GroupError::Closed`] or [`GroupError::NotMember`].
     pub fn remove(&self, session: &Session) -> Result<(), GroupError> {
+        if let Some(trial) = session.trial() {
+            trial.set_member(self, false);
+            return Ok(());
+        }
         #[cfg(feature = "cluster")]
         self.note_removal(session);
         if self.release(session)? {

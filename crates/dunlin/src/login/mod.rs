@@ -12,6 +12,8 @@ mod directory;
 mod pending;
 mod refresh;
 mod stats;
+#[cfg(test)]
+mod tests;
 
 pub use config::Logins;
 pub(crate) use directory::LoginDirectory;

@@ -16,7 +16,7 @@ use prost::Message as _;
 use super::handle::State;
 use super::home::SessionChange;
 use super::shared_values::SHARED_VALUES_LEN_MAX;
-use super::{Home, Session, SessionClosed, Transport};
+use super::{Claims, Home, Session, SessionClosed, Transport};
 use crate::cluster::{altered, login_of, token_bytes};
 
 const _: () = assert!(SHARED_VALUES_LEN_MAX <= SHARED_ATTRIBUTES_LEN_MAX, "other nodes refuse longer values");
@@ -160,6 +160,9 @@ impl Session {
             attributes: Attributes { values: state.shared.clone() }.encode_to_vec().into(),
             login_token: login.map(|login| token_bytes(login.token)).unwrap_or_default(),
             login_class: login.map(|login| login.class.to_string()).unwrap_or_default(),
+            claims: Claims::encode(state.attributes.get()),
+            is_bound_by_handler: state.uid.is_some() && !state.is_bound_by_validator,
+            is_manual: state.is_manual,
         }
     }
 
@@ -233,6 +236,9 @@ impl Session {
         if let Some(values) = &change.attributes {
             self.set_shared_values(values);
         }
+        if let Some(claims) = &change.claims {
+            self.set_claims(claims);
+        }
         if let (Some(is_detached), Home::Gate(_)) = (change.is_detached, &*self.home()) {
             self.set_detached(is_detached);
         }
@@ -244,6 +250,9 @@ impl Session {
         let Home::Gate(gate) = &*self.home() else { return };
         if change.attributes.is_some() {
             gate.change(self, SessionChange::SharedValues);
+        }
+        if change.claims.is_some() {
+            gate.change(self, SessionChange::Claims);
         }
         match change.uid.as_deref() {
             None => {}
@@ -263,6 +272,7 @@ impl Session {
             (None, Some(uid)) => self.announce(SessionChange::Bound(&uid, None)),
             (None, None) => {}
         }
+        self.set_claims(&client.claims);
         self.take_login(&client.login_token, &client.login_class);
     }
 
@@ -276,11 +286,15 @@ impl Session {
     /// Takes the state of a session that has moved to this gate, and logs it in here.
     pub(crate) fn restore(&self, client: &Client) {
         self.set_shared_values(&client.attributes);
+        self.set_claims(&client.claims);
+        // The login of a session that moves is no new one.
+        self.set_manual(client.is_manual && client.uid.is_none());
         let Some(uid) = client.uid.as_deref().map(Arc::<str>::from) else { return };
         let is_new = {
             let mut guard = self.state();
             let state = guard.get_or_insert_default();
             state.login = login_of(&client.login_token, &client.login_class).map(Box::new);
+            state.is_bound_by_validator = !client.is_bound_by_handler;
             state.uid.replace(uid.clone()).is_none()
         };
         if is_new {
@@ -293,6 +307,9 @@ impl Session {
 
     fn set_uid(&self, uid: Option<&str>) {
         let uid: Option<Arc<str>> = uid.map(Arc::from);
+        if self.uid().is_some_and(|before| Some(before) != uid) {
+            self.clear_login();
+        }
         let logins = self.own_logins();
         if let (None, Some(logins)) = (&uid, logins) {
             logins.log_out(self.id());
@@ -315,6 +332,16 @@ impl Session {
                 logins.adopt(self, uid);
             }
         }
+    }
+
+    fn set_claims(&self, encoded: &[u8]) {
+        let claims = Claims::decode(encoded);
+        let mut guard = self.state();
+        let state = guard.get_or_insert_default();
+        match claims.filter(|_| !state.is_forgotten) {
+            Some(claims) => state.attributes.set(claims),
+            None => state.attributes.remove::<Claims>(),
+        };
     }
 
     fn set_shared_values(&self, encoded: &Bytes) {

@@ -272,7 +272,10 @@ impl Session {
         if state.is_forgotten {
             return None;
         }
-        state.attributes.set(value)
+        let replaced = state.attributes.set(value);
+        drop(guard);
+        self.announce_value::<T>();
+        replaced
     }
 
     /// A copy of the session's value of type `T`.
@@ -287,7 +290,9 @@ impl Session {
         if let Some(staged) = self.trial().and_then(|trial| trial.staged().values.remove()) {
             return Some(staged);
         }
-        self.state().as_mut()?.attributes.remove()
+        let taken = self.state().as_mut()?.attributes.remove()?;
+        self.announce_value::<T>();
+        Some(taken)
     }
 
     /// Runs `work` on the session's value of type `T`, which `make` creates if there is none yet. `None` when the session has ended

@@ -93,6 +93,8 @@ pub(crate) enum SessionChange<'a> {
     Login(&'a SessionLogin),
     /// Values of [`Session::share`] have changed.
     SharedValues,
+    /// The [`Claims`](super::Claims) of the login have changed.
+    Claims,
     /// The client has lost its connection (`true`), or is back.
     Detached(bool),
 }

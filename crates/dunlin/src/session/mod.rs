@@ -4,11 +4,12 @@
 //!
 //! - `handle.rs` and its folder: the handle. `outbox.rs`: the bounded send queue.
 //! - `home.rs`: where the client is connected, and how a session of another gate is reached. `copies.rs`: copies of a session on other nodes.
-//! - `shared_values.rs`: values that go with a session to other nodes.
+//! - `shared_values.rs`: values that go with a session to other nodes. `claims.rs`: the claims of its login, which do so too.
 //! - `outgoing.rs`: one push, encoded for many clients.
 //! - `directory.rs`: the sessions of this node by uid. `users.rs`: users of the whole cluster, for handlers.
 
 mod attributes;
+mod claims;
 mod close;
 #[cfg(feature = "cluster")]
 mod copies;
@@ -21,6 +22,7 @@ mod outgoing;
 mod shared_values;
 mod users;
 
+pub use claims::Claims;
 pub use close::CloseReason;
 #[cfg(feature = "cluster")]
 pub(crate) use copies::{Copies, CopyState};

@@ -18,7 +18,7 @@ use super::super::gate_link::GateLink;
 use super::departure::Leaving;
 use super::frames::{Arrival, Departure};
 use super::{AgentPlace, Entry};
-use crate::edge::{ResumeClaim, ShardHandle, ShardMessage, Token};
+use crate::edge::{Ending, ResumeClaim, ShardHandle, ShardMessage, Token};
 use crate::service::BoxFuture;
 use crate::session::{RemoteGate as _, Session, SessionId};
 
@@ -34,7 +34,7 @@ pub(crate) enum SessionGate {
 pub(crate) enum ClaimOutcome {
     Granted(Box<Arrival>),
     /// The client gets a new session with this reason.
-    Refused(ResumeReason),
+    Refused(Ending),
     /// The client has to try again.
     Busy,
 }
@@ -57,6 +57,8 @@ pub(crate) struct GateClaim {
     pub(crate) abilities: ClientAbilities,
     /// Whether route codes in packets mean the same at both gates.
     pub(crate) has_same_dictionary: bool,
+    /// Whether the gate keeps the claims of a login.
+    pub(crate) takes_claims: bool,
     pub(crate) answer: ClaimAnswer,
 }
 
@@ -77,8 +79,12 @@ impl ClaimAnswer {
         }
     }
 
-    pub(crate) fn refuse(mut self, reason: ResumeReason) {
-        self.send(ClaimStatus::Refused, Claimed { reason: reason.to_string(), ..Claimed::default() });
+    pub(crate) fn refuse(mut self, ending: impl Into<Ending>) {
+        let Ending { reason, text } = ending.into();
+        self.send(
+            ClaimStatus::Refused,
+            Claimed { reason: reason.to_string(), kick: text.into(), ..Claimed::default() },
+        );
     }
 
     pub(crate) fn refuse_for_now(self) {
@@ -147,6 +153,7 @@ impl ClusterHost {
             received,
             abilities: claim.abilities().to_bits().into(),
             dictionary,
+            takes_claims: true,
             takes_groups: true,
         };
         let (host, abilities) = (self.clone(), claim.abilities());
@@ -163,24 +170,24 @@ impl ClusterHost {
             let (from, claimed) = match answer {
                 Ok(Some(answer)) => answer,
                 Err(_) if self.may_answer(search.gate()) => return ClaimOutcome::Busy,
-                _ => return ClaimOutcome::Refused(ResumeReason::GateLost),
+                _ => return ClaimOutcome::Refused(ResumeReason::GateLost.into()),
             };
-            let Claimed { status, reason, node, state, .. } = claimed;
+            let Claimed { status, reason, node, state, kick, .. } = claimed;
             match (ClaimStatus::try_from(status), state) {
                 (Ok(ClaimStatus::Ok), Some(state)) => {
                     return match Arrival::read(*state, from, abilities, &claim.resume_token) {
                         Some(arrival) => ClaimOutcome::Granted(Box::new(arrival)),
-                        None => ClaimOutcome::Refused(ResumeReason::Invalid),
+                        None => ClaimOutcome::Refused(ResumeReason::Invalid.into()),
                     };
                 }
                 (Ok(ClaimStatus::Moved), _) if search.handle_moved(NodeId(node)) => {}
                 (Ok(ClaimStatus::Moved), _) if NodeId(node) == self.id() => {
-                    return ClaimOutcome::Refused(ResumeReason::Unknown);
+                    return ClaimOutcome::Refused(ResumeReason::Unknown.into());
                 }
                 (Ok(ClaimStatus::Moved | ClaimStatus::Busy), _) => return ClaimOutcome::Busy,
                 _ => {
                     let reason = ResumeReason::parse(&reason).unwrap_or(ResumeReason::Unknown);
-                    return ClaimOutcome::Refused(reason);
+                    return ClaimOutcome::Refused(Ending { reason, text: kick.into() });
                 }
             }
         }
@@ -214,7 +221,7 @@ impl ClusterHost {
         let result = match outcome {
             ClaimOutcome::Granted(_) => "ok",
             ClaimOutcome::Busy => "busy",
-            ClaimOutcome::Refused(reason) => reason.as_str(),
+            ClaimOutcome::Refused(ending) => ending.reason.as_str(),
         };
         metrics::counter!("dunlin_claims_total", "result" => result).increment(1);
         let (ClaimOutcome::Refused(_), Some(app)) = (outcome, self.app.upgrade()) else { return };
@@ -252,6 +259,7 @@ impl ClusterHost {
             token,
             request,
             abilities: ClientAbilities::from_bits(u8::try_from(claim.abilities).unwrap_or_default()),
+            takes_claims: claim.takes_claims,
             has_same_dictionary: claim.dictionary == app.dictionary_fingerprint(),
             answer,
         };

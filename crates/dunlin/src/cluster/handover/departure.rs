@@ -183,4 +183,7 @@ fn send_changes(session: &Session, claimed: &Client, gate: &GateLink) {
         let bound = current.uid.as_deref().map(|uid| SessionChange::Bound(uid, None));
         gate.change(session, bound.unwrap_or(SessionChange::Unbound));
     }
+    if current.claims != claimed.claims {
+        gate.change(session, SessionChange::Claims);
+    }
 }

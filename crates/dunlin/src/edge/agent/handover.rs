@@ -15,7 +15,7 @@ use crate::cluster::{Arrival, Departure, GateClaim};
 use crate::edge::resume::{Denied, Resumable, RunningCalls, Secret};
 use crate::error::Error;
 use crate::service::QueuedCall;
-use crate::session::{CloseReason, Outbox};
+use crate::session::{Claims, CloseReason, Outbox};
 
 /// A session that another gate has claimed. It stays as it is, in case that the other gate does not take it.
 pub(super) struct Frozen {
@@ -79,7 +79,8 @@ impl Agent {
         if claim.abilities != session.abilities() || !claim.has_same_dictionary {
             return Err(Denied::Over(ResumeReason::Changed));
         }
-        if !session.can_move() {
+        // An older gate would drop the claims of the login.
+        if !session.can_move() || (!claim.takes_claims && session.get::<Claims>().is_some()) {
             return Err(Denied::Over(ResumeReason::OldNodes));
         }
         // Handlers at the other gate would miss values.

@@ -92,7 +92,7 @@ impl<N: Net> EventLoop<N> {
             Outcome::Returned(ClaimOutcome::Busy) => {
                 return self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
             }
-            Outcome::Returned(ClaimOutcome::Refused(reason)) => reason.into(),
+            Outcome::Returned(ClaimOutcome::Refused(ending)) => ending,
             Outcome::Panicked | Outcome::TimedOut | Outcome::Overloaded => ResumeReason::GateLost.into(),
         };
         self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
@@ -104,7 +104,7 @@ impl<N: Net> EventLoop<N> {
         let Some(cluster) = self.shard.app.cluster.get().cloned() else { return };
         let is_other_page = claim.request.received.is_none();
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
-            return claim.answer.refuse(ending.reason);
+            return claim.answer.refuse(ending);
         }
         let is_owner = |slot: &&mut Slot<N::Conn>| {
             slot.agent.session().is_some_and(|session| session.id() == token.session)

@@ -1,6 +1,8 @@
 //! Ends a session when its login expires, and sends the remaining time to a client that can renew the login.
 
 use std::sync::atomic::Ordering;
+#[cfg(feature = "cluster")]
+use std::time::UNIX_EPOCH;
 use std::time::{Duration, SystemTime};
 
 use dunlin_wire::login::{EXPIRES_ROUTE, encode_expiry};
@@ -12,8 +14,6 @@ use crate::timer::{Timer, TimerError};
 
 /// The end of a login, on the runtime's clock.
 pub(super) struct Expiry {
-    #[cfg(feature = "cluster")]
-    pub(super) at: SystemTime,
     since: Instant,
     delay: Duration,
     pub(super) timer: Timer,
@@ -39,13 +39,7 @@ impl Session {
             // The session may have ended in the meantime.
             session.end(CloseReason::Expired).ok();
         })?;
-        self.replace_expiry(Some(Expiry {
-            #[cfg(feature = "cluster")]
-            at: time,
-            since: Instant::now(),
-            delay,
-            timer,
-        }));
+        self.replace_expiry(Some(Expiry { since: Instant::now(), delay, timer }));
         // A client that returns gets the time that remains then.
         if !self.is_detached() {
             self.send_expiry();
@@ -89,6 +83,30 @@ impl Session {
     fn replace_expiry(&self, expiry: Option<Expiry>) -> bool {
         let earlier = std::mem::replace(&mut self.state().get_or_insert_default().expiry, expiry);
         earlier.map(|earlier| earlier.timer.stop()).is_some()
+    }
+}
+
+/// A session that moves between gates.
+#[cfg(feature = "cluster")]
+impl Session {
+    /// When the login expires, in Unix milliseconds; 0 if it does not.
+    pub(crate) fn expires_ms(&self) -> u64 {
+        self.expires_in().map_or(0, |remaining| crate::app::unix_ms().saturating_add(as_ms(remaining)))
+    }
+
+    /// The reverse of [`expires_ms`](Self::expires_ms).
+    pub(crate) fn set_expires_ms(&self, ms: u64) {
+        let at = UNIX_EPOCH.checked_add(Duration::from_millis(ms)).filter(|_| ms > 0);
+        if let Some(at) = at {
+            // A session that has just ended needs no timer.
+            self.expires_at(at).ok();
+        }
+    }
+
+    /// Leaves the expiry to the gate that has the session now. The timer of this node would end it in spite of a renewal there.
+    pub(super) fn hand_over_expiry(&self) {
+        self.set_takes_expiry(false);
+        self.clear_expiry();
     }
 }
 

@@ -7,6 +7,7 @@ use dunlin_directory::limits::NAME_LEN_MAX;
 
 use super::{Home, Session, SessionChange, State};
 use crate::app::UpgradeHeaders;
+use crate::session::Claims;
 
 /// Why a uid could not be bound to a session.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -117,7 +118,7 @@ impl Session {
         Ok(())
     }
 
-    /// Logs the user out: removes the uid from the session and returns it. The login's [expiry](Self::expires_at) ends with it.
+    /// Logs the user out: removes the uid from the session and returns it. The login's [`Claims`] and its [expiry](Self::expires_at) end with it.
     ///
     /// Other values, groups and rooms stay with the session. Close the session instead if another user may follow.
     pub fn unbind(&self) -> Option<Arc<str>> {
@@ -144,6 +145,7 @@ impl Session {
     /// Drops what belonged to the login of the previous user. Each node does that when it learns of the logout.
     pub(in crate::session) fn clear_login(&self) {
         if let Some(state) = self.state().as_mut() {
+            state.attributes.remove::<Claims>();
             state.is_bound_by_validator = false;
         }
         self.clear_expiry();

@@ -2,9 +2,9 @@
 //!
 //! Invariant: the home changes under the lock of the send queue, so no packet stays behind.
 
+use std::any::type_name;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
-use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use dunlin_wire::{ClientAbilities, MessageHead, PACKET_HEADER_LEN};
@@ -13,8 +13,8 @@ use super::detached::ReturnedSession;
 use super::{Home, Session};
 use crate::error::Error;
 use crate::group::Group;
-use crate::session::RemoteGate;
 use crate::session::outbox::Outbox;
+use crate::session::{Claims, RemoteGate};
 
 /// The kind of a local part that can move.
 const GROUPS: &str = "groups";
@@ -61,7 +61,8 @@ impl Session {
         let guard = self.state();
         let state = guard.as_ref()?;
         let expiry = state.expiry.as_ref().map(|expiry| &expiry.timer);
-        let values: Vec<&str> = state.attributes.type_names().collect();
+        let values: Vec<&str> =
+            state.attributes.type_names().filter(|name| *name != type_name::<Claims>()).collect();
         if !values.is_empty() {
             Some(("values", values.join(", ")))
         } else if let Some((closure, _)) = state.on_close.first() {
@@ -70,22 +71,6 @@ impl Session {
             Some(("timers", closure.to_owned()))
         } else {
             state.groups.to_vec().iter().find_map(|group| Some((GROUPS, group.name()?.to_string())))
-        }
-    }
-
-    /// When the login expires, in Unix milliseconds; 0 if it does not.
-    pub(crate) fn expires_ms(&self) -> u64 {
-        let at = self.state().as_ref().and_then(|state| state.expiry.as_ref().map(|expiry| expiry.at));
-        let since = at.unwrap_or(UNIX_EPOCH).duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-    }
-
-    /// The reverse of [`expires_ms`](Self::expires_ms).
-    pub(crate) fn set_expires_ms(&self, ms: u64) {
-        let at = UNIX_EPOCH.checked_add(Duration::from_millis(ms)).filter(|_| ms > 0);
-        if let Some(at) = at {
-            // A session that has just ended needs no timer.
-            self.expires_at(at).ok();
         }
     }
 
@@ -115,6 +100,7 @@ impl Session {
 
     /// Moves the session to another gate, which gets all packets that are queued here. Pushes that wait for the answer of a running call follow with it.
     pub(crate) fn leave_for(&self, gate: Arc<dyn RemoteGate>) {
+        self.hand_over_expiry();
         let mut out = self.out();
         let waited = out.outbox.total_bytes();
         self.forward_queue(&mut out, &*gate);

@@ -13,8 +13,10 @@ use bytes::Bytes;
 use dunlin_wire::HandshakeRequest;
 
 use super::detached::Endpoint;
-use super::{BindError, Session};
+use super::{BindError, Session, SessionChange};
 use crate::app::{Refusal, UpgradeHeaders, Validate, Verdict};
+use crate::group::Group;
+use crate::session::Claims;
 use crate::session::attributes::Attributes;
 use crate::timer::{TimerSet, Timers};
 
@@ -59,6 +61,8 @@ pub(in crate::session) struct Staged {
     pub(super) values: Attributes,
     /// All shared values, with the changes.
     pub(in crate::session) shared: BTreeMap<String, Bytes>,
+    /// Groups that the session joins (`true`) or leaves, in order.
+    groups: Vec<(Group, bool)>,
 }
 
 impl Session {
@@ -146,7 +150,13 @@ impl Trial {
         staged.has_unbound = true;
         let uid = staged.uid.take()?;
         (staged.has_bound, staged.expiry) = (false, None);
+        staged.values.remove::<Claims>();
         Some(uid)
+    }
+
+    /// Notes that the session joins or leaves a group.
+    pub(crate) fn set_member(&self, group: &Group, is_member: bool) {
+        self.staged().groups.push((group.clone(), is_member));
     }
 
     /// Whether the validators have admitted a guest that returns to the session of a user.
@@ -163,7 +173,7 @@ impl Trial {
     }
 
     async fn apply(&self, staged: Staged) -> Result<(), Refusal> {
-        let Staged { uid, has_bound, has_unbound, expiry, mut values, shared, .. } = staged;
+        let Staged { uid, has_bound, has_unbound, expiry, mut values, shared, groups, .. } = staged;
         let session = &self.session;
         // A detached session may be on its way to another gate, which would not get the changes.
         let may_have_left = session.is_remote() || (self.endpoint().is_none() && session.is_detached());
@@ -183,16 +193,24 @@ impl Trial {
         values.remove::<UpgradeHeaders>();
         self.apply_values(values);
         self.apply_shared(&shared);
+        for (group, is_member) in groups {
+            // The session may be a member already, or the group closed.
+            if is_member { group.add(session) } else { group.remove(session) }.ok();
+        }
         Ok(())
     }
 
     fn apply_values(&self, values: Attributes) {
+        let has_claims = values.get::<Claims>().is_some();
         // Dropped after the lock is released: they are values of the application.
         let unused = match self.session.state().get_or_insert_default() {
             state if state.is_forgotten => values,
             state => state.attributes.replace_with(values),
         };
         drop(unused);
+        if has_claims {
+            self.session.announce(SessionChange::Claims);
+        }
     }
 
     /// Applies only the changes, so that those of handlers in the meantime stay.

@@ -1,0 +1,95 @@
+//! Identity when a client returns to another gate.
+
+use super::*;
+use crate::cluster::TestCluster;
+use crate::login::Logins;
+
+async fn two_gates(app: impl Fn() -> App) -> TestCluster {
+    let mut cluster = TestCluster::new();
+    for name in ["one", "two"] {
+        cluster.start(name, app()).await.unwrap();
+    }
+    sleep(Duration::from_secs(2)).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn claims_and_expiry_move_with_the_session_and_a_renewal_holds_there() {
+    let cluster = two_gates(|| gate(Resume::default())).await;
+    let mut tab = Tab::open(cluster.node("one"), json!({ "name": "ann", "role": "admin", "secs": 20 })).await;
+    let before = tab.me().await;
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(outcome(&tab.connect(cluster.node("two"), Value::Null).await), ["resumed", ""]);
+    assert_eq!((tab.me().await, tab.expiries().await), (before.clone(), vec![Some(20), Some(15)]));
+    tab.renew(json!({ "name": "ann", "secs": 100 })).await;
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(tab.me().await, before, "the first gate does not end the session at the first time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn backend_has_the_current_claims_of_a_session() {
+    let mut cluster = two_gates(|| gate(Resume::default())).await;
+    let backend = App::new().route("Far.role", |session: Session| async move { Ok(role(&session)) });
+    cluster.start("backend", backend).await.unwrap();
+    let mut tab = Tab::open(cluster.node("one"), json!({ "name": "ann", "role": "user" })).await;
+    assert_eq!(tab.request("Far.role", Value::Null).await, "user");
+    tab.renew(json!({ "name": "ann", "role": "admin" })).await;
+    assert_eq!(tab.request("Far.role", Value::Null).await, "admin");
+    tab.request("Me.switch", json!("bob")).await;
+    assert_eq!(tab.request("Far.role", Value::Null).await, Value::Null);
+}
+
+#[tokio::test(start_paused = true)]
+async fn page_at_another_gate_continues_only_the_session_of_its_own_user() {
+    let cluster = two_gates(|| gate(Resume::default())).await;
+    for (user, expected) in [
+        (named("ann"), ["gap", "reloaded"]),
+        (named("bob"), ["new", "other_user"]),
+        (json!({ "guest": true }), ["new", "other_user"]),
+    ] {
+        let mut tab = Tab::open(cluster.node("one"), named("ann")).await;
+        assert_eq!(outcome(&tab.load(cluster.node("two"), user.clone()).await), expected);
+        assert_eq!(tab.me().await["uid"], user["name"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn page_that_another_gate_refuses_does_not_cost_the_first_tab_its_session() {
+    let cluster = two_gates(|| gate(Resume::default())).await;
+    let mut tab = Tab::open(cluster.node("one"), named("ann")).await;
+    let before = tab.me().await;
+    assert_eq!(tab.copy().connect(cluster.node("two"), Value::Null).await["code"], 401);
+    assert_eq!(tab.kick().await, None);
+    sleep(Duration::from_millis(100)).await;
+    assert_eq!(outcome(&tab.connect(cluster.node("one"), Value::Null).await), ["resumed", ""]);
+    assert_eq!(tab.me().await, before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_gets_its_missed_kick_at_another_gate() {
+    let cluster = two_gates(|| gate(Resume::default().grace(Duration::from_secs(300)))).await;
+    let mut tab = Tab::open(cluster.node("one"), named("ann")).await;
+    tab.disconnect().await;
+    session_of(cluster.node("one"), "ann").kick("cheating").unwrap();
+    sleep(Duration::from_secs(200)).await;
+    let answer = tab.connect(cluster.node("two"), named("ann")).await;
+    assert_eq!(answer["sys"]["resume"]["kick"], json!({ "reason": "cheating" }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_tab_does_not_take_the_login_back_from_its_duplicate() {
+    for is_pinned in [false, true] {
+        let cluster = two_gates(|| gate(Resume::default()).logins(Logins::newest_wins())).await;
+        let mut first = Tab::open(cluster.node("one"), named("ann")).await;
+        if is_pinned {
+            session_of(cluster.node("one"), "ann").set(0_u8);
+        }
+        let mut second = first.copy();
+        let answer = second.connect(cluster.node("two"), named("ann")).await;
+        assert_eq!(outcome(&answer), if is_pinned { ["new", "state_lost"] } else { ["gap", "reloaded"] });
+        sleep(Duration::from_millis(100)).await;
+        let answer = first.connect(cluster.node("one"), named("ann")).await;
+        assert_eq!(answer["sys"]["resume"]["kick"]["code"], "moved", "{answer}");
+        assert_eq!(second.me().await["uid"], "ann");
+    }
+}
