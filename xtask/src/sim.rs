@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: builds the simulation of a registry group with optimization, and runs it with the given arguments.
+//! `cargo xtask sim`: builds the simulation of a registry group or of the whole stack with optimization, and runs it with the given arguments.
 
 use std::process::Command;
 
@@ -9,7 +9,10 @@ use crate::lab::{Program, build_optimized};
 /// Arguments of `cargo xtask sim`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SimArguments {
-    /// Arguments of the simulation: `--seeds N`, `--from SEED`, `--seed SEED`, `--bug NAME`, `--catalogue`; `--help` explains them.
+    /// Simulate the whole stack with sessions, logins and rooms, instead of a registry group.
+    #[arg(long)]
+    stack: bool,
+    /// Arguments of the simulation, such as `--seeds N`, `--from SEED` and `--seed SEED`; `-- --help` lists all.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
@@ -20,7 +23,8 @@ pub(crate) struct SimArguments {
 ///
 /// When it does not build, or finds a fault.
 pub(crate) fn run(arguments: &SimArguments) -> Result<()> {
-    let program = build_optimized(Program::Bin("dunlin-sim", "dunlin-sim"))?;
+    let name = if arguments.stack { "dunlin-sim-stack" } else { "dunlin-sim" };
+    let program = build_optimized(Program::Bin(name, name))?;
     let status =
         Command::new(program).args(&arguments.arguments).status().context("cannot run the simulation")?;
     ensure!(status.success(), "the simulation found a fault");

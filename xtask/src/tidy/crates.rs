@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 34] = [
+const ARROWS: [Arrows; 35] = [
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
     Arrows::of("dunlin-ids", &[], &[]),
@@ -131,6 +131,11 @@ const ARROWS: [Arrows; 34] = [
     ),
     Arrows::of("dunlin-differential", &["dunlin-raft", "dunlin-raftpb"], &[]),
     Arrows::of("dunlin-probe", &["dunlin", "dunlin-registry", "dunlin-wire"], &[]),
+    Arrows::of(
+        "dunlin-sim-stack",
+        &["dunlin", "dunlin-client", "dunlin-cluster", "dunlin-jwt", "dunlin-registry"],
+        &[],
+    ),
     Arrows::of("dunlin-sim", &["dunlin-cluster", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry"], &[]),
     Arrows::of("dunlin-ui-tests", &[], &["dunlin"]),
     Arrows::of(TEST_PORTS, &[], &[]),

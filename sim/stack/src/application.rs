@@ -1,0 +1,163 @@
+//! The application of the simulated nodes, written as the guides teach it: rooms of each kind, tokens, logins and resume.
+//!
+//! Each call increments the count of its room and broadcasts it, so a client can tell from the counts whether it has missed a push.
+
+mod feed;
+mod rooms;
+
+use std::fmt;
+use std::time::Duration;
+
+use dunlin::{App, Event, Logins, Resume, Session};
+use dunlin_jwt::Claims;
+use serde::{Deserialize, Serialize};
+
+use crate::plan::{LoginRule, Plan, Role};
+use crate::store::Store;
+use crate::tokens;
+
+/// Time for which a session waits for its client.
+pub(crate) const GRACE: Duration = Duration::from_secs(10);
+
+/// A service and its options.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Kind {
+    pub(crate) service: &'static str,
+    /// `false` for a service that keeps its state in values and timers of the session.
+    pub(crate) is_room: bool,
+    pub(crate) moves: bool,
+    pub(crate) is_saved: bool,
+    pub(crate) is_strict: bool,
+    pub(crate) is_many: bool,
+}
+
+const PLAIN: Kind =
+    Kind { service: "Table", is_room: true, moves: false, is_saved: false, is_strict: false, is_many: false };
+
+/// All services that clients enter.
+pub(crate) static KINDS: [Kind; 7] = [
+    PLAIN,
+    Kind { service: "Match", moves: true, ..PLAIN },
+    Kind { service: "Topic", moves: true, is_many: true, ..PLAIN },
+    Kind { service: "Farm", is_saved: true, ..PLAIN },
+    Kind { service: "Guild", moves: true, is_saved: true, ..PLAIN },
+    Kind { service: "Vault", is_saved: true, is_strict: true, ..PLAIN },
+    Kind { service: "Feed", is_room: false, ..PLAIN },
+];
+
+/// A room, or the feed of a user.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RoomId {
+    pub(crate) kind: &'static Kind,
+    pub(crate) key: u8,
+}
+
+impl RoomId {
+    pub(crate) fn parse(service: &str, key: &str) -> Option<Self> {
+        Some(Self { kind: KINDS.iter().find(|kind| kind.service == service)?, key: key.parse().ok()? })
+    }
+}
+
+impl fmt::Debug for RoomId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.kind.service, self.key)
+    }
+}
+
+/// Payload of `join`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Join {
+    pub(crate) key: String,
+    pub(crate) seats: usize,
+}
+
+/// Payload of `add`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Add {
+    pub(crate) key: String,
+    /// Number of the call, unique in a run.
+    pub(crate) call: u64,
+    /// Time that the handler takes.
+    pub(crate) delay: Duration,
+    /// Whether the call ends the room.
+    pub(crate) ends: bool,
+}
+
+/// What has caused a [`Snapshot`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Cause {
+    Entered,
+    Call(u64),
+    Timer,
+}
+
+/// The state of a room. A session gets it when it enters, and after each change.
+#[derive(Debug, Clone, Serialize, Deserialize, Event)]
+#[event("onSnapshot")]
+pub(crate) struct Snapshot {
+    pub(crate) service: String,
+    pub(crate) key: String,
+    pub(crate) cause: Cause,
+    /// Random name from the creation of the room, which it keeps when it is moved or stored.
+    pub(crate) life: String,
+    pub(crate) count: u64,
+    /// Number of scheduled calls that have run.
+    pub(crate) rounds: u64,
+    pub(crate) token: String,
+    pub(crate) players: Vec<String>,
+    /// Whether the values that JSON cannot express are still what they were.
+    pub(crate) is_intact: bool,
+}
+
+/// The answer of `add`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Receipt {
+    pub(crate) snapshot: Snapshot,
+    pub(crate) uid: Option<String>,
+}
+
+/// The answer of `Account.show`. Only equal nodes have the route, since claims are on the gate and a pure gate has no services.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Account {
+    pub(crate) uid: Option<String>,
+    /// The claim `sub` of the session's token.
+    pub(crate) subject: Option<String>,
+}
+
+fn uid_of(session: &Session) -> Option<String> {
+    session.uid().map(|uid| uid.to_string())
+}
+
+fn new_life() -> String {
+    format!("life-{:08x}", fastrand::u32(..))
+}
+
+/// The life of a stored room, found without knowledge of the format.
+pub(crate) fn life_in(stored: &[u8]) -> String {
+    let text = String::from_utf8_lossy(stored);
+    text.split('"').find(|word| word.starts_with("life-")).unwrap_or("no life").to_owned()
+}
+
+/// The application of a node.
+pub(crate) fn app(plan: &Plan, role: Role, store: &Store) -> App {
+    let mut app = App::new().validate(tokens::auth().validator()).configure(|gate| {
+        gate.resume = Some(Resume::default().grace(GRACE));
+        gate.drain_window = plan.drain_window;
+    });
+    app = match plan.logins {
+        LoginRule::Any => app,
+        LoginRule::NewestWins => app.logins(Logins::newest_wins()),
+        LoginRule::Strict => app.logins(Logins::newest_wins().strict()),
+    };
+    if role.is_backend {
+        app = rooms::add_to(app).service(feed::Feed).service(feed::Work).room_store(store.clone());
+    }
+    if role.is_gate && role.is_backend {
+        app = app.route("Account.show", |session: Session| async move {
+            let subject =
+                session.get::<Claims>().and_then(|claims| Some(claims.get("sub")?.as_str()?.to_owned()));
+            Ok(Account { uid: uid_of(&session), subject })
+        });
+    }
+    app
+}

@@ -1,0 +1,120 @@
+//! One game in rooms with each set of options.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use dunlin::{App, Msg, Result, Room, Session, Uid, service};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::{Add, Cause, Join, Receipt, Snapshot, new_life, uid_of};
+
+/// Time between two scheduled calls.
+const ROUND: Duration = Duration::from_millis(900);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Game {
+    life: String,
+    count: u64,
+    rounds: u64,
+    /// Whether the next round is scheduled. If that call is lost, no round follows.
+    is_running: bool,
+    /// By user, so `#[left]` of an earlier session must not run after a later one has entered.
+    players: BTreeSet<String>,
+    awkward: BTreeMap<(i32, i32), Option<f64>>,
+}
+
+fn awkward() -> BTreeMap<(i32, i32), Option<f64>> {
+    BTreeMap::from([((0, -1), Some(f64::INFINITY)), ((1, 2), Some(138.219_178_082_191_77)), ((3, 4), None)])
+}
+
+impl Game {
+    fn snapshot(&self, service: &str, room: &Room, cause: Cause) -> Snapshot {
+        Snapshot {
+            service: service.to_owned(),
+            key: room.key().to_owned(),
+            cause,
+            life: self.life.clone(),
+            count: self.count,
+            rounds: self.rounds,
+            token: room.token().to_string(),
+            players: self.players.iter().cloned().collect(),
+            is_intact: self.awkward == awkward(),
+        }
+    }
+
+    fn schedule(&mut self, service: &str, room: &Room) -> Result<()> {
+        self.is_running = true;
+        room.later(ROUND, &format!("{service}.round"), &())
+    }
+}
+
+/// Defines a service with the options in the first brackets. The second ones have the attribute of its route `add`.
+macro_rules! game {
+    ($name:ident, [$($options:tt)*], [$($add:tt)*]) => {
+        #[derive(Default, Serialize, Deserialize)]
+        struct $name(Game);
+
+        #[service(room, idle = "8s", $($options)*)]
+        impl $name {
+            #[init]
+            async fn init(&mut self) -> Result<()> {
+                self.0 = Game { life: new_life(), awkward: awkward(), ..Game::default() };
+                Ok(())
+            }
+
+            #[request(enter = key)]
+            async fn join(&mut self, room: Room, session: Session, Uid(uid): Uid, Msg(join): Msg<Join>) -> Result<()> {
+                room.set_members_max(join.seats);
+                self.0.players.insert(uid.to_string());
+                if !self.0.is_running {
+                    self.0.schedule(stringify!($name), &room)?;
+                }
+                // A push instead of the answer, so that the client has it in one queue with the broadcasts.
+                session.push(&self.0.snapshot(stringify!($name), &room, Cause::Entered))?;
+                Ok(())
+            }
+
+            #[$($add)*]
+            async fn add(&mut self, room: Room, session: Session, Msg(add): Msg<Add>) -> Result<Receipt> {
+                if !add.delay.is_zero() {
+                    sleep(add.delay).await;
+                }
+                self.0.count += 1;
+                let snapshot = self.0.snapshot(stringify!($name), &room, Cause::Call(add.call));
+                room.broadcast(&snapshot)?;
+                if add.ends {
+                    room.end();
+                }
+                let uid = uid_of(&session).filter(|_| room.contains(&session));
+                Ok(Receipt { snapshot, uid })
+            }
+
+            #[request(internal)]
+            async fn round(&mut self, room: Room) -> Result<()> {
+                self.0.rounds += 1;
+                self.0.is_running = false;
+                if room.count() > 0 {
+                    self.0.schedule(stringify!($name), &room)?;
+                }
+                Ok(())
+            }
+
+            #[left]
+            async fn left(&mut self, session: Session) {
+                self.0.players.remove(&uid_of(&session).unwrap_or_default());
+            }
+        }
+    };
+}
+
+game!(Table, [], [request]);
+game!(Match, [moves], [request]);
+game!(Topic, [moves, many], [request(to = key)]);
+game!(Farm, [saved = "3s"], [request]);
+game!(Guild, [moves, saved = "1s"], [request]);
+game!(Vault, [strict, saved = "500ms"], [request]);
+
+pub(super) fn add_to(app: App) -> App {
+    app.rooms::<Table>().rooms::<Match>().rooms::<Topic>().rooms::<Farm>().rooms::<Guild>().rooms::<Vault>()
+}

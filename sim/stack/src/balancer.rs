@@ -1,0 +1,103 @@
+//! A round-robin balancer in front of the gates, and the connections of clients through it.
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use dunlin::Node;
+use tokio::io::{DuplexStream, copy_bidirectional, duplex};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+
+/// Time for which a gate considers a connection open that its client knows to be dead.
+const HALF_OPEN: Duration = Duration::from_secs(4);
+
+#[derive(Clone, Default)]
+pub(crate) struct Balancer(Arc<Mutex<Vec<Weak<Node>>>>);
+
+impl Balancer {
+    pub(crate) fn add(&self, gate: &Arc<Node>) {
+        lock(&self.0).push(Arc::downgrade(gate));
+    }
+
+    /// The next gate. A suspended one is among them: its kernel still accepts connections.
+    fn next(&self) -> Option<Arc<Node>> {
+        let mut gates = lock(&self.0);
+        gates.retain(|gate| gate.upgrade().is_some_and(|gate| !gate.is_stopping()));
+        let gate = gates.first()?.upgrade();
+        gates.rotate_left(1);
+        gate
+    }
+}
+
+/// How a client loses its connection.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Loss {
+    /// Time before the client notices it, in which the bytes of both sides are lost.
+    pub(crate) stall: Duration,
+    /// Time after that in which the client cannot connect.
+    pub(crate) offline: Duration,
+    /// Whether the gate notices the loss only seconds after the client.
+    pub(crate) is_half_open: bool,
+}
+
+/// The network of one device.
+#[derive(Clone)]
+pub(crate) struct Uplink {
+    balancer: Balancer,
+    state: Arc<Mutex<UplinkState>>,
+}
+
+struct UplinkState {
+    online_at: Instant,
+    connections: Vec<oneshot::Sender<Loss>>,
+}
+
+impl Uplink {
+    pub(crate) fn new(balancer: Balancer) -> Self {
+        let state = UplinkState { online_at: Instant::now(), connections: Vec::new() };
+        Self { balancer, state: Arc::new(Mutex::new(state)) }
+    }
+
+    pub(crate) fn dial(&self) -> io::Result<DuplexStream> {
+        let mut state = lock(&self.state);
+        if Instant::now() < state.online_at {
+            return Err(io::ErrorKind::NetworkUnreachable.into());
+        }
+        let mut gate = self
+            .balancer
+            .next()
+            .and_then(|gate| gate.connect_stream().ok())
+            .ok_or(io::ErrorKind::ConnectionRefused)?;
+        let (near, mut far) = duplex(64 * 1024);
+        let (lose, lost) = oneshot::channel();
+        state.connections.push(lose);
+        tokio::spawn(async move {
+            let loss: Loss = tokio::select! {
+                biased;
+                Ok(loss) = lost => loss,
+                _ = copy_bidirectional(&mut far, &mut gate) => return,
+            };
+            sleep(loss.stall).await;
+            drop(far);
+            if loss.is_half_open {
+                sleep(HALF_OPEN).await;
+            }
+        });
+        Ok(near)
+    }
+
+    /// Interrupts all connections.
+    pub(crate) fn lose(&self, loss: Loss) {
+        let mut state = lock(&self.state);
+        state.online_at = Instant::now() + loss.stall + loss.offline;
+        for connection in state.connections.drain(..) {
+            // It may have ended before.
+            connection.send(loss).ok();
+        }
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,350 @@
+//! The promises of the stack, checked against observations. Pure: it has no access to nodes, and no clock.
+//!
+//! In every run:
+//! - A client has missed no push, or was told before the next one arrives. After the faults it is back in its rooms.
+//! - No call runs twice, and each one runs as its user.
+//! - A member has its seat, and a user is never refused by a room in which their own earlier session has the seat.
+//! - A stored room opens again with all its values and scheduled calls. A room that was removed from the store does not come back.
+//! - No call reaches a strict room after a later room with its key has answered.
+//!
+//! Without crashes and network faults, a stored room loses no answered call. In a deployment, in addition, each client keeps its session, and a room that
+//! moves fails no call, keeps their order and loses no member.
+
+mod room;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+use std::time::Duration;
+
+use self::room::{Known, RoomHistory};
+use crate::application::{Cause, Receipt, RoomId, Snapshot};
+use crate::observation::{Observation, Seen};
+use crate::plan::{Plan, Scenario};
+use crate::player::Phase;
+use crate::tokens::uid;
+
+/// Returns the error with this text unless the condition holds.
+macro_rules! ensure {
+    ($condition:expr, $($text:tt)+) => {
+        if !$condition {
+            return Err(format!($($text)+));
+        }
+    };
+}
+use ensure;
+
+/// How much was checked.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct Totals {
+    /// Calls that were answered with a value.
+    pub answers: u64,
+    /// Pushes of the application.
+    pub pushes: u64,
+    /// Returns of clients to their sessions.
+    pub resumes: u64,
+    /// Times that a client was told of a loss.
+    pub notices: u64,
+    /// Values that the store has accepted.
+    pub saves: u64,
+}
+
+impl AddAssign for Totals {
+    fn add_assign(&mut self, other: Self) {
+        self.answers += other.answers;
+        self.pushes += other.pushes;
+        self.resumes += other.resumes;
+        self.notices += other.notices;
+        self.saves += other.saves;
+    }
+}
+
+/// What a user knows of one room.
+#[derive(Default)]
+struct View {
+    /// The last snapshot; `None` before the user has entered, and after the client was told of a loss.
+    latest: Option<Snapshot>,
+    /// The last call of this device whose broadcast it has received.
+    own_call: u64,
+    /// The rounds in the first answer after the faults.
+    rounds_after_faults: Option<u64>,
+    has_recovered: bool,
+}
+
+struct Call {
+    user: usize,
+    room: RoomId,
+    at: Duration,
+    /// Whether the user was a member when it was made, and has been since.
+    is_by_member: bool,
+    /// The latest answer of the room when it was made.
+    known: Option<Known>,
+    /// Life, token and count of the room after it has run.
+    effect: Option<(String, String, u64)>,
+    is_pending: bool,
+}
+
+pub(crate) struct Checker {
+    scenario: Scenario,
+    phase: Phase,
+    recovery_at: Duration,
+    views: BTreeMap<(usize, RoomId), View>,
+    calls: BTreeMap<u64, Call>,
+    rooms: BTreeMap<RoomId, RoomHistory>,
+    totals: Totals,
+}
+
+impl Checker {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        let seats = plan
+            .users
+            .iter()
+            .enumerate()
+            .flat_map(|(user, habits)| habits.rooms.iter().map(move |room| (user, *room)));
+        Self {
+            scenario: plan.scenario,
+            phase: Phase::Away,
+            recovery_at: Duration::MAX,
+            views: seats.map(|seat| (seat, View::default())).collect(),
+            calls: BTreeMap::new(),
+            rooms: BTreeMap::new(),
+            totals: Totals::default(),
+        }
+    }
+
+    pub(crate) const fn totals(&self) -> Totals {
+        self.totals
+    }
+
+    pub(crate) fn handle_phase(&mut self, now: Duration, phase: Phase) {
+        self.phase = phase;
+        match phase {
+            Phase::Recovery => self.recovery_at = now,
+            Phase::Away => {
+                for ((_, room), view) in &mut self.views {
+                    self.rooms.entry(*room).or_default().at_the_end = view.latest.take();
+                }
+            }
+            Phase::Faults | Phase::Silence | Phase::Return => {}
+        }
+    }
+
+    /// # Errors
+    ///
+    /// The promise that the observation breaks.
+    pub(crate) fn handle(&mut self, now: Duration, observation: &Observation) -> Result<(), String> {
+        match observation {
+            Observation::Client(user, seen) => {
+                self.handle_client(now, *user, seen).map_err(|error| format!("user {user}: {error}"))
+            }
+            Observation::Saved { room, life } => {
+                self.totals.saves += 1;
+                self.rooms.entry(*room).or_default().handle_save(*room, life)
+            }
+            Observation::Removed { room, life } => {
+                self.rooms.entry(*room).or_default().removed.insert(life.clone());
+                Ok(())
+            }
+            Observation::Stopped(stopped) => {
+                ensure!(
+                    stopped.is_clean || !self.is_deployment(),
+                    "a stop in a deployment is not clean: {stopped}"
+                );
+                Ok(())
+            }
+        }
+    }
+
+    fn is_deployment(&self) -> bool {
+        self.scenario == Scenario::Deployment
+    }
+
+    fn handle_client(&mut self, now: Duration, user: usize, seen: &Seen) -> Result<(), String> {
+        let is_deployment = self.is_deployment();
+        match seen {
+            Seen::NewDevice => {
+                self.forget(user, None);
+                self.calls
+                    .values_mut()
+                    .filter(|call| call.user == user)
+                    .for_each(|call| call.is_pending = false);
+            }
+            Seen::Returned { is_same_session: true, has_gap: false } => self.totals.resumes += 1,
+            Seen::Closed { reason } => {
+                ensure!(!is_deployment, "the client has closed in a deployment: {reason}");
+                self.handle_notice(user, None);
+            }
+            Seen::Returned { .. } => {
+                ensure!(!is_deployment, "the session is lost or has a gap in a deployment: {seen:?}");
+                self.handle_notice(user, None);
+            }
+            Seen::Gap { reason } => {
+                // Only a feed has state that cannot move.
+                let has_feed = self.views.keys().any(|(other, room)| *other == user && !room.kind.is_room);
+                ensure!(!is_deployment || has_feed, "`$session.gap` with `{reason}` in a deployment");
+                self.handle_notice(user, None);
+            }
+            Seen::Out { room, reason } => {
+                ensure!(!(is_deployment && room.kind.moves), "out of {room:?} in a deployment: {reason}");
+                self.handle_notice(user, Some(*room));
+            }
+            Seen::NotEntered { room, error } => return Err(format!("was refused by {room:?}: {error}")),
+            Seen::Pushed(room, snapshot) => self.handle_push(now, user, *room, snapshot)?,
+            Seen::Called { call, room, ends } => {
+                let is_by_member = self.view(user, *room)?.latest.is_some();
+                let history = self.rooms.entry(*room).or_default();
+                history.may_have_ended |= ends;
+                let known = history.known.clone();
+                let made =
+                    Call { user, room: *room, at: now, is_by_member, known, effect: None, is_pending: true };
+                self.calls.insert(*call, made);
+            }
+            Seen::Answered { call, answer } => self.handle_answer(*call, answer.as_ref())?,
+            Seen::Account(account) => {
+                let uid = Some(uid(user));
+                ensure!(
+                    account.uid == uid && account.subject == uid,
+                    "the session has the login {account:?}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn view(&mut self, user: usize, room: RoomId) -> Result<&mut View, String> {
+        self.views.get_mut(&(user, room)).ok_or_else(|| format!("has never entered {room:?}"))
+    }
+
+    fn handle_notice(&mut self, user: usize, room: Option<RoomId>) {
+        self.totals.notices += 1;
+        self.forget(user, room);
+    }
+
+    /// Notes that the user no longer relies on the state of one room, or of all.
+    fn forget(&mut self, user: usize, room: Option<RoomId>) {
+        let is_meant =
+            |other_user, other_room| other_user == user && room.is_none_or(|room| room == other_room);
+        for (_, view) in self.views.iter_mut().filter(|((user, room), _)| is_meant(*user, *room)) {
+            *view = View::default();
+        }
+        for call in self.calls.values_mut().filter(|call| is_meant(call.user, call.room)) {
+            call.is_by_member = false;
+        }
+    }
+
+    fn handle_push(
+        &mut self,
+        now: Duration,
+        user: usize,
+        room: RoomId,
+        snapshot: &Snapshot,
+    ) -> Result<(), String> {
+        self.totals.pushes += 1;
+        ensure!(snapshot.is_intact, "a value of {room:?} has changed when it was stored or moved");
+        if let Cause::Call(call) = snapshot.cause {
+            self.handle_effect(call, snapshot)?;
+            let is_own = self.calls.get(&call).is_some_and(|call| call.user == user && call.is_by_member);
+            let keeps_order = self.is_deployment() && room.kind.moves;
+            let view = self.view(user, room)?;
+            if is_own && keeps_order {
+                ensure!(call > view.own_call, "call {} has overtaken call {call}", view.own_call);
+                view.own_call = call;
+            }
+        }
+        if snapshot.cause == Cause::Entered && self.phase == Phase::Return && room.kind.is_saved {
+            self.rooms.entry(room).or_default().check_reopened(room, snapshot)?;
+        }
+        let is_after_faults = now > self.recovery_at;
+        let view = self.view(user, room)?;
+        view.has_recovered |= snapshot.cause == Cause::Timer && is_after_faults;
+        if snapshot.cause != Cause::Entered {
+            let Some(latest) = &view.latest else { return Ok(()) };
+            ensure!(
+                latest.life == snapshot.life && latest.count + 1 == snapshot.count,
+                "was not told of a gap in {room:?}: {} {} is followed by {} {}",
+                latest.life,
+                latest.count,
+                snapshot.life,
+                snapshot.count
+            );
+        }
+        view.latest = Some(snapshot.clone());
+        Ok(())
+    }
+
+    /// Checks that all that is observed of a call comes from one execution.
+    fn handle_effect(&mut self, id: u64, snapshot: &Snapshot) -> Result<(), String> {
+        let call = self.calls.get_mut(&id).ok_or_else(|| format!("call {id} was never made"))?;
+        let effect = (snapshot.life.clone(), snapshot.token.clone(), snapshot.count);
+        let first = call.effect.get_or_insert_with(|| effect.clone());
+        ensure!(*first == effect, "call {id} has run twice: as {first:?} and as {effect:?}");
+        Ok(())
+    }
+
+    fn handle_answer(&mut self, id: u64, answer: Result<&Receipt, &String>) -> Result<(), String> {
+        let call = self.calls.get_mut(&id).ok_or_else(|| format!("call {id} was never made"))?;
+        call.is_pending = false;
+        let (user, room, known) = (call.user, call.room, call.known.take());
+        let (is_by_member, is_after_faults) = (call.is_by_member, call.at >= self.recovery_at);
+        let Receipt { snapshot, uid: caller } = match answer {
+            Ok(receipt) => receipt,
+            Err(error) => {
+                let must_succeed = self.is_deployment() && room.kind.moves && is_by_member;
+                ensure!(!must_succeed, "call {id} of {room:?} has failed in a deployment: {error}");
+                return Ok(());
+            }
+        };
+        self.totals.answers += 1;
+        self.handle_effect(id, snapshot)?;
+        // With `to`, a session can call a room of which it is no member.
+        if caller.is_some() || !room.kind.is_many {
+            ensure!(*caller == Some(uid(user)), "call {id} has run as {caller:?}");
+            ensure!(snapshot.players.contains(&uid(user)), "is a member of {room:?} without a seat");
+        }
+        self.rooms.entry(room).or_default().handle_answer(room, self.scenario, known, snapshot)?;
+        let view = self.view(user, room)?;
+        if is_after_faults && is_by_member {
+            view.has_recovered |= snapshot.rounds > *view.rounds_after_faults.get_or_insert(snapshot.rounds);
+        }
+        Ok(())
+    }
+
+    /// Whether each user is in each of their rooms.
+    pub(crate) fn all_have_entered(&self) -> Result<(), String> {
+        for ((user, room), view) in &self.views {
+            ensure!(view.latest.is_some(), "user {user} is not in {room:?}");
+        }
+        Ok(())
+    }
+
+    /// Whether calls and scheduled calls work again for each user.
+    pub(crate) fn all_have_recovered(&self) -> Result<(), String> {
+        self.all_have_entered()?;
+        for ((user, room), view) in self.views.iter().filter(|((_, room), _)| room.kind.is_room) {
+            ensure!(view.rounds_after_faults.is_some(), "user {user}: no call of {room:?} succeeds");
+            ensure!(view.has_recovered, "the scheduled calls of {room:?} have stopped");
+        }
+        for ((user, _), view) in self.views.iter().filter(|((_, room), _)| !room.kind.is_room) {
+            ensure!(view.has_recovered, "user {user}: the feed has stopped");
+        }
+        Ok(())
+    }
+
+    /// Whether each call has its answer, and all members of a room have its latest state.
+    pub(crate) fn all_agree(&self) -> Result<(), String> {
+        self.all_have_entered()?;
+        for (id, call) in &self.calls {
+            ensure!(!call.is_pending, "call {id} has no answer");
+        }
+        for ((user, room), view) in self.views.iter().filter(|((_, room), _)| room.kind.is_room) {
+            let known = self.rooms.get(room).and_then(|history| history.known.as_ref());
+            let latest = view.latest.as_ref().map(Known::of);
+            let is_current =
+                latest.as_ref().zip(known).is_some_and(|(latest, known)| latest.has_all_of(known));
+            ensure!(is_current, "user {user} has {latest:?} of {room:?}, which has answered with {known:?}");
+        }
+        Ok(())
+    }
+}

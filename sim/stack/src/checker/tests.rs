@@ -1,0 +1,74 @@
+//! The checker refuses histories that break a promise.
+
+use super::*;
+use crate::application::KINDS;
+use crate::plan::Habits;
+
+const GUILD: RoomId = RoomId { kind: &KINDS[4], key: 0 };
+
+fn snapshot(cause: Cause, count: u64) -> Snapshot {
+    Snapshot {
+        service: "Guild".to_owned(),
+        key: "0".to_owned(),
+        cause,
+        life: "life-1".to_owned(),
+        count,
+        rounds: 0,
+        token: "1".to_owned(),
+        players: vec![uid(0)],
+        is_intact: true,
+    }
+}
+
+fn called(call: u64) -> Seen {
+    Seen::Called { call, room: GUILD, ends: false }
+}
+
+fn pushed(call: u64, count: u64) -> Seen {
+    Seen::Pushed(GUILD, snapshot(Cause::Call(call), count))
+}
+
+fn answered(call: u64, snapshot: Snapshot) -> Seen {
+    Seen::Answered { call, answer: Ok(Receipt { snapshot, uid: Some(uid(0)) }) }
+}
+
+/// Checks the history of one user who has entered a room and made the calls 1 and 2.
+fn check(scenario: Scenario, history: impl IntoIterator<Item = Seen>) -> Result<(), String> {
+    let habits =
+        Habits { rooms: vec![GUILD], call_interval: None, loss_interval: None, has_slow_calls: false };
+    let plan = Plan { scenario, users: vec![habits], ..Plan::new(&mut fastrand::Rng::with_seed(0)) };
+    let mut checker = Checker::new(&plan);
+    let start = [Seen::Pushed(GUILD, snapshot(Cause::Entered, 0)), called(1), called(2)];
+    start
+        .into_iter()
+        .chain(history)
+        .try_for_each(|seen| checker.handle(Duration::ZERO, &Observation::Client(0, seen)))
+}
+
+#[test]
+fn a_missing_push_is_an_error_unless_the_client_was_told_before() {
+    let lost = || Seen::Out { room: GUILD, reason: "lost".to_owned() };
+    assert!(check(Scenario::Faults, [pushed(2, 2), lost()]).unwrap_err().contains("was not told"));
+    assert_eq!(check(Scenario::Faults, [lost(), pushed(2, 2)]), Ok(()));
+    assert!(check(Scenario::Deployment, [lost()]).unwrap_err().contains("in a deployment"));
+}
+
+#[test]
+fn a_call_with_two_effects_is_an_error() {
+    assert_eq!(check(Scenario::Faults, [pushed(1, 1), pushed(2, 2)]), Ok(()));
+    assert!(check(Scenario::Faults, [pushed(1, 1), pushed(1, 2)]).unwrap_err().contains("twice"));
+}
+
+#[test]
+fn a_member_without_a_seat_is_an_error() {
+    let unseated = Snapshot { players: Vec::new(), ..snapshot(Cause::Call(1), 1) };
+    assert!(check(Scenario::Faults, [answered(1, unseated)]).unwrap_err().contains("without a seat"));
+}
+
+#[test]
+fn a_stored_room_may_lose_answered_calls_only_in_a_run_with_faults() {
+    let history =
+        || [answered(1, snapshot(Cause::Call(1), 5)), called(3), answered(3, snapshot(Cause::Call(3), 2))];
+    assert_eq!(check(Scenario::Faults, history()), Ok(()));
+    assert!(check(Scenario::Restore, history()).unwrap_err().contains("has lost answered calls"));
+}

@@ -1,0 +1,27 @@
+//! A simulation of the whole stack: real nodes with an application, and real clients, on paused time.
+//!
+//! A seed selects the nodes, the users and the faults (`plan`). Each node has a runtime of its own (`machine`), so it can be suspended and killed like a
+//! process. `world` runs the nodes and applies the faults; `player` is a user with `dunlin-client`. The `checker` gets only what clients, the store and an
+//! operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests Raft.
+//!
+//! A seed does not determine the order of hash maps or the choices of `tokio::select!`. So a report has the trace of the run that failed, and a rare error
+//! may need several runs of its seed.
+//!
+//! A new feature gets a service in `application`, its calls in `player`, and its promises in `checker`.
+
+mod application;
+mod balancer;
+mod checker;
+mod machine;
+mod node;
+mod observation;
+mod plan;
+mod player;
+mod run;
+mod store;
+mod tokens;
+mod trace;
+mod world;
+
+pub use checker::Totals;
+pub use run::{Report, run};

@@ -1,0 +1,92 @@
+//! The simulation of the whole stack on the command line. `cargo xtask sim --stack` runs it.
+
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use clap::Parser;
+use dunlin_sim_stack::{Totals, run};
+
+/// Simulate clusters with sessions, logins and rooms.
+#[derive(Debug, Parser)]
+struct Arguments {
+    /// Number of seeds to run.
+    #[arg(long, default_value_t = 100)]
+    seeds: u64,
+    /// The first seed.
+    #[arg(long, default_value_t = 0)]
+    from: u64,
+    /// Run only this seed, and print its trace. RUST_LOG selects the logs of the nodes.
+    #[arg(long, conflicts_with_all = ["seeds", "from"])]
+    seed: Option<u64>,
+    /// Stop after this many seeds with an error.
+    #[arg(long, default_value_t = 1)]
+    errors: u64,
+    /// Number of threads; by default one for each core.
+    #[arg(long)]
+    threads: Option<usize>,
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    let is_well = arguments.seed.map_or_else(|| run_seeds(&arguments), replay);
+    if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+#[expect(clippy::print_stdout, reason = "it is the output of this program")]
+fn replay(seed: u64) -> bool {
+    let report = run(seed, true);
+    report.trace.iter().for_each(|line| println!("{line}"));
+    println!("seed {seed}: {}", report.error.as_deref().unwrap_or("no error"));
+    report.error.is_none()
+}
+
+#[expect(clippy::print_stdout, reason = "it is the output of this program")]
+fn run_seeds(arguments: &Arguments) -> bool {
+    let (begin, next, errors) = (Instant::now(), AtomicU64::new(0), AtomicU64::new(0));
+    let work = || {
+        let (mut count, mut totals) = (0_u64, Totals::default());
+        while errors.load(Ordering::Relaxed) < arguments.errors {
+            let index = next.fetch_add(1, Ordering::Relaxed);
+            if index >= arguments.seeds {
+                break;
+            }
+            let seed = arguments.from.wrapping_add(index);
+            let report = run(seed, false);
+            count += 1;
+            totals += report.totals;
+            if let Some(error) = report.error {
+                errors.fetch_add(1, Ordering::Relaxed);
+                println!("seed {seed}: {error}\n  {}", save(seed, &report.trace));
+            }
+        }
+        (count, totals)
+    };
+    let cores = || std::thread::available_parallelism().map_or(1, usize::from);
+    let (mut count, mut totals) = (0, Totals::default());
+    std::thread::scope(|scope| {
+        let threads: Vec<_> =
+            (0..arguments.threads.unwrap_or_else(cores)).map(|_| scope.spawn(work)).collect();
+        for thread in threads {
+            let done = thread.join().expect("the simulation itself does not panic");
+            count += done.0;
+            totals += done.1;
+        }
+    });
+    let (errors, Totals { answers, pushes, resumes, notices, saves, .. }) = (errors.into_inner(), totals);
+    println!(
+        "{count} seeds in {:.1} s, {errors} with an error; {answers} answers, {pushes} pushes, {resumes} resumes, {notices} notices of a \
+         loss and {saves} saves checked",
+        begin.elapsed().as_secs_f64()
+    );
+    errors == 0
+}
+
+/// Writes a trace to a file, and returns a sentence that names it.
+fn save(seed: u64, trace: &[String]) -> String {
+    let path = std::env::temp_dir().join(format!("dunlin-sim-stack-{seed}.txt"));
+    match std::fs::write(&path, trace.join("\n") + "\n") {
+        Ok(()) => format!("the trace is in {}", path.display()),
+        Err(error) => format!("cannot write the trace to {}: {error}", path.display()),
+    }
+}

@@ -1,0 +1,104 @@
+//! A simulated node through its incarnations: it starts, stops, crashes and is suspended.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use dunlin::{App, Node};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::balancer::Balancer;
+use crate::machine::Machine;
+use crate::observation::Observation;
+use crate::plan::Role;
+use crate::trace;
+
+pub(crate) struct SimulatedNode {
+    pub(crate) role: Role,
+    pub(crate) addr: String,
+    pub(crate) paused_until: Duration,
+    /// Time between the end of its process and the next start.
+    downtime: Duration,
+    start_at: Duration,
+    process: Option<Process>,
+}
+
+struct Process {
+    machine: Machine,
+    /// Set when the node has started.
+    node: Arc<OnceLock<Arc<Node>>>,
+    is_stop_asked: watch::Sender<bool>,
+    main: JoinHandle<()>,
+}
+
+impl SimulatedNode {
+    pub(crate) const fn new(role: Role, addr: String) -> Self {
+        let zero = Duration::ZERO;
+        Self { role, addr, paused_until: zero, downtime: zero, start_at: zero, process: None }
+    }
+
+    pub(crate) fn is_due(&self, now: Duration) -> bool {
+        self.process.is_none() && self.start_at <= now
+    }
+
+    pub(crate) const fn is_down(&self) -> bool {
+        self.process.is_none()
+    }
+
+    /// The node, if it serves and was not asked to stop.
+    pub(crate) fn serving(&self) -> Option<&Node> {
+        let process = self.process.as_ref().filter(|process| !*process.is_stop_asked.borrow())?;
+        process.node.get().map(Arc::as_ref)
+    }
+
+    /// Its machine, unless it is suspended.
+    pub(crate) fn running(&mut self, now: Duration) -> Option<&mut Machine> {
+        self.process.as_mut().filter(|_| self.paused_until <= now).map(|process| &mut process.machine)
+    }
+
+    pub(crate) fn start(&mut self, now: Duration, app: App, balancer: &Balancer) {
+        let (machine, node) = (Machine::new(now), Arc::<OnceLock<Arc<Node>>>::default());
+        let (is_stop_asked, mut asked) = watch::channel(false);
+        let (started, balancer) = (node.clone(), self.role.is_gate.then(|| balancer.clone()));
+        let main = machine.handle().spawn(async move {
+            let node = match app.local().await {
+                Ok(node) => started.get_or_init(|| node),
+                // Its supervisor starts it again.
+                Err(error) => return trace::note(format!("cannot start: {error:?}")),
+            };
+            balancer.inspect(|balancer| balancer.add(node));
+            trace::note("serves".to_owned());
+            asked.wait_for(|is_asked| *is_asked).await.ok();
+            trace::observe(Observation::Stopped(node.stop().await));
+        });
+        self.process = Some(Process { machine, node, is_stop_asked, main });
+    }
+
+    pub(crate) fn stop(&mut self, downtime: Duration) {
+        self.downtime = downtime;
+        if let Some(process) = &self.process {
+            process.is_stop_asked.send_replace(true);
+        }
+    }
+
+    pub(crate) fn kill(&mut self, now: Duration, downtime: Duration) {
+        (self.start_at, self.paused_until) = (now + downtime, now);
+        if let Some(Process { machine, node, .. }) = self.process.take() {
+            // The task `main` has the last reference, so the node is dropped within its runtime.
+            drop(node);
+            drop(machine);
+        }
+    }
+
+    /// Ends the process if its main task has ended.
+    pub(crate) fn reap(&mut self, now: Duration) {
+        if self.process.as_ref().is_some_and(|process| process.main.is_finished()) {
+            self.kill(now, self.downtime);
+        }
+    }
+
+    /// Lets a node that is down start now.
+    pub(crate) const fn start_now(&mut self) {
+        self.start_at = Duration::ZERO;
+    }
+}

@@ -1,0 +1,59 @@
+//! What clients, the store and an operator can observe. The checker gets nothing else.
+
+use dunlin::Stopped;
+
+use crate::application::{Account, Receipt, RoomId, Snapshot};
+
+/// An observation.
+#[derive(Debug, Clone)]
+pub(crate) enum Observation {
+    /// By the client of the user with this number.
+    Client(usize, Seen),
+    /// The store has accepted a value of the room with this life.
+    Saved { room: RoomId, life: String },
+    /// The store has removed the room with this life.
+    Removed { room: RoomId, life: String },
+    /// A node has ended after it was asked to stop.
+    Stopped(Stopped),
+}
+
+/// An observation of a client.
+#[derive(Debug, Clone)]
+pub(crate) enum Seen {
+    /// The user begins to connect with a new client, and has given up the previous one.
+    NewDevice,
+    /// The client is connected again.
+    Returned {
+        is_same_session: bool,
+        has_gap: bool,
+    },
+    /// The client has closed and will not reconnect.
+    Closed {
+        reason: String,
+    },
+    /// The server has refused a call of `stay`, and not for a passing reason.
+    NotEntered {
+        room: RoomId,
+        error: String,
+    },
+    Pushed(RoomId, Snapshot),
+    /// `$room.lost`, `$room.ended` or `$room.left`.
+    Out {
+        room: RoomId,
+        reason: String,
+    },
+    /// `$session.gap`.
+    Gap {
+        reason: String,
+    },
+    Called {
+        call: u64,
+        room: RoomId,
+        ends: bool,
+    },
+    Answered {
+        call: u64,
+        answer: Result<Receipt, String>,
+    },
+    Account(Account),
+}

@@ -1,0 +1,195 @@
+//! What a seed selects: nodes, settings, users and faults. Pure: the same seed gives the same plan.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use crate::application::{KINDS, RoomId};
+
+/// The kind of a run, which determines how much clients may lose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scenario {
+    /// Nodes are restarted one after another. Clients keep their sessions, and their seats in rooms that move.
+    Deployment,
+    /// All nodes stop, and start again with an old backup of the registry. Stored rooms lose nothing.
+    Restore,
+    /// Any faults, also at the same time. Clients may lose something, and are told.
+    Faults,
+}
+
+/// The rule for several sessions of a user.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LoginRule {
+    Any,
+    NewestWins,
+    Strict,
+}
+
+/// Name and roles of a node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Role {
+    pub(crate) name: &'static str,
+    pub(crate) is_gate: bool,
+    pub(crate) is_backend: bool,
+}
+
+/// A fault. Nodes are indexes into [`Plan::nodes`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Fault {
+    /// An orderly stop, and a start after the duration.
+    Stop(usize, Duration),
+    /// A crash, and a start after the duration.
+    Kill(usize, Duration),
+    /// The process is suspended.
+    Pause(usize, Duration),
+    /// No bytes pass between two nodes.
+    Cut(usize, usize, Duration),
+    /// The connections between two nodes are reset, after they have stalled for the duration.
+    Reset(usize, usize, Duration),
+    /// The node cannot reach the registry.
+    CutRegistry(usize, Duration),
+    /// The node reaches neither the registry nor other nodes.
+    Isolate(usize, Duration),
+    /// The store refuses all calls.
+    StoreDown(Duration),
+    /// The next save reaches the store this late.
+    LateSave(Duration),
+}
+
+/// The behavior of a user.
+#[derive(Debug, Clone)]
+pub(crate) struct Habits {
+    pub(crate) rooms: Vec<RoomId>,
+    /// Mean time between two calls; `None` for a user who only listens until the faults are over.
+    pub(crate) call_interval: Option<Duration>,
+    /// Mean time between two losses of the connection; `None` for a stable network.
+    pub(crate) loss_interval: Option<Duration>,
+    /// Whether some of the calls take seconds.
+    pub(crate) has_slow_calls: bool,
+}
+
+/// One run.
+#[derive(Debug, Clone)]
+pub(crate) struct Plan {
+    pub(crate) scenario: Scenario,
+    pub(crate) nodes: Vec<Role>,
+    pub(crate) logins: LoginRule,
+    pub(crate) users: Vec<Habits>,
+    /// Faults with the time before each. In a deployment that time begins when all nodes are up.
+    pub(crate) faults: Vec<(Duration, Fault)>,
+    /// Mean latency between machines, in milliseconds.
+    pub(crate) latency_ms: u32,
+    /// Duration of each call of the store.
+    pub(crate) store_latency: Duration,
+    pub(crate) drain_window: Duration,
+}
+
+impl Plan {
+    pub(crate) fn new(rng: &mut Rng) -> Self {
+        let scenario = match rng.u8(..10) {
+            0..3 => Scenario::Deployment,
+            3 => Scenario::Restore,
+            _ => Scenario::Faults,
+        };
+        let has_equal_nodes = rng.bool();
+        let role = |name, is_gate, is_backend| Role { name, is_gate, is_backend };
+        let nodes = if has_equal_nodes {
+            ["n1", "n2", "n3"].map(|name| role(name, true, true)).to_vec()
+        } else {
+            vec![
+                role("g1", true, false),
+                role("g2", true, false),
+                role("b1", false, true),
+                role("b2", false, true),
+            ]
+        };
+        let faults = match scenario {
+            Scenario::Deployment | Scenario::Restore => restarts(rng, nodes.len()),
+            Scenario::Faults => {
+                (0..rng.u8(1..=4)).map(|_| (ms(rng, 0..4_000), fault(rng, nodes.len()))).collect()
+            }
+        };
+        Self {
+            scenario,
+            logins: pick(
+                rng,
+                [LoginRule::Any, LoginRule::NewestWins, LoginRule::NewestWins, LoginRule::Strict],
+            ),
+            users: users(rng, has_equal_nodes),
+            nodes,
+            faults,
+            latency_ms: pick(rng, [1, 2, 8]),
+            store_latency: Duration::from_millis(pick(rng, [2, 50, 300])),
+            drain_window: Duration::from_millis(pick(rng, [0, 500, 2_000])),
+        }
+    }
+
+    /// Number of users of a room, which is its limit of members: a room is full, as a match usually is.
+    pub(crate) fn seats(&self, room: RoomId) -> usize {
+        self.users.iter().filter(|habits| habits.rooms.contains(&room)).count()
+    }
+}
+
+fn restarts(rng: &mut Rng, node_count: usize) -> Vec<(Duration, Fault)> {
+    let mut order: Vec<usize> = (0..node_count).collect();
+    rng.shuffle(&mut order);
+    order.into_iter().map(|node| (ms(rng, 0..1_500), Fault::Stop(node, ms(rng, 0..500)))).collect()
+}
+
+fn fault(rng: &mut Rng, node_count: usize) -> Fault {
+    let node = rng.usize(..node_count);
+    let other = (node + rng.usize(1..node_count)) % node_count;
+    // Up to just past the silence of a link, its time to come back, the lease, and the opening of a room elsewhere.
+    let time = pick(rng, [100..1_500, 1_500..3_500, 3_500..6_000, 6_000..14_000]);
+    let time = ms(rng, time);
+    match rng.u8(..16) {
+        0..3 => Fault::Stop(node, ms(rng, 0..2_000)),
+        3..5 => Fault::Kill(node, ms(rng, 0..7_000)),
+        5..8 => Fault::Pause(node, time),
+        8 => Fault::Cut(node, other, time),
+        9..11 => Fault::Reset(node, other, ms(rng, 0..800)),
+        11..13 => Fault::CutRegistry(node, time * 2),
+        13 => Fault::Isolate(node, time),
+        14 => Fault::StoreDown(time),
+        _ => Fault::LateSave(ms(rng, 9_000..25_000)),
+    }
+}
+
+fn users(rng: &mut Rng, has_equal_nodes: bool) -> Vec<Habits> {
+    // Values of a session keep it on their node, so a feed is only for backends without clients.
+    let kinds: Vec<_> = KINDS.iter().filter(|kind| kind.is_room || !has_equal_nodes).collect();
+    let mut rooms: Vec<RoomId> = Vec::new();
+    for _ in 0..rng.u8(1..=3) {
+        let room = RoomId { kind: kinds[rng.usize(..kinds.len())], key: rng.u8(..2) };
+        if !rooms.contains(&room) {
+            rooms.push(room);
+        }
+    }
+    (0..rng.u8(3..=5)).map(|user| habits(rng, user, &rooms)).collect()
+}
+
+fn habits(rng: &mut Rng, user: u8, all_rooms: &[RoomId]) -> Habits {
+    let mut rooms: Vec<RoomId> = Vec::new();
+    for room in all_rooms {
+        let is_possible = room.kind.is_many || rooms.iter().all(|entered| entered.kind != room.kind);
+        if is_possible && (rooms.is_empty() || rng.u8(..4) > 0) {
+            // Each user has a feed of their own.
+            rooms.push(if room.kind.is_room { *room } else { RoomId { key: user, ..*room } });
+        }
+    }
+    let interval = |ms: Option<u64>| ms.map(Duration::from_millis);
+    Habits {
+        rooms,
+        call_interval: interval(pick(rng, [None, Some(200), Some(700), Some(1_500)])),
+        loss_interval: interval(pick(rng, [None, Some(4_000), Some(12_000)])),
+        has_slow_calls: rng.u8(..3) == 0,
+    }
+}
+
+fn pick<T, const N: usize>(rng: &mut Rng, values: [T; N]) -> T {
+    rng.choice(values).expect("there are values")
+}
+
+pub(crate) fn ms(rng: &mut Rng, range: std::ops::Range<u64>) -> Duration {
+    Duration::from_millis(rng.u64(range))
+}

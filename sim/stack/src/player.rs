@@ -1,0 +1,269 @@
+//! A user with `dunlin-client`: stays in rooms, makes calls, loses the connection and changes the device. Reports all that the client shows.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin_client::{Client, Push, Pushes, Reconnect, RequestError, State, Stay};
+use fastrand::Rng;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::application::{Add, GRACE, Join, RoomId, Snapshot};
+use crate::balancer::{Balancer, Loss, Uplink};
+use crate::observation::{Observation, Seen};
+use crate::plan::{Habits, Plan, Scenario, ms};
+use crate::{tokens, trace};
+
+/// Calls that a user makes without waiting for an answer.
+const CALLS_MAX: usize = 3;
+
+/// Longer than any run.
+const NEVER: Duration = Duration::from_secs(3_600);
+
+/// The part of a run, which determines what the users do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// Users follow their habits.
+    Faults,
+    /// No more faults. Each user calls each of their rooms.
+    Recovery,
+    /// No more calls.
+    Silence,
+    /// All clients are closed.
+    Away,
+    /// Users enter their rooms once more.
+    Return,
+}
+
+pub(crate) struct Player {
+    user: usize,
+    plan: Arc<Plan>,
+    rng: Rng,
+    balancer: Balancer,
+    phase: watch::Receiver<Phase>,
+    calls_made: u64,
+}
+
+/// One client of a user.
+struct Device {
+    client: Client,
+    uplink: Uplink,
+    /// Number of the session in the state of the client.
+    session: u64,
+    /// Without the rooms that were closed.
+    stays: BTreeMap<RoomId, Stay>,
+    calls: JoinSet<()>,
+}
+
+/// The body of a push of the framework.
+#[derive(Deserialize)]
+struct Notice {
+    #[serde(default)]
+    service: String,
+    #[serde(default)]
+    room: String,
+    reason: Option<String>,
+}
+
+fn report(user: usize, seen: Seen) {
+    trace::observe(Observation::Client(user, seen));
+}
+
+impl Player {
+    pub(crate) fn new(
+        user: usize,
+        plan: &Arc<Plan>,
+        rng: Rng,
+        balancer: &Balancer,
+        phase: watch::Receiver<Phase>,
+    ) -> Self {
+        Self { user, plan: plan.clone(), rng, balancer: balancer.clone(), phase, calls_made: 0 }
+    }
+
+    pub(crate) async fn run(mut self) {
+        while self.phase.wait_for(|phase| *phase != Phase::Away).await.is_ok() {
+            report(self.user, Seen::NewDevice);
+            match self.connect().await {
+                Some((device, pushes)) => self.play(device, pushes).await,
+                None => sleep(ms(&mut self.rng, 200..1_000)).await,
+            }
+        }
+    }
+
+    fn habits(&self) -> &Habits {
+        &self.plan.users[self.user]
+    }
+
+    fn phase(&self) -> Phase {
+        *self.phase.borrow()
+    }
+
+    async fn connect(&self) -> Option<(Device, Pushes)> {
+        let (user, uplink) = (self.user, Uplink::new(self.balancer.clone()));
+        let dialed = uplink.clone();
+        let mut builder = Client::builder(if user % 2 == 0 { "ws://balancer/" } else { "tcp://balancer:1" })
+            .dial_with(move || ready(dialed.dial()))
+            .user_with(move || ready(Ok(json!({ "token": tokens::issue(user) }))))
+            .connect_timeout(Duration::from_secs(4))
+            .request_timeout(Duration::from_secs(30))
+            .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)))
+            .resume();
+        let pushes = builder.subscribe_all();
+        let client =
+            builder.connect().await.inspect_err(|error| trace::note(format!("user {user}: {error}"))).ok()?;
+        let mut device = Device { client, uplink, session: 1, stays: BTreeMap::new(), calls: JoinSet::new() };
+        self.enter(&mut device);
+        Some((device, pushes))
+    }
+
+    /// Returns when the client has closed, or the user has given it up.
+    async fn play(&mut self, mut device: Device, mut pushes: Pushes) {
+        let mut states = device.client.watch_state();
+        let (mut call_at, mut loss_at) = (self.next_call(), self.next_loss());
+        loop {
+            tokio::select! {
+                biased;
+                state = states.changed() => match state {
+                    Some(State::Connected { connection }) => {
+                        let is_same_session = std::mem::replace(&mut device.session, connection) == connection;
+                        let has_gap = device.client.resumed().is_some_and(|resumed| resumed.lost > 0);
+                        report(self.user, Seen::Returned { is_same_session, has_gap });
+                    }
+                    Some(State::Closed { reason }) => return report(self.user, Seen::Closed { reason: format!("{reason:?}") }),
+                    _ => {}
+                },
+                Some(push) = pushes.recv() => self.handle_push(&mut device, &push),
+                _ = self.phase.changed() => {
+                    if self.phase() == Phase::Away {
+                        return device.client.close().await;
+                    }
+                    self.enter(&mut device);
+                    call_at = self.next_call();
+                }
+                Some(_) = device.calls.join_next() => {}
+                () = sleep_until(call_at) => {
+                    self.call(&mut device);
+                    call_at = self.next_call();
+                }
+                () = sleep_until(loss_at), if self.phase() == Phase::Faults => {
+                    if self.lose_connection(&device) {
+                        return;
+                    }
+                    loss_at = self.next_loss();
+                }
+            }
+        }
+    }
+
+    /// Enters the rooms of the user in which the device does not stay.
+    fn enter(&self, device: &mut Device) {
+        for &room in &self.habits().rooms {
+            device.stays.entry(room).or_insert_with(|| {
+                let (user, join) =
+                    (self.user, Join { key: room.key.to_string(), seats: self.plan.seats(room) });
+                let entered = move |answer: Result<IgnoredAny, RequestError>| {
+                    // `stay` repeats the call after other errors.
+                    if let Err(RequestError::Server(error)) = answer
+                        && !matches!(error.code, 503 | 504)
+                    {
+                        report(user, Seen::NotEntered { room, error: format!("{error:?}") });
+                    }
+                };
+                device.client.stay(&format!("{}.join", room.kind.service), &join, entered)
+            });
+        }
+    }
+
+    fn handle_push(&self, device: &mut Device, push: &Push) {
+        if let Ok(snapshot) = push.json::<Snapshot>() {
+            let room = RoomId::parse(&snapshot.service, &snapshot.key).expect("a room of the application");
+            return report(self.user, Seen::Pushed(room, snapshot));
+        }
+        let Ok(Notice { service, room, reason }) = push.json() else { return };
+        let reason = reason.unwrap_or_else(|| "lost".to_owned());
+        if &*push.route == "$session.gap" {
+            report(self.user, Seen::Gap { reason });
+        } else if let Some(room) = RoomId::parse(&service, &room) {
+            let is_over = matches!(&*reason, "closed" | "replaced");
+            report(self.user, Seen::Out { room, reason });
+            if is_over {
+                device.stays.remove(&room);
+            }
+            if is_over && self.phase() != Phase::Faults {
+                self.enter(device);
+            }
+        }
+    }
+
+    fn next_call(&mut self) -> Instant {
+        let interval = match self.phase() {
+            Phase::Faults => self.habits().call_interval,
+            Phase::Recovery => Some(Duration::from_millis(600)),
+            Phase::Silence | Phase::Away | Phase::Return => None,
+        };
+        self.after(interval)
+    }
+
+    fn next_loss(&mut self) -> Instant {
+        // A client needs some time between two losses to come back.
+        self.after(self.habits().loss_interval) + Duration::from_secs(3)
+    }
+
+    fn after(&mut self, mean: Option<Duration>) -> Instant {
+        Instant::now() + mean.map_or(NEVER, |mean| mean.mul_f64(2.0 * self.rng.f64()))
+    }
+
+    fn call(&mut self, device: &mut Device) {
+        let has_faults = self.phase() == Phase::Faults;
+        if self.rng.u8(..40) == 0 {
+            self.enter(device);
+        }
+        let rooms: Vec<RoomId> = device.stays.keys().copied().filter(|room| room.kind.is_room).collect();
+        let Some(room) = self.rng.choice(rooms).filter(|_| device.calls.len() < CALLS_MAX) else { return };
+        let is_slow = has_faults && self.habits().has_slow_calls && self.rng.u8(..8) == 0;
+        let delay = if is_slow { ms(&mut self.rng, 100..2_000) } else { Duration::ZERO };
+        let (user, client) = (self.user, device.client.clone());
+        if is_slow && self.rng.bool() {
+            device
+                .calls
+                .spawn(async move { drop(client.request::<_, IgnoredAny>("Work.wait", &delay).await) });
+        } else if self.plan.nodes[0].is_backend && self.rng.u8(..10) == 0 {
+            device.calls.spawn(async move {
+                if let Ok(account) = client.request("Account.show", &()).await {
+                    report(user, Seen::Account(account));
+                }
+            });
+        } else {
+            self.calls_made += 1;
+            let call = (user as u64 + 1) * 10_000 + self.calls_made;
+            let ends = has_faults && room.kind.is_strict && self.rng.u8(..25) == 0;
+            let add = Add { key: room.key.to_string(), call, delay, ends };
+            report(user, Seen::Called { call, room, ends });
+            device.calls.spawn(async move {
+                let answer = client.request(&format!("{}.add", room.kind.service), &add).await;
+                report(user, Seen::Answered { call, answer: answer.map_err(|error| format!("{error:?}")) });
+            });
+        }
+    }
+
+    /// Returns whether the user continues on another device.
+    fn lose_connection(&mut self, device: &Device) -> bool {
+        let is_given_up = self.rng.u8(..5) == 0;
+        let is_long = self.plan.scenario == Scenario::Faults && self.rng.u8(..8) == 0;
+        let offline = match (is_given_up, is_long) {
+            (true, _) => NEVER,
+            (false, true) => GRACE + ms(&mut self.rng, 0..4_000) - Duration::from_secs(2),
+            (false, false) => ms(&mut self.rng, 0..1_000),
+        };
+        let loss = Loss { stall: ms(&mut self.rng, 0..500), offline, is_half_open: self.rng.bool() };
+        trace::note(format!("FAULT user {}: {loss:?}", self.user));
+        device.uplink.lose(loss);
+        is_given_up
+    }
+}

@@ -1,0 +1,167 @@
+//! The course of a run: faults, recovery, the end of all sessions, and a return to the stored rooms.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin::Node;
+use dunlin_registry::store::{KeyRange, KeyValue};
+use dunlin_registry::{Consistency, MemoryRegistry, Registry as _, RegistryExt as _};
+use fastrand::Rng;
+use futures_util::FutureExt as _;
+use serde::de::IgnoredAny;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::application::RoomId;
+use crate::checker::{Checker, Totals};
+use crate::plan::{Plan, Scenario};
+use crate::player::{Phase, Player};
+use crate::trace;
+use crate::world::World;
+
+/// Time limit for each recovery. The longest pause of `stay` is 30 s.
+const PATIENCE: Duration = Duration::from_secs(45);
+
+/// The result of a run.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Report {
+    /// The first broken promise.
+    pub error: Option<String>,
+    /// The plan and all that has happened. Empty after a run without an error, unless it was asked for.
+    pub trace: Vec<String>,
+    /// How much was checked.
+    pub totals: Totals,
+}
+
+/// Runs the simulation of a seed on this thread. The first call installs a subscriber of `tracing` and a panic hook.
+#[must_use]
+pub fn run(seed: u64, keeps_trace: bool) -> Report {
+    let mut rng = Rng::with_seed(seed);
+    // The generator of this thread, which nodes and clients use.
+    fastrand::seed(rng.u64(..));
+    let plan = Arc::new(Plan::new(&mut rng));
+    trace::begin(Checker::new(&plan));
+    trace::note(format!("{plan:?}"));
+    let mut world = World::new(&plan, rng.fork());
+    let phase = watch::Sender::new(Phase::Away);
+    for user in 0..plan.users.len() {
+        let player = Player::new(user, &plan, rng.fork(), &world.balancer, phase.subscribe());
+        world.outside.handle().spawn(player.run());
+    }
+    let outcome = play(&mut world, &plan, &phase);
+    let trace = trace::end();
+    let error = outcome.err();
+    let lines = if keeps_trace || error.is_some() { trace.lines() } else { Vec::new() };
+    Report { error, trace: lines, totals: trace.checker.totals() }
+}
+
+fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Result<(), String> {
+    let begin = |next: Phase, world: &World<'_>| {
+        trace::note(format!("PHASE {next:?}"));
+        trace::with(|trace| trace.checker.handle_phase(world.now, next));
+        phase.send_replace(next);
+    };
+    world.run_until(PATIENCE, is_calm)?;
+    begin(Phase::Faults, world);
+    world.run_until(PATIENCE, |_| check(Checker::all_have_entered))?;
+    apply_faults(world, plan)?;
+    begin(Phase::Recovery, world);
+    world.run_until(PATIENCE, |_| check(Checker::all_have_recovered))?;
+    begin(Phase::Silence, world);
+    world.run_until(PATIENCE, |_| check(Checker::all_agree))?;
+    begin(Phase::Away, world);
+    world.run_until(PATIENCE, |world| world.serving().try_for_each(|(name, node)| is_empty(name, node)))?;
+    await_end_of_rooms(world, plan)?;
+    begin(Phase::Return, world);
+    world.run_until(PATIENCE, |_| check(Checker::all_have_entered))
+}
+
+fn apply_faults(world: &mut World<'_>, plan: &Plan) -> Result<(), String> {
+    let backup = backup(&world.registry);
+    for (delay, fault) in &plan.faults {
+        world.run_for(*delay)?;
+        world.apply(*fault);
+        if plan.scenario != Scenario::Faults {
+            world.run_until(PATIENCE, is_calm)?;
+        }
+    }
+    if plan.scenario == Scenario::Restore {
+        world.run_for(Duration::from_secs(2))?;
+        restore(world, &backup)?;
+    }
+    world.run_until(PATIENCE, is_calm)
+}
+
+/// The keys that a restore brings back: those without a lease.
+fn backup(registry: &MemoryRegistry) -> Vec<KeyValue> {
+    let read = registry.range(KeyRange::all(), 0, Consistency::Linearizable).now_or_never();
+    let (answer, _) = read.and_then(Result::ok).expect("a registry in memory answers at once");
+    answer.entries.into_iter().filter(|entry| entry.lease == 0).collect()
+}
+
+fn restore(world: &mut World<'_>, backup: &[KeyValue]) -> Result<(), String> {
+    trace::note("FAULT all nodes stop, and the registry is restored".to_owned());
+    world.nodes.iter_mut().for_each(|node| node.stop(PATIENCE));
+    world.run_until(PATIENCE, |world| match world.nodes.iter().find(|node| !node.is_down()) {
+        Some(node) => Err(format!("{} does not stop", node.role.name)),
+        None => Ok(()),
+    })?;
+    let _outside = world.outside.handle().enter();
+    world.registry = MemoryRegistry::new();
+    for entry in backup {
+        let written = world.registry.put(entry.key.clone(), entry.value.clone(), 0).now_or_never();
+        written.and_then(Result::ok).expect("a registry in memory answers at once");
+    }
+    world.nodes.iter_mut().for_each(|node| node.start_now());
+    Ok(())
+}
+
+/// Waits until the lobby of a node lists no room.
+fn await_end_of_rooms(world: &mut World<'_>, plan: &Plan) -> Result<(), String> {
+    let backend = world.nodes.last_mut().expect("a plan has nodes");
+    let lobby = backend.serving().ok_or("a node does not serve")?.rooms();
+    let mut open: BTreeSet<RoomId> = plan.users.iter().flat_map(|habits| habits.rooms.clone()).collect();
+    open.retain(|room| room.kind.is_room);
+    let (is_open, left) = watch::channel(open.clone());
+    let machine = backend.running(world.now).ok_or("a node does not run")?;
+    machine.handle().spawn(async move {
+        for room in open {
+            let listed = async || lobby.list::<IgnoredAny>(room.kind.service).page(None, 1).await;
+            while !listed().await.is_ok_and(|rooms| rooms.is_empty()) {
+                sleep(Duration::from_secs(1)).await;
+            }
+            is_open.send_modify(|open| open.retain(|other| *other != room));
+        }
+    });
+    world.run_until(PATIENCE, |_| match left.borrow().first() {
+        Some(room) => Err(format!("leak: {room:?} is open after all clients have left")),
+        None => Ok(()),
+    })
+}
+
+fn check(claim: fn(&Checker) -> Result<(), String>) -> Result<(), String> {
+    trace::with(|trace| claim(&trace.checker)).expect("a run has begun")
+}
+
+fn is_calm(world: &World<'_>) -> Result<(), String> {
+    world.is_calm().then_some(()).ok_or_else(|| "a node does not serve".to_owned())
+}
+
+/// Checks by the metrics of a node that nothing is left of the clients.
+fn is_empty(name: &str, node: &Node) -> Result<(), String> {
+    let stats = node.stats();
+    let counts = [
+        ("connections", stats.connections()),
+        ("sessions", stats.sessions()),
+        ("detached sessions", stats.sessions_detached),
+        ("sessions with copies on other nodes", stats.travellers),
+        ("copies of sessions", stats.visitors),
+        ("logins", node.logins().map_or(0, |logins| logins.entries)),
+    ];
+    match counts.into_iter().find(|(_, count)| *count > 0) {
+        Some((what, count)) => Err(format!("leak: {name} has {count} {what} after all clients have left")),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,42 @@
+//! The login service of the simulation: tokens that expire several times in a run.
+
+use std::io::Write as _;
+use std::sync::LazyLock;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use dunlin_jwt::{Algorithm, JwtAuth};
+use jsonwebtoken::{EncodingKey, Header};
+use serde_json::json;
+
+const SECRET: &[u8] = b"a secret that only the simulation uses";
+
+/// A gate compares the expiry with the real clock once, and waits for the difference on the simulated one.
+const LIFETIME: Duration = Duration::from_secs(20);
+
+/// The name of a user.
+pub(crate) fn uid(user: usize) -> String {
+    format!("user{user}")
+}
+
+/// A new token of a user.
+pub(crate) fn issue(user: usize) -> String {
+    let expiry = (SystemTime::now() + LIFETIME).duration_since(UNIX_EPOCH).unwrap_or_default();
+    let claims = json!({ "sub": uid(user), "exp": expiry.as_secs() });
+    jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(SECRET))
+        .expect("valid claims")
+}
+
+/// The check of tokens on a node.
+pub(crate) fn auth() -> JwtAuth {
+    // The file lives as long as the process, since the keys are read again when it changes.
+    static KEYS: LazyLock<tempfile::NamedTempFile> = LazyLock::new(|| {
+        let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
+        let key = json!({ "kty": "oct", "k": URL_SAFE_NO_PAD.encode(SECRET) });
+        write!(file, "{key}").expect("space for a key");
+        file
+    });
+    let builder = JwtAuth::builder(KEYS.path()).algorithms([Algorithm::Hs256]);
+    builder.leeway(Duration::ZERO).ends_sessions().build().expect("a valid key")
+}

@@ -1,0 +1,114 @@
+//! The record of the run on this thread: observations, faults, the logs of all nodes, and panics, in the order of simulated time.
+
+use std::cell::RefCell;
+use std::io;
+use std::sync::Once;
+use std::time::Duration;
+
+use tracing_subscriber::EnvFilter;
+
+use crate::checker::Checker;
+use crate::observation::Observation;
+
+thread_local! {
+    static TRACE: RefCell<Option<Trace>> = const { RefCell::new(None) };
+}
+
+enum Entry {
+    /// Formatted only if the run fails.
+    Observed(Observation),
+    Text(String),
+}
+
+pub(crate) struct Trace {
+    now: Duration,
+    machine: &'static str,
+    entries: Vec<(Duration, &'static str, Entry)>,
+    pub(crate) checker: Checker,
+    /// The first broken promise.
+    pub(crate) error: Option<String>,
+}
+
+impl Trace {
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let line = |(at, machine, entry): &(Duration, &str, Entry)| {
+            let at = at.as_secs_f64();
+            match entry {
+                Entry::Observed(observation) => format!("{at:7.3} {machine:7} {observation:?}"),
+                Entry::Text(text) => format!("{at:7.3} {machine:7} {}", text.trim_end()),
+            }
+        };
+        self.entries.iter().map(line).collect()
+    }
+}
+
+/// Begins the record of a run.
+pub(crate) fn begin(checker: Checker) {
+    static HOOKS: Once = Once::new();
+    HOOKS.call_once(|| {
+        let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("dunlin=info"));
+        tracing_subscriber::fmt()
+            .with_env_filter(filter)
+            .with_ansi(false)
+            .without_time()
+            .with_writer(|| Log)
+            .init();
+        let report = std::panic::take_hook();
+        // The framework and tokio catch panics of tasks, so only the hook has all of them.
+        std::panic::set_hook(Box::new(move |panic| {
+            if with(|_| ()).is_some() {
+                fail(panic.to_string());
+            }
+            report(panic);
+        }));
+    });
+    TRACE.set(Some(Trace { now: Duration::ZERO, machine: "", entries: Vec::new(), checker, error: None }));
+}
+
+pub(crate) fn end() -> Trace {
+    TRACE.take().expect("a run has begun")
+}
+
+/// Calls `f` if a run is recorded, and no other call of this function is under way.
+pub(crate) fn with<T>(f: impl FnOnce(&mut Trace) -> T) -> Option<T> {
+    TRACE.with(|trace| trace.try_borrow_mut().ok()?.as_mut().map(f))
+}
+
+/// Sets the time and the machine of the next entries.
+pub(crate) fn enter(now: Duration, machine: &'static str) {
+    with(|trace| (trace.now, trace.machine) = (now, machine));
+}
+
+pub(crate) fn note(text: String) {
+    with(|trace| trace.entries.push((trace.now, trace.machine, Entry::Text(text))));
+}
+
+pub(crate) fn fail(error: String) {
+    note(format!("ERROR: {error}"));
+    with(|trace| trace.error = trace.error.take().or(Some(error)));
+}
+
+/// Records an observation, and checks it.
+pub(crate) fn observe(observation: Observation) {
+    let checked = with(|trace| {
+        let checked = trace.checker.handle(trace.now, &observation);
+        trace.entries.push((trace.now, trace.machine, Entry::Observed(observation)));
+        checked
+    });
+    if let Some(Err(error)) = checked {
+        fail(error);
+    }
+}
+
+struct Log;
+
+impl io::Write for Log {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        note(String::from_utf8_lossy(line).into_owned());
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,202 @@
+//! The machines of a run, the network between them, and simulated time.
+//!
+//! Time advances in steps of a millisecond while a machine has input, and in longer ones otherwise. A message waits until its machine is stepped, which
+//! is its latency.
+
+use std::time::Duration;
+
+use dunlin::{ClusterConfig, Node};
+use dunlin_cluster::MemoryNetwork;
+use dunlin_registry::MemoryRegistry;
+use fastrand::Rng;
+
+use crate::application::app;
+use crate::balancer::Balancer;
+use crate::machine::{Machine, STEP};
+use crate::node::SimulatedNode;
+use crate::plan::{Fault, Plan};
+use crate::store::Store;
+use crate::trace;
+
+/// The longest time between two steps of a machine. Its timers are late by that much at most.
+const LAG_MAX: Duration = Duration::from_millis(25);
+
+/// A part of the network that is interrupted for some time.
+#[derive(Clone, Copy)]
+enum Outage {
+    /// Bytes from the first node do not reach the second one.
+    OneWay(usize, usize),
+    /// The connections between two nodes are reset at its end.
+    Reset(usize, usize),
+    Registry(usize),
+}
+
+pub(crate) struct World<'a> {
+    plan: &'a Plan,
+    rng: Rng,
+    pub(crate) now: Duration,
+    pub(crate) nodes: Vec<SimulatedNode>,
+    /// Runs the clients, the registry and the store.
+    pub(crate) outside: Machine,
+    pub(crate) balancer: Balancer,
+    pub(crate) registry: MemoryRegistry,
+    store: Store,
+    network: MemoryNetwork,
+    /// Outages with their ends.
+    outages: Vec<(Duration, Outage)>,
+    /// The time at which the last fault is over.
+    calm_at: Duration,
+}
+
+impl<'a> World<'a> {
+    pub(crate) fn new(plan: &'a Plan, rng: Rng) -> Self {
+        let (network, outside) = (MemoryNetwork::new(), Machine::new(Duration::ZERO));
+        let nodes = plan.nodes.iter().map(|role| SimulatedNode::new(*role, network.addr_of(role.name)));
+        let (registry, store) = {
+            let _outside = outside.handle().enter();
+            (MemoryRegistry::new(), Store::new(plan.store_latency))
+        };
+        Self {
+            plan,
+            rng,
+            now: Duration::ZERO,
+            nodes: nodes.collect(),
+            outside,
+            balancer: Balancer::default(),
+            registry,
+            store,
+            network,
+            outages: Vec::new(),
+            calm_at: Duration::ZERO,
+        }
+    }
+
+    /// Whether all faults are over, and all nodes serve.
+    pub(crate) fn is_calm(&self) -> bool {
+        self.now > self.calm_at && self.serving().count() == self.nodes.len()
+    }
+
+    pub(crate) fn serving(&self) -> impl Iterator<Item = (&'static str, &Node)> {
+        self.nodes.iter().filter_map(|node| Some((node.role.name, node.serving()?)))
+    }
+
+    /// Runs until `check` succeeds, for `time_max` at most.
+    ///
+    /// # Errors
+    ///
+    /// The last error of `check`, or the first broken promise.
+    pub(crate) fn run_until(
+        &mut self,
+        time_max: Duration,
+        mut check: impl FnMut(&Self) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let deadline = self.now + time_max;
+        loop {
+            match check(self) {
+                Ok(()) => return Ok(()),
+                Err(error) if self.now >= deadline => return Err(format!("after {time_max:?}: {error}")),
+                Err(_) => self.run_for(4 * LAG_MAX)?,
+            }
+        }
+    }
+
+    /// # Errors
+    ///
+    /// The first broken promise.
+    pub(crate) fn run_for(&mut self, time: Duration) -> Result<(), String> {
+        let end = self.now + time;
+        while self.now < end {
+            self.step();
+        }
+        trace::with(|trace| trace.error.clone()).flatten().map_or(Ok(()), Err)
+    }
+
+    fn step(&mut self) {
+        let now = self.now;
+        let mut running = self.nodes.iter_mut().filter_map(|node| node.running(now));
+        let has_input = self.outside.is_woken() || running.any(|machine| machine.is_woken());
+        self.now += if has_input { STEP } else { LAG_MAX };
+        let (now, rng, latency_ms) = (self.now, &mut self.rng, self.plan.latency_ms);
+        let mut step = |name, machine: &mut Machine| {
+            if machine.lag(now) >= LAG_MAX || (machine.is_woken() && rng.u32(..latency_ms) == 0) {
+                trace::enter(now, name);
+                machine.step(now);
+            }
+        };
+        step("clients", &mut self.outside);
+        for node in &mut self.nodes {
+            let name = node.role.name;
+            if let Some(machine) = node.running(now) {
+                step(name, machine);
+            }
+            node.reap(now);
+        }
+        trace::enter(now, "world");
+        self.start_nodes();
+        if self.outages.iter().any(|(end, _)| *end <= now) {
+            self.update_network();
+        }
+    }
+
+    fn start_nodes(&mut self) {
+        for node in self.nodes.iter_mut().filter(|node| node.is_due(self.now)) {
+            let registry = self.network.registry_of(node.role.name, self.registry.clone());
+            let config = ClusterConfig::new(node.role.name, &node.addr)
+                .registry(registry)
+                .network(self.network.clone());
+            node.start(self.now, app(self.plan, node.role, &self.store).cluster(config), &self.balancer);
+        }
+    }
+
+    pub(crate) fn apply(&mut self, fault: Fault) {
+        trace::note(format!("FAULT {fault:?}"));
+        let now = self.now;
+        let others = |node| (0..self.plan.nodes.len()).filter(move |other| *other != node);
+        let both_ways = |one, other| [Outage::OneWay(one, other), Outage::OneWay(other, one)];
+        let (time, outages) = match fault {
+            Fault::Stop(node, downtime) => return self.nodes[node].stop(downtime),
+            Fault::Kill(node, downtime) => return self.nodes[node].kill(now, downtime),
+            Fault::Pause(node, time) => {
+                self.nodes[node].paused_until = now + time;
+                // A process that continues may run its timers before it reads its sockets, or after that.
+                let inputs =
+                    others(node).map(|other| Outage::OneWay(other, node)).chain([Outage::Registry(node)]);
+                (time + STEP, if self.rng.bool() { inputs.collect() } else { Vec::new() })
+            }
+            Fault::Cut(one, other, time) => (time, both_ways(one, other).to_vec()),
+            Fault::Reset(one, other, time) => {
+                (time, both_ways(one, other).into_iter().chain([Outage::Reset(one, other)]).collect())
+            }
+            Fault::CutRegistry(node, time) => (time, vec![Outage::Registry(node)]),
+            Fault::Isolate(node, time) => (
+                time,
+                others(node)
+                    .flat_map(|other| both_ways(node, other))
+                    .chain([Outage::Registry(node)])
+                    .collect(),
+            ),
+            Fault::StoreDown(time) => {
+                self.store.fail_for(time);
+                (time, Vec::new())
+            }
+            Fault::LateSave(time) => return self.store.delay_next_save(time),
+        };
+        self.calm_at = self.calm_at.max(now + time);
+        self.outages.extend(outages.into_iter().map(|outage| (now + time, outage)));
+        self.update_network();
+    }
+
+    fn update_network(&mut self) {
+        let name = |node: usize| self.plan.nodes[node].name;
+        self.network.heal();
+        for (end, outage) in &self.outages {
+            match (*outage, *end <= self.now) {
+                (Outage::OneWay(from, to), false) => self.network.cut_one_way(name(from), name(to)),
+                (Outage::Registry(node), false) => self.network.cut(name(node), MemoryNetwork::REGISTRY),
+                (Outage::Reset(one, other), true) => self.network.reset(name(one), name(other)),
+                _ => {}
+            }
+        }
+        self.outages.retain(|(end, _)| *end > self.now);
+    }
+}
