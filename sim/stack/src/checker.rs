@@ -21,7 +21,7 @@ use std::time::Duration;
 use self::room::{Known, RoomHistory};
 use crate::application::{Cause, Receipt, RoomId, Snapshot};
 use crate::observation::{Observation, Seen};
-use crate::plan::{Plan, Scenario};
+use crate::plan::{LoginRule, Plan, Scenario};
 use crate::player::Phase;
 use crate::tokens::uid;
 
@@ -88,6 +88,8 @@ struct Call {
 
 pub(crate) struct Checker {
     scenario: Scenario,
+    /// Without `App::logins` a user may have two sessions in a room, and the game takes the seat from both when one leaves.
+    has_logins: bool,
     phase: Phase,
     recovery_at: Duration,
     views: BTreeMap<(usize, RoomId), View>,
@@ -105,6 +107,7 @@ impl Checker {
             .flat_map(|(user, habits)| habits.rooms.iter().map(move |room| (user, *room)));
         Self {
             scenario: plan.scenario,
+            has_logins: plan.logins != LoginRule::Any,
             phase: Phase::Away,
             recovery_at: Duration::MAX,
             views: seats.map(|seat| (seat, View::default())).collect(),
@@ -301,7 +304,8 @@ impl Checker {
         // With `to`, a session can call a room of which it is no member.
         if caller.is_some() || !room.kind.is_many {
             ensure!(*caller == Some(uid(user)), "call {id} has run as {caller:?}");
-            ensure!(snapshot.players.contains(&uid(user)), "is a member of {room:?} without a seat");
+            let has_seat = snapshot.players.contains(&uid(user));
+            ensure!(has_seat || !self.has_logins, "is a member of {room:?} without a seat");
         }
         self.rooms.entry(room).or_default().handle_answer(room, self.scenario, known, snapshot)?;
         let view = self.view(user, room)?;

@@ -36,7 +36,12 @@ fn answered(call: u64, snapshot: Snapshot) -> Seen {
 fn check(scenario: Scenario, history: impl IntoIterator<Item = Seen>) -> Result<(), String> {
     let habits =
         Habits { rooms: vec![GUILD], call_interval: None, loss_interval: None, has_slow_calls: false };
-    let plan = Plan { scenario, users: vec![habits], ..Plan::new(&mut fastrand::Rng::with_seed(0)) };
+    let plan = Plan {
+        scenario,
+        logins: LoginRule::NewestWins,
+        users: vec![habits],
+        ..Plan::new(&mut fastrand::Rng::with_seed(0))
+    };
     let mut checker = Checker::new(&plan);
     let start = [Seen::Pushed(GUILD, snapshot(Cause::Entered, 0)), called(1), called(2)];
     start
