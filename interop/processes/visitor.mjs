@@ -54,7 +54,7 @@ export class Visitor {
         super.close(isLoaded ? code : 4001, reason);
       }
     }
-    const client = (this.client = connect(this.#url, { reconnect: { maxDelay: 1000 }, resume: true, store, WebSocket: PageSocket }));
+    const client = (this.client = connect(this.#url, { user: { name: this.name }, reconnect: { maxDelay: 1000 }, resume: true, store, WebSocket: PageSocket }));
     this.#unload = () => {
       isLoaded = false;
       this.#stored = new Map(stored);
