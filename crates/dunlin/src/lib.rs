@@ -70,7 +70,7 @@
 //! | `protobuf` | yes | `Proto<T>`, and events that are protobuf messages |
 //! | `otel` | no | OpenTelemetry traces continue on other nodes |
 //!
-//! A server with one node needs none of them. With `dunlin = { version = "0.1", default-features = false }` it compiles about a third fewer crates, and no
+//! A server with one node needs none of them. With `default-features = false` it compiles about a third fewer crates, and no
 //! Raft, gRPC or HTTP server.
 //!
 //! # Code map
