@@ -168,8 +168,8 @@ pub use serializer::{Json, Protobuf, Serializer};
 #[cfg(feature = "protobuf")]
 pub use service::Proto;
 pub use service::{
-    EarlierRoom, FileStore, FileStoreError, Left, ListedRoom, Msg, Raw, Room, RoomEnded, RoomList, RoomLost,
-    RoomRef, RoomStore, RoomStoreError, Rooms, Route, RouteOptions, SaveId, State, Uid,
+    EarlierRoom, FileStore, FileStoreError, Left, ListedRoom, Msg, Raw, Room, RoomEnded, RoomLeft, RoomList,
+    RoomLost, RoomRef, RoomStore, RoomStoreError, Rooms, Route, RouteOptions, SaveId, State, Uid,
 };
 pub use session::{
     BindError, Claims, CloseReason, PushError, Pushed, SendQueue, Session, SessionClosed, SessionId,

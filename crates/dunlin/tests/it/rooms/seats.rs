@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::service::RoomLeft;
-use dunlin::{App, Left, LocalClient, Msg, Result, Room, Rooms, Session, State, Uid, service};
+use dunlin::{App, Left, LocalClient, Msg, Result, Room, RoomLeft, Rooms, Session, State, Uid, service};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
