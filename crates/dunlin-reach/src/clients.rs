@@ -251,7 +251,8 @@ impl Clients {
             return Ok(Reached { answer, missing: Vec::new() });
         }
         let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
-        let others = self.0.cluster.call_others_raw(R::ROUTE, encode(request)?, &options).await?;
+        let notice = || Some(encode(&request.notice()?).ok()?.into());
+        let others = self.0.cluster.push_others(R::ROUTE, encode(request)?.into(), &options, notice).await?;
         let mut answered = BTreeSet::new();
         for node in others {
             let other = node.answer.map(|body| serde_json::from_slice(&body));

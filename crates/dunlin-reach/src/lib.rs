@@ -64,6 +64,11 @@ trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Carries the request out on this node.
     fn run(&self, local: &LocalClients) -> Self::Answer;
 
+    /// The request that a node gets in place of this one if it may have missed it.
+    fn notice(&self) -> Option<Self> {
+        None
+    }
+
     /// Adds the result of another node.
     fn add(&self, sum: &mut Self::Answer, other: Self::Answer);
 }

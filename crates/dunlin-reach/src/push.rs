@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use dunlin::service::codegen::{Audience, ClusterPush};
-use dunlin::{Delivery, SessionId};
+use dunlin::{Delivery, Event as _, SessionGap, SessionId};
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
+use serde_json::json;
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::Request;
 use crate::base64::Base64;
@@ -139,6 +140,20 @@ impl Request for NumberedPush {
         (push.id, push.is_text, push.coalesce_key) = (self.id, self.is_text, self.coalesce_key);
         push.except.clone_from(&self.except);
         local.cluster.push_here(push, |id| local.sessions.find(id.get())).into()
+    }
+
+    /// `$session.gap` for the same clients. It has no ID, so that the notices of several pushes are equal.
+    fn notice(&self) -> Option<Self> {
+        Some(Self {
+            event: SessionGap::ROUTE.to_owned(),
+            body: to_raw_value(&json!({ "reason": SessionGap::LINK })).ok()?,
+            body_base64: None,
+            to: self.to.clone(),
+            except: BTreeSet::new(),
+            id: 0,
+            is_text: false,
+            coalesce_key: None,
+        })
     }
 
     fn add(&self, sum: &mut Sent, other: Sent) {

@@ -226,7 +226,7 @@ impl Shared {
         Ok(bytes.into())
     }
 
-    fn own_call<'a>(&self, route: &'a str, body: Bytes, options: &'a CallOptions) -> OwnCall<'a> {
+    pub(crate) fn own_call<'a>(&self, route: &'a str, body: Bytes, options: &'a CallOptions) -> OwnCall<'a> {
         let timeout = options.timeout.unwrap_or(self.gate.request_timeout);
         OwnCall { route, body, key: options.key.as_deref(), timeout }
     }

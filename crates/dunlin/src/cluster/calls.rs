@@ -121,7 +121,7 @@ impl ClusterHost {
     }
 }
 
-async fn call_peer(peer: &Arc<Peer>, call: &OwnCall<'_>) -> NodeAnswer<Reply> {
+pub(super) async fn call_peer(peer: &Arc<Peer>, call: &OwnCall<'_>) -> NodeAnswer<Reply> {
     let answer = match send(peer, frame_of(call), call.deadline()).await {
         Sent::Answered(result) => result,
         Sent::Unreachable => Err(Error::unavailable("the node cannot be reached")),

@@ -1,6 +1,7 @@
-//! [`ClusterHost`]: this node among the others, and what it does with their messages. `host/gaps.rs`: what it does when messages are lost.
+//! [`ClusterHost`]: this node among the others, and what it does with their messages. `host/gaps.rs` and `host/notices.rs`: what it does when messages are lost.
 
 mod gaps;
+mod notices;
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
@@ -15,6 +16,7 @@ use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use futures_util::future::BoxFuture;
 
 pub(super) use self::gaps::notify;
+use self::notices::Notices;
 use super::app::Dispatch;
 use super::convert::{altered, ended};
 use super::copied_sessions::CopiedSessions;
@@ -53,6 +55,7 @@ pub(crate) struct ClusterHost {
     /// The directory of rooms. Unset while the node joins, and on a node without rooms.
     pub(super) rooms: OnceLock<Arc<RoomNode>>,
     pub(super) leaves: Leaves,
+    notices: Notices,
     /// Time in which a new link may continue one that has ended.
     comeback: Duration,
     /// Whether this node has notified the gates that it stops.
@@ -80,6 +83,7 @@ impl ClusterHost {
             has_reached_all: AtomicBool::new(false),
             rooms: OnceLock::new(),
             leaves: Leaves::default(),
+            notices: Notices::default(),
             comeback,
             is_parting: AtomicBool::new(false),
         })
@@ -239,6 +243,7 @@ impl Host for ClusterHost {
             self.handle_loss(peer, Loss::Sessions);
         }
         self.copied.forget_node(peer.node_id());
+        self.forget_notices(peer.node_id());
     }
 
     fn lost(&self, peer: &Peer, loss: Loss) {
@@ -255,6 +260,9 @@ impl Host for ClusterHost {
     fn linked(&self, peer: &Peer) {
         self.handle_linked(peer);
         self.repeat_leaves(peer);
+        if let Some(peer) = self.links().and_then(|links| links.peer(peer.node_id())) {
+            self.notices.send(&peer);
+        }
         // A node of another version may have other routes that name rooms.
         self.routes.write().unwrap_or_else(PoisonError::into_inner).clear();
         self.keys.handle_link(peer.node_id(), true);

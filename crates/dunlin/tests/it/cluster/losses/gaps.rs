@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::{App, CloseReason, Error, Groups, Msg, Session, TestCluster, Timing};
+use dunlin::{App, CallOptions, CloseReason, Error, Groups, Msg, Session, TestCluster, Timing};
 
 use super::listener::{Listener, Number, Pond, gate, host, wait, with_logins};
 use crate::support::Journal;
@@ -324,4 +324,33 @@ async fn a_session_leaves_its_previous_room_although_the_link_to_that_host_is_re
     let guest = Listener::connect(cluster.node(gate)).await;
     guest.join("pond").await;
     assert_eq!(guest.request("Clock.count", ()).await, Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_misses_pushes_for_all_nodes_gets_one_notice_before_the_next_one() {
+    let (mut cluster, journal) = (TestCluster::new(), Journal::default());
+    let received = journal.clone();
+    let gate = App::new().route("All.push", move |Msg(number): Msg<u32>| {
+        received.note(number.to_string());
+        async { Ok(()) }
+    });
+    cluster.start("gate", gate).await.unwrap();
+    cluster.start("sender", App::new()).await.unwrap();
+    let (sender, options) = (cluster.node("sender").cluster(), CallOptions::default());
+    let push =
+        |number: &'static str| sender.push_others("All.push", number.into(), &options, || Some("0".into()));
+    push("1").await.unwrap();
+    cluster.cut("sender", "gate");
+    let resetting = async {
+        wait(100).await;
+        cluster.reset("sender", "gate");
+    };
+    let (lost, ()) = tokio::join!(push("2"), resetting);
+    assert!(lost.unwrap()[0].answer.is_err());
+    push("3").await.unwrap();
+    cluster.heal();
+    wait(1_000).await;
+    assert_eq!(journal.entries(), ["1", "0"], "the notice does not wait for another push");
+    push("4").await.unwrap();
+    assert_eq!(journal.entries(), ["1", "0", "4"]);
 }
