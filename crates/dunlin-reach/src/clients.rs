@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Waker};
 
-use dunlin::service::codegen::Audience;
 use dunlin::service::{AppParts, Call, Extract, FromApp, Needs};
 use dunlin::{
-    CallOptions, Delivery, Event, GroupError, NodeId, NodeRecord, NodeRole, NodeTable, Result, Session,
+    Audience, CallOptions, Delivery, Event, GroupError, NodeId, NodeRecord, NodeRole, NodeTable, Result,
+    Session,
 };
 use futures_util::future::join_all;
 

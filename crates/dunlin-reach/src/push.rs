@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use dunlin::service::codegen::{Audience, ClusterPush};
-use dunlin::{Delivery, Event as _, SessionGap, SessionId};
+use dunlin::{Audience, ClusterPush, Delivery, Event as _, SessionGap, SessionId};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};

@@ -137,7 +137,7 @@ pub use app::{
     StartError, StopSignals, Stopped, UpgradeHeaders,
 };
 #[cfg(feature = "cluster")]
-pub use cluster::{LinkState, MovedRooms, Operator, RunningRoom, TestCluster};
+pub use cluster::{Audience, ClusterPush, LinkState, MovedRooms, Operator, RunningRoom, TestCluster};
 #[cfg(feature = "cluster")]
 #[expect(deprecated, reason = "programs may use it here")]
 pub use dunlin_cluster::OutsiderError;

@@ -33,6 +33,3 @@ pub fn encode_proto<T: prost::Message>(
     out.extend_from_slice(&event.encode_to_vec());
     Ok(())
 }
-
-#[cfg(feature = "cluster")]
-pub use crate::cluster::{Audience, ClusterPush};
