@@ -134,7 +134,7 @@ async function checkIncident(browser) {
   }
 }
 
-/** An application with logins and two services with rooms, of which the first cannot open any. The demo has neither. */
+/** An application with logins and two services with rooms, of which the first cannot open any. The demo has no logins. */
 function withRooms(state) {
   const sample = (name, value, labels) => ({ name, value, labels });
   const metrics = state.nodes.flatMap(({ name: node }, index) => [
@@ -153,8 +153,9 @@ function withRooms(state) {
 }
 
 async function checkRooms(page, browser) {
-  await claim("an application without rooms and logins has no tables for them", async () => {
-    assert((await page.locator("#rooms, #logins").filter({ visible: true }).count()) === 0, "a table is visible");
+  await claim("an application with rooms and without logins has a table only for its rooms", async () => {
+    assert((await page.locator('#rooms tr[data-service="Pond"]').filter({ visible: true }).count()) > 0, "the pond is not listed");
+    assert(!(await page.locator("#logins").isVisible()), "the table of logins is visible");
   });
   for (const colorScheme of ["light", "dark"]) {
     for (const [name, viewport] of VIEWPORTS) {

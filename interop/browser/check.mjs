@@ -213,7 +213,7 @@ async function checkCut(a) {
     await action(a, "cut-link").click();
     await a.locator('.link[data-phase="cut"]').waitFor();
     await shoot(a, "cut");
-    await a.getByRole("button", { name: "Restore the link" }).first().click();
+    await a.getByRole("button", { name: "Restore it" }).first().click();
     await waitWhole(a);
     await assertZeros(a);
   });

@@ -157,7 +157,7 @@ export function showButtons(root, { under_way, leader, nodes }, isConnected) {
     const is_busy = under_way.includes(action);
     button.setAttribute("aria-busy", is_busy);
     if (action === "cut-link") {
-      button.textContent = is_busy ? "Restore the link" : "Cut a link";
+      button.textContent = is_busy ? "Restore it" : "Cut a link";
       button.disabled = !isConnected;
     } else {
       const is_possible = action === "kill-leader" ? leader !== null : action !== "drain" || is_up(node);
