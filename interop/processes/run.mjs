@@ -1,7 +1,7 @@
 // run.mjs: runs projects of `dunlin new`, unchanged, as three equal nodes behind a round-robin balancer, through the events of events.mjs.
 //
 // Usage: node --experimental-websocket run.mjs LOGS WORKLOAD:FOLDER:PROGRAM...
-// The projects run at the same time. One line is printed for each claim, and the exit code is 0 if all hold. LOGS gets the logs of the nodes, and after
+// The projects run one after another. One line is printed for each claim, and the exit code is 0 if all hold. LOGS gets the logs of the nodes, and after
 // a failure the records of the visitors.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -111,5 +111,7 @@ if (projects.length === 0) {
   console.error("usage: node --experimental-websocket run.mjs LOGS WORKLOAD:FOLDER:PROGRAM...");
   process.exit(2);
 }
-const results = await Promise.all(projects.map((project) => run(logs, project)));
+// Nine unoptimized nodes at once can starve each other on two cores, until their leases expire.
+const results = [];
+for (const project of projects) results.push(await run(logs, project));
 process.exit(results.every(Boolean) ? 0 : 1);

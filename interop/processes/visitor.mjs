@@ -68,14 +68,12 @@ export class Visitor {
     client.on(this.#workload.push, whileLoaded((push) => this.record.push({ push })));
     client.on("$room.lost", whileLoaded((room) => leave("room lost", room)));
     client.on("$room.ended", whileLoaded((room) => leave("room lost", room)));
-    client.on("gap", whileLoaded((gap) => leave("gap", gap)));
+    client.on("gap", whileLoaded((gap) => leave(gap.reason === "reloaded" ? "reloaded" : "gap", gap)));
     // Errors without a connection are failed attempts to connect.
     client.on("error", whileLoaded((error) => client.state === "connected" && this.note("error", error.message)));
     client.on("state", whileLoaded(({ state, resume, reason }) => {
       if (state === "closed") leave("closed", reason.message);
-      if (state !== "connected" || resume?.outcome === "resumed") return;
-      if (resume?.outcome === "gap") leave(resume.reason === "reloaded" ? "reloaded" : "gap", resume);
-      else leave("new session", resume);
+      if (state === "connected" && !["resumed", "gap"].includes(resume?.outcome)) leave("new session", resume);
     }));
     const [route, body] = this.#workload.enter(this.room, this.name);
     client.stay(route, body, (answer) => {
