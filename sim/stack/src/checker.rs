@@ -130,7 +130,7 @@ impl Checker {
                     self.rooms.entry(*room).or_default().at_the_end = view.latest.take();
                 }
             }
-            Phase::Faults | Phase::Silence | Phase::Return => {}
+            Phase::Arrival | Phase::Faults | Phase::Silence | Phase::Return => {}
         }
     }
 

@@ -29,6 +29,8 @@ const NEVER: Duration = Duration::from_secs(3_600);
 /// The part of a run, which determines what the users do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
+    /// Users enter their rooms.
+    Arrival,
     /// Users follow their habits.
     Faults,
     /// No more faults. Each user calls each of their rooms.
@@ -205,7 +207,7 @@ impl Player {
         let interval = match self.phase() {
             Phase::Faults => self.habits().call_interval,
             Phase::Recovery => Some(Duration::from_millis(600)),
-            Phase::Silence | Phase::Away | Phase::Return => None,
+            Phase::Arrival | Phase::Silence | Phase::Away | Phase::Return => None,
         };
         self.after(interval)
     }

@@ -64,8 +64,9 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
         phase.send_replace(next);
     };
     world.run_until(PATIENCE, is_calm)?;
-    begin(Phase::Faults, world);
+    begin(Phase::Arrival, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_entered))?;
+    begin(Phase::Faults, world);
     apply_faults(world, plan)?;
     begin(Phase::Recovery, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_recovered))?;
