@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use dunlin::{App, CallOptions, CloseReason, Error, Groups, Msg, Session, TestCluster, Timing};
+use serde::de::IgnoredAny;
 
 use super::listener::{Listener, Number, Pond, gate, host, wait, with_logins};
 use crate::support::Journal;
@@ -80,7 +81,7 @@ async fn clients_of_a_paused_gate_are_notified_that_a_backend_has_forgotten_them
     let (mut member, mut away) =
         (Listener::connect(cluster.node("gate")).await, Listener::connect(cluster.node("gate")).await);
     member.join("pond").await;
-    away.request::<()>("Keep.it", "value").await.unwrap();
+    away.request::<IgnoredAny>("Keep.it", "value").await.unwrap();
     wait(500).await;
     away.move_to(None);
     cluster.cut("gate", "rooms");
@@ -142,7 +143,7 @@ async fn pushes_that_a_full_link_refuses_cause_a_notice_and_the_session_stays_a_
     cluster.start("gate", gate()).await.unwrap();
     let (mut member, flooded) =
         (Listener::connect(cluster.node("gate")).await, Listener::connect(cluster.node("gate")).await);
-    flooded.request::<()>("Login.me", "ann").await.unwrap();
+    flooded.request::<IgnoredAny>("Login.me", "ann").await.unwrap();
     member.join("pond").await;
     flooded.join("pond").await;
     wait(500).await;
@@ -151,7 +152,7 @@ async fn pushes_that_a_full_link_refuses_cause_a_notice_and_the_session_stays_a_
         wait(500).await;
         cluster.heal();
     };
-    tokio::join!(member.request::<()>("Clock.flood", ()), healing);
+    tokio::join!(member.request::<IgnoredAny>("Clock.flood", ()), healing);
     wait(2_000).await;
     assert_eq!(member.seen(), ["numbers", "$room.lost", "link", "numbers"]);
     assert!(member.request::<usize>("Clock.count", ()).await.is_some());
@@ -165,7 +166,7 @@ async fn a_backend_that_stops_notifies_exactly_the_sessions_that_lose_something(
     let mut clients = Vec::new();
     for part in ["value", "group", "timer", "callback", "nothing"] {
         let client = Listener::connect(cluster.node("gate")).await;
-        client.request::<()>("Keep.it", part).await.unwrap();
+        client.request::<IgnoredAny>("Keep.it", part).await.unwrap();
         clients.push((part, client));
     }
     cluster.stop("keeper").await;
@@ -247,6 +248,7 @@ async fn members_leave_a_host_that_has_lost_only_its_registration() {
 async fn members_lose_nothing_when_the_record_of_their_host_expires_for_a_moment() {
     let pond = Pond::start(false).await;
     let mut member = pond.member().await;
+    assert_eq!(member.request("Clock.count", ()).await, Some(1));
     pond.cluster.expire(pond.host).await.unwrap();
     for _ in 0..100 {
         wait(50).await;
