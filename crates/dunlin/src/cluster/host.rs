@@ -12,7 +12,7 @@ use dunlin_cluster::bridge::is_bridged;
 use dunlin_cluster::frame::{Call, Frame, Outcome, Said};
 use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeTable};
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use futures_util::future::BoxFuture;
 
 pub(super) use self::gaps::notify;
@@ -243,7 +243,11 @@ impl Host for ClusterHost {
             self.handle_loss(peer, Loss::Sessions);
         }
         self.copied.forget_node(peer.node_id());
-        self.forget_notices(peer.node_id());
+        if peer.record().state() == NodeState::Up {
+            self.await_return(peer.node_id());
+        } else {
+            self.notices.remove_node(peer.node_id());
+        }
     }
 
     fn lost(&self, peer: &Peer, loss: Loss) {
@@ -260,6 +264,7 @@ impl Host for ClusterHost {
     fn linked(&self, peer: &Peer) {
         self.handle_linked(peer);
         self.repeat_leaves(peer);
+        self.notices.add_node(peer);
         if let Some(peer) = self.links().and_then(|links| links.peer(peer.node_id())) {
             self.notices.send(&peer);
         }

@@ -1,15 +1,19 @@
 //! Pushes that reach the clients of other nodes by calls, such as broadcasts to a group on all nodes. Calls are not replayed, so a node that may have missed
 //! one gets a notice for the same clients instead.
 //!
-//! Invariant: the notice leaves before later pushes to that node, and is repeated until it is answered or the node has left the cluster.
+//! Invariant: the notice leaves before later pushes to that node, and is repeated until it is answered or the node has left the cluster. A node whose record
+//! has expired gets no pushes, so it gets notices when it returns.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_cluster::{Peer, frame};
 use dunlin_ids::NodeId;
+use dunlin_registry::nodes::NodeRecord;
 use futures_util::future::join_all;
+use tokio::time::timeout;
 
 use super::ClusterHost;
 use crate::app::{CallOptions, Cluster, NodeAnswer};
@@ -23,34 +27,59 @@ const NOTICES_MAX: usize = 65_536;
 /// Time limit of the call that delivers a notice. Its handler only queues pushes.
 const NOTICE_TIMEOUT_MS: u32 = 10_000;
 
+/// How long notices wait for a node that is missing from the registry. A node that has crashed does not return.
+const RETURN_TIME: Duration = Duration::from_secs(600);
+
 /// Route and payload of a call.
 type Notice = (String, Bytes);
 
-/// The notices that were not sent yet, by node.
+/// The other nodes, with the notices that were not sent to them yet.
 #[derive(Default, Clone)]
-pub(super) struct Notices(Arc<Mutex<HashMap<NodeId, BTreeSet<Notice>>>>);
+pub(super) struct Notices(Arc<Mutex<HashMap<NodeId, Recipient>>>);
+
+struct Recipient {
+    record: Arc<NodeRecord>,
+    notices: BTreeSet<Notice>,
+    /// Whether a task waits for the node's return to the registry.
+    is_awaited: bool,
+}
 
 impl Notices {
-    fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, BTreeSet<Notice>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, Recipient>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps notices for a node from now on.
+    pub(super) fn add_node(&self, peer: &Peer) {
+        let recipient = || Recipient { record: peer.record(), notices: BTreeSet::new(), is_awaited: false };
+        self.lock().entry(peer.node_id()).or_insert_with(recipient);
+    }
+
+    pub(super) fn remove_node(&self, node: NodeId) {
+        self.lock().remove(&node);
     }
 
     fn add(&self, node: NodeId, notice: Notice) {
         let mut by_node = self.lock();
-        let notices = by_node.entry(node).or_default();
+        let Some(Recipient { notices, record, .. }) = by_node.get_mut(&node) else { return };
         if notices.len() < NOTICES_MAX && notices.insert(notice) && notices.len() == NOTICES_MAX {
-            tracing::warn!(
-                node = node.0,
-                "too many notices wait for a node; further clients are not notified of missing pushes"
-            );
+            tracing::warn!(node = %record.name, "too many notices wait for a node; further clients are not notified of missing pushes");
         }
+    }
+
+    /// The nodes with a service that are not among `peers`.
+    fn absent(&self, service: &str, peers: &[Arc<Peer>]) -> Vec<NodeId> {
+        let by_node = self.lock();
+        let serving =
+            by_node.iter().filter(|(_, recipient)| recipient.record.has(service)).map(|(node, _)| *node);
+        serving.filter(|node| !peers.iter().any(|peer| peer.node_id() == *node)).collect()
     }
 
     /// Sends the notices for a node, as far as its link takes them.
     pub(super) fn send(&self, peer: &Arc<Peer>) {
         let node = peer.node_id();
         let mut by_node = self.lock();
-        let Some(notices) = by_node.get_mut(&node) else { return };
+        let Some(Recipient { notices, .. }) = by_node.get_mut(&node) else { return };
         while let Some(notice) = notices.pop_first() {
             let (route, body) = notice.clone();
             let call = frame::Call { route, body, timeout_ms: NOTICE_TIMEOUT_MS, ..frame::Call::default() };
@@ -65,15 +94,35 @@ impl Notices {
                 }
             });
         }
-        by_node.remove(&node);
     }
 }
 
 impl ClusterHost {
-    /// Drops the notices for nodes that have left the cluster.
-    pub(super) fn forget_notices(&self, left: NodeId) {
-        let nodes = self.nodes();
-        self.notices.lock().retain(|node, _| *node != left && nodes.get(*node).is_some());
+    /// A node is missing from the registry: it gets its notices when it returns, or is forgotten.
+    pub(super) fn await_return(&self, node: NodeId) {
+        let is_first = |recipient: &mut Recipient| !std::mem::replace(&mut recipient.is_awaited, true);
+        let Some(links) = self.links().filter(|_| self.notices.lock().get_mut(&node).is_some_and(is_first))
+        else {
+            return;
+        };
+        let (app, notices, mut nodes) = (self.app.clone(), self.notices.clone(), links.subscribe());
+        links.spawn(async move {
+            let returning = async {
+                nodes.wait_for(|nodes| nodes.get(node).is_some()).await.ok()?;
+                let cluster = app.upgrade()?.cluster.get()?.clone();
+                // Without a link, the next one sends the notices.
+                Some(cluster.links()?.connect(node).await)
+            };
+            let Ok(Some(peer)) = timeout(RETURN_TIME, returning).await else {
+                return notices.remove_node(node);
+            };
+            if let Some(recipient) = notices.lock().get_mut(&node) {
+                recipient.is_awaited = false;
+            }
+            if let Some(peer) = peer {
+                notices.send(&peer);
+            }
+        });
     }
 }
 
@@ -100,12 +149,19 @@ impl Cluster {
         let Some(cluster) = app.cluster.get() else { return Ok(Vec::new()) };
         let peers = cluster.links().map(|links| links.peers_with(service_name(route))).unwrap_or_default();
         let (call, notice) = (&app.own_call(route, body, options), &notice);
+        for node in cluster.notices.absent(service_name(route), &peers) {
+            if let Some(notice) = notice() {
+                cluster.notices.add(node, (route.to_owned(), notice));
+                cluster.await_return(node);
+            }
+        }
         let mut pushes = Vec::new();
         for peer in peers.iter() {
             pushes.push(async move {
                 cluster.notices.send(peer);
                 let NodeAnswer { node, answer } = call_peer(peer, call).await;
                 if let Some(notice) = answer.is_err().then(notice).flatten() {
+                    cluster.notices.add_node(peer);
                     cluster.notices.add(peer.node_id(), (route.to_owned(), notice));
                     cluster.notices.send(peer);
                 }

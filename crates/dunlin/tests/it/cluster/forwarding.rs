@@ -177,7 +177,7 @@ async fn a_function_that_chooses_no_node_is_answered_503_also_where_the_service_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_of_a_backend_has_sessions_of_any_gate_and_counts_what_was_queued_and_refused() {
+async fn a_group_of_a_backend_has_sessions_of_any_gate_and_counts_what_was_queued() {
     let (mut cluster, _) = with_gates(&["gate-1", "gate-2"]).await;
     let mut clients = Vec::new();
     for n in 0..20 {
@@ -191,8 +191,10 @@ async fn a_group_of_a_backend_has_sessions_of_any_gate_and_counts_what_was_queue
         assert_eq!(client.expect::<Line>().await.unwrap().text, "all");
     }
     cluster.kill("gate-2");
-    let told = clients[0].request::<(usize, usize)>("Room.shout", "again").await.unwrap();
-    assert_eq!(told.0, 10, "those of the gate that is gone are refused, or gone already: {told:?}");
+    let shout = async || clients[0].request::<(usize, usize)>("Room.shout", "again").await.unwrap();
+    assert_eq!(shout().await, (20, 0), "pushes wait for a gate that may come back");
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    assert_eq!(shout().await, (10, 0));
 }
 
 struct Bank(&'static str);

@@ -5,7 +5,7 @@ mod earlier_gates;
 use std::time::Duration;
 
 use dunlin::{
-    App, ClusterConfig, Event, LocalClient, Msg, Result, Room, RoomEnded, RoomLost, Rooms, State,
+    App, ClusterConfig, Event, LocalClient, Msg, Result, Room, RoomEnded, RoomLost, Rooms, SessionGap, State,
     TestCluster, service,
 };
 use dunlin_cluster::MemoryNetwork;
@@ -250,6 +250,7 @@ async fn members_of_a_killed_node_are_notified_once_and_enter_again_while_other_
     for Member { client, table, .. } in members.iter().filter(|member| member.node == "two") {
         let lost: RoomLost = client.expect().await.unwrap();
         assert_eq!((&*lost.service, &lost.room), ("Table", table));
+        assert_eq!(client.expect::<SessionGap>().await.unwrap().reason, SessionGap::STATE);
         assert!(killed.elapsed() < Duration::from_millis(1_100), "{:?}", killed.elapsed());
         assert_eq!(refused(client, "Table.add", 1).await, because(409, "not_in_room"));
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use dunlin::{App, ClusterConfig, LocalClient, Msg, Result, RoomEnded, State, TestCluster, service};
+use dunlin::{App, ClusterConfig, LocalClient, Msg, Result, RoomLost, State, TestCluster, service};
 use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::store::{Answered, KeyRange, Operation, RangeAnswer};
 use dunlin_registry::{Consistency, MemoryRegistry, Registry, RegistryError, Watch};
@@ -163,7 +163,7 @@ async fn a_strict_room_stops_before_another_node_runs_the_next_one() {
     assert!(next != node && orders == 1, "{next}");
     sleep(Duration::from_secs(1)).await;
     bank.set_reached(&node, true);
-    assert_eq!(client.expect::<RoomEnded>().await.unwrap().reason, "superseded");
+    assert_eq!(client.expect::<RoomLost>().await.unwrap().room, "ann");
     sleep(Duration::from_secs(5)).await;
     assert_eq!(order(&newcomer).await, (next.clone(), 2));
     // The first room has ended, so clients of its node enter the other one.

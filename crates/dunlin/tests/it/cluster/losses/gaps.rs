@@ -355,4 +355,10 @@ async fn a_node_that_misses_pushes_for_all_nodes_gets_one_notice_before_the_next
     assert_eq!(journal.entries(), ["1", "0"], "the notice does not wait for another push");
     push("4").await.unwrap();
     assert_eq!(journal.entries(), ["1", "0", "4"]);
+    cluster.cut_registry("gate");
+    wait(15_000).await;
+    assert!(push("5").await.unwrap().is_empty(), "the node is not in the registry");
+    cluster.heal();
+    wait(10_000).await;
+    assert_eq!(journal.entries(), ["1", "0", "4", "0"]);
 }
