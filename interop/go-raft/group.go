@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -26,7 +27,7 @@ type group struct {
 	// heartbeatTick is lower than electionTick, as the library demands.
 	heartbeatTick, electionTick uint64
 	nodes                       [nodeCount]node
-	network                     []pb.Message
+	network                     []*pb.Message
 	// apart has a bit for each node on one side of a cut network.
 	apart uint64
 	// proposals counts what was proposed, so that all of it differs.
@@ -52,7 +53,7 @@ func run(wanted *schedule, seen *record) {
 	g.heartbeatTick = g.setting("heartbeat", 1)
 	g.electionTick = max(g.heartbeatTick+1, g.setting("election", 8))
 	timeouts.electionTick = g.electionTick
-	members := pb.ConfState{}
+	members := &pb.ConfState{}
 	for id := range nodeCount {
 		if uint64(id) < g.setting("voters", 3) {
 			members.Voters = append(members.Voters, uint64(id)+1)
@@ -62,8 +63,9 @@ func run(wanted *schedule, seen *record) {
 		n := &g.nodes[i]
 		n.id, n.disk = uint64(i)+1, &disk{MemoryStorage: raft.NewMemoryStorage(), node: n}
 		if slices.Contains(members.Voters, n.id) {
-			first := pb.Snapshot{Metadata: pb.SnapshotMetadata{Index: 1, Term: 1, ConfState: members}}
-			g.store(n, pb.HardState{Term: 1, Commit: 1}, first, nil)
+			one := new(uint64(1))
+			first := &pb.Snapshot{Metadata: &pb.SnapshotMetadata{Index: one, Term: one, ConfState: members}}
+			g.store(n, &pb.HardState{Term: one, Commit: one}, first, nil)
 		}
 		g.start(n)
 	}
@@ -179,10 +181,10 @@ func (g *group) input(n *node, next step) {
 
 // propose proposes some entries of this size at once.
 func (g *group) propose(n *node, count, size uint64) {
-	m := pb.Message{Type: pb.MsgProp, From: n.id}
+	m := &pb.Message{Type: new(pb.MsgProp), From: new(n.id)}
 	for range max(count, 1) {
 		g.proposals++
-		entry := pb.Entry{}
+		entry := &pb.Entry{Type: new(pb.EntryNormal)}
 		if size > 0 {
 			entry.Data = bytes.Repeat([]byte{byte(g.proposals)}, int(size))
 		}
@@ -194,17 +196,17 @@ func (g *group) propose(n *node, count, size uint64) {
 // change proposes a change of members: how it goes about, then the kind and the ID of each member. 3 is the older form, for one member.
 func (g *group) change(n *node, next step) {
 	const older = 3
-	var changes []pb.ConfChangeSingle
+	var changes []*pb.ConfChangeSingle
 	for place := 2; place+1 < len(next.args); place += 2 {
 		kind := pb.ConfChangeType(next.arg(place))
-		changes = append(changes, pb.ConfChangeSingle{Type: kind, NodeID: next.arg(place + 1)})
+		changes = append(changes, &pb.ConfChangeSingle{Type: &kind, NodeId: new(next.arg(place + 1))})
 	}
 	if next.arg(1) == older && len(changes) > 0 {
-		g.result(n.raw.ProposeConfChange(pb.ConfChange{Type: changes[0].Type, NodeID: changes[0].NodeID}))
+		g.result(n.raw.ProposeConfChange(&pb.ConfChange{Id: new(uint64(0)), Type: changes[0].Type, NodeId: changes[0].NodeId}))
 		return
 	}
 	transition := pb.ConfChangeTransition(next.arg(1) % older)
-	g.result(n.raw.ProposeConfChange(pb.ConfChangeV2{Transition: transition, Changes: changes}))
+	g.result(n.raw.ProposeConfChange(&pb.ConfChangeV2{Transition: &transition, Changes: changes}))
 }
 
 // round lets each node do all that it has to do, and delivers what was sent.
@@ -247,7 +249,7 @@ func (g *group) slowRound() {
 }
 
 // send gives a message to the network.
-func (g *group) send(m pb.Message) {
+func (g *group) send(m *pb.Message) {
 	if len(g.network) == inFlightMax {
 		g.network = g.network[1:]
 	}
@@ -255,22 +257,22 @@ func (g *group) send(m pb.Message) {
 }
 
 // deliver gives a message to its receiver, unless the network is cut between the two.
-func (g *group) deliver(m pb.Message) {
-	if (g.apart>>m.From)&1 != (g.apart>>m.To)&1 {
+func (g *group) deliver(m *pb.Message) {
+	if (g.apart>>m.GetFrom())&1 != (g.apart>>m.GetTo())&1 {
 		return
 	}
-	n := g.at(m.To)
-	if n == nil || (m.Type == pb.MsgReadIndex && !n.canRead()) {
+	n := g.at(m.GetTo())
+	if n == nil || (m.GetType() == pb.MsgReadIndex && !n.canRead()) {
 		return
 	}
-	// The library writes into the entries that it is given, and a message may arrive twice.
-	m.Entries = slices.Clone(m.Entries)
+	// The library writes into the messages that it is given, and a message may arrive twice.
+	m = proto.CloneOf(m)
 	g.seen.line("  deliver")
-	g.seen.named("type", uint64(m.Type), m.Type)
-	g.seen.number("from", m.From)
-	g.seen.number("to", m.To)
+	g.seen.named("type", uint64(m.GetType()), m.GetType())
+	g.seen.number("from", m.GetFrom())
+	g.seen.number("to", m.GetTo())
 	g.result(n.raw.Step(m))
-	if m.Type == pb.MsgSnap {
+	if m.GetType() == pb.MsgSnap {
 		// The application must know of a new configuration before it applies further changes of members.
 		g.take(n)
 	}

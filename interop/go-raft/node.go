@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // node is one member with its disk and its application.
@@ -17,12 +18,12 @@ type node struct {
 	// draws is the stream of its election timeouts, starts how often it was started.
 	draws, starts uint64
 	// configuration and applied are the application's state.
-	configuration pb.ConfState
+	configuration *pb.ConfState
 	applied       uint64
 	// restored is the index of the last snapshot that replaced the log. Changes of members up to there are in its configuration.
 	restored uint64
 	// writes and applies wait for the disk and the application.
-	writes, applies []pb.Message
+	writes, applies []*pb.Message
 }
 
 // disk is what the node's library reads.
@@ -34,16 +35,16 @@ type disk struct {
 }
 
 // Snapshot returns the snapshot for followers. Our library does not send one that lacks a member, since that member would ignore it.
-func (d *disk) Snapshot() (pb.Snapshot, error) {
+func (d *disk) Snapshot() (*pb.Snapshot, error) {
 	snapshot, err := d.MemoryStorage.Snapshot()
 	if err != nil {
 		return snapshot, err
 	}
-	listed := snapshot.Metadata.ConfState
+	listed := snapshot.GetMetadata().GetConfState()
 	for id := range d.node.raw.Status().Progress {
-		if !slices.Contains(listed.Voters, id) && !slices.Contains(listed.Learners, id) && !slices.Contains(listed.VotersOutgoing, id) {
+		if !slices.Contains(listed.GetVoters(), id) && !slices.Contains(listed.GetLearners(), id) && !slices.Contains(listed.GetVotersOutgoing(), id) {
 			d.isWanted = true
-			return pb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
+			return nil, raft.ErrSnapshotTemporarilyUnavailable
 		}
 	}
 	return snapshot, nil
@@ -56,14 +57,14 @@ func (g *group) start(n *node) {
 		panic(err)
 	}
 	// A node starts with the entries after its snapshot.
-	if err := n.disk.Compact(snapshot.Metadata.Index); err != nil && !errors.Is(err, raft.ErrCompacted) {
+	if err := n.disk.Compact(snapshot.GetMetadata().GetIndex()); err != nil && !errors.Is(err, raft.ErrCompacted) {
 		panic(err)
 	}
 	n.disk.isWanted = false
 	n.starts++
 	n.draws = g.setting("seed", 0) ^ n.id<<32 ^ n.starts<<40
 	n.writes, n.applies, n.restored = nil, nil, 0
-	n.configuration, n.applied = snapshot.Metadata.ConfState, snapshot.Metadata.Index
+	n.configuration, n.applied = snapshot.GetMetadata().GetConfState(), snapshot.GetMetadata().GetIndex()
 	g.at(n.id)
 	readOnly := raft.ReadOnlySafe
 	if g.setting("lease", 0) != 0 && g.setting("check-quorum", 0) != 0 {
@@ -100,46 +101,55 @@ func (g *group) take(n *node) {
 		return
 	}
 	ready := n.raw.Ready()
+	// Our library always encodes the type of an entry, as etcd's did before 3.7. That counts for the limits of messages.
+	for _, entry := range ready.Entries {
+		entry.Type = new(entry.GetType())
+	}
 	for _, read := range ready.ReadStates {
 		g.seen.line("    read")
 		g.seen.number("index", read.Index)
 		g.seen.bytes("context", read.RequestCtx)
 	}
 	g.seen.entries("apply", ready.CommittedEntries)
-	var votes []pb.Message
+	var votes []*pb.Message
 	for _, m := range ready.Messages {
 		switch {
-		case m.To == raft.LocalAppendThread:
+		case m.GetTo() == raft.LocalAppendThread:
 			// Our library sends requests for votes when the candidate's term is on its disk; etcd's does at once.
 			m.Responses = append(votes, m.Responses...)
 			g.queueWrite(n, m, ready.MustSync)
-		case m.To == raft.LocalApplyThread:
+		case m.GetTo() == raft.LocalApplyThread:
 			n.applies = append(n.applies, m)
-		case m.Type == pb.MsgVote:
+		case m.GetType() == pb.MsgVote:
 			votes = append(votes, m)
 		default:
-			g.seen.message("    send", &m)
+			g.seen.message("    send", m)
 			g.send(m)
 		}
 	}
 }
 
-func (g *group) queueWrite(n *node, m pb.Message, mustSync bool) {
+func (g *group) queueWrite(n *node, m *pb.Message, mustSync bool) {
 	g.seen.line("    write")
 	// Our library counts a snapshot as something that must survive a crash.
 	g.seen.flag("must_sync", mustSync || m.Snapshot != nil)
-	g.seen.hardState(&pb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit})
+	g.seen.hardState(hardState(m))
 	if m.Snapshot != nil {
 		g.seen.snapshot(m.Snapshot)
-		n.restored = m.Snapshot.Metadata.Index
+		n.restored = m.Snapshot.GetMetadata().GetIndex()
 	}
 	g.seen.entries("write", m.Entries)
 	for i := range m.Responses {
-		if m.Responses[i].To != n.id {
-			g.seen.message("      then", &m.Responses[i])
+		if m.Responses[i].GetTo() != n.id {
+			g.seen.message("      then", m.Responses[i])
 		}
 	}
 	n.writes = append(n.writes, m)
+}
+
+// hardState returns what a write stores beside entries and a snapshot.
+func hardState(m *pb.Message) *pb.HardState {
+	return &pb.HardState{Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(m.GetCommit())}
 }
 
 // write finishes the oldest write, and what depends on it happens. It returns whether there was any.
@@ -149,11 +159,7 @@ func (g *group) write(n *node) bool {
 	}
 	m := n.writes[0]
 	n.writes = n.writes[1:]
-	snapshot := pb.Snapshot{}
-	if m.Snapshot != nil {
-		snapshot = *m.Snapshot
-	}
-	g.store(n, pb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}, snapshot, m.Entries)
+	g.store(n, hardState(m), m.Snapshot, m.Entries)
 	g.answer(n, m.Responses)
 	return true
 }
@@ -171,9 +177,9 @@ func (g *group) finish(n *node) bool {
 }
 
 // answer sends what waited for the disk or the application; the node's own messages reach it at once.
-func (g *group) answer(n *node, responses []pb.Message) {
+func (g *group) answer(n *node, responses []*pb.Message) {
 	for _, m := range responses {
-		if m.To == n.id {
+		if m.GetTo() == n.id {
 			// An answer that is out of date is no failure.
 			_ = n.raw.Step(m)
 		} else {
@@ -182,12 +188,12 @@ func (g *group) answer(n *node, responses []pb.Message) {
 	}
 }
 
-func (g *group) store(n *node, state pb.HardState, snapshot pb.Snapshot, entries []pb.Entry) {
+func (g *group) store(n *node, state *pb.HardState, snapshot *pb.Snapshot, entries []*pb.Entry) {
 	if !raft.IsEmptySnap(snapshot) {
 		if err := n.disk.ApplySnapshot(snapshot); err != nil {
 			panic(err)
 		}
-		n.configuration, n.applied = snapshot.Metadata.ConfState, snapshot.Metadata.Index
+		n.configuration, n.applied = snapshot.GetMetadata().GetConfState(), snapshot.GetMetadata().GetIndex()
 	}
 	if err := n.disk.Append(entries); err != nil {
 		panic(err)
@@ -199,30 +205,30 @@ func (g *group) store(n *node, state pb.HardState, snapshot pb.Snapshot, entries
 	}
 }
 
-func (g *group) apply(n *node, entries []pb.Entry) {
+func (g *group) apply(n *node, entries []*pb.Entry) {
 	for _, entry := range entries {
-		n.applied = max(n.applied, entry.Index)
-		if entry.Index <= n.restored {
+		n.applied = max(n.applied, entry.GetIndex())
+		if entry.GetIndex() <= n.restored {
 			continue
 		}
-		var change pb.ConfChangeV2
-		switch entry.Type {
+		change := &pb.ConfChangeV2{}
+		switch entry.GetType() {
 		case pb.EntryNormal:
 			continue
 		case pb.EntryConfChange:
-			var single pb.ConfChange
-			if err := single.Unmarshal(entry.Data); err != nil {
+			single := &pb.ConfChange{}
+			if err := proto.Unmarshal(entry.Data, single); err != nil {
 				panic(err)
 			}
 			change = single.AsV2()
 		case pb.EntryConfChangeV2:
-			if err := change.Unmarshal(entry.Data); err != nil {
+			if err := proto.Unmarshal(entry.Data, change); err != nil {
 				panic(err)
 			}
 		}
-		if g.isPossible(&n.configuration, &change) {
-			n.configuration = *n.raw.ApplyConfChange(change)
-			g.seen.configuration(&n.configuration)
+		if g.isPossible(n.configuration, change) {
+			n.configuration = n.raw.ApplyConfChange(change)
+			g.seen.configuration(n.configuration)
 		}
 	}
 }
@@ -231,21 +237,21 @@ func (g *group) apply(n *node, entries []pb.Entry) {
 //
 // In a schedule with reads no change leaves a single voter: etcd's library never answers reads that waited for its first commit before.
 func (g *group) isPossible(from *pb.ConfState, change *pb.ConfChangeV2) bool {
-	isJoint := len(from.VotersOutgoing) > 0
+	isJoint := len(from.GetVotersOutgoing()) > 0
 	if change.LeaveJoint() {
 		return isJoint
 	}
 	if isJoint {
 		return false
 	}
-	voters := slices.Clone(from.Voters)
+	voters := slices.Clone(from.GetVoters())
 	for _, one := range change.Changes {
-		if one.Type == pb.ConfChangeUpdateNode || one.NodeID == raft.None {
+		if one.GetType() == pb.ConfChangeUpdateNode || one.GetNodeId() == raft.None {
 			continue
 		}
-		voters = slices.DeleteFunc(voters, func(id uint64) bool { return id == one.NodeID })
-		if one.Type == pb.ConfChangeAddNode {
-			voters = append(voters, one.NodeID)
+		voters = slices.DeleteFunc(voters, func(id uint64) bool { return id == one.GetNodeId() })
+		if one.GetType() == pb.ConfChangeAddNode {
+			voters = append(voters, one.GetNodeId())
 		}
 	}
 	if g.hasReads {
@@ -258,12 +264,12 @@ func (g *group) isPossible(from *pb.ConfState, change *pb.ConfChangeV2) bool {
 // committed.
 func (n *node) canRead() bool {
 	status := n.raw.BasicStatus()
-	isAlone := len(n.configuration.Voters) == 1 && len(n.configuration.VotersOutgoing) == 0
+	isAlone := len(n.configuration.GetVoters()) == 1 && len(n.configuration.GetVotersOutgoing()) == 0
 	if !isAlone || status.RaftState != raft.StateLeader {
 		return true
 	}
-	term, err := n.disk.Term(status.Commit)
-	return err == nil && term == status.Term
+	term, err := n.disk.Term(status.GetCommit())
+	return err == nil && term == status.GetTerm()
 }
 
 // compact makes a snapshot of what is applied and drops the log before it, up to the entries to keep.
@@ -273,11 +279,10 @@ func (g *group) compact(n *node, keep uint64) {
 		panic(err)
 	}
 	// A node must not start again with a snapshot that is newer than the commit index on its disk.
-	if state.Commit < n.applied {
+	if state.GetCommit() < n.applied {
 		return
 	}
-	configuration := n.configuration
-	_, err = n.disk.CreateSnapshot(n.applied, &configuration, []byte{byte(n.applied), byte(n.id)})
+	_, err = n.disk.CreateSnapshot(n.applied, proto.CloneOf(n.configuration), []byte{byte(n.applied), byte(n.id)})
 	if err != nil {
 		if !errors.Is(err, raft.ErrSnapOutOfDate) {
 			panic(err)

@@ -87,15 +87,15 @@ func (r *record) mix(value uint64) {
 
 func (r *record) message(name string, m *pb.Message) {
 	r.line(name)
-	r.named("type", uint64(m.Type), m.Type)
-	r.number("from", m.From)
-	r.number("to", m.To)
-	r.number("term", m.Term)
-	r.number("log_term", m.LogTerm)
-	r.number("index", m.Index)
-	r.number("commit", m.Commit)
-	r.flag("reject", m.Reject)
-	r.number("reject_hint", m.RejectHint)
+	r.named("type", uint64(m.GetType()), m.GetType())
+	r.number("from", m.GetFrom())
+	r.number("to", m.GetTo())
+	r.number("term", m.GetTerm())
+	r.number("log_term", m.GetLogTerm())
+	r.number("index", m.GetIndex())
+	r.number("commit", m.GetCommit())
+	r.flag("reject", m.GetReject())
+	r.number("reject_hint", m.GetRejectHint())
 	r.bytes("context", m.Context)
 	if m.Snapshot != nil {
 		r.snapshot(m.Snapshot)
@@ -103,28 +103,28 @@ func (r *record) message(name string, m *pb.Message) {
 	r.entries("entry", m.Entries)
 }
 
-func (r *record) entries(name string, entries []pb.Entry) {
+func (r *record) entries(name string, entries []*pb.Entry) {
 	for i := range entries {
 		r.line("    ")
 		if r.text != nil {
 			r.text.WriteString(name)
 		}
-		r.number("type", uint64(entries[i].Type))
-		r.number("term", entries[i].Term)
-		r.number("index", entries[i].Index)
+		r.number("type", uint64(entries[i].GetType()))
+		r.number("term", entries[i].GetTerm())
+		r.number("index", entries[i].GetIndex())
 		r.bytes("data", entries[i].Data)
 	}
 }
 
 func (r *record) snapshot(s *pb.Snapshot) {
-	if raft.IsEmptySnap(*s) {
+	if raft.IsEmptySnap(s) {
 		return
 	}
 	r.line("    snapshot")
-	r.number("index", s.Metadata.Index)
-	r.number("term", s.Metadata.Term)
+	r.number("index", s.GetMetadata().GetIndex())
+	r.number("term", s.GetMetadata().GetTerm())
 	r.bytes("data", s.Data)
-	r.configuration(&s.Metadata.ConfState)
+	r.configuration(s.GetMetadata().GetConfState())
 }
 
 func (r *record) configuration(c *pb.ConfState) {
@@ -133,13 +133,13 @@ func (r *record) configuration(c *pb.ConfState) {
 	r.numbers("learner", c.Learners)
 	r.numbers("outgoing", c.VotersOutgoing)
 	r.numbers("next_learner", c.LearnersNext)
-	r.flag("auto_leave", c.AutoLeave)
+	r.flag("auto_leave", c.GetAutoLeave())
 }
 
 func (r *record) hardState(s *pb.HardState) {
-	r.number("term", s.Term)
-	r.number("vote", s.Vote)
-	r.number("commit", s.Commit)
+	r.number("term", s.GetTerm())
+	r.number("vote", s.GetVote())
+	r.number("commit", s.GetCommit())
 }
 
 func (r *record) status(raw *raft.RawNode) {
@@ -148,7 +148,7 @@ func (r *record) status(raw *raft.RawNode) {
 	r.number("id", status.ID)
 	r.named("role", uint64(status.RaftState), status.RaftState)
 	r.number("leader", status.Lead)
-	r.hardState(&status.HardState)
+	r.hardState(status.HardState)
 	r.number("applied", status.Applied)
 	r.number("transferee", status.LeadTransferee)
 	if status.RaftState != raft.StateLeader {

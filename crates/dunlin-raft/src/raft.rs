@@ -138,7 +138,7 @@ impl Raft {
         }
         if self.role == Role::Leader && self.heartbeat_elapsed >= self.config.heartbeat_ticks {
             self.heartbeat_elapsed = 0;
-            self.broadcast_heartbeat(&self.reads.last_context());
+            self.broadcast_heartbeat();
         }
     }
 

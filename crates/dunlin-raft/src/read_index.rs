@@ -1,14 +1,16 @@
 //! Linearizable reads: at which index the state machine has everything that was committed before the read.
+//!
+//! A leader numbers the reads of its term from 1 on. Its heartbeats carry the number of the latest one, and members return it unchanged. A response
+//! therefore confirms only reads that arrived before its heartbeat was sent, however late or often requests and responses are delivered.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use dunlin_ids::MemberId;
 use dunlin_raftpb::{Entry, LogIndex, Message, MessageType};
-use smallvec::SmallVec;
 
 use crate::limits::READS_MAX;
-use crate::quorum::{VoteResult, vote_result};
+use crate::quorum::committed;
 use crate::{Raft, ReadMode, Role};
 
 /// Answer to a [`read_index`](Raft::read_index).
@@ -26,6 +28,10 @@ pub struct ReadState {
 pub(crate) struct Reads {
     /// Reads for which a quorum has not confirmed the leader yet, in order.
     unconfirmed: VecDeque<Unconfirmed>,
+    /// Number of the latest read of this term.
+    latest: u64,
+    /// The highest number that each other member has returned in this term.
+    returned: BTreeMap<MemberId, u64>,
     /// Reads that wait until something of the leader's own term is committed. They outlive its leadership.
     postponed: Vec<Request>,
 }
@@ -40,22 +46,18 @@ struct Request {
 struct Unconfirmed {
     request: Request,
     index: LogIndex,
-    /// Members that have confirmed it.
-    members: SmallVec<[MemberId; 8]>,
+    number: u64,
 }
 
 impl Reads {
     pub(crate) fn forget_unconfirmed(&mut self) {
-        self.unconfirmed.clear();
+        *self = Self { postponed: std::mem::take(&mut self.postponed), ..Self::default() };
     }
 
-    /// Context of the latest read, which confirms all earlier ones too.
-    pub(crate) fn last_context(&self) -> Bytes {
-        self.unconfirmed.back().map(|read| read.request.context.clone()).unwrap_or_default()
-    }
-
-    fn position(&self, context: &Bytes) -> Option<usize> {
-        self.unconfirmed.iter().position(|read| read.request.context == *context)
+    /// Context of heartbeats: the number of the latest read while any is unconfirmed, in the encoding of etcd's library 3.7.
+    pub(crate) fn heartbeat_context(&self) -> Bytes {
+        let latest = self.unconfirmed.back().map(|read| read.number.to_le_bytes());
+        latest.map(|latest| Bytes::copy_from_slice(&latest)).unwrap_or_default()
     }
 
     fn postpone(&mut self, request: Request) {
@@ -64,9 +66,10 @@ impl Reads {
         }
     }
 
-    fn add(&mut self, request: Request, index: LogIndex, me: MemberId) {
-        if self.unconfirmed.len() < READS_MAX && self.position(&request.context).is_none() {
-            self.unconfirmed.push_back(Unconfirmed { request, index, members: SmallVec::from_slice(&[me]) });
+    fn add(&mut self, request: Request, index: LogIndex) {
+        if self.unconfirmed.len() < READS_MAX {
+            self.latest += 1;
+            self.unconfirmed.push_back(Unconfirmed { request, index, number: self.latest });
         }
     }
 }
@@ -75,7 +78,8 @@ impl Raft {
     /// Asks for an index at which a read is linearizable. The answer is in [`Ready::read_states`]; it may never come, if the leader
     /// changes or a message is lost.
     ///
-    /// `context` identifies the request and must be unique in the group: a leader tells requests apart by it alone.
+    /// `context` identifies the request and is returned with the answer. Each request of a member needs its own, because a late answer to an
+    /// earlier one may still arrive. Leaders of earlier versions, and of etcd's library before 3.7, need it to be unique in the group.
     ///
     /// [`Ready::read_states`]: crate::Ready::read_states
     pub fn read_index(&mut self, context: Bytes) {
@@ -115,9 +119,8 @@ impl Raft {
             self.answer_read(request, index);
             return;
         }
-        let context = request.context.clone();
-        self.reads.add(request, index, self.id());
-        self.broadcast_heartbeat(&context);
+        self.reads.add(request, index);
+        self.broadcast_heartbeat();
     }
 
     pub(crate) fn release_postponed_reads(&mut self) {
@@ -128,21 +131,18 @@ impl Raft {
 
     /// A member has answered the heartbeat with this context, so this member still led when it sent it.
     pub(crate) fn confirm_reads(&mut self, from: MemberId, context: &Bytes) {
-        if context.is_empty() || self.config.read_mode == ReadMode::Lease {
-            return;
-        }
-        let Some(position) = self.reads.position(context) else { return };
-        let Some(read) = self.reads.unconfirmed.get_mut(position) else { return };
-        if !read.members.contains(&from) {
-            read.members.push(from);
-        }
-        let vote = |id| read.members.contains(&id).then_some(true);
-        if vote_result(self.configuration.voter_sets(), vote) == VoteResult::Won {
-            // A leader at a later read led at all earlier ones.
-            let confirmed: Vec<_> = self.reads.unconfirmed.drain(..=position).collect();
-            for read in confirmed {
-                self.answer_read(read.request, read.index);
-            }
+        let number = <[u8; 8]>::try_from(&**context).map(u64::from_le_bytes);
+        // This leader has sent no other contexts.
+        let Some(number) = number.ok().filter(|number| *number <= self.reads.latest) else { return };
+        let returned = self.reads.returned.entry(from).or_default();
+        *returned = number.max(*returned);
+        let (me, reads) = (self.id(), &self.reads);
+        let of = |id| if id == me { reads.latest } else { reads.returned.get(&id).copied().unwrap_or(0) };
+        let confirmed = committed(self.configuration.voter_sets(), of);
+        // A leader at a later read led at all earlier ones.
+        let count = reads.unconfirmed.partition_point(|read| read.number <= confirmed);
+        for read in self.reads.unconfirmed.drain(..count).collect::<Vec<_>>() {
+            self.answer_read(read.request, read.index);
         }
     }
 

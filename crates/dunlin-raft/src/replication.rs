@@ -1,6 +1,5 @@
 //! How a leader replicates its log: appends, heartbeats, their responses, and what is committed by them.
 
-use bytes::Bytes;
 use dunlin_ids::MemberId;
 use dunlin_raftpb::{Entry, Message, MessageType};
 
@@ -69,7 +68,8 @@ impl Raft {
         while self.send_append(to, false) {}
     }
 
-    pub(crate) fn broadcast_heartbeat(&mut self, context: &Bytes) {
+    pub(crate) fn broadcast_heartbeat(&mut self) {
+        let context = self.reads.heartbeat_context();
         self.for_each_other(|raft, to| {
             let Some(progress) = raft.members.get_mut(to) else { return };
             // A member must not commit entries that it may not have.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use dunlin_raft::{ReadMode, ReadState};
-use dunlin_raftpb::MessageType;
+use dunlin_raftpb::{Message, MessageType};
 
 use crate::group::Group;
 use crate::messages::answers;
@@ -47,6 +47,53 @@ fn a_quorum_for_a_later_read_answers_the_earlier_ones() {
     group.raft(1).read_index(Bytes::from_static(b"b"));
     group.settle();
     assert_eq!(reads(&mut group, 1), [(1, Bytes::from_static(b"a")), (1, Bytes::from_static(b"b"))]);
+}
+
+/// Delivers messages until none is left, and returns those for member 1.
+fn settle_and_keep(group: &mut Group) -> Vec<Message> {
+    let mut kept = Vec::new();
+    while let Some(message) = group.network.pop_front() {
+        kept.extend(Some(message.clone()).filter(|message| message.to == 1));
+        group.deliver(message);
+    }
+    kept
+}
+
+#[test]
+fn repeated_messages_of_an_earlier_read_confirm_no_later_one() {
+    let mut group = Group::with(&[1, 2, 3], &[], |config| config.check_quorum = false);
+    group.campaign(1);
+    group.raft(2).read_index(Bytes::from_static(b"early"));
+    group.work(2);
+    let kept = settle_and_keep(&mut group);
+    assert_eq!((kept.len(), reads(&mut group, 2).len()), (3, 1), "the request and two responses");
+    group.cut.insert(1);
+    group.campaign(2);
+    group.propose(2, "newer");
+    assert!(group.raft(2).status().committed > group.raft(1).status().committed);
+    group.raft(1).read_index(Bytes::from_static(b"late"));
+    for message in kept {
+        group.raft(1).handle_message(message).unwrap();
+    }
+    group.settle();
+    assert_eq!(reads(&mut group, 1), []);
+}
+
+#[test]
+fn responses_with_a_context_that_the_leader_has_not_sent_confirm_nothing() {
+    let mut group = Group::led(3);
+    group.cut.insert(1);
+    group.raft(1).read_index(Bytes::from_static(b"read"));
+    let (msg_type, term) = (MessageType::HeartbeatResp.into(), group.raft(1).status().term);
+    for (context, count) in
+        [(&b"read"[..], 0), (&2_u64.to_le_bytes(), 0), (&[0xff; 8], 0), (&1_u64.to_le_bytes(), 1)]
+    {
+        let context = Bytes::copy_from_slice(context);
+        let response = Message { msg_type, from: 2, to: 1, term, context, ..Message::default() };
+        group.raft(1).handle_message(response).unwrap();
+        group.settle();
+        assert_eq!(reads(&mut group, 1).len(), count);
+    }
 }
 
 #[test]
