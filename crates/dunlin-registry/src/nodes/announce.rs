@@ -183,6 +183,8 @@ impl Announcer {
             if self.registry.txn(txn).await?.has_held {
                 return Ok(free);
             }
+            // Of nodes that start together, one wins each round, so the last one may need longer than the TTL.
+            self.registry.keep_alive(lease).await?;
         }
     }
 
@@ -264,4 +266,63 @@ pub async fn remove_earlier(registry: &impl Registry, node: &NodeRecord) -> Resu
 
 fn number_key(number: u32) -> String {
     format!("{NUMBERS}{number:04}")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use futures_util::future::{BoxFuture, join_all};
+
+    use super::*;
+    use crate::memory::MemoryRegistry;
+    use crate::store::{Answered, Operation, RangeAnswer};
+    use crate::watch::Watch;
+
+    const DELAY: Duration = Duration::from_millis(400);
+
+    /// A registry on a slow machine, which counts the leases that it grants.
+    #[derive(Debug, Clone)]
+    struct Slow(MemoryRegistry, Arc<AtomicUsize>);
+
+    impl Registry for Slow {
+        fn execute(&self, operation: Operation) -> BoxFuture<'_, Result<Answered, RegistryError>> {
+            self.1.fetch_add(usize::from(matches!(operation, Operation::LeaseGrant(_))), Ordering::Relaxed);
+            Box::pin(async move {
+                sleep(DELAY).await;
+                self.0.execute(operation).await
+            })
+        }
+
+        fn range(
+            &self,
+            range: KeyRange,
+            limit: u64,
+            consistency: Consistency,
+        ) -> BoxFuture<'_, Result<(RangeAnswer, u64), RegistryError>> {
+            Box::pin(async move {
+                sleep(DELAY).await;
+                self.0.range(range, limit, consistency).await
+            })
+        }
+
+        fn watch(&self, range: KeyRange, from_revision: u64) -> BoxFuture<'_, Result<Watch, RegistryError>> {
+            self.0.watch(range, from_revision)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_lease_expires_while_nodes_compete_for_numbers() {
+        let registry = Slow(MemoryRegistry::new(), Arc::default());
+        let announce = |id| {
+            let record = NodeRecord { id, ..NodeRecord::default() };
+            Announced::announce(registry.clone(), record, Duration::from_secs(5))
+        };
+        let announced = join_all((1..=10).map(announce)).await;
+        sleep(Duration::from_secs(10)).await;
+        let mut numbers: Vec<u32> =
+            announced.iter().map(|node| node.as_ref().unwrap().record().number).collect();
+        numbers.sort_unstable();
+        assert_eq!((numbers, registry.1.load(Ordering::Relaxed)), ((0..10).collect(), 10));
+    }
 }
