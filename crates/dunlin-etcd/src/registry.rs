@@ -1,7 +1,7 @@
 //! The registry on an etcd cluster.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -59,6 +59,8 @@ pub struct EtcdRegistry {
     tls: Option<Connector>,
     names: KeyMapping,
     timeout: Duration,
+    /// Limits the warning about extended leases to one.
+    extended_lease: Arc<Once>,
 }
 
 impl EtcdRegistry {
@@ -78,7 +80,15 @@ impl EtcdRegistry {
         }
         let names = KeyMapping::under(PREFIX.into()).ok_or(EtcdError::PrefixEmpty)?;
         let cluster = Arc::new(Cluster::of(&endpoints, None, None));
-        Ok(Self { cluster, endpoints, user: None, tls: None, names, timeout: REQUEST_TIMEOUT })
+        Ok(Self {
+            cluster,
+            endpoints,
+            user: None,
+            tls: None,
+            names,
+            timeout: REQUEST_TIMEOUT,
+            extended_lease: Arc::new(Once::new()),
+        })
     }
 
     /// Sets the timeout of each request. [`Duration::MAX`] means no limit.
@@ -244,6 +254,15 @@ impl EtcdRegistry {
         let options = self.commanding(RequestSummary { lease, ..RequestSummary::default() });
         let grant = |mut member: Etcd| async move { member.lease_grant(request).await };
         let done = self.cluster.ask(options, grant).await?;
+        if done.ttl > request.ttl {
+            self.extended_lease.call_once(|| {
+                tracing::warn!(
+                    asked_s = request.ttl,
+                    granted_s = done.ttl,
+                    "etcd has extended a lease to its minimum, so dead nodes stay listed and keep their locks for longer; lower its `--election-timeout`"
+                );
+            });
+        }
         answered(revision(done.header), Answer::Lease(unsigned(done.id)))
     }
 
