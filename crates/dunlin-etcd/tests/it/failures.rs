@@ -32,8 +32,7 @@ async fn a_command_without_an_answer_has_an_unknown_outcome_and_one_without_a_co
     assert_eq!(read, Err(RegistryError::TimedOut));
     assert_eq!(registry.watch(KeyRange::all(), 0).await.unwrap_err(), RegistryError::TimedOut);
     assert!(begin.elapsed() < TIMEOUT * 5, "each request keeps its timeout");
-    let (listening, url) = silent().await;
-    drop(listening);
+    let url = format!("http://{}", dunlin_test_ports::reserve().unwrap());
     let registry = EtcdRegistry::new([url.as_str()]).unwrap().with_timeout(TIMEOUT);
     assert_eq!(registry.put("key", "", 0).await, Err(RegistryError::NoLeader));
 }

@@ -1,6 +1,6 @@
 //! etcd members as processes, each with its own directory and ports.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -42,10 +42,7 @@ impl Members {
             println!("skipped: {PROGRAM} does not name an etcd server");
             return None;
         };
-        // All sockets stay open until every port is known, so that the ports differ.
-        let held: Vec<_> = (0..2 * count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let addrs: Vec<_> = held.iter().map(|listener| listener.local_addr().unwrap()).collect();
-        drop(held);
+        let addrs: Vec<_> = (0..2 * count).map(|_| dunlin_test_ports::reserve().unwrap()).collect();
         let (peers, clients) = addrs.split_at(count);
         let (peers, clients) = (peers.to_vec(), clients.to_vec());
         let (program, dir) = (program.into(), tempfile::tempdir().unwrap());

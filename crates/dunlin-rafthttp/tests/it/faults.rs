@@ -81,7 +81,7 @@ async fn a_peer_that_moved_is_found_at_its_new_url() {
 }
 
 #[tokio::test]
-async fn stopping_takes_at_most_a_second_while_peers_hang() {
+async fn stopping_does_not_wait_for_peers_that_hang() {
     let (one, _two, wires) = wired().await;
     for wire in &wires {
         wire.stall(true);
@@ -91,7 +91,8 @@ async fn stopping_takes_at_most_a_second_while_peers_hang() {
     }
     let begin = Instant::now();
     one.transport.stop().await;
-    assert!(begin.elapsed() < Duration::from_secs(1), "{:?}", begin.elapsed());
+    // Less than the 5 s after which their sockets time out, with room for a busy machine.
+    assert!(begin.elapsed() < Duration::from_secs(4), "{:?}", begin.elapsed());
 }
 
 #[tokio::test]

@@ -21,6 +21,11 @@ pub(crate) struct Group {
     set: fn(&mut NodeConfig),
 }
 
+/// A listener whose address no other test gets after it has ended: members restart there, and their peers keep connecting.
+pub(crate) async fn listener() -> TcpListener {
+    TcpListener::bind(dunlin_test_ports::reserve().unwrap()).await.unwrap()
+}
+
 fn member(id: u64, listener: &TcpListener) -> Member {
     let url = format!("http://{}", listener.local_addr().unwrap());
     Member { id, name: format!("member-{id}"), urls: vec![url], ..Member::default() }
@@ -38,7 +43,7 @@ impl Group {
         tracing_subscriber::fmt().with_test_writer().with_env_filter(filter).try_init().ok();
         let mut listeners = Vec::new();
         for _ in 0..count {
-            listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
+            listeners.push(listener().await);
         }
         let members: Vec<Member> = (1..).zip(&listeners).map(|(id, listener)| member(id, listener)).collect();
         let dir = tempfile::tempdir().unwrap();
@@ -55,7 +60,7 @@ impl Group {
     pub(crate) async fn restored(restore: impl FnOnce(&Restore) -> Result<Restored, RestoreError>) -> Self {
         let mut listeners = Vec::new();
         for _ in 0..3 {
-            listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
+            listeners.push(listener().await);
         }
         let members: Vec<Member> = (1..).zip(&listeners).map(|(id, listener)| member(id, listener)).collect();
         let dir = tempfile::tempdir().unwrap();
@@ -118,7 +123,7 @@ impl Group {
 
     /// Adds a member with an empty directory through the member `asked`.
     pub(crate) async fn join_through(&mut self, asked: u64) -> u64 {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = listener().await;
         let id = self.members.len() as u64 + 1;
         let newcomer = member(id, &listener);
         self.registry(asked).add_member(&newcomer).await.unwrap();

@@ -35,7 +35,7 @@ impl Served {
     pub(crate) async fn with(count: u64, set: fn(&mut NodeConfig)) -> Self {
         let mut served = Self { group: Group::with(count, set).await, urls: Vec::new(), serving: Vec::new() };
         for id in 1..=count {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let listener = crate::group::listener().await;
             served.urls.push(format!("http://{}", listener.local_addr().unwrap()));
             let serving = served.serve(id, listener);
             served.serving.push(serving);
@@ -196,7 +196,7 @@ async fn a_new_member_joins_through_any_member_and_learns_the_members() {
     let leader = served.group.leader().await;
     let follower = usize::try_from(served.group.others(leader)[0]).unwrap() - 1;
     let client = RemoteRegistry::new([&*served.urls[follower]]).unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = crate::group::listener().await;
     let url = format!("http://{}", listener.local_addr().unwrap());
     let me = dunlin_registry::store::Member { id: 4, urls: vec![url], ..Default::default() };
     let (cluster, members) = client.join(&me).await.unwrap();

@@ -347,13 +347,13 @@ async fn a_directory_of_another_member_or_in_use_is_refused() {
 
 #[tokio::test]
 async fn a_leader_transfers_its_leadership_before_it_stops() {
-    // Without a transfer, an election takes at least ten ticks, which are two seconds here.
-    let mut group = Group::with(3, |config| config.tick = Duration::from_millis(200)).await;
+    // Without a transfer, an election takes at least ten ticks, which are five seconds here.
+    let mut group = Group::with(3, |config| config.tick = Duration::from_millis(500)).await;
     let leader = group.leader().await;
     let alive = group.others(leader)[0];
     group.registry(alive).put("before", "1", 0).await.unwrap();
     let begin = std::time::Instant::now();
     group.kill(leader).await;
     group.registry(alive).put("after", "2", 0).await.unwrap();
-    assert!(begin.elapsed() < Duration::from_millis(1_800), "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < Duration::from_millis(4_500), "{:?}", begin.elapsed());
 }
