@@ -98,6 +98,8 @@ bugs! {
     ClaimNotChecked = "claim-not-checked",
     /// A voter starts with any directory and any configuration.
     DirectoryNotChecked = "directory-not-checked",
+    /// The record of what members have acknowledged has the commit index of the leader for all of them.
+    CommitRecordedForAll = "commit-recorded-for-all",
     /// A client takes the lock when no entry is older than its own, although its own may be deleted.
     LockWithoutOwnEntry = "lock-without-own-entry",
     /// The first command of a client changes data, and is applied again after the store has forgotten the client.

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use dunlin_raft::Raft;
-use dunlin_rafthttp::raftpb::{ConfChangeV2, ConfState, EntryType, Message, SnapshotMetadata};
+use dunlin_rafthttp::raftpb::{ConfChangeV2, ConfState, Entry, EntryType, Message, SnapshotMetadata};
 use dunlin_registry::consensus::{CoreError, CoreStatus, MemberCore, Progress, RaftCore, Ready, Role};
 
 use crate::bug::Bug;
@@ -202,6 +202,10 @@ impl RaftCore for SimCore {
         self.core.term_of(index)
     }
 
+    fn entry(&self, index: u64) -> Option<&Entry> {
+        self.core.entry(index)
+    }
+
     fn look(&self) -> CoreStatus {
         self.core.look()
     }
@@ -211,7 +215,12 @@ impl RaftCore for SimCore {
     }
 
     fn progress(&self) -> Vec<Progress> {
-        self.core.progress()
+        let mut progress = self.core.progress();
+        if self.has(Bug::CommitRecordedForAll) {
+            let committed = self.core.look().committed;
+            progress.iter_mut().for_each(|member| member.matched = member.matched.max(committed));
+        }
+        progress
     }
 }
 

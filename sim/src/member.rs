@@ -422,6 +422,9 @@ impl Running {
                 self.hand_over_to_writers(id);
             } else {
                 self.expire_leases(id, environment);
+                if self.store.group().is_some() {
+                    self.driver.record_acknowledged();
+                }
             }
         }
         self.record(id, environment);

@@ -219,7 +219,12 @@ impl Node {
             term: view.term,
             last_index: view.last_index,
         };
-        match admit(&view, message)? {
+        let admission = admit(&view, message);
+        drop(directory);
+        if matches!(admission, Err(Refusal::CommitBeyondLog { .. })) {
+            self.raft.report_commit_beyond_log(message);
+        }
+        match admission? {
             Admission::Ignore(ignored) => {
                 tracing::debug!(%sender, reason = ignored.as_str(), "a message was ignored");
                 Ok(false)

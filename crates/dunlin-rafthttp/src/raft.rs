@@ -1,4 +1,4 @@
-//! The interface between the transport and a Raft core: a trait with four methods.
+//! The interface between the transport and a Raft core: a trait with four required methods.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -27,6 +27,10 @@ pub trait Raft: Send + Sync + 'static {
 
     /// Reports whether a snapshot reached the peer `id`.
     fn report_snapshot(&self, id: MemberId, status: SnapshotStatus);
+
+    /// Reports a heartbeat that was refused only because it commits entries beyond the log. Unless it is forged, this member has lost entries that it
+    /// had acknowledged. By default nothing happens.
+    fn report_commit_beyond_log(&self, _heartbeat: &Message) {}
 }
 
 /// The result of sending a snapshot.
@@ -61,6 +65,7 @@ pub(crate) trait ErasedRaft: Send + Sync + 'static {
     fn is_id_removed(&self, id: MemberId) -> bool;
     fn report_unreachable(&self, id: MemberId);
     fn report_snapshot(&self, id: MemberId, status: SnapshotStatus);
+    fn report_commit_beyond_log(&self, heartbeat: &Message);
 }
 
 impl<R: Raft> ErasedRaft for R {
@@ -78,5 +83,9 @@ impl<R: Raft> ErasedRaft for R {
 
     fn report_snapshot(&self, id: MemberId, status: SnapshotStatus) {
         Raft::report_snapshot(self, id, status);
+    }
+
+    fn report_commit_beyond_log(&self, heartbeat: &Message) {
+        Raft::report_commit_beyond_log(self, heartbeat);
     }
 }

@@ -270,6 +270,11 @@ pub trait RaftCore: Send {
     /// Term of the entry at an index; `None` if the log does not contain it.
     fn term_of(&self, index: LogIndex) -> Option<Term>;
 
+    /// The entry at an index; `None` if the log does not contain it. A core without this method detects fewer old copies of directories.
+    fn entry(&self, _index: LogIndex) -> Option<&Entry> {
+        None
+    }
+
     /// Status of this member.
     fn look(&self) -> CoreStatus;
 

@@ -10,6 +10,7 @@
 //! - `driver/change.rs`: safety checks of a change of members.
 //! - `driver/forwarded.rs`: proposals and reads that other members forward.
 //! - `driver/write.rs`: writes that are combined into one batch.
+//! - `driver/old_copy.rs`: messages that prove a directory to be an old copy. `driver/acknowledged.rs`: the record that provides such proof.
 //! - `driver/apply.rs`: how a committed entry is applied.
 //!
 //! The Raft core decides which messages have to wait until a write is durable. Only the acknowledgement of entries and votes do;
@@ -26,23 +27,27 @@ use dunlin_rafthttp::raftpb::{
     ConfChangeV2, ConfState, Entry, EntryType, LogIndex, Message, MessageType, SnapshotMetadata,
 };
 
+mod acknowledged;
 mod apply;
 mod change;
 mod forwarded;
+mod old_copy;
 mod proposals;
 mod reads;
 #[cfg(test)]
 mod tests;
 mod write;
 
+use self::acknowledged::Acknowledged;
 pub(crate) use self::apply::ReadEntry;
 pub use self::apply::{AppliedEntry, ApplyError, apply_entry};
 pub use self::change::{ChangeError, member_change};
 pub use self::forwarded::ForwardedChangeError;
+pub use self::old_copy::OldCopy;
 use self::proposals::Proposals;
 use self::reads::Reads;
 pub use self::write::{WriteBatch, WriteJob};
-use crate::consensus::{CoreStatus, Persist, Progress, RaftCore, Role};
+use crate::consensus::{CoreStatus, Persist, Progress, RaftCore, Ready, Role};
 use crate::limits::{HELD_MESSAGES_MAX, PROPOSALS_LEN_MAX, PROPOSALS_MAX, READS_MAX, UNAPPLIED_ENTRIES_MAX};
 
 /// Number of a request of this member, never used twice by the same process.
@@ -135,6 +140,8 @@ pub struct Driver<C> {
     /// Forwarded changes of members that wait until the one in progress is applied.
     forwarded_changes: Vec<Entry>,
     refused: Vec<(RequestId, ChangeError)>,
+    acknowledged: Acknowledged,
+    old_copy: Option<OldCopy>,
 }
 
 impl<C: RaftCore> Driver<C> {
@@ -142,6 +149,9 @@ impl<C: RaftCore> Driver<C> {
     /// ignored.
     pub fn new(core: C, snapshot: &SnapshotMetadata, incarnation: u64) -> Self {
         let status = core.look();
+        let mut acknowledged = Acknowledged::default();
+        let entries = (snapshot.index + 1..=status.last_index).filter_map(|index| core.entry(index));
+        entries.for_each(|entry| acknowledged.handle_entry(entry));
         Self {
             core,
             proposals: Proposals::new(PROPOSALS_MAX, PROPOSALS_LEN_MAX),
@@ -159,6 +169,8 @@ impl<C: RaftCore> Driver<C> {
             forwarded: Vec::new(),
             forwarded_changes: Vec::new(),
             refused: Vec::new(),
+            acknowledged,
+            old_copy: None,
         }
     }
 
@@ -168,6 +180,20 @@ impl<C: RaftCore> Driver<C> {
         self.proposals.handle_tick();
         let ask = self.reads.handle_tick();
         self.ask_read(ask);
+    }
+
+    /// Lets a leader record what the members have acknowledged, when that is due. To be called in each tick in which it can write.
+    pub fn record_acknowledged(&mut self) {
+        let status = self.core.look();
+        if leads(&status) && self.acknowledged.handle_tick() {
+            self.forwarded.extend(self.acknowledged.next_record(&self.core.progress(), status.committed));
+        }
+    }
+
+    /// Why this member must stop, once a message has proven that a directory is an old copy. The driver hands out no more work then.
+    #[must_use]
+    pub const fn old_copy(&self) -> Option<OldCopy> {
+        self.old_copy
     }
 
     /// Queues an entry of this member to be proposed.
@@ -319,9 +345,12 @@ impl<C: RaftCore> Driver<C> {
 
     /// Returns the work since the last call, or `None` if there is none.
     pub fn poll(&mut self) -> Option<Step> {
+        if self.old_copy.is_some() {
+            return None;
+        }
         let look = self.take_status();
         self.propose_waiting();
-        let ready = self.core.poll();
+        let ready = self.poll_core();
         let mut step = Step {
             reads: std::mem::take(&mut self.ready_reads),
             refused: std::mem::take(&mut self.refused),
@@ -410,6 +439,15 @@ impl<C: RaftCore> Driver<C> {
     #[must_use]
     pub const fn applied(&self) -> u64 {
         self.applied
+    }
+
+    /// Takes the work of the core, and keeps the record of what members have acknowledged up to date.
+    fn poll_core(&mut self) -> Option<Ready> {
+        let mut ready = self.core.poll()?;
+        ready.persist.entries.iter().for_each(|entry| self.acknowledged.handle_entry(entry));
+        let messages = ready.messages.iter_mut().chain(&mut ready.messages_after);
+        messages.for_each(|message| self.acknowledged.add_to(message));
+        Some(ready)
     }
 
     /// Returns the status if it has changed. After a change of leader, pending requests are made again.

@@ -207,3 +207,6 @@ pub const MISSING_LINK_CAUSE_LEN_MAX: usize = 200;
 
 /// Interval of HTTP/2 pings on a connection with pending requests, and timeout for their response.
 pub const KEEP_ALIVE: std::time::Duration = std::time::Duration::from_secs(5);
+
+/// Ticks between two records of what the members have acknowledged: one more entry each second at most, and none while nothing is written.
+pub(crate) const ACKNOWLEDGED_TICKS: u64 = 10;

@@ -10,7 +10,8 @@
 //! - `node/state.rs`: the state of a member for operators. `node/sink.rs`: receives messages from the transport.
 //! - Snapshots: `node/schedule.rs` decides when one is due, `node/imaging.rs` takes it, `node/snapshots.rs` has the files,
 //!   `node/transfer.rs` sends them.
-//! - Directories: `node/restart.rs` reads which member a directory belongs to, `node/restore.rs` writes the first one of a new group.
+//! - Directories: `node/restart.rs` reads which member a directory belongs to, `node/restore.rs` writes the first one of a new group,
+//!   `node/outdated.rs` marks one from which the member must not start again.
 //!
 //! Invariants: a command is acknowledged only when a quorum has synced it; a message is sent only when everything that it depends on is
 //! durable; when the disk fails or the core panics, the member stops and all pending requests end with an error.
@@ -42,6 +43,7 @@ mod applier;
 mod duties;
 mod imaging;
 mod mirror;
+mod outdated;
 mod restart;
 mod restore;
 mod run;
@@ -149,6 +151,14 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
+    /// The member has stopped before, because its directory or that of another member is an old copy.
+    #[error("{reason} (recorded in {path})", path = path.display())]
+    Outdated {
+        /// The file that records it.
+        path: PathBuf,
+        /// Why the member stopped, and what the operator can do.
+        reason: String,
+    },
     /// The directory of the log cannot be opened.
     #[error("cannot open the directory of the log")]
     LogDirectory(#[from] DirectoryError),
@@ -243,6 +253,7 @@ impl Node {
         listener: impl Into<Option<TcpListener>>,
         set_up: impl FnOnce(dunlin_rafthttp::Builder) -> dunlin_rafthttp::Builder,
     ) -> Result<Self, StartError> {
+        outdated::check(&config.dir)?;
         let (log, recovered) = open_log(config, begin)?;
         let snapshots = Snapshots::open(&config.dir.join("snapshots"), recovered.snapshot.index)
             .map_err(|source| StartError::Directory { path: config.dir.clone(), source })?;

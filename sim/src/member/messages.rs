@@ -141,6 +141,10 @@ impl Running {
                 format!("{me} does not propose what {from} passed on: {error:?}")
             });
         }
+        // No voter of the simulation is started from an old copy, so this would stop a sound one.
+        if let Some(old_copy) = self.driver.old_copy() {
+            environment.fail("no directory is taken for an old copy", old_copy.to_string());
+        }
     }
 
     /// Proposes changes that waited for the one that was applied now.

@@ -14,13 +14,13 @@ use tokio::time::{sleep, timeout};
 use crate::rig::{Node, Rig, until};
 use crate::voters::{Authority, addrs, configs};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-async fn start(config: &ClusterConfig) -> Node {
+pub(crate) async fn start(config: &ClusterConfig) -> Node {
     timeout(PATIENCE, Rig::new().start(config, &[])).await.expect("the node starts in time")
 }
 
-async fn start_all(configs: &[ClusterConfig]) -> Vec<Node> {
+pub(crate) async fn start_all(configs: &[ClusterConfig]) -> Vec<Node> {
     join_all(configs.iter().map(start)).await
 }
 
@@ -32,20 +32,20 @@ async fn refusal(config: &ClusterConfig) -> VoterRefusal {
     }
 }
 
-async fn stop(nodes: impl IntoIterator<Item = Node>) {
+pub(crate) async fn stop(nodes: impl IntoIterator<Item = Node>) {
     join_all(nodes.into_iter().map(|node| async move { node.cluster.stop().await })).await;
 }
 
-async fn put(node: &Node, key: &'static str) {
+pub(crate) async fn put(node: &Node, key: &'static str) {
     node.cluster.registry().put(key, "value", 0).await.unwrap();
 }
 
-async fn has(node: &Node, key: &'static str) -> bool {
+pub(crate) async fn has(node: &Node, key: &'static str) -> bool {
     node.cluster.registry().get(key, Consistency::Linearizable).await.unwrap().is_some()
 }
 
 /// Identity of the group, once this voter knows it and its own directory is recorded.
-async fn group_of(node: &Node) -> u64 {
+pub(crate) async fn group_of(node: &Node) -> u64 {
     let registry = node.cluster.voter().unwrap().registry();
     until(|| {
         let known = registry.known_identities();
@@ -55,7 +55,7 @@ async fn group_of(node: &Node) -> u64 {
     .await
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
         let target = to.join(entry.file_name());

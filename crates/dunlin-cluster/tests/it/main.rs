@@ -3,6 +3,7 @@
 
 mod identity;
 mod links;
+mod old_copies;
 mod restored;
 mod rig;
 mod starts;

@@ -177,6 +177,11 @@ impl RaftCore for MemberCore {
         self.raft.term_of(index)
     }
 
+    fn entry(&self, index: LogIndex) -> Option<&Entry> {
+        let from_end = self.raft.status().last_index.checked_sub(index)?;
+        self.raft.entries().nth_back(usize::try_from(from_end).ok()?)
+    }
+
     fn look(&self) -> CoreStatus {
         let status = self.raft.status();
         CoreStatus {

@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use dunlin_rafthttp::raftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
 
-use super::{ChangeError, Driver, leads};
+use super::{ChangeError, Driver, leads, old_copy};
 use crate::consensus::{CoreError, RaftCore, change_of};
 use crate::limits::{FORWARDED_CHANGES_LEN_MAX, FORWARDED_CHANGES_MAX};
 use crate::store::MemberError;
@@ -45,6 +45,10 @@ impl<C: RaftCore> Driver<C> {
         message: Message,
         check: impl Fn(&ConfChangeV2) -> Result<(), MemberError>,
     ) -> Result<(), ForwardedChangeError> {
+        self.old_copy = self.old_copy.or_else(|| old_copy::proven_by(&self.core, &message));
+        if self.old_copy.is_some() {
+            return Ok(());
+        }
         if message.is(MessageType::ReadIndex) && leads(&self.core.look()) {
             let ask = self.reads.insert_forwarded(message);
             self.ask_read(ask);

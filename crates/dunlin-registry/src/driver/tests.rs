@@ -9,6 +9,7 @@ use crate::consensus::{CoreConfig, MemberCore, Recovered, change_of};
 
 mod forwarded;
 mod members;
+mod old_copies;
 mod reads;
 mod writes;
 

@@ -5,15 +5,17 @@
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_files::chain;
 use dunlin_rafthttp::raftpb::{ConfChangeV2, Message, MessageType};
 use dunlin_rafthttp::{MemberId, Transport};
 use tokio::sync::mpsc;
-use tokio::task::yield_now;
+use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tokio_util::task::TaskTracker;
 
@@ -25,9 +27,9 @@ use super::state::{Health, State};
 use super::step::Unwritten;
 use super::transfer::Outcomes;
 use super::writer::{Writer, Written};
-use super::{Done, NodeConfig, Shared};
+use super::{Done, NodeConfig, Shared, outdated};
 use crate::consensus::MemberCore;
-use crate::driver::{Driver, Proposal, RequestId, WriteJob, leads};
+use crate::driver::{Driver, OldCopy, Proposal, RequestId, WriteJob, leads};
 use crate::error::RegistryError;
 use crate::lease_clock::LeaseClock;
 use crate::limits::{READS_GATHER, STEPS_MAX};
@@ -88,6 +90,7 @@ pub(super) struct Runner {
     pub(super) transport: Transport,
     pub(super) snapshots: Snapshots,
     pub(super) outcomes: Outcomes,
+    dir: PathBuf,
     tick: Duration,
     snapshot_tail: u64,
     pub(super) clock: LeaseClock,
@@ -149,6 +152,7 @@ impl Runner {
             transport,
             snapshots,
             outcomes: Outcomes::default(),
+            dir: config.dir.clone(),
             tick: config.tick,
             snapshot_tail: config.snapshot_tail,
             clock: LeaseClock::with_interval(config.tick),
@@ -187,8 +191,9 @@ impl Runner {
         if let Some(why) = &why {
             tracing::error!(member = %shared.id, why, "the member stops");
         }
-        shared.stop.cancel();
+        // First, so that callers whose requests fail find the reason.
         shared.state.send_modify(|state| state.stop(why));
+        shared.stop.cancel();
         shared.waiting().stop();
     }
 
@@ -200,6 +205,9 @@ impl Runner {
         let mut gather = pin!(sleep(READS_GATHER));
         let mut is_gathering = false;
         loop {
+            if let Some(old_copy) = self.driver.old_copy() {
+                return self.retire(old_copy).await;
+            }
             if let Err(end) = self.act() {
                 return self.cause_of(end);
             }
@@ -249,6 +257,17 @@ impl Runner {
                 return end;
             }
         }
+    }
+
+    /// Ends the contact with the other members, which would list this one as reachable, and keeps it from starting again.
+    async fn retire(&mut self, old_copy: OldCopy) -> End {
+        self.transport.abort();
+        let dir = self.dir.clone();
+        let marked = spawn_blocking(move || outdated::mark(&dir, &old_copy.to_string())).await;
+        if let Ok(Err(error)) = marked {
+            tracing::error!(member = %self.shared.id, %error, "cannot mark the directory as outdated");
+        }
+        End::Failed(old_copy.to_string())
     }
 
     /// Handles the results and inputs that have arrived.
@@ -350,6 +369,10 @@ impl Runner {
             }
             if !is_full && !stands_still {
                 self.expire_leases();
+            }
+            // A group without an identity may have members of other programs, which know only their own entries.
+            if !is_full && self.shared.group.load(Ordering::Relaxed) != 0 {
+                self.driver.record_acknowledged();
             }
             self.promote();
         }

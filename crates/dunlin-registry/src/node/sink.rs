@@ -54,4 +54,9 @@ impl Raft for Sink {
     fn report_snapshot(&self, _id: MemberId, _status: SnapshotStatus) {
         // `node/transfer.rs` reports the outcome of every snapshot, also of those that never reach the transport.
     }
+
+    fn report_commit_beyond_log(&self, heartbeat: &Message) {
+        // The driver draws the conclusion. If the queue is full, it gets one of the next heartbeats.
+        self.send(Input::Message(heartbeat.clone())).ok();
+    }
 }

@@ -1,0 +1,83 @@
+//! Messages that prove that a member was started from an old copy of its directory.
+//!
+//! Raft assumes that no member forgets what it has acknowledged. Two of its guarantees can be checked against a message, and neither fails after a crash:
+//! a member has every committed entry that it has acknowledged, and a leader has every entry that was committed in its term or before.
+
+use dunlin_rafthttp::raftpb::{Entry, EntryType, LogIndex, Message, MessageType, Term};
+
+use super::acknowledged;
+use crate::consensus::RaftCore;
+
+/// Why a member must neither vote nor follow any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum OldCopy {
+    /// The log of this member lacks entries that it has acknowledged.
+    #[error(
+        "the directory of voter {id} is an old copy: its log ends at entry {last_index}, but according to voter {by} it has acknowledged entry {acknowledged}; use its current directory, or run `dunlin members replace {id}` and start it with an empty one"
+    )]
+    Own {
+        /// ID of this member.
+        id: u64,
+        /// Last index of its log.
+        last_index: LogIndex,
+        /// The member that sent the proof.
+        by: u64,
+        /// An index that this member has acknowledged before.
+        acknowledged: LogIndex,
+    },
+    /// The log of the leader contradicts committed entries of this member, so the voters that elected the leader had lost some.
+    #[error(
+        "the log of leader {leader} differs at entry {index} from what voter {id} has committed: a voter was started from an old copy of its directory, and the leader lacks acknowledged writes; to keep the data of this voter, stop all voters and run `dunlin restore --from-dir` here; to keep that of the leader, run `dunlin members replace {id}` and start this voter with an empty directory"
+    )]
+    Diverged {
+        /// ID of this member.
+        id: u64,
+        /// ID of the leader.
+        leader: u64,
+        /// An index at which the logs contradict each other.
+        index: LogIndex,
+    },
+}
+
+/// What a message proves, if anything.
+pub(super) fn proven_by(core: &impl RaftCore, message: &Message) -> Option<OldCopy> {
+    let status = core.look();
+    // A leader of an earlier term may have entries that were replaced.
+    if message.term < status.term {
+        return None;
+    }
+    let (id, from, acknowledged) = (message.to, message.from, acknowledged::index_in(message));
+    if acknowledged > status.last_index {
+        return Some(OldCopy::Own { id, last_index: status.last_index, by: from, acknowledged });
+    }
+    let index = contradiction(core, status.committed, message)?;
+    Some(OldCopy::Diverged { id, leader: from, index })
+}
+
+/// The first index at which an append or a snapshot contradicts the log up to `committed`.
+fn contradiction(core: &impl RaftCore, committed: LogIndex, message: &Message) -> Option<LogIndex> {
+    let (first, first_term) = match message.msg_type() {
+        Ok(MessageType::App) => (message.index, message.log_term),
+        Ok(MessageType::Snap) => (message.snapshot.metadata.index, message.snapshot.metadata.term),
+        _ => return None,
+    };
+    let last_term = core.term_of(committed)?;
+    // Terms never decrease within a log, which also limits those of compacted entries.
+    let has_other_term = |index: LogIndex, term: Term| match index <= committed {
+        true => core.term_of(index).map_or(term > last_term, |own| own != term),
+        false => term < last_term,
+    };
+    if has_other_term(first, first_term) {
+        return Some(first);
+    }
+    // Old copies can elect a leader in a term that had one before. Each founding member encodes the first changes of members itself.
+    let has_other_data = |entry: &Entry| {
+        entry.entry_type() == Ok(EntryType::Normal)
+            && core.entry(entry.index).is_some_and(|own| own.data != entry.data)
+    };
+    let mut overlap = message.entries.iter().take_while(|entry| entry.index <= committed);
+    overlap
+        .find(|entry| has_other_term(entry.index, entry.term) || has_other_data(entry))
+        .map(|entry| entry.index)
+}
