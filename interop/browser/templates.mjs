@@ -117,8 +117,10 @@ await claim("a member who joins another room gets no lines of the first", async 
 });
 
 await claim("the chat reports a lost line, and joins again after a restart", async () => {
-  await restart(chat, () => say(dan, "too early"));
-  await shows(dan, "#lines .failure", '"too early" may be lost');
+  await restart(chat, async () => {
+    await say(dan, "too early");
+    await shows(dan, "#lines .failure", '"too early" may be lost');
+  });
   await shows(dan, "#lines .note", "You are back in lake");
   await say(dan, "again");
   await shows(dan, "#lines li", "dan: again");
