@@ -110,7 +110,7 @@ impl ClusterHost {
     pub(in crate::cluster) fn enter_rooms(&self, session: &Session, states: &[RoomState]) {
         for state in states.iter().filter(|state| state.from != self.id().0) {
             let Some(room) = room_in(state, NodeId(state.from)) else { continue };
-            with_session_rooms(session, |rooms| rooms.enter(&room.service.clone(), Stay::Away(room), true));
+            with_session_rooms(session, |rooms| rooms.enter_stay(Stay::Away(room), true));
         }
     }
 
@@ -142,13 +142,12 @@ impl ClusterHost {
             gate.send(RoomState { from: host.0, call: 0, ..state.clone() }).ok();
             return hold_until_answered(&session, peer, state);
         }
-        let (service, stay) = (room.service.clone(), Stay::Away(room.clone()));
+        let stay = Stay::Away(room.clone());
         match StayState::try_from(state.state) {
             // The room is here, where the session was a remote one before.
             Ok(StayState::Here) if host == self.id() => {}
             Ok(StayState::Here) => {
-                let before =
-                    with_session_rooms(&session, |rooms| rooms.enter(&service, stay, state.keeps_others));
+                let before = with_session_rooms(&session, |rooms| rooms.enter_stay(stay, state.keeps_others));
                 if let Some(before) = before.flatten() {
                     if state.call != 0 && !peer.awaits(state.call) {
                         // The client got an error for its call, so it counts on the previous room.
@@ -168,7 +167,7 @@ impl ClusterHost {
                     let next = Stay::Away(next.clone());
                     if host == self.id() {
                         // The room has left this node just before the session came.
-                        rooms.enter(&service, next.clone(), true);
+                        rooms.enter_stay(next.clone(), true);
                     }
                     // The previous gate may have sent the next address already.
                     rooms.replace(&stay, next.clone()) || rooms.all().any(|stay| *stay == next)

@@ -385,7 +385,7 @@ pub(crate) fn with_session_rooms<T>(
 fn record_room(session: &Session, room: &Room) -> Option<Stay> {
     let table = room.table();
     let (stay, has_many) = (Stay::Here(room.clone()), table.options.has_many);
-    with_session_rooms(session, |rooms| rooms.enter(&table.name, stay, has_many)).flatten()
+    with_session_rooms(session, |rooms| rooms.enter_stay(stay, has_many)).flatten()
 }
 
 impl Session {

@@ -6,6 +6,7 @@ use dunlin_directory::RoomToken;
 use dunlin_ids::NodeId;
 
 use super::handle::Room;
+use super::session_rooms::SessionRooms;
 use super::state::Left;
 use crate::session::Session;
 
@@ -47,5 +48,23 @@ impl Stay {
                 }
             }
         }
+    }
+}
+
+impl SessionRooms<Stay> {
+    /// Like [`enter`](Self::enter). The room also takes the place of its earlier addresses, which a session with several rooms of a service would keep.
+    pub(crate) fn enter_stay(&mut self, stay: Stay, has_many: bool) -> Option<Stay> {
+        let (service, key, token) = match &stay {
+            Stay::Here(room) => (room.service().clone(), room.key(), room.token()),
+            Stay::Away(room) => (room.service.clone(), &*room.key, room.token),
+        };
+        let is_earlier = |other: &Stay| match other {
+            Stay::Away(room) => room.service == service && *room.key == *key && room.token <= token,
+            Stay::Here(_) => false,
+        };
+        if has_many {
+            self.leave_where(|other| *other != stay && is_earlier(other));
+        }
+        self.enter(&service, stay, has_many)
     }
 }

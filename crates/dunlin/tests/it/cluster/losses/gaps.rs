@@ -216,6 +216,9 @@ async fn a_rolling_restart_of_equal_nodes_causes_no_notice() {
     for name in ["a", "b", "c", "a", "b", "c"] {
         let member = Listener::connect(cluster.node(name)).await;
         member.join("pond").await;
+        for topic in ["one", "two", "three", "four"] {
+            assert_eq!(member.request("Topic.join", topic).await, Some(true));
+        }
         members.push(member);
     }
     for (name, next) in [("a", "b"), ("b", "c"), ("c", "a"), ("a", "c")] {

@@ -62,6 +62,18 @@ impl Clock {
     }
 }
 
+/// Rooms of which a session may be in several.
+#[derive(Default, Serialize, Deserialize)]
+struct Topic {}
+
+#[service(room, moves, many)]
+impl Topic {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_topic): Msg<String>) -> Result<bool> {
+        Ok(true)
+    }
+}
+
 pub(super) fn gate() -> App {
     App::new().configure(|gate| {
         gate.resume = Some(Resume::default());
@@ -70,7 +82,7 @@ pub(super) fn gate() -> App {
 }
 
 pub(super) fn host(name: &'static str, journal: &Journal) -> App {
-    gate().rooms::<Clock>().state(NodeName(name)).state(journal.clone())
+    gate().rooms::<Clock>().rooms::<Topic>().state(NodeName(name)).state(journal.clone())
 }
 
 /// An application whose clients log in with `Login.me`.
