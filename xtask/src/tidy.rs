@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use cargo_metadata::MetadataCommand;
 
+mod addresses;
 mod allowances;
 mod crates;
 mod documents;
@@ -102,6 +103,7 @@ pub(crate) fn run(arguments: &TidyArguments) -> Result<()> {
     findings.extend(faults);
     findings.extend(sources::check(&files, &allowances));
     findings.extend(documents::check(&files));
+    findings.extend(files.iter().flat_map(addresses::check));
     findings.extend(crates::check(&metadata));
     findings.extend(crates::check_one_node(&one_node_tree(&root)?));
     findings.extend(wording);
