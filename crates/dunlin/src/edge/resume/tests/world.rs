@@ -62,6 +62,8 @@ struct Client {
     waiting: BTreeMap<u64, u32>,
     /// All numbers that the current session was sent.
     sent: Vec<u32>,
+    /// Requests that have timed out. The client does not send them again at a return.
+    given_up: Vec<u32>,
     /// The pushes of the current session, and how many of them are lost.
     got: Vec<(u32, u32)>,
     lost: u64,
@@ -102,6 +104,7 @@ impl<G: SimGate> World<G> {
             retry_at: 0,
             waiting: BTreeMap::new(),
             sent: Vec::new(),
+            given_up: Vec::new(),
             got: Vec::new(),
             lost: 0,
         });
@@ -244,7 +247,7 @@ impl<G: SimGate> World<G> {
                 }
             }
             ClientEvent::TimedOut { id } => {
-                client.waiting.remove(&id).ok_or("a time-out without a request")?;
+                client.given_up.push(client.waiting.remove(&id).ok_or("a time-out without a request")?);
             }
             ClientEvent::Push { payload, .. } => {
                 let [session, number] =
@@ -354,7 +357,8 @@ impl<G: SimGate> World<G> {
         for (at, client) in self.clients.iter().enumerate() {
             let own: Vec<u32> =
                 handled.iter().copied().filter(|number| client.sent.contains(number)).collect();
-            if own != client.sent {
+            let is_due = |number: &&u32| own.contains(number) || !client.given_up.contains(number);
+            if !own.iter().eq(client.sent.iter().filter(is_due)) {
                 return Err(format!("client {at} sent {:?}, and handlers got {own:?}", client.sent));
             }
             if !client.waiting.is_empty() {
