@@ -98,7 +98,7 @@ async fn large_body_is_uploaded_and_a_closed_port_is_a_dial_error() {
     let response = transport.round_trip(post(&format!("http://{addr}/"), vec![7; 8 << 20])).await.unwrap();
     assert!(read(response).await.unwrap().ends_with(" 8388608"));
 
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let closed = dunlin_test_ports::reserve().unwrap();
     let error = fetch(&transport, &format!("http://{closed}/")).await.unwrap_err();
     assert_eq!((error.kind(), error.has_sent_bytes()), (ErrorKind::Dial, false));
 }
@@ -157,7 +157,7 @@ impl Nginx {
             println!("not run: no nginx");
             return None;
         }
-        let addr = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        let addr = dunlin_test_ports::reserve().unwrap();
         let dir = Dir::new(name);
         let prefix = dir.0.display();
         let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
