@@ -1,7 +1,7 @@
 //! The promises of the stack, checked against observations. Pure: it has no access to nodes, and no clock.
 //!
 //! In every run:
-//! - A client has missed no push, or was told before the next one arrives. After the faults it is back in its rooms.
+//! - A client has missed no push, or was notified before the next one arrives. After the faults it is back in its rooms.
 //! - No call runs twice, and each one runs as its user.
 //! - A member has its seat, and a user is never refused by a room in which their own earlier session has the seat.
 //! - A stored room opens again with all its values and scheduled calls. A room that was removed from the store does not come back.
@@ -45,7 +45,7 @@ pub struct Totals {
     pub pushes: u64,
     /// Returns of clients to their sessions.
     pub resumes: u64,
-    /// Times that a client was told of a loss.
+    /// Times that a client was notified of a loss.
     pub notices: u64,
     /// Values that the store has accepted.
     pub saves: u64,
@@ -64,7 +64,7 @@ impl AddAssign for Totals {
 /// What a user knows of one room.
 #[derive(Default)]
 struct View {
-    /// The last snapshot; `None` before the user has entered, and after the client was told of a loss.
+    /// The last snapshot; `None` before the user has entered, and after the client was notified of a loss.
     latest: Option<Snapshot>,
     /// The last call of this device whose broadcast it has received.
     own_call: u64,
@@ -266,7 +266,7 @@ impl Checker {
             let Some(latest) = &view.latest else { return Ok(()) };
             ensure!(
                 latest.life == snapshot.life && latest.count + 1 == snapshot.count,
-                "was not told of a gap in {room:?}: {} {} is followed by {} {}",
+                "was not notified of a gap in {room:?}: {} {} is followed by {} {}",
                 latest.life,
                 latest.count,
                 snapshot.life,

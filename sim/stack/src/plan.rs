@@ -13,7 +13,7 @@ pub(crate) enum Scenario {
     Deployment,
     /// All nodes stop, and start again with an old backup of the registry. Stored rooms lose nothing.
     Restore,
-    /// Any faults, also at the same time. Clients may lose something, and are told.
+    /// Any faults, also at the same time. Clients may lose something, and are notified.
     Faults,
 }
 

@@ -36,7 +36,7 @@ impl Feed {
         let receiver = session.clone();
         let timer = session.timers().every(PERIOD, move || {
             snapshot.count += 1;
-            // The client has to be told of a push that fails.
+            // The client has to be notified of a push that fails.
             receiver.push(&snapshot).ok();
             async {}
         })?;

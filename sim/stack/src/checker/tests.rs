@@ -51,9 +51,9 @@ fn check(scenario: Scenario, history: impl IntoIterator<Item = Seen>) -> Result<
 }
 
 #[test]
-fn a_missing_push_is_an_error_unless_the_client_was_told_before() {
+fn a_missing_push_is_an_error_unless_the_client_was_notified_before() {
     let lost = || Seen::Out { room: GUILD, reason: "lost".to_owned() };
-    assert!(check(Scenario::Faults, [pushed(2, 2), lost()]).unwrap_err().contains("was not told"));
+    assert!(check(Scenario::Faults, [pushed(2, 2), lost()]).unwrap_err().contains("was not notified"));
     assert_eq!(check(Scenario::Faults, [lost(), pushed(2, 2)]), Ok(()));
     assert!(check(Scenario::Deployment, [lost()]).unwrap_err().contains("in a deployment"));
 }
