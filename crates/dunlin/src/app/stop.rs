@@ -60,6 +60,7 @@ impl Ending {
             return stopped;
         }
         let (deadline, parts) = (deadline_in(stop_timeout), self.lifecycle.parts().clone());
+        parts.losses.begin_stop();
         if let Some(cluster) = app.cluster.get() {
             cluster.drain(deadline).await;
         }

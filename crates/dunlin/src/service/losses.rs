@@ -1,6 +1,7 @@
 //! What a stop of the node has lost. Each part that loses something logs the details and counts it here.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 /// Counts of what a stop has lost.
@@ -18,15 +19,26 @@ pub(crate) struct Losses {
 
 /// The losses of one application.
 #[derive(Debug, Default)]
-pub(crate) struct LossCounter(Mutex<Losses>);
+pub(crate) struct LossCounter {
+    losses: Mutex<Losses>,
+    is_stopping: AtomicBool,
+}
 
 impl LossCounter {
+    pub(crate) fn begin_stop(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn count(&self, count: impl FnOnce(&mut Losses)) {
-        count(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        count(&mut self.losses.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     pub(crate) fn get(&self) -> Losses {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.losses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

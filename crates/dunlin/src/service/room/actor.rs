@@ -345,6 +345,8 @@ impl<S: Send + 'static> Actor<S> {
         if why == EndReason::Stopped {
             let outcome = self.enter(Stage::BeforeShutdown).await;
             self.report_last_hook(why, outcome);
+        } else if why == EndReason::Superseded {
+            self.parts.report_superseded_room(&self.instance.room);
         }
         return_calls(&mut self.jobs);
         self.instance.room.dismiss(why);

@@ -21,6 +21,13 @@ impl AppParts {
         self.report_rooms(&rooms, "they could not be moved to another node");
     }
 
+    /// Reports a room that a later one has superseded, if that has happened during a stop.
+    pub(super) fn report_superseded_room(&self, room: &Room) {
+        if self.losses.is_stopping() && room.is_used() {
+            self.report_rooms(std::slice::from_ref(room), "another node has opened a room with the same key");
+        }
+    }
+
     fn report_rooms(&self, rooms: &[Room], cause: &str) {
         if rooms.is_empty() {
             return;
