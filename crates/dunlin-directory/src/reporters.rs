@@ -30,6 +30,11 @@ impl<T: Default> Reporters<T> {
         self.by_id.entry(node).or_default()
     }
 
+    /// All nodes, each with the data of the owner.
+    pub(crate) fn data(&self) -> impl Iterator<Item = (NodeId, &T)> {
+        self.by_id.iter().map(|(id, node)| (*id, &node.data))
+    }
+
     pub(crate) fn is_linked(&self, node: NodeId) -> bool {
         self.by_id.get(&node).is_some_and(|node| node.is_linked)
     }

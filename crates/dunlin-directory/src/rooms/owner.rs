@@ -47,6 +47,8 @@ pub(super) struct Owner {
 struct HostData {
     /// Rooms from an earlier link that the host has not reported on the current one.
     unconfirmed: BTreeSet<RoomId>,
+    /// The view of its last report, if this node did not have that view yet.
+    early_view: u64,
     /// The load in its last message.
     load: u32,
     /// Rooms that it was given since.
@@ -147,6 +149,10 @@ impl Owner {
         if !self.tenure.handle_view(placement) {
             return;
         }
+        let reports = self.tenure.reporters.data().map(|(host, data)| (host, data.early_view));
+        for (host, view) in reports.filter(|(_, view)| *view <= placement.view()).collect::<Vec<_>>() {
+            self.tenure.reporters.set_reported(host, view);
+        }
         self.early.retain(|_, view| *view > placement.view());
         let is_kept =
             |partition: &Partition| self.tenure.owns(*partition) || self.early.contains_key(partition);
@@ -231,7 +237,12 @@ impl Owner {
             for room in std::mem::take(&mut self.tenure.reporters.get_mut(host).data.unconfirmed) {
                 self.handle_ended(now, host, &room);
             }
-            self.tenure.reporters.set_reported(host, view);
+            if view <= self.tenure.view() {
+                self.tenure.reporters.set_reported(host, view);
+            } else {
+                // It lacks the partitions that this node has in its own view only, and the report for that view may be lost.
+                self.tenure.reporters.get_mut(host).data.early_view = view;
+            }
             self.retry_waiting(now);
         }
     }

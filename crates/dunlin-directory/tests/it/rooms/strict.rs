@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use dunlin_directory::{
-    Find, FindMode, Found, HostOffer, Placement, RoomDirectory, RoomId, RoomKey, RoomMessage, RoomOutput,
-    RoomToken, Time, View,
+    Find, FindMode, Found, HostOffer, Hosted, Placement, RoomDirectory, RoomId, RoomKey, RoomMessage,
+    RoomOutput, RoomToken, Time, View,
 };
 use dunlin_ids::NodeId;
 
@@ -64,4 +64,34 @@ fn a_strict_room_whose_move_is_undecided_waits_for_its_owner() {
     host.handle_message(at(12), OWNER, RoomMessage::Found { id, found });
     assert_eq!(host.poll_output(), Some(RoomOutput::Confirmed(room.clone())));
     assert_eq!(host.runs_until(at(12), &room), Some(at(60)));
+}
+
+#[test]
+fn a_report_for_a_later_view_lets_no_strict_room_open_before_the_owner_has_that_view() {
+    let at = Time::from_secs;
+    let services = BTreeSet::from(["Account".into()]);
+    let offer = HostOffer { strict: services.clone(), services, takes_new: true };
+    let view = |number| Arc::new(Placement::new(View { number, nodes: vec![OWNER] }));
+    let opens = |owner: &mut RoomDirectory| {
+        let outputs: Vec<_> = std::iter::from_fn(|| owner.poll_output()).collect();
+        let is_open = |output: &RoomOutput| {
+            matches!(output, RoomOutput::Open(_) | RoomOutput::Send { message: RoomMessage::Open(_), .. })
+        };
+        outputs.iter().any(is_open)
+    };
+    let mut owner = RoomDirectory::new(OWNER);
+    owner.handle_hosts(at(0), &Arc::new([HOST, OWNER].map(|node| (node, offer.clone())).into()));
+    owner.handle_view(at(0), &view(1));
+    owner.handle_renewed(at(0), at(60), 1);
+    // The report for view 1 was lost with an earlier link.
+    owner.handle_host_link(at(0), HOST, true);
+    owner.handle_message(
+        at(0),
+        HOST,
+        RoomMessage::Hosted(Hosted { view: 2, is_last: true, ..Hosted::default() }),
+    );
+    owner.find(at(0), RoomKey::new("Account", "ann"), FindMode::Enter);
+    assert!(!opens(&mut owner));
+    owner.handle_view(at(1), &view(2));
+    assert!(opens(&mut owner));
 }
