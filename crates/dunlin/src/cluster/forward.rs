@@ -223,7 +223,7 @@ impl ClusterHost {
     /// Handles a message, other than an answer, of a node to which this one has a link.
     pub(super) fn handle_frame_of(&self, peer: &Arc<Peer>, frame: Frame) {
         match frame.said {
-            Some(Said::Push(push)) => self.handle_push(&push),
+            Some(Said::Push(push)) => self.handle_push(peer.node_id(), &push),
             Some(Said::Close(close)) => {
                 let Close { session, is_kick, reason } = close;
                 if let Some(session) = self.session(SessionId::of(session)) {
@@ -249,7 +249,7 @@ impl ClusterHost {
         }
     }
 
-    fn handle_push(&self, push: &Push) {
+    fn handle_push(&self, from: NodeId, push: &Push) {
         let Some(app) = self.app.upgrade() else { return };
         let ids: Vec<SessionId> = push.sessions.iter().copied().map(SessionId::of).collect();
         let mut sessions = self.copied.get_all(&ids);
@@ -259,6 +259,7 @@ impl ClusterHost {
             let others = ids.iter().filter(|id| !known.contains(id));
             sessions.extend(others.filter_map(|id| self.session(*id)));
         }
+        sessions.retain(|session| !session.is_remote() || !self.is_unreached(session.id(), from));
         // Sessions that have ended in the meantime.
         let missing = ids.len() - sessions.len();
         let mut outgoing = Outgoing::relayed(&app, convert::content(push));

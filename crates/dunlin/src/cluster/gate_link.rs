@@ -366,6 +366,7 @@ impl Handler {
                 let session = SessionId::of(installed.session);
                 cluster.handle_installed(&self.gate, session, installed.epoch);
             }
+            Some(Said::Gap(gap)) => cluster.handle_unreached(&gap),
             Some(Said::Rehome(rehome)) => cluster.handle_rehome(&self.gate, &rehome),
             _ => {}
         }
@@ -386,7 +387,9 @@ impl Handler {
 impl LinkHandler for Handler {
     fn handle_frame(&mut self, frame: Frame) {
         match frame.said {
-            Some(Said::Claim(_) | Said::Installed(_) | Said::Rehome(_)) => self.handle_move(frame),
+            Some(Said::Claim(_) | Said::Installed(_) | Said::Rehome(_) | Said::Gap(_)) => {
+                self.handle_move(frame);
+            }
             Some(Said::Call(call)) => self.handle_call(call),
             Some(Said::Ended(ended)) => {
                 let session = SessionId::of(ended.session);

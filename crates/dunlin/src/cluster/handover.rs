@@ -16,6 +16,7 @@ mod passing;
 mod pushes;
 #[cfg(test)]
 mod tests;
+mod unreached;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -67,6 +68,8 @@ struct Entry {
     known_to: Vec<NodeId>,
     /// The gates that had it before.
     before: Vec<NodeId>,
+    /// Nodes that the session's next gate does not reach, see `handover/unreached.rs`.
+    unreached: Vec<NodeId>,
     /// The session's rooms when it was claimed, in case that the previous gate is lost.
     claimed_rooms: Vec<RoomState>,
     leaving: Leaving,
@@ -80,6 +83,7 @@ impl Entry {
             agent: Some(agent),
             known_to: Vec::new(),
             before: Vec::new(),
+            unreached: Vec::new(),
             claimed_rooms: Vec::new(),
             leaving: Leaving::default(),
         }

@@ -175,6 +175,7 @@ impl ClusterHost {
         for node in unreached.into_iter().flatten().filter(|node| only.is_none() && may_push(*node)) {
             // A node whose link may still return is handled when that is decided.
             if links.peer(node).is_none_or(|peer| peer.is_lost()) {
+                self.report_unreached(id, node);
                 self.report_state_lost(std::slice::from_ref(&session), node, nodes.get(node));
             }
         }

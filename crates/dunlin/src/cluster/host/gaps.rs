@@ -129,7 +129,12 @@ impl ClusterHost {
                 sessions.iter().for_each(|session| lose_rooms(session, |stay| stay.host() == Some(node)));
                 self.run_lost_hooks(&sessions, node, Some(&record));
             }
-            _ => self.report_state_lost(&sessions, node, Some(&record)),
+            _ => {
+                for session in &sessions {
+                    self.report_unreached(session.id(), node);
+                }
+                self.report_state_lost(&sessions, node, Some(&record));
+            }
         }
         if loss != Loss::Frames {
             self.copied.forget_node(node);

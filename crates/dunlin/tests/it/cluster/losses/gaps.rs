@@ -365,3 +365,16 @@ async fn a_node_that_misses_pushes_for_all_nodes_gets_one_notice_before_the_next
     wait(10_000).await;
     assert_eq!(journal.entries(), ["1", "0", "4", "0"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_session_gets_no_more_broadcasts_of_a_host_that_its_new_gate_does_not_reach() {
+    let pond = Pond::start(false).await;
+    let mut member = pond.member().await;
+    pond.cluster.cut(pond.host, pond.gates[1]);
+    wait(4_000).await;
+    member.move_to(Some(pond.cluster.node(pond.gates[1])));
+    wait(1_000).await;
+    assert_eq!(member.seen().last().unwrap(), "state");
+    wait(1_000).await;
+    assert_eq!((member.seen(), pond.left()), (vec![], 1));
+}
