@@ -23,9 +23,6 @@ use crate::world::World;
 /// Time limit for each recovery. The longest pause of `stay` is 30 s.
 const PATIENCE: Duration = Duration::from_secs(45);
 
-/// Time limit for the end of all sessions. An owner removes a login whose end it has missed after two of its periodic checks.
-const CLEANUP_TIME: Duration = Duration::from_secs(150);
-
 /// The result of a run.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -76,8 +73,7 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     begin(Phase::Silence, world);
     world.run_until(PATIENCE, |_| check(Checker::all_agree))?;
     begin(Phase::Away, world);
-    world
-        .run_until(CLEANUP_TIME, |world| world.serving().try_for_each(|(name, node)| is_empty(name, node)))?;
+    world.run_until(PATIENCE, |world| world.serving().try_for_each(|(name, node)| is_empty(name, node)))?;
     await_end_of_rooms(world, plan)?;
     begin(Phase::Return, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_entered))
