@@ -261,13 +261,9 @@ impl Checker {
         }
         let is_after_faults = now > self.recovery_at;
         let view = self.view(user, room)?;
+        view.has_recovered |= snapshot.cause == Cause::Timer && is_after_faults;
         if snapshot.cause != Cause::Entered {
             let Some(latest) = &view.latest else { return Ok(()) };
-            if snapshot.cause == Cause::Timer && snapshot.life != latest.life {
-                // After a notice the client has started a new feed, and the node of the previous one still reaches it.
-                return Ok(());
-            }
-            view.has_recovered |= snapshot.cause == Cause::Timer && is_after_faults;
             ensure!(
                 latest.life == snapshot.life && latest.count + 1 == snapshot.count,
                 "was not notified of a gap in {room:?}: {} {} is followed by {} {}",
