@@ -30,7 +30,7 @@ struct Peers {
     /// Nodes that have left the registry, and whose links have not ended yet.
     leaving: BTreeMap<NodeId, Arc<Peer>>,
     by_service: HashMap<String, Arc<[Arc<Peer>]>>,
-    /// Services of nodes that were stopped in order, with the time of the stop.
+    /// Services of nodes that were stopped in order or have lost only their record, with the time at which they left.
     stopped: HashMap<String, Instant>,
 }
 
@@ -67,14 +67,11 @@ impl SharedPeers {
         self.read().by_service.get(service).cloned().unwrap_or_default()
     }
 
-    /// Whether no peer has a service, and the last one that had it was stopped in order a short time ago, or still has a link without a record.
+    /// Whether no peer has a service, and the last one that had it was stopped in order a short time ago, or has lost its record while it was running.
     pub(crate) fn is_restarting(&self, service: &str) -> bool {
         let peers = self.read();
         let is_recent = |at: &Instant| at.elapsed() < RESTART_TIME_MAX;
-        let is_unregistered = |peer: &Arc<Peer>| peer.is_up() && peer.record().has(service);
-        !peers.by_service.contains_key(service)
-            && (peers.stopped.get(service).is_some_and(is_recent)
-                || peers.leaving.values().any(is_unregistered))
+        !peers.by_service.contains_key(service) && peers.stopped.get(service).is_some_and(is_recent)
     }
 }
 
@@ -90,7 +87,7 @@ impl Peers {
             }
             peer.set_gone(true);
             let record = peer.record();
-            if record.state() == NodeState::Draining {
+            if record.state() == NodeState::Draining || (peer.is_up() && !is_bridged(&record)) {
                 stopped.extend(record.services.iter().map(|service| (service.clone(), Instant::now())));
             }
             // The bridge keeps the connections of its peers itself.
