@@ -18,7 +18,7 @@ mod pushes;
 mod tests;
 mod unreached;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -57,6 +57,8 @@ pub(super) struct Handovers {
     creating: Mutex<()>,
     transits: Transits,
     splits: Splits,
+    /// The last nodes that have stopped in order. A session that moves at that moment still names them.
+    stopped: Mutex<VecDeque<NodeId>>,
 }
 
 struct Entry {
@@ -126,6 +128,7 @@ impl Default for Handovers {
             creating: Mutex::default(),
             transits: Transits::default(),
             splits: Splits::default(),
+            stopped: Mutex::default(),
         }
     }
 }
@@ -137,6 +140,10 @@ impl Handovers {
 
     pub(super) fn creating(&self) -> MutexGuard<'_, ()> {
         self.creating.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn stopped(&self) -> MutexGuard<'_, VecDeque<NodeId>> {
+        self.stopped.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn now(&self) -> Time {

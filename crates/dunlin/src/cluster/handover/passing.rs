@@ -28,6 +28,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// pushes could arrive behind the notice of the gap.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// Nodes of which a gate remembers that they have stopped in order: more than stop while one session moves.
+const STOPPED_MAX: usize = 64;
+
 /// A gate that had the session.
 impl ClusterHost {
     /// A session that has moved to another gate.
@@ -128,18 +131,15 @@ impl ClusterHost {
     }
 
     /// The link to a node is lost: sessions stop waiting for confirmations from it, and for those that had to come through it.
-    pub(in crate::cluster) fn interrupt_passing(&self, lost: NodeId, loss: Loss) {
+    pub(in crate::cluster) fn interrupt_passing(&self, lost: NodeId) {
         let mut waits = Vec::new();
         for (id, entry) in self.handovers.sessions().iter() {
-            // The confirmation of a node that has stopped in order is still on its way.
-            let is_missing = |node: &&NodeId| {
-                entry.before.last() == Some(&lost) || (**node == lost && loss != Loss::Stopped)
-            };
+            let is_missing = |node: &&NodeId| entry.before.last() == Some(&lost) || **node == lost;
             waits.extend(entry.residence.awaited_nodes().iter().filter(is_missing).map(|node| (*id, *node)));
         }
         for (id, node) in waits {
             if node == lost {
-                // The session had a copy there, so it was notified.
+                // The node has no later pushes. Unless it has stopped in order, the session was notified.
                 self.end_passing(id, node);
             } else {
                 self.give_up_passing(id, node);
@@ -149,6 +149,11 @@ impl ClusterHost {
 
     /// The sessions that have moved here, and of which a lost node has a copy without knowing that.
     pub(in crate::cluster) fn unannounced_moves(&self, node: NodeId, loss: Loss) -> Vec<Session> {
+        if loss == Loss::Stopped {
+            let mut stopped = self.handovers.stopped();
+            stopped.truncate(STOPPED_MAX - 1);
+            stopped.push_front(node);
+        }
         let mut sessions = Vec::new();
         for entry in self.handovers.sessions().values_mut().filter(|entry| entry.known_to.contains(&node)) {
             if loss == Loss::Stopped {
@@ -202,7 +207,7 @@ impl ClusterHost {
             }
         }
         entry.known_to.retain(|node| {
-            if *node == self.id() {
+            if *node == self.id() || self.handovers.stopped().contains(node) {
                 return false;
             }
             let Some(peer) = links.peer(*node).filter(|_| only.is_none_or(|only| only == *node)) else {

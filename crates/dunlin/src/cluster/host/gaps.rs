@@ -139,7 +139,7 @@ impl ClusterHost {
         if loss != Loss::Frames {
             self.copied.forget_node(node);
         }
-        self.interrupt_passing(node, loss);
+        self.interrupt_passing(node);
         if loss != Loss::Stopped {
             notified += self.report_to_users(&record, &sessions);
             if notified > 0 {

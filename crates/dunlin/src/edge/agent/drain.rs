@@ -90,6 +90,11 @@ impl Agent {
         if self.is_leaving() {
             return;
         }
+        // The agent ends with the last call that began here. The session's next gate waits for that, and for the answers.
+        #[cfg(feature = "cluster")]
+        if self.has_left() {
+            return;
+        }
         if self.can_move(ctx) {
             return self.send_to_other_gate(away_ms, ctx);
         }

@@ -378,3 +378,24 @@ async fn a_session_gets_no_more_broadcasts_of_a_host_that_its_new_gate_does_not_
     wait(1_000).await;
     assert_eq!((member.seen(), pond.left()), (vec![], 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_gate_that_stops_finishes_the_call_of_a_session_that_has_left_it_before() {
+    let mut pond = Pond::start(false).await;
+    let slow = App::new().route("Slow.work", || async {
+        wait(3_000).await;
+        Ok(7)
+    });
+    pond.cluster.start("d", slow).await.unwrap();
+    let mut member = pond.member().await;
+    let stopping = async {
+        wait(100).await;
+        member.move_to(Some(pond.cluster.node("c")));
+        wait(500).await;
+        pond.cluster.stop("b").await;
+    };
+    let (answer, ()) = tokio::join!(member.request::<u32>("Slow.work", ()), stopping);
+    assert_eq!(answer, Some(7));
+    wait(5_000).await;
+    member.has_missed_nothing().await;
+}
