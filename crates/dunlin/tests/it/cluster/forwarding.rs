@@ -193,7 +193,7 @@ async fn a_group_of_a_backend_has_sessions_of_any_gate_and_counts_what_was_queue
     cluster.kill("gate-2");
     let shout = async || clients[0].request::<(usize, usize)>("Room.shout", "again").await.unwrap();
     assert_eq!(shout().await, (20, 0), "pushes wait for a gate that may come back");
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(shout().await, (10, 0));
 }
 
