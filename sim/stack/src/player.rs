@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dunlin_client::{Client, Push, Pushes, Reconnect, RequestError, State, Stay};
@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::application::{Add, GRACE, Join, RoomId, Snapshot};
-use crate::balancer::{Balancer, Loss, Uplink};
+use crate::balancer::{Balancer, Loss, Uplink, lock};
 use crate::observation::{Observation, Seen};
 use crate::plan::{Habits, Plan, Scenario, ms};
 use crate::{tokens, trace};
@@ -60,6 +60,8 @@ struct Device {
     session: u64,
     /// Without the rooms that were closed.
     stays: BTreeMap<RoomId, Stay>,
+    /// Rooms whose service no node had when the user tried to enter them. The user tries again later.
+    unserved: Arc<Mutex<Vec<RoomId>>>,
     calls: JoinSet<()>,
 }
 
@@ -119,7 +121,14 @@ impl Player {
         let pushes = builder.subscribe_all();
         let client =
             builder.connect().await.inspect_err(|error| trace::note(format!("user {user}: {error}"))).ok()?;
-        let mut device = Device { client, uplink, session: 1, stays: BTreeMap::new(), calls: JoinSet::new() };
+        let mut device = Device {
+            client,
+            uplink,
+            session: 1,
+            stays: BTreeMap::new(),
+            unserved: Arc::default(),
+            calls: JoinSet::new(),
+        };
         self.enter(&mut device);
         Some((device, pushes))
     }
@@ -165,16 +174,22 @@ impl Player {
 
     /// Enters the rooms of the user in which the device does not stay.
     fn enter(&self, device: &mut Device) {
+        let may_lack_backends = self.plan.scenario != Scenario::Deployment;
+        for room in lock(&device.unserved).drain(..) {
+            device.stays.remove(&room);
+        }
         for &room in &self.habits().rooms {
             device.stays.entry(room).or_insert_with(|| {
                 let (user, join) =
                     (self.user, Join { key: room.key.to_string(), seats: self.plan.seats(room) });
+                let unserved = device.unserved.clone();
                 let entered = move |answer: Result<IgnoredAny, RequestError>| {
-                    // `stay` repeats the call after other errors.
-                    if let Err(RequestError::Server(error)) = answer
-                        && !matches!(error.code, 503 | 504)
-                    {
-                        report(user, Seen::NotEntered { room, error: format!("{error:?}") });
+                    let Err(RequestError::Server(error)) = answer else { return };
+                    match error.code {
+                        // `stay` repeats the call.
+                        503 | 504 => {}
+                        404 if may_lack_backends => lock(&unserved).push(room),
+                        _ => report(user, Seen::NotEntered { room, error: format!("{error:?}") }),
                     }
                 };
                 device.client.stay(&format!("{}.join", room.kind.service), &join, entered)
@@ -223,7 +238,7 @@ impl Player {
 
     fn call(&mut self, device: &mut Device) {
         let has_faults = self.phase() == Phase::Faults;
-        if self.rng.u8(..40) == 0 {
+        if !has_faults || self.rng.u8(..40) == 0 {
             self.enter(device);
         }
         let rooms: Vec<RoomId> = device.stays.keys().copied().filter(|room| room.kind.is_room).collect();
