@@ -124,9 +124,11 @@ impl Plan {
         }
     }
 
-    /// Number of users of a room, which is its limit of members: a room is full, as a match usually is.
+    /// The limit of members of a room. It is the number of its users: a room is full, as a match usually is. Without `App::logins` there are twice as many
+    /// places, because the session of a user's previous device looks like a second tab, and keeps its place until it ends.
     pub(crate) fn seats(&self, room: RoomId) -> usize {
-        self.users.iter().filter(|habits| habits.rooms.contains(&room)).count()
+        let users = self.users.iter().filter(|habits| habits.rooms.contains(&room)).count();
+        if self.logins == LoginRule::Any { 2 * users } else { users }
     }
 }
 
