@@ -78,6 +78,8 @@ pub struct Frame {
 }
 
 /// The message in a [`Frame`].
+///
+/// It grows with the protocol, and so do its messages: match it with a wildcard, and create messages with `..Default::default()`.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Said {
     /// Name and ID of the sender.
