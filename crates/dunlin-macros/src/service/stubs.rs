@@ -77,13 +77,13 @@ fn stub(method: &Method, role: &CallRole, name: &LitStr, options: &ServiceOption
     };
     // With `for`, a bound is checked only where the function is called. So handlers for clients need no traits for the other direction.
     let payload_bound =
-        payload.map(|payload| quote!(for<'__a> #payload: #krate::service::codegen::Serialize,));
+        payload.map(|payload| quote!(for<'__a> #payload: #krate::service::codegen::CallPayload,));
     Some(quote! {
         #(#cfgs)*
         #[doc = #docs]
         pub(crate) async fn #ident(callee: &#krate::#callee #parameter) -> #krate::Result<#answer>
         where
-            for<'__a> #answer: #krate::service::codegen::DeserializeOwned,
+            for<'__a> #answer: #krate::service::codegen::CallAnswer,
             #payload_bound
         {
             callee.call(#route, #body).await

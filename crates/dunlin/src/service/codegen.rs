@@ -4,14 +4,24 @@
 use std::hash::{BuildHasher, Hash};
 use std::sync::LazyLock;
 
-pub use serde::Serialize;
-pub use serde::de::DeserializeOwned;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 pub use super::closure::one_reads_the_body;
 pub use super::mount::{ask, service_of};
 pub use super::output::finish_notify;
 pub use super::room::{RoomTarget, in_room, room_key};
 pub use super::start::{RouteFn, route_fn};
+
+/// The payload of a typed call. With a re-export of serde's trait instead, the compiler would name this module in each message about that trait.
+pub trait CallPayload: Serialize {}
+
+impl<T: Serialize + ?Sized> CallPayload for T {}
+
+/// The answer of a typed call.
+pub trait CallAnswer: DeserializeOwned {}
+
+impl<T: DeserializeOwned> CallAnswer for T {}
 
 /// The coalescing key of an event. The route is part of it, because all events for a client are in one queue.
 pub fn coalesce_key(route: &'static str, key: impl Hash) -> u64 {
