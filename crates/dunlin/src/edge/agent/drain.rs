@@ -88,7 +88,8 @@ impl Agent {
     pub(crate) fn begin_drain(&mut self, limits: DrainLimits, ctx: &mut AgentContext<'_>) {
         let DrainLimits { patience_ms, away_ms } = limits;
         if self.is_leaving() {
-            return;
+            // A call that starts late in the stop would be cut off half-way.
+            return self.start_calls_within(patience_ms / 2, ctx);
         }
         // The agent ends with the last call that began here. The session's next gate waits for that, and for the answers.
         #[cfg(feature = "cluster")]

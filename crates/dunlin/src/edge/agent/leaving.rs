@@ -55,6 +55,12 @@ impl Agent {
         }
     }
 
+    /// Shortens the time in which waiting calls still start.
+    pub(super) fn start_calls_within(&mut self, time_ms: u64, ctx: &mut AgentContext<'_>) {
+        self.deadline = self.deadline.min(ctx.now.plus(time_ms));
+        ctx.wake_by(self.deadline);
+    }
+
     /// Drops the output of the session, and ends it if nothing is left to wait for.
     pub(super) fn continue_leaving(&mut self, ctx: &mut AgentContext<'_>) {
         let Some(session) = self.session.clone() else { return };
@@ -62,8 +68,7 @@ impl Agent {
         session.take_output(|_| true);
         let closing = session.closing();
         if closing == Some(CloseReason::Replaced) && !std::mem::replace(&mut self.is_replaced, true) {
-            self.deadline = self.deadline.min(ctx.now.plus(REPLACED_MS));
-            ctx.wake_by(self.deadline);
+            self.start_calls_within(REPLACED_MS, ctx);
         }
         if ctx.now >= self.deadline {
             let unanswered = self.unanswered;

@@ -113,6 +113,16 @@ async fn the_next_login_of_the_user_waits_for_the_notifications_of_a_client_that
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_starts_no_call_of_a_client_that_has_left_so_late_that_it_is_cut_off() {
+    let journal = Journal::default();
+    let app = notes(&journal).configure(|gate| gate.drain_window = Duration::ZERO);
+    write_and_leave(app.connect().await.unwrap(), "Note.write", &[100, 6_000, 7_000]).await;
+    sleep(Duration::from_millis(10)).await;
+    assert!(app.local().await.unwrap().stop().await.is_clean);
+    assert_eq!(journal.entries(), ["100", "6000", "closed"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_single_running_request_does_not_delay_the_end_of_its_session() {
     let journal = Journal::default();
     let app = notes(&journal);
