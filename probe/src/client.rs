@@ -199,6 +199,8 @@ impl Client {
                 *self.all.report.counts().refused.entry(code).or_default() += 1;
                 conversation.checker.handle_error(*number)
             }
+            // The notice excuses nothing: the checker has its own rules for the pushes that a fault may lose.
+            Received::Push { route, .. } if route == dunlin::SessionGap::ROUTE => Ok(()),
             Received::Push { route, body } => {
                 self.all.report.counts().pushes += 1;
                 if route != Tick::ROUTE {
