@@ -12,7 +12,7 @@ const LEAD_MS_MAX: u64 = 200 * 365 * 24 * 60 * 60 * 1_000;
 /// Views above this number leave too few numbers for later ones.
 const VIEW_MAX: u64 = u64::MAX - (1 << 48);
 
-/// See the module. Times are Unix times in milliseconds.
+/// A request for a view above the token of a database. Times are Unix times in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Raise {
     /// Greatest view that is too small.

@@ -1,6 +1,6 @@
 //! Makes later fencing tokens greater than one in a database, which another cluster, a run without one, or a wrong clock has left there.
 //!
-//! `dunlin_directory::Raise` decides on the number of the view; `cluster/owners.rs` writes it to the registry.
+//! `dunlin_directory::Raise` computes the number of the view; `cluster/owners.rs` writes it to the registry.
 
 use std::sync::atomic::Ordering;
 

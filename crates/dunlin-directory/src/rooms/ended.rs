@@ -12,7 +12,7 @@ use crate::token::RoomToken;
 /// Rooms of one service that are remembered: up to 3 MB.
 const ENDED_MAX: usize = 8_192;
 
-/// See the module.
+/// The tokens of rooms that have ended, by their keys.
 #[derive(Debug, Default)]
 pub(super) struct Ended {
     tokens: BTreeMap<RoomKey, RoomToken>,

@@ -33,7 +33,7 @@ const MARK: &str = r#"["$dunlin/2""#;
 /// Start of the names of the types that `serde_json` writes as they are, such as `RawValue`.
 const RAW_TYPES: &str = "$serde_json::";
 
-/// See the module.
+/// The format in which a value is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
     /// Format 1.

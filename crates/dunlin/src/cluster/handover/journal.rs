@@ -19,7 +19,7 @@ const LEN_MAX: u64 = 8 << 20;
 /// What a push counts beside its payload, so that at most 8,192 are kept.
 const OVERHEAD: u64 = 1 << 10;
 
-/// See the module.
+/// The latest pushes for all nodes that this gate has received.
 #[derive(Default)]
 pub(super) struct Journal {
     entries: VecDeque<Entry>,

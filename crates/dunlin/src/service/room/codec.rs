@@ -105,7 +105,7 @@ pub(super) enum CodecError {
 
 type Outcome<T> = std::result::Result<T, CodecError>;
 
-/// See the module.
+/// The writer and reader of the rooms of one service.
 pub(super) struct Codec<S> {
     write: fn(&PackedRoom<&mut S>, Format, usize) -> Outcome<String>,
     read: fn(Document<'_>, &mut Unread) -> Outcome<S>,

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 type Row = (SaveId, Option<Bytes>);
 
-/// See the module. Clones share the rooms, which are of one service.
+/// A store in memory. Clones share the rooms, which are of one service.
 #[derive(Clone, Default)]
 pub(crate) struct Ledger {
     rows: Arc<Mutex<BTreeMap<String, Row>>>,
