@@ -148,6 +148,10 @@ export interface StayOptions<Answer = any> {
   again?: (answer: Answer) => [route: string, body?: unknown];
   /** Called when the server ends the repetition: the room was `closed`, or the session was `removed`, or `replaced` by a later one of its user. */
   ended?: (reason: "closed" | "removed" | "replaced" | (string & {})) => void;
+  /** Called when the call is due, and so before each attempt. Until the next answer the session may not be a member. */
+  entering?: () => void;
+  /** Gets the errors of this call that the event `error` reports. `isRetried` is `true` for a temporary one. */
+  failed?: (error: DunlinError, isRetried: boolean) => void;
 }
 
 export interface Resume {
@@ -265,6 +269,9 @@ export class Client<A extends Api = Api> {
     fn: (body: A["pushes"][R]) => void,
     options?: ListenOptions,
   ): () => void;
+
+  /** Calls `fn`, and reports an error that it throws like that of a listener. For modules that build on the client, such as sync.js. */
+  callListener(fn: () => void): void;
 
   /** Closes the client permanently. Pending requests are rejected with the code "closed". */
   close(): void;

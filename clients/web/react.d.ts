@@ -1,0 +1,24 @@
+// react.d.ts: types of react.js, hooks of React for the synchronized state of a room.
+import type { Api, Client } from "./dunlin.js";
+import type { SyncOptions, SyncStatus, Synced } from "./sync.js";
+
+/**
+ * Calls `sync` when the component is mounted, and closes the handle when it is unmounted. In strict mode it enters once.
+ * Another client, route, `room` or content of the body replaces the handle. Returns `null` until the handle is open, and without a client.
+ */
+export function useSync<T = any, A extends Api = any, R extends Extract<keyof A["requests"], string> = Extract<keyof A["requests"], string>>(
+  client: Client<A> | null | undefined,
+  route: R,
+  body?: A["requests"][R]["in"] | Uint8Array | ArrayBuffer,
+  options?: SyncOptions<A["requests"][R]["out"]>,
+): Synced<T> | null;
+
+/**
+ * The value of a handle or a selection of it; `undefined` while there is none. The component renders when the result changes.
+ * A new list or plain object with the same entries, such as that of `Object.keys`, is no change.
+ */
+export function useSynced<T>(handle: Synced<T> | null | undefined): T | undefined;
+export function useSynced<T, S>(handle: Synced<T> | null | undefined, select: (value: T) => S): S | undefined;
+
+/** The status of a handle; `joining` without one. */
+export function useSyncStatus(handle: Synced | null | undefined): SyncStatus;

@@ -1,0 +1,121 @@
+// sync.d.ts: types of sync.js, the synchronized state of a room.
+import type { Api, Client, DunlinError } from "./dunlin.js";
+
+/** Why a handle has ended. */
+export type EndReason =
+  /** The room was closed. */
+  | "closed"
+  /** The client is closed permanently; `error` is its reason. */
+  | "disconnected"
+  /** `close()` was called. */
+  | "left"
+  /** The entering call or `$sync` failed with an `error` that is not temporary. */
+  | "refused"
+  /** The room removed this session. */
+  | "removed"
+  /** A later session of the user took the seat. */
+  | "replaced"
+  /** Another handle entered another room of the service. */
+  | "switched"
+  | (string & {});
+
+export interface SyncStatus {
+  /** `joining`: there is no value yet. `live`: the value follows the room. `returning`: the value is old. `ended`: permanently. */
+  readonly state: "joining" | "live" | "returning" | "ended";
+  /** `null` unless the state is `ended`. */
+  readonly reason: EndReason | null;
+  /** The error that ended the handle, or one that keeps it from becoming live while it tries again. */
+  readonly error: DunlinError | null;
+}
+
+export interface SyncOptions<Answer = any> {
+  /** Key of the room. Only for a service with `many`. */
+  room?: string;
+  /** Gets each answer of the entering call, before the snapshot that follows it. */
+  entered?: (answer: Answer) => void;
+  /** For a call that must not be repeated, such as one that creates a room: gets each answer, and returns the route and the body for the repetitions. */
+  again?: (answer: Answer) => [route: string, body?: unknown];
+  /**
+   * Leaves the room, with a route of the application. `close()` calls it unless the client has another handle for the service, or with `many` for the
+   * room. If it returns a request that fails, the error is ignored.
+   */
+  leave?: () => unknown;
+}
+
+/** Callbacks for the entries of an object or list. For one push, `removed` runs before the others. */
+export interface EachCallbacks<Item, Key> {
+  added?: (item: Item, key: Key) => void;
+  changed?: (item: Item, key: Key, before: Item) => void;
+  removed?: (item: Item, key: Key) => void;
+}
+
+/**
+ * The state of a room as this member sees it: an object with a field for each part.
+ * The methods that take callbacks return a function that removes them. An error of a callback is reported like that of a listener of the client.
+ */
+export interface Synced<T = any> {
+  /** `undefined` before the first snapshot. A new value shares unchanged objects with the previous one, so it must not be changed. */
+  readonly value: T | undefined;
+  /** The room's clock at the last push, in milliseconds. It can go back when the room is lost and opened again. */
+  readonly time: number | undefined;
+  /** A new object after each change. */
+  readonly status: SyncStatus;
+  /** Whether the state of `status` is `live`. */
+  readonly isLive: boolean;
+
+  /** Calls `fn` at once, and with each new value. This makes the handle a store of Svelte. */
+  subscribe(fn: (value: T | undefined) => void): () => void;
+
+  /** Calls `fn` at once, and with each new status. */
+  watchStatus(fn: (status: SyncStatus) => void): () => void;
+
+  /** Calls `fn` as soon as there is a value, and whenever the selection differs by `Object.is`. */
+  watch<S>(select: (value: T) => S, fn: (now: S, before: S | undefined) => void): () => void;
+
+  /** Follows the entries of an object by key. `added` also gets the existing ones. `null` and `undefined` have no entries. */
+  each<Item = any>(
+    select: (value: T) => (Readonly<Record<string, Item>> & { readonly [Symbol.iterator]?: never }) | null | undefined,
+    callbacks: EachCallbacks<Item, string>,
+  ): () => void;
+  /** Follows the items of a list by index. */
+  each<Item>(select: (value: T) => readonly Item[] | null | undefined, callbacks: EachCallbacks<Item, number>): () => void;
+
+  /** Ends the handle, which keeps its value. Without the option `leave`, the session remains in the room. */
+  close(): void;
+}
+
+/** Enters a room as `client.stay` does, and follows its state. */
+export function sync<T = any, A extends Api = any, R extends Extract<keyof A["requests"], string> = Extract<keyof A["requests"], string>>(
+  client: Client<A>,
+  route: R,
+  body?: A["requests"][R]["in"] | Uint8Array | ArrayBuffer,
+  options?: SyncOptions<A["requests"][R]["out"]>,
+): Synced<T>;
+
+// The decoder, for tests and tools.
+
+export interface Head {
+  stream: number;
+  time: number;
+  /** Time since the previous push; 0 in a snapshot. */
+  distance: number;
+  /** `null` in a patch. */
+  service: string | null;
+  /** `null` in a patch. */
+  key: string | null;
+}
+
+/** Reads the head of the body of a push `$patch`. Throws a `DunlinError` with the code "protocol". */
+export function readHead(bytes: Uint8Array): Head;
+
+/** The value of one room as its pushes describe it. Its fields are `undefined` before the first snapshot. */
+export class Replica<T = any> {
+  readonly value: T | undefined;
+  readonly time: number | undefined;
+  readonly stream: number | undefined;
+  /**
+   * Applies the body of a push `$patch`. Returns `false` for a patch that does not follow the previous push.
+   * Throws a `DunlinError` with the code "protocol" if the push is malformed or exceeds a limit, and is unchanged then.
+   */
+  apply(bytes: Uint8Array): boolean;
+}
