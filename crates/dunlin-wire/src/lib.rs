@@ -13,6 +13,7 @@
 //! - [`handshake`], [`kick`]: the JSON bodies of the other packets.
 //! - [`server`], [`client`]: both ends of a connection as state machines.
 //! - [`resume`]: counts and buffers for a session that continues over a new connection.
+//! - [`sync`]: snapshots and patches of the synchronized state of rooms.
 //! - [`login`]: manual logins, and logins that expire.
 //! - [`text`], [`compress`], [`dictionary`]: encodings of text, payloads and routes, also for old clients.
 //! - [`proxy`]: the PROXY protocol, in which a load balancer sends the address of a client.
@@ -39,6 +40,7 @@ pub mod packet;
 pub mod proxy;
 pub mod resume;
 pub mod server;
+pub mod sync;
 pub mod text;
 pub mod time;
 pub mod ws;

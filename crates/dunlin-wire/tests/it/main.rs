@@ -8,3 +8,4 @@ mod golden;
     reason = "of arbitrary input it only matters that the call returns"
 )]
 mod properties;
+mod sync;

@@ -1,0 +1,38 @@
+//! Synchronized state of rooms: snapshots and patches of any serde value, for both ends.
+//!
+//! Nothing tracks changes. A room serializes a value, compares the bytes with those that a member got last, and sends the difference. Rules and
+//! byte layout: `docs/protocol/state.md` in the repository.
+//!
+//! - Room: [`Encoded`] is a serialized value. A push is a [`Head`], followed by [`encode_part`] for each part that has changed.
+//! - Client: a [`Replica`] takes pushes, holds the [`State`], and returns the [`Call`]s that are due.
+//!
+//! Invariants: values have the shape that `serde_json` gives them, except that NaN and infinity stay floats; a push is applied whole or not at
+//! all; a push takes time and memory in proportion to its length, plus one copy of the lists, objects and texts that it edits.
+
+mod apply;
+mod deserialize;
+mod difference;
+mod encoded;
+mod format;
+mod head;
+mod layout;
+mod limits;
+mod lists;
+mod output;
+mod reader;
+mod replica;
+mod routes;
+mod serialize;
+mod state;
+mod writer;
+
+pub use difference::encode_part;
+pub use encoded::{Encoded, SerializeError};
+pub use head::{Head, PushKind};
+pub use limits::{
+    ACK_INTERVAL_MS, ACK_LEN, DEPTH_MAX, ENCODED_LEN_MAX, PUSH_LEN_MAX, REPEATED_NAME_LEN_MAX, STATE_SIZE_MAX,
+};
+pub use reader::PushError;
+pub use replica::{Outcome, Replica};
+pub use routes::{ACK_METHOD, AckBody, Call, PATCH_ROUTE, SYNC_METHOD, SyncBody};
+pub use state::State;

@@ -1,0 +1,67 @@
+//! A serialized value: the immutable bytes that a room keeps and compares. `layout` describes them.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::limits::{DEPTH_MAX, ENCODED_LEN_MAX};
+use super::writer::Writer;
+
+/// Why a value cannot be synchronized.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SerializeError {
+    /// The value nests deeper than [`DEPTH_MAX`].
+    #[error("value nests deeper than {DEPTH_MAX} levels")]
+    TooDeep,
+    /// The value is longer than [`ENCODED_LEN_MAX`].
+    #[error("value is longer than {ENCODED_LEN_MAX} bytes")]
+    TooLong,
+    /// A map has a key that JSON cannot represent, such as a tuple.
+    #[error("key of a map is not a text, a finite number, a boolean or a variant without fields")]
+    InvalidKey,
+    /// The value's implementation of `Serialize` failed with this message.
+    #[error("{0}")]
+    Custom(String),
+}
+
+/// A serialized value of one part. Clones share the bytes. Values are equal if their bytes are, whatever the order of their maps was.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Encoded(Arc<Vec<u8>>);
+
+impl Encoded {
+    /// Serializes `value`. `previous` is an earlier value of the same part: it sizes the buffer, and is returned if nothing has changed.
+    ///
+    /// # Errors
+    /// The value is past a limit, has no form in JSON, or its `Serialize` failed. Serializing stops at that point.
+    pub fn new<T: Serialize + ?Sized>(value: &T, previous: Option<&Self>) -> Result<Self, SerializeError> {
+        let mut writer = Writer::new(previous.map_or(0, Self::byte_len));
+        value.serialize(&mut writer).map_err(|failure| *failure.0)?;
+        let bytes = writer.finish().map_err(|failure| *failure.0)?;
+        Ok(previous.filter(|previous| *previous.0 == bytes).cloned().unwrap_or_else(|| Self(Arc::new(bytes))))
+    }
+
+    /// A number that clones share, and that no other value has while one of them exists.
+    #[must_use]
+    pub fn id(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
+    /// Length in memory. The snapshot of the value is not longer.
+    #[must_use]
+    pub fn byte_len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// Omits the content, which may be hidden information of a member.
+impl fmt::Debug for Encoded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Encoded").field("byte_len", &self.byte_len()).finish()
+    }
+}

@@ -1,0 +1,91 @@
+//! The numbers of the wire format, and its integers.
+
+use crate::append::append_front;
+use crate::message::append_id;
+
+/// First byte of a value.
+pub(super) mod tag {
+    pub(crate) const NULL: u8 = 0;
+    pub(crate) const FALSE: u8 = 1;
+    pub(crate) const TRUE: u8 = 2;
+    pub(crate) const INT: u8 = 3;
+    pub(crate) const F32: u8 = 4;
+    pub(crate) const F64: u8 = 5;
+    pub(crate) const TEXT: u8 = 6;
+    pub(crate) const LIST: u8 = 7;
+    pub(crate) const OBJECT: u8 = 8;
+    /// An integer above `i64::MAX`.
+    pub(crate) const UINT: u8 = 9;
+}
+
+/// An op is `skip << SKIP_SHIFT | LAST | code`.
+pub(super) mod op {
+    pub(crate) const SET: u8 = 0;
+    pub(crate) const EDIT: u8 = 1;
+    pub(crate) const REMOVE: u8 = 2;
+    pub(crate) const INSERT: u8 = 3;
+    pub(crate) const SET_F32: u8 = 4;
+    pub(crate) const SET_F64: u8 = 5;
+    pub(crate) const ADD: u8 = 6;
+    pub(crate) const APPEND: u8 = 7;
+
+    pub(crate) const CODE_MASK: u8 = 7;
+    pub(crate) const LAST: u8 = 8;
+    pub(crate) const SKIP_SHIFT: u32 = 4;
+}
+
+/// A key is `number * KINDS + kind`.
+pub(super) mod key {
+    pub(crate) const NEW_NAME: u64 = 0;
+    pub(crate) const KNOWN_NAME: u64 = 1;
+    pub(crate) const INTEGER: u64 = 2;
+
+    pub(crate) const KINDS: u64 = 4;
+}
+
+/// Integer keys and integers that a patch adds to are below this magnitude, so that JavaScript computes with them exactly.
+pub(super) const SMALL_INT_END: u64 = 1 << 50;
+
+/// All uints other than values are below this, for the same reason.
+pub(super) const UINT_END: u64 = 1 << 53;
+
+/// `serde_json` passes a `RawValue` as a struct of this name, whose one field is JSON text.
+pub(super) const RAW_VALUE: &str = "$serde_json::private::RawValue";
+
+#[inline]
+pub(super) const fn is_small(int: i64) -> bool {
+    int.unsigned_abs() < SMALL_INT_END
+}
+
+/// Maps 0, -1, 1, -2 to 0, 1, 2, 3.
+#[inline]
+pub(super) const fn zigzag(int: i64) -> u64 {
+    ((int << 1) ^ (int >> 63)).cast_unsigned()
+}
+
+#[inline]
+pub(super) const fn unzigzag(uint: u64) -> i64 {
+    (uint >> 1).cast_signed() ^ -(uint & 1).cast_signed()
+}
+
+/// The bytes of a uint of at most 14 bits, and their number. Without a branch, because the data decides between one and two bytes.
+#[inline]
+pub(super) fn short_uint(uint: u64) -> Option<([u8; 2], usize)> {
+    let high = u8::try_from(uint >> 7).ok().filter(|high| *high < 0x80)?;
+    let [low, ..] = uint.to_le_bytes();
+    let is_long = high != 0;
+    Some(([low | u8::from(is_long) << 7, high], 1 + usize::from(is_long)))
+}
+
+#[inline]
+pub(super) fn append_uint(uint: u64, out: &mut Vec<u8>) {
+    match short_uint(uint) {
+        Some((bytes, len)) => append_front(&bytes, len, out),
+        None => append_id(uint, out),
+    }
+}
+
+pub(super) fn append_text(text: &[u8], out: &mut Vec<u8>) {
+    append_uint(text.len() as u64, out);
+    out.extend_from_slice(text);
+}

@@ -1,0 +1,83 @@
+//! Writes the ops, keys and values of one part in the wire format. `difference` decides which.
+
+use std::collections::HashMap;
+
+use super::format::{append_uint, key, op, tag};
+use super::layout::{self, HEADER_LEN, Key, RECORD, after};
+use super::limits::REPEATED_NAME_LEN_MAX;
+
+/// The ops for the children of one container, or the one op of a part.
+#[derive(Debug, Default)]
+pub(super) struct Ops {
+    /// Unchanged children since the last op.
+    pub(super) skip: u64,
+    /// Offset of the last op in the output.
+    last: Option<usize>,
+}
+
+/// The output for one part, with the names that it has spelled.
+#[derive(Debug)]
+pub(super) struct Output<'a> {
+    pub(super) bytes: &'a mut Vec<u8>,
+    numbers: HashMap<&'a [u8], u64>,
+    name_count: u64,
+}
+
+impl<'a> Output<'a> {
+    pub(super) fn new(bytes: &'a mut Vec<u8>) -> Self {
+        Self { bytes, numbers: HashMap::new(), name_count: 0 }
+    }
+
+    /// Writes an op. Its operand has to follow.
+    #[inline]
+    pub(super) fn op(&mut self, ops: &mut Ops, code: u8) {
+        ops.last = Some(self.bytes.len());
+        append_uint(std::mem::take(&mut ops.skip) << op::SKIP_SHIFT | u64::from(code), self.bytes);
+    }
+
+    /// Marks the last op as such.
+    #[inline]
+    pub(super) fn end(&mut self, ops: &Ops) {
+        if let Some(first_byte) = ops.last.and_then(|last| self.bytes.get_mut(last)) {
+            *first_byte |= op::LAST;
+        }
+    }
+
+    pub(super) fn value(&mut self, value: &'a [u8]) {
+        let content = after(value, HEADER_LEN);
+        match value {
+            [tag::LIST, ..] => {
+                self.bytes.push(tag::LIST);
+                append_uint(layout::values(content).count() as u64, self.bytes);
+                layout::values(content).for_each(|child| self.value(child));
+            }
+            [tag::OBJECT | RECORD, ..] => {
+                self.bytes.push(tag::OBJECT);
+                append_uint(layout::entries(content).count() as u64, self.bytes);
+                layout::entries(content).for_each(|entry| self.entry(entry));
+            }
+            _ => self.bytes.extend_from_slice(value),
+        }
+    }
+
+    pub(super) fn entry(&mut self, entry: &'a [u8]) {
+        match Key::of(entry) {
+            Key::Integer(integer) => append_uint(integer * key::KINDS + key::INTEGER, self.bytes),
+            Key::Name(name) => self.name(name),
+        }
+        self.value(layout::first(after(entry, layout::value_len(entry))));
+    }
+
+    fn name(&mut self, name: &'a [u8]) {
+        // The number of the empty name can be longer than the name.
+        if (1..=REPEATED_NAME_LEN_MAX).contains(&name.len()) {
+            let number = *self.numbers.entry(name).or_insert(self.name_count);
+            if number < self.name_count {
+                return append_uint(number * key::KINDS + key::KNOWN_NAME, self.bytes);
+            }
+        }
+        self.name_count += 1;
+        append_uint(name.len() as u64 * key::KINDS + key::NEW_NAME, self.bytes);
+        self.bytes.extend_from_slice(name);
+    }
+}

@@ -1,0 +1,194 @@
+//! Serde's data model has the shape that `serde_json` gives it, in both directions.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ffi::CString;
+use std::fmt::Debug;
+use std::net::Ipv4Addr;
+
+use dunlin_wire::sync::{Encoded, SerializeError};
+use serde::de::DeserializeOwned;
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::Pair;
+
+#[track_caller]
+fn round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
+    let mut pair = Pair::new();
+    pair.check(value);
+    assert_eq!(&pair.read::<T>(), value);
+}
+
+/// A map with these entries, in this order.
+struct Entries<K>(Vec<(K, u8)>);
+
+impl<K: Serialize> Serialize for Entries<K> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(key, value)| (key, value)))
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Team {
+    Red,
+    #[serde(rename = "2")]
+    Second,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Id(u16);
+
+#[test]
+fn structs_tuples_bytes_and_tagged_enums_are_as_in_json() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Marker;
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Point(i8, u32);
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "t", content = "c")]
+    enum Adjacent {
+        A,
+        B(Point),
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Untagged {
+        Number(f32),
+        Fields { id: Id },
+    }
+    round_trip(&((), Marker, Point(i8::MIN, u32::MAX), Id(7), Team::Second, '😀', [Some(true), None]));
+    round_trip(&(CString::new("bytes").unwrap(), Ipv4Addr::LOCALHOST));
+    round_trip(&[Adjacent::A, Adjacent::B(Point(1, 2))]);
+    round_trip(&[Untagged::Number(0.1), Untagged::Fields { id: Id(1) }]);
+}
+
+#[test]
+fn integers_are_exact_up_to_64_bits_and_floats_beyond() {
+    round_trip(&(i64::MIN, u64::MAX, i128::from(i64::MIN), i128::from(u64::MAX), u128::from(u64::MAX)));
+    Pair::new().check(&(i128::MIN, i128::MAX, u128::MAX, u128::from(u64::MAX) + 1));
+}
+
+#[test]
+fn nan_and_infinity_stay_floats_and_an_unchanged_nan_is_not_sent() {
+    let mut pair = Pair::new();
+    let floats = (f32::NAN, f64::INFINITY, f32::NEG_INFINITY);
+    pair.send(&floats);
+    let (nan, high, low) = pair.read::<(f32, f64, f64)>();
+    assert!(nan.is_nan() && high == f64::INFINITY && low == f64::NEG_INFINITY);
+    assert!(pair.send(&floats).is_empty());
+}
+
+#[test]
+fn maps_take_the_keys_that_json_takes() {
+    fn keys<K: Ord + Serialize + DeserializeOwned + Debug>(keys: impl IntoIterator<Item = K>) {
+        round_trip(&keys.into_iter().zip(0..).collect::<BTreeMap<K, u8>>());
+    }
+    keys([i64::MIN, -1, 0, 9, 10, (1 << 50) - 1, 1 << 50]);
+    keys([0, u64::MAX]);
+    keys([i128::MIN, 3, i128::MAX]);
+    keys([3, u128::MAX]);
+    keys([false, true]);
+    keys(['7', 'é']);
+    keys([Team::Red, Team::Second]);
+    keys([Some(Id(1))]);
+    keys([Ipv4Addr::LOCALHOST]);
+    keys(
+        ["", "0", "00", "1", "10", "2", "+2", "2a", "1125899906842624", "99999999999999999999"]
+            .map(String::from),
+    );
+    Pair::new().check(&(Entries(vec![(0.1_f32, 0), (1.0, 1)]), Entries(vec![(1e300, 0), (-0.0, 1)])));
+}
+
+#[test]
+fn keys_that_json_refuses_are_refused() {
+    fn refuses(key: impl Serialize) {
+        let map = Entries(vec![(key, 0)]);
+        assert!(serde_json::to_string(&map).is_err());
+        assert_eq!(Encoded::new(&map, None), Err(SerializeError::InvalidKey));
+    }
+    refuses((1, 2));
+    refuses(());
+    refuses(None::<u8>);
+    refuses(f32::NAN);
+    refuses(f64::INFINITY);
+    refuses(CString::new("bytes").unwrap());
+    refuses(BTreeMap::from([(1, 2)]));
+}
+
+#[test]
+fn the_order_of_a_map_does_not_change_its_bytes() {
+    let sorted: BTreeMap<_, _> = (0..300).map(|number| (format!("player_{number}"), number)).collect();
+    let hashed: HashMap<_, _> = sorted.clone().into_iter().collect();
+    let previous = Encoded::new(&sorted, None).unwrap();
+    assert_eq!(Encoded::new(&hashed, Some(&previous)).unwrap().id(), previous.id());
+}
+
+#[test]
+fn of_equal_keys_the_last_one_stays() {
+    #[derive(Serialize)]
+    struct Flat {
+        #[serde(rename = "1")]
+        one: u8,
+        #[serde(flatten)]
+        rest: BTreeMap<u8, u8>,
+    }
+    #[derive(Serialize)]
+    struct Card {
+        kind: u8,
+        value: u8,
+    }
+    #[derive(Serialize)]
+    #[serde(tag = "kind")]
+    enum Tagged {
+        Card(Card),
+    }
+    Pair::new().check(&Entries(vec![("a", 1), ("a", 2), ("b", 3), ("b", 4)]));
+    Pair::new().check(&Flat { one: 1, rest: BTreeMap::from([(1, 2)]) });
+    let mut pair = Pair::new();
+    for value in 0..2 {
+        pair.check(&[1, 2].map(|kind| (Card { kind, value }, Tagged::Card(Card { kind, value }))));
+    }
+}
+
+#[test]
+fn a_raw_value_is_the_value_of_its_text() {
+    let raw = RawValue::from_string(r#"{"b": [1, 2.50, "\u00e9"], "a": null, "b": [3]}"#.to_owned()).unwrap();
+    let mut pair = Pair::new();
+    pair.check(&[raw]);
+    assert_eq!(pair.read::<[Box<RawValue>; 1]>()[0].get(), r#"{"a":null,"b":[3]}"#);
+}
+
+#[test]
+fn a_number_of_arbitrary_precision_is_a_number() {
+    /// What `serde_json::Number` does with that feature.
+    struct Number(&'static str);
+    impl Serialize for Number {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            let mut fields = serializer.serialize_struct("$serde_json::private::Number", 1)?;
+            fields.serialize_field("$serde_json::private::Number", self.0)?;
+            fields.end()
+        }
+    }
+    let mut pair = Pair::new();
+    pair.send(&["-7", "18446744073709551615", "0.10", "1e3"].map(Number));
+    assert_eq!(pair.read::<Value>(), json!([-7, u64::MAX, 0.1, 1000.0]));
+}
+
+#[test]
+fn an_error_of_serialize_keeps_its_message() {
+    let cell = std::cell::RefCell::new(1);
+    let _borrowed = cell.borrow_mut();
+    assert_eq!(Encoded::new(&[&cell], None).unwrap_err().to_string(), "already mutably borrowed");
+}
+
+#[test]
+fn a_state_of_another_shape_is_an_error() {
+    let mut pair = Pair::new();
+    pair.send(&[1, 2, 3]);
+    let state = pair.replica.state().unwrap();
+    assert!(state.read::<BTreeMap<String, (u8, u8)>>().is_err());
+    assert!(state.read::<BTreeMap<u8, Value>>().is_err());
+    assert!(state.read::<BTreeMap<String, Team>>().is_err());
+}
