@@ -49,6 +49,13 @@ export interface EachCallbacks<Item, Key> {
   removed?: (item: Item, key: Key) => void;
 }
 
+/** The callbacks for a collection of the type `C`: `any`, a list or an object. */
+export type CallbacksFor<C> = unknown extends C
+  ? EachCallbacks<any, any>
+  : [C] extends [readonly (infer Item)[]]
+    ? EachCallbacks<Item, number>
+    : EachCallbacks<Required<C>[keyof C], string>;
+
 /**
  * The state of a room as this member sees it: an object with a field for each part.
  * The methods that take callbacks return a function that removes them. An error of a callback is reported like that of a listener of the client.
@@ -72,13 +79,8 @@ export interface Synced<T = any> {
   /** Calls `fn` as soon as there is a value, and whenever the selection differs by `Object.is`. */
   watch<S>(select: (value: T) => S, fn: (now: S, before: S | undefined) => void): () => void;
 
-  /** Follows the entries of an object by key. `added` also gets the existing ones. `null` and `undefined` have no entries. */
-  each<Item = any>(
-    select: (value: T) => (Readonly<Record<string, Item>> & { readonly [Symbol.iterator]?: never }) | null | undefined,
-    callbacks: EachCallbacks<Item, string>,
-  ): () => void;
-  /** Follows the items of a list by index. */
-  each<Item>(select: (value: T) => readonly Item[] | null | undefined, callbacks: EachCallbacks<Item, number>): () => void;
+  /** Follows the entries of an object by key, or of a list by index. `added` also gets the existing ones. `null` and `undefined` have no entries. */
+  each<C extends object | null | undefined>(select: (value: T) => C, callbacks: CallbacksFor<NonNullable<C>>): () => void;
 
   /** Ends the handle, which keeps its value. Without the option `leave`, the session remains in the room. */
   close(): void;

@@ -59,6 +59,8 @@ class Synced {
   #key = null;
   /** Whether a snapshot has arrived since the session entered, and no push is missing after it. */
   #isCurrent = false;
+  /** Whether that snapshot has replaced a current one of another stream. Either may be a late one of a lost room, and the next one decides. */
+  #isInDoubt = false;
   /** The `$sync` in flight. @type {Promise<unknown> | null} */
   #request = null;
   #requestedAt = -Infinity;
@@ -76,7 +78,8 @@ class Synced {
    * @param {SyncOptions} options
    */
   constructor(client, route, body, options) {
-    [this.#client, this.#options] = [client, options];
+    this.#client = client;
+    this.#options = options;
     this.#service = route.slice(0, route.lastIndexOf("."));
     this.#seat = this.#takeSeat();
     this.#cleanups.push(
@@ -234,7 +237,8 @@ class Synced {
     try {
       const head = readHead(bytes);
       const isOwn = head.distance === 0 ? this.#takesSnapshot(head) : this.#takesPatch(head);
-      if (isOwn && this.#replica.apply(bytes)) this.#handleApplied(head, bytes.length);
+      const isRival = this.#isCurrent && head.stream !== this.#replica.stream;
+      if (isOwn && this.#replica.apply(bytes)) this.#handleApplied(head, bytes.length, isRival);
       else if (isOwn) this.#resync(null);
     } catch (error) {
       if (!(error instanceof DunlinError)) throw error;
@@ -268,11 +272,13 @@ class Synced {
   /**
    * @param {Head} head
    * @param {number} length
+   * @param {boolean} isRival Whether the push has replaced a current stream.
    */
-  #handleApplied({ key }, length) {
+  #handleApplied({ key }, length, isRival) {
     if (key !== null) {
-      [this.#key, this.#isCurrent, this.#attempts] = [key, true, { all: 0, notInRoom: 0 }];
+      [this.#key, this.#isCurrent, this.#isInDoubt, this.#attempts] = [key, true, isRival, { all: 0, notInRoom: 0 }];
       this.#retry.clear();
+      if (isRival) this.#planRequest();
     }
     this.#unackedLength += length;
     if (this.#unackedLength >= UNACKED_LENGTH_MAX) this.#sendAck();
@@ -293,8 +299,12 @@ class Synced {
    */
   #resync(error) {
     this.#isCurrent = false;
-    if (!this.#retry.isSet && this.#request === null) this.#retry.set(this.#requestedAt + SYNC_INTERVAL_MS - performance.now());
+    this.#planRequest();
     this.#update(error ?? this.status.error);
+  }
+
+  #planRequest() {
+    if (!this.#retry.isSet && this.#request === null) this.#retry.set(this.#requestedAt + SYNC_INTERVAL_MS - performance.now());
   }
 
   /** Calls `$sync`, and plans its repetition until a snapshot has arrived, which may be before or after the answer. */
@@ -305,7 +315,7 @@ class Synced {
     const error = await request.then(() => null, (/** @type {DunlinError} */ failure) => failure);
     if (this.#request !== request) return;
     this.#request = null;
-    if (this.#isCurrent) return;
+    if (this.#isCurrent && !this.#isInDoubt) return;
     if (error !== null && !this.#countRefusal(error)) return this.#end("refused", error);
     this.#retry.set(Math.min(SNAPSHOT_WAIT_MS * 2 ** this.#attempts.all, SNAPSHOT_WAIT_MAX_MS));
     this.#attempts.all += 1;

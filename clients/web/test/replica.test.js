@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { Replica, readHead } from "../sync.js";
-import { Dice, FakeRoom, int, text, uint, value } from "../testing/fake-room.js";
+import { Dice, FakeRoom, frozen, int, text, uint, value } from "../testing/fake-room.js";
 
 const MALFORMED = { name: "DunlinError", code: "protocol" };
 
@@ -21,11 +21,6 @@ function decode(bytes) {
   return replica.value.a;
 }
 
-function frozen(plain) {
-  if (typeof plain === "object" && plain !== null && !Object.isFrozen(plain)) Object.values(Object.freeze(plain)).forEach(frozen);
-  return plain;
-}
-
 /** Asserts that all objects which are equal to those at their place in the previous value are the same. */
 function assertShared(now, before) {
   if (typeof now !== "object" || now === null || typeof before !== "object" || before === null || now === before) return;
@@ -39,7 +34,6 @@ test("after random changes the value equals the room's, shares what is equal, an
     let parts = { a: dice.value(3), b: dice.value(3) };
     const { room, replica } = synced(parts);
     for (let step = 0; step < 100; step += 1) {
-      // A write to a frozen object throws.
       const before = frozen(replica.value);
       parts = { a: dice.changed(parts.a), b: dice.below(2) ? dice.changed(parts.b) : parts.b };
       assert.ok(replica.apply(dice.below(5) ? room.patch(parts) : room.snapshot(parts)));

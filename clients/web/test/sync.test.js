@@ -268,6 +268,19 @@ test("a moved room may have other parts, and a lost one another stream and clock
   assert.deepEqual([table.time, table.isLive, table.value.board === board], [50, true, true]);
 });
 
+test("a late snapshot of a lost room does not take the place of its successor", async () => {
+  const { table } = await live({ n: 2 });
+  await push(new FakeRoom({ stream: 9 }).snapshot({ n: 1 }));
+  // The first snapshot is lost, and the last confirms the second.
+  for (const isLost of [true, false, false]) {
+    await tick(3_000);
+    await answer("Table.$sync");
+    if (!isLost) await push(room.snapshot());
+  }
+  await push(room.patch({ n: 3 }));
+  assert.deepEqual([table.value, await tick(60_000)], [{ n: 3 }, []]);
+});
+
 test("a reloaded page ignores the pushes for the previous one", async () => {
   const store = storage();
   open({ store });

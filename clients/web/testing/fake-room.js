@@ -11,7 +11,9 @@ export class FakeRoom {
   parts = {};
 
   constructor({ service = "Table", key = "pond", stream = 1 } = {}) {
-    [this.service, this.key, this.stream] = [service, key, stream];
+    this.service = service;
+    this.key = key;
+    this.stream = stream;
   }
 
   /** @param {Parts} [parts] */
@@ -82,8 +84,22 @@ export function value(plain) {
   return [8, ...uint(keys.length), ...keys.flatMap((name) => [...key(name), ...value(plain[name])])];
 }
 
-/** @param {unknown} plain */
-const isContainer = (plain) => typeof plain === "object" && plain !== null;
+/**
+ * @param {unknown} plain
+ * @returns {plain is Parts}
+ */
+function isContainer(plain) {
+  return typeof plain === "object" && plain !== null;
+}
+
+/**
+ * Freezes a value with all its children, so that a write to it throws.
+ * @param {unknown} plain
+ */
+export function frozen(plain) {
+  if (isContainer(plain) && !Object.isFrozen(plain)) Object.values(Object.freeze(plain)).forEach(frozen);
+  return plain;
+}
 
 /**
  * The code of an operation and its operand, or `null` for equal values.

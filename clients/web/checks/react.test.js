@@ -1,0 +1,138 @@
+// react.test.js: the hooks of the packed package with React's renderer for the DOM, with and without strict mode.
+import assert from "node:assert/strict";
+import { afterEach, beforeEach, describe, test } from "node:test";
+import { connect } from "@dunlin/client";
+import { useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
+import { parseHTML } from "linkedom";
+import { Fragment, StrictMode, act, createElement as h } from "react";
+import { renderToString } from "react-dom/server";
+import { FakeRoom } from "../testing/fake-room.js";
+import { fakeWebSocket } from "../testing/fake-socket.js";
+
+const { window, document } = parseHTML("<html><body></body></html>");
+Object.assign(globalThis, { window, document, location: new URL("app://test/"), IS_REACT_ACT_ENVIRONMENT: true });
+// React's renderer reads these when it is loaded. Node has `navigator` from version 21 on.
+globalThis.navigator ??= window.navigator;
+const { createRoot } = await import("react-dom/client");
+
+const PARTS = { board: { round: 1 }, units: { a: { x: 0 } } };
+
+let client, socket, container, root, rendered, warnings;
+
+beforeEach((t) => {
+  const WebSocket = fakeWebSocket();
+  client = connect("ws://gate.test/", { WebSocket });
+  socket = WebSocket.last;
+  socket.welcome({});
+  container = document.createElement("div");
+  [root, rendered, warnings] = [createRoot(container), new Set(), t.mock.method(console, "error").mock];
+});
+
+afterEach(async () => {
+  await act(async () => root.unmount());
+  client.close();
+  assert.deepEqual(warnings.calls.map((call) => call.arguments), []);
+});
+
+function Round({ table }) {
+  rendered.add("Round");
+  return useSynced(table, (s) => s.board)?.round ?? "-";
+}
+
+function Names({ table }) {
+  rendered.add("Names");
+  return useSynced(table, (s) => Object.keys(s.units))?.join() ?? "-";
+}
+
+function Position({ table, name }) {
+  rendered.add("Position");
+  return useSynced(table, (s) => s.units[name]?.x) ?? "-";
+}
+
+function Status({ table }) {
+  rendered.add("Status");
+  return useSyncStatus(table).state;
+}
+
+function Table({ name = "pond", unit = "a", route = "Table.join", options = {} }) {
+  rendered.add("Table");
+  const table = useSync(client, route, { name }, { leave: () => client.notify("Table.leave", name), ...options });
+  return h("p", null, h(Status, { table }), " ", h(Round, { table }), " ", h(Names, { table }), " ", h(Position, { table, name: unit }));
+}
+
+/** Answers all requests, and returns the routes and bodies of all calls except acknowledgements. */
+async function serve() {
+  const calls = [];
+  for (let messages; (messages = socket.takeMessages()).length > 0; ) {
+    for (const { id, route, json } of messages.filter(({ route }) => route !== "Table.$ack")) {
+      calls.push([route, json]);
+      if (id !== null) await deliver(() => socket.answer(id, { key: "pond" }));
+    }
+  }
+  return calls;
+}
+
+/** Returns the names of the components that have rendered. */
+async function deliver(send) {
+  rendered.clear();
+  await act(async () => {
+    send();
+    await new Promise((resolve) => setImmediate(resolve));
+  });
+  return Array.from(rendered);
+}
+
+const push = (bytes) => deliver(() => socket.push("$patch", bytes));
+
+for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMode]]) {
+  const render = (props) => act(async () => root.render(h(Mode, null, props && h(Table, props))));
+
+  async function mount(props = {}) {
+    const room = new FakeRoom();
+    await render(props);
+    const calls = await serve();
+    await push(room.snapshot(PARTS));
+    return { room, calls };
+  }
+
+  describe(mode, () => {
+    test("a component renders only when its selection changes", async () => {
+      const { room } = await mount();
+      assert.equal(container.textContent, "live 1 a 0");
+      assert.deepEqual(await push(room.patch({ ...PARTS, units: { a: { x: 5 } } })), ["Position"]);
+      assert.deepEqual(await push(room.patch({ ...PARTS, units: { a: { x: 5 }, b: { x: 7 } } })), ["Names"]);
+      assert.deepEqual(await push(room.patch({ ...room.parts, board: { round: 2 } })), ["Round"]);
+      assert.deepEqual(await push(room.snapshot()), []);
+      assert.deepEqual(await deliver(() => socket.push("$session.gap", {})), ["Status"]);
+      assert.equal(container.textContent, "returning 2 a,b 5");
+      await serve();
+      assert.deepEqual(await push(room.snapshot()), ["Status"]);
+      await render({ unit: "b" });
+      assert.deepEqual([container.textContent, await serve()], ["live 2 a,b 7", []]);
+    });
+
+    test("a component enters once, leaves with its own room's options, and never shows the previous room", async () => {
+      const { calls } = await mount();
+      assert.deepEqual(calls, [["Table.join", { name: "pond" }], ["Table.$sync", {}]]);
+      await render({ name: "lake" });
+      assert.equal(container.textContent, "joining - - -");
+      assert.deepEqual(await serve(), [["Table.leave", "pond"], ["Table.join", { name: "lake" }], ["Table.$sync", {}]]);
+      await render(null);
+      assert.deepEqual(await serve(), [["Table.leave", "lake"]]);
+    });
+
+    test("a created room is entered again with `again`, and `entered` is that of the last render", async () => {
+      const seen = [];
+      const props = (label) => ({ route: "Table.create", options: { again: ({ key }) => ["Table.join", key], entered: () => seen.push(label) } });
+      await mount(props("first"));
+      await render(props("second"));
+      await deliver(() => socket.push("$session.gap", {}));
+      assert.deepEqual([await serve(), seen], [[["Table.join", "pond"], ["Table.$sync", {}]], ["first", "second"]]);
+    });
+  });
+}
+
+test("a page that is rendered on a server has no value, and enters no room", async () => {
+  assert.equal(renderToString(h(Table)).replace(/<.*?>/g, ""), "joining - - -");
+  assert.deepEqual(await serve(), []);
+});

@@ -1,0 +1,51 @@
+// use.ts: the types of `sync` and its hooks as a program uses them, from the packed package. It is checked, not run.
+import { connect } from "@dunlin/client";
+import { useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
+import { type Synced, sync } from "@dunlin/client/sync";
+
+interface Game {
+  requests: { "Table.join": { in: { table: string }; out: { seat: number } } };
+  notifies: {};
+  pushes: {};
+}
+
+interface Unit {
+  x: number;
+}
+
+interface View {
+  board: { round: number };
+  hand: string[] | null;
+  units: Record<string, Unit>;
+  seats: Record<number, string>;
+}
+
+/** Compiles only if the argument has exactly the type `T`, and so not `any`. */
+declare function exactly<T>(): <U>(value: U, ...proof: (<V>() => V extends T ? 1 : 2) extends <V>() => V extends U ? 1 : 2 ? [] : [never]) => void;
+
+const client = connect<Game>("/");
+const table: Synced<View> = sync(client, "Table.join", { table: "pond" }, { entered: ({ seat }) => exactly<number>()(seat) });
+// @ts-expect-error: the route is unknown.
+sync(client, "Table.jion");
+// @ts-expect-error: the body is that of another route.
+sync(client, "Table.join", { name: "ann" });
+// @ts-expect-error: there is no value before the first snapshot.
+table.value.board;
+
+table.watch((s) => s.board.round, (now, before) => [exactly<number>()(now), exactly<number | undefined>()(before)]);
+table.each((s) => s.units, { changed: (unit, key) => [exactly<Unit>()(unit), exactly<string>()(key)] });
+table.each((s) => s.seats, { added: (name, key) => [exactly<string>()(name), exactly<string>()(key)] });
+table.each((s) => s.hand, { added: (card, index) => [exactly<string>()(card), exactly<number>()(index)] });
+table.watchStatus(({ state, reason, error }) => state === "ended" && reason === "refused" && error?.details.reason);
+
+// Without types for the routes or the value.
+const untyped = connect("/");
+exactly<Synced<View>>()(sync<View>(untyped, "Table.join", "pond", { leave: () => untyped.request("Table.leave") }));
+sync(untyped, "Table.join").each((s) => s.units, { added: (unit, key) => [unit.x, key.length] });
+
+export function Hand() {
+  const handle = useSync<View>(client, "Table.join", { table: "pond" });
+  exactly<View | undefined>()(useSynced(handle));
+  exactly<string[] | null | undefined>()(useSynced(handle, (s) => s.hand));
+  return useSyncStatus(handle).state;
+}

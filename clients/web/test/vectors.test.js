@@ -1,0 +1,48 @@
+// vectors.test.js: a handle of `sync` with the golden vectors that all clients pass, and with random steps of the server's encoder.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { connect } from "../dunlin.js";
+import { sync } from "../sync.js";
+import { frozen } from "../testing/fake-room.js";
+import { fakeWebSocket } from "../testing/fake-socket.js";
+
+const GOLDEN = new URL("../../../interop/golden/state-vectors.json", import.meta.url);
+/** A file that the test `random_steps` of dunlin-wire writes if this variable is set. */
+const RANDOM_STEPS = process.env.DUNLIN_STATE_STEPS;
+
+function read(file) {
+  return JSON.parse(readFileSync(file, "utf8"), (_, value) => (typeof value?.$float === "string" ? Number(value.$float) : value));
+}
+
+async function check({ service, key }, { name, steps }) {
+  const WebSocket = fakeWebSocket();
+  const client = connect("ws://gate.test/", { WebSocket });
+  WebSocket.last.welcome({});
+  const table = sync(client, `${service}.join`, key, { room: key });
+  WebSocket.last.answer(WebSocket.last.takeMessages()[0].id, {});
+  await new Promise((resolve) => setImmediate(resolve));
+  try {
+    for (const [index, step] of steps.entries()) {
+      const [before, { status, time }] = [frozen(table.value), table];
+      const where = `${name}, step ${index}`;
+      WebSocket.last.push("$patch", Buffer.from(step.push, "hex"));
+      if (step.outcome === "applied") assert.deepEqual([table.value, table.isLive], [step.value, true], where);
+      else assert.ok(table.value === before && table.time === time, where);
+      if (step.outcome === "ignored") assert.equal(table.status, status, where);
+      if (step.outcome === "missing") assert.deepEqual([table.isLive, table.status.error], [false, null], where);
+      if (step.outcome === "refused") assert.ok(!table.isLive && table.status !== status && table.status.error?.code === "protocol", where);
+    }
+  } finally {
+    client.close();
+  }
+}
+
+const golden = read(GOLDEN);
+for (const vector of golden.cases) test(`vector: ${vector.name}`, () => check(golden, vector));
+
+test("random steps of the server's encoder give its JSON", { skip: !RANDOM_STEPS && "DUNLIN_STATE_STEPS is not set" }, async () => {
+  const random = read(RANDOM_STEPS);
+  assert.ok(random.cases.length > 0);
+  for (const vector of random.cases) await check(random, vector);
+});
