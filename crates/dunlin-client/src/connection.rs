@@ -32,6 +32,7 @@ use crate::error::{ConnectError, ProtocolFault};
 use crate::limits::{CATCH_UP, CHECKS_MAX, CLOSE_TIMEOUT};
 use crate::link::{Interest, Link, LinkEvent, ServerClose, fault_code};
 use crate::push::Push;
+use crate::refusal::retry_after;
 use crate::session::{PendingRequest, Session, fail, millis_since, remove_cancelled};
 use crate::state::{CloseReason, State};
 
@@ -121,6 +122,7 @@ impl Connection {
                     Some(event) => {
                         if let ClientEvent::Refused { response, .. } = &event {
                             session.missed_kick = missed_kick(response);
+                            session.retry_after = retry_after(response);
                         }
                         return Err(refusal(event));
                     }

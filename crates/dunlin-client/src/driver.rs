@@ -5,9 +5,11 @@
 //!
 //! Invariant: however the task ends, the client's state is [`State::Closed`](crate::State::Closed) afterwards.
 
+use std::mem::take;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use dunlin_wire::KickReason;
 use dunlin_wire::resume::ResumeOutcome;
@@ -124,6 +126,9 @@ impl Driver {
                     None => lost,
                 });
             };
+            // The random delay is added, so that clients that were refused together do not return together.
+            let delay =
+                delay + kept.as_mut().map_or(Duration::ZERO, |session| take(&mut session.retry_after));
             let delay = reconnect_at.take().map_or(delay, |at| at.saturating_duration_since(Instant::now()));
             *attempt = attempt.saturating_add(1);
             let reason = lost.clone();

@@ -46,6 +46,9 @@ pub(crate) const STAY_PAUSES: Reconnect =
 /// Temporary errors of `stay` are reported when they last this long, which is more than a cluster needs to replace a node.
 pub(crate) const STAY_REPORT_AFTER: Duration = Duration::from_secs(10);
 
+/// Longest delay that a refused login can ask for, so that a wrong value does not keep a client away permanently.
+pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
+
 /// A login is renewed at most this long before it expires.
 pub(crate) const RENEW_AHEAD: Duration = Duration::from_secs(120);
 

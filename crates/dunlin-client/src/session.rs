@@ -53,6 +53,8 @@ pub(crate) struct Session {
     pub(crate) pending: HashMap<u64, PendingRequest>,
     /// The kick that ended the session while the client was away, if the last attempt to connect has reported one.
     pub(crate) missed_kick: Option<KickReason>,
+    /// The time to wait that the refusal of the last attempt has named.
+    pub(crate) retry_after: Duration,
     /// Address of the gate that has the session, for one attempt.
     gate: Option<Address>,
 }
@@ -65,7 +67,7 @@ impl Session {
         pending: HashMap<u64, PendingRequest>,
     ) -> Self {
         let gate = protocol.session_url().and_then(|url| Address::parse(url).ok());
-        Self { protocol, epoch, pending, missed_kick: None, gate }
+        Self { protocol, epoch, pending, missed_kick: None, retry_after: Duration::ZERO, gate }
     }
 
     /// Takes the address of the gate that has the session. `None` also if that address has no TLS and the client's own has.

@@ -7,7 +7,9 @@ use std::time::Duration;
 use dunlin_client::{Client, CloseReason, Reconnect, RequestError, State};
 use serde_json::json;
 use tokio::net::TcpListener;
+use tokio::time::{Instant, sleep};
 
+use crate::script::Gate;
 use crate::server::{Behaviour, Seen, Server, serve};
 
 const SOON: Reconnect = Reconnect::full_jitter(Duration::from_millis(1), Duration::from_millis(20));
@@ -80,6 +82,23 @@ async fn client_refused_at_a_reconnect_is_closed_with_the_code() {
     let CloseReason::Refused { code: 403, message } = reason else { panic!("{reason:?}") };
     assert_eq!(message.as_deref(), Some("banned"));
     serving.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_login_is_retried_after_the_time_that_it_names_and_ten_minutes_at_most() {
+    let (mut gate, _client) = Gate::connect(|builder| builder).await;
+    gate.cut().await;
+    let mut wait_s: u64 = 0;
+    for (named, next_wait_s) in
+        [(json!(4), 4), (json!(null), 0), (json!(1e300), 600), (json!(-1), 0), (json!("4"), 0), (json!(0), 0)]
+    {
+        let began = Instant::now();
+        // The gate waits for 100 seconds at most.
+        sleep(Duration::from_secs(wait_s.saturating_sub(50))).await;
+        gate.accept(json!({ "code": 429, "user": { "retry_after_s": named } })).await;
+        assert_eq!(began.elapsed().as_secs(), wait_s, "before {named}");
+        wait_s = next_wait_s;
+    }
 }
 
 #[tokio::test]
