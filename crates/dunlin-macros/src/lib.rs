@@ -50,6 +50,7 @@ use proc_macro::TokenStream;
 /// | `version = 2, migrate = Self::migrate` | the version of the type, and the function that converts rooms of earlier ones, see `EarlierRoom` | version 1 |
 /// | `strict` | two rooms with one key never run at the same time, at the price of pauses | after a network split there may be two for a moment |
 /// | `unlisted` | new rooms are in no list, see `Room::set_listed` | they are in the list of the service |
+/// | `sync_every = "100ms"` | least time between two rounds of the synchronized state; with a tick of this period, a round follows each tick | `"50ms"` |
 ///
 /// Attributes of methods, all of them `async fn`:
 ///
@@ -72,6 +73,16 @@ use proc_macro::TokenStream;
 ///
 /// Arguments of `#[request]` and `#[notify]` are extractors. Those of the others may be `State<T>`, `Groups`,
 /// `Timers`, `Rooms` and `Cluster`, in rooms also `Room`. Methods without an attribute are not changed.
+///
+/// Methods of a room with `#[synced]` are the parts of its synchronized state. They are plain functions that take `&self`, and
+/// return any value with `Serialize`. Members that ask for the state get a snapshot, and then the differences.
+///
+/// | attribute | method | value |
+/// |---|---|---|
+/// | `#[synced]` | `fn board(&self) -> &Board` | the same for all members |
+/// | `#[synced]` | `fn hand(&self, session: &Session) -> &[Card]` | one for each member |
+/// | `#[synced(by = team_of)]` | `fn units(&self, team: &Team) -> Vec<&Unit>` | one for each key, which `fn team_of(&self, session: &Session) -> Team` returns; `Team` has `Eq` and `Hash` |
+/// | `(version = self.edits)` on each | | kept while the expression stays the same; it has `Hash`, and may name the method's argument |
 #[proc_macro_attribute]
 pub fn service(options: TokenStream, block: TokenStream) -> TokenStream {
     service::expand(options.into(), &block.into()).into()

@@ -1,12 +1,13 @@
 //! `#[service]`: `options.rs` parses its options and `method.rs` the attributes of methods, `expand.rs`
 //! generates the implementation, `stubs.rs` the functions by which other nodes call the service. `room.rs`
-//! has what is specific to rooms.
+//! has what is specific to rooms, `synced.rs` their synchronized state.
 
 mod expand;
 mod method;
 mod options;
 mod room;
 mod stubs;
+mod synced;
 
 use proc_macro2::TokenStream;
 use quote::quote;
@@ -54,6 +55,10 @@ pub(crate) fn expand(options: TokenStream, block: &TokenStream) -> TokenStream {
         return quote!(#block #errors);
     }
     let methods = method::take_all(&mut block, &options, &mut mistakes);
+    // A part with a mistake counts as missing.
+    if let Some(room) = options.room.as_ref().filter(|_| mistakes.0.is_empty()) {
+        mistakes.take(room.check_sync_every(&methods));
+    }
     let service = expand::service(&block, &options, &methods, &mut mistakes);
     let errors = mistakes.into_compile_errors();
     quote!(#block #service #errors)

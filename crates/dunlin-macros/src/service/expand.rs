@@ -43,6 +43,7 @@ pub(super) fn service(
                     route_statement(method, role, &route, options, is_generic)
                 }
                 Role::Tick(_) | Role::Hook(_) | Role::Left => hook_statement(method, options),
+                Role::Synced(part) => part.statement(method, options),
             };
             let cfgs = &method.cfgs;
             Some(quote!(#(#cfgs)* #statement))
@@ -52,18 +53,8 @@ pub(super) fn service(
     let self_ty = &block.self_ty;
     let (impl_generics, _, where_clause) = block.generics.split_for_impl();
     let client = stubs::client(block, &name, options, methods, mistakes);
-    let (implemented, signature, mounted) = match &options.room {
-        Some(room) => (
-            quote!(RoomService),
-            quote!(mount: __dunlin::service::RoomMount<'_, Self>),
-            room.mounted(options.mailbox),
-        ),
-        None => (
-            quote!(Service),
-            quote!(self, mount: __dunlin::service::Mount<'_>),
-            mounted(&block.self_ty, options),
-        ),
-    };
+    let (implemented, signature, mounted) = trait_of(&block.self_ty, options);
+    let versions = version_methods(block, methods);
     let implementation = options.krate.import_for(&quote! {
         #[automatically_derived]
         impl #impl_generics __dunlin::service::#implemented for #self_ty #where_clause {
@@ -77,8 +68,35 @@ pub(super) fn service(
                 service.done();
             }
         }
+
+        #versions
     });
     quote!(#client #implementation)
+}
+
+/// The trait that the service implements, the parameters of its method `mount`, and the builder in that method.
+fn trait_of(self_ty: &Type, options: &ServiceOptions) -> (TokenStream, TokenStream, TokenStream) {
+    match &options.room {
+        Some(room) => (
+            quote!(RoomService),
+            quote!(mount: __dunlin::service::RoomMount<'_, Self>),
+            room.mounted(options.mailbox),
+        ),
+        None => {
+            (quote!(Service), quote!(self, mount: __dunlin::service::Mount<'_>), mounted(self_ty, options))
+        }
+    }
+}
+
+/// Generates a block with the methods for the versions of parts, if there are any.
+fn version_methods(block: &ItemImpl, methods: &[Method]) -> Option<TokenStream> {
+    let versions = methods.iter().filter_map(|method| match &method.role {
+        Role::Synced(part) => part.version_method(method),
+        _ => None,
+    });
+    let versions: TokenStream = versions.collect();
+    let (self_ty, (generics, _, where_clause)) = (&block.self_ty, block.generics.split_for_impl());
+    (!versions.is_empty()).then(|| quote!(impl #generics #self_ty #where_clause { #versions }))
 }
 
 /// The trait for arguments of the service's handlers.
@@ -158,7 +176,7 @@ fn hook_statement(method: &Method, options: &ServiceOptions) -> TokenStream {
             quote!(service.hook(__dunlin::service::Stage::#stage, #needs, #body);)
         }
         Role::Left => quote!(service.left(#needs, #body);),
-        Role::Call(_) => TokenStream::new(),
+        Role::Call(_) | Role::Synced(_) => TokenStream::new(),
     }
 }
 

@@ -14,6 +14,7 @@ use syn::{
 use super::Mistakes;
 use super::options::{ServiceOptions, value};
 use super::room::RoomOf;
+use super::synced::Part;
 
 /// A method that the generated code calls.
 pub(super) struct Method {
@@ -36,6 +37,8 @@ pub(super) enum Role {
     Hook(&'static str),
     /// Runs when a member has left its room.
     Left,
+    /// Returns a part of the synchronized state of a room.
+    Synced(Box<Part>),
 }
 
 pub(super) struct CallRole {
@@ -71,7 +74,17 @@ pub(super) fn take_all(
         let Some(mark) = marks.first() else { continue };
         is_marked = true;
         if let Some(second) = marks.get(1) {
-            mistakes.add(second.path().span(), "a method can have only one of these attributes");
+            let message = if marks.iter().any(is_synced) {
+                "a #[synced] method only reads the room, so it is no handler or hook as well: write two methods"
+            } else {
+                "a method can have only one of these attributes"
+            };
+            mistakes.add(second.path().span(), message);
+            continue;
+        }
+        if is_synced(mark) {
+            let part = mistakes.take(Part::of(mark, &function.sig, options));
+            methods.extend(part.map(|part| method(Role::Synced(Box::new(part)), function)));
             continue;
         }
         let before = mistakes.0.len();
@@ -93,7 +106,12 @@ pub(super) fn take_all(
 
 fn is_ours(attribute: &Attribute) -> bool {
     let path = attribute.path();
-    ["request", "notify", "every", "left"].iter().any(|name| path.is_ident(name)) || hook(attribute).is_some()
+    let names = ["request", "notify", "every", "left", "synced"];
+    names.iter().any(|name| path.is_ident(name)) || hook(attribute).is_some()
+}
+
+fn is_synced(attribute: &Attribute) -> bool {
+    attribute.path().is_ident("synced")
 }
 
 fn hook(attribute: &Attribute) -> Option<&'static str> {
@@ -221,7 +239,7 @@ fn check_role(role: &Role, sig: &Signature, options: &ServiceOptions, mistakes: 
             return mistakes
                 .add(sig.ident.span(), "only rooms have members that leave: write `#[service(room)]`");
         }
-        Role::Left | Role::Tick(_) | Role::Hook(_) => return,
+        Role::Left | Role::Tick(_) | Role::Hook(_) | Role::Synced(_) => return,
     };
     call.room.check(call.is_internal, sig, options, mistakes);
     if call.is_request && matches!(sig.output, ReturnType::Default) {

@@ -8,7 +8,7 @@ use syn::{Error, Expr, Ident, LitInt, LitStr, Member, Result, Signature, Token, 
 
 use super::Mistakes;
 use super::expand::at;
-use super::method::{Method, period, typed};
+use super::method::{Method, Role, period, typed};
 use super::options::{ServiceOptions, value};
 use super::stubs::is_named;
 
@@ -35,6 +35,8 @@ pub(super) struct RoomOptions {
     version: Option<LitInt>,
     /// Function that converts the values of earlier versions.
     migrate: Option<Expr>,
+    /// Time between two rounds of the synchronized state, with the span of its option.
+    sync_every_ms: Option<(u64, Span)>,
 }
 
 impl RoomOptions {
@@ -54,6 +56,9 @@ impl RoomOptions {
             "saved" => self.saved_ms = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "version" => self.version = Some(version(value(input, option)?)?),
             "migrate" => self.migrate = Some(value(input, option)?),
+            "sync_every" => {
+                self.sync_every_ms = Some((period::parse(&value::<LitStr>(input, option)?)?, option.span()));
+            }
             _ => return Ok(false),
         }
         self.first.get_or_insert_with(|| option.clone());
@@ -97,19 +102,31 @@ impl RoomOptions {
         Err(Error::new_spanned(&self.version, message))
     }
 
+    /// Checks that a service with `sync_every` has parts.
+    pub(super) fn check_sync_every(&self, methods: &[Method]) -> Result<()> {
+        match self.sync_every_ms {
+            Some((_, span)) if !methods.iter().any(|method| matches!(method.role, Role::Synced(_))) => {
+                let message = "this room has no state to send: write `#[synced]` above a method that returns what members see, or leave out `sync_every`";
+                Err(Error::new(span, message))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Generates the builder with the given options.
     pub(super) fn mounted(&self, mailbox: usize) -> TokenStream {
         let members_max = self.members_max.as_ref().map(|count| quote!(.members_max(#count)));
         let time = |ms: u64| quote!(::core::time::Duration::from_millis(#ms));
         let idle = self.idle_ms.map(time).map(|time| quote!(.idle(#time)));
         let saved = self.saved_ms.map(time).map(|time| quote!(.saved(#time)));
+        let sync_every = self.sync_every_ms.map(|(ms, _)| time(ms)).map(|time| quote!(.sync_every(#time)));
         let many = self.has_many.then(|| quote!(.many()));
         let unlisted = self.is_unlisted.then(|| quote!(.unlisted()));
         let strict = self.is_strict.then(|| quote!(.strict()));
         let moves = self.may_move.then(|| quote!(.moves()));
         let version = self.version.as_ref().zip(self.migrate.as_ref());
         let version = version.map(|(version, migrate)| quote!(.version(#version, #migrate)));
-        quote!(mount.mailbox(#mailbox) #members_max #idle #many #moves #unlisted #strict #saved #version)
+        quote!(mount.mailbox(#mailbox) #members_max #idle #many #moves #unlisted #strict #saved #version #sync_every)
     }
 }
 

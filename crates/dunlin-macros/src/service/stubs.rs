@@ -34,7 +34,7 @@ pub(super) fn client(
     let client = format_ident!("{ident}Client");
     let stubs = methods.iter().filter_map(|method| match &method.role {
         Role::Call(role) => stub(method, role, name, options),
-        Role::Tick(_) | Role::Hook(_) | Role::Left => None,
+        Role::Tick(_) | Role::Hook(_) | Role::Left | Role::Synced(_) => None,
     });
     let docs = format!("Calls the service `{}` on a node that has it.", name.value());
     quote! {

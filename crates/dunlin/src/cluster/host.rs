@@ -29,7 +29,7 @@ use super::rooms::{self, Leaves, RoomNode};
 use super::subsystem::SUBSYSTEMS;
 use crate::context::AppContext;
 use crate::error::Error;
-use crate::service::{RouteEntry, Router, service_name};
+use crate::service::{RouteEntry, Router, is_ack_route, service_name};
 use crate::session::altered;
 use crate::session::{CloseReason, Session, SessionChange, SessionId};
 
@@ -150,7 +150,10 @@ impl ClusterHost {
             routes.clear();
         }
         let record = peers.first().map(|peer| peer.record());
+        // A client must not get past the layers by this name alone.
+        let is_ack = is_ack_route(name) && peers.iter().any(|peer| forward::is_idempotent(peer, name));
         let route = match record.as_ref().and_then(|record| record.room_service(service)) {
+            Some(_) if is_ack => self.router.forwarded_ack(name, rooms::forward_fn(self, false)),
             Some(service) => {
                 let names_room = service.naming_routes.iter().any(|route| route == name);
                 let function = rooms::forward_fn(self, names_room);

@@ -263,7 +263,7 @@ impl Group {
         self.deliver(&app, &mut Outgoing::raw(&app, route, body.into()), filter)
     }
 
-    fn deliver(
+    pub(crate) fn deliver(
         &self,
         app: &AppContext,
         outgoing: &mut Outgoing<'_>,
@@ -367,16 +367,21 @@ impl GroupInner {
             return Ok(snapshot.clone());
         }
         let mut sessions: Vec<Session> = members.by_id.values().cloned().collect();
-        // In the order of the shards' tables, so that a broadcast reads memory sequentially.
-        sessions.sort_unstable_by_key(|session| match &*session.home() {
-            Home::Shard { shard, slot } => (0, shard.index as u64, slot.index),
-            Home::Gate(gate) => (1, gate.node().0, 0),
-            Home::NoClient(_) => (2, 0, 0),
-        });
+        sort_for_delivery(&mut sessions);
         let snapshot: Arc<[Session]> = sessions.into();
         members.snapshot = Some(snapshot.clone());
         Ok(snapshot)
     }
+}
+
+/// Sorts sessions by gate, so that each gate gets one frame, and in the order of the shards' tables, so that a broadcast reads memory sequentially.
+pub(crate) fn sort_for_delivery(sessions: &mut [Session]) {
+    // Each key is read once, because a session may move to another gate meanwhile.
+    sessions.sort_by_cached_key(|session| match &*session.home() {
+        Home::Shard { shard, slot } => (0, shard.index as u64, slot.index),
+        Home::Gate(gate) => (1, gate.node().0, 0),
+        Home::NoClient(_) => (2, 0, 0),
+    });
 }
 
 /// Queues a push for each session. Then wakes each shard once with the list of its sessions, and sends one

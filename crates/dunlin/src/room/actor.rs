@@ -1,6 +1,8 @@
 //! The task that owns one room: opens it, runs its calls and ticks, and ends it. `actor/saving.rs`: the room in a store.
+//! `actor/syncing.rs`: when its rounds run.
 
 mod saving;
+mod syncing;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,10 +20,11 @@ use super::job::Instance;
 use super::limits::{CUT_OFF_WAIT, FOLLOW_TIME, MOVE_TIME, SHUTDOWN_TIME};
 use super::meter::RoomMeter;
 use super::mount::{Leaver, RoomHook, RoomHost};
-use super::packed::PackedRoom;
+use super::packed::{PackedRoom, PackedSync};
 use super::refusal;
 use super::state::{EndReason, Left, Next};
 use super::stay::RemoteRoom;
+use super::sync::Syncer;
 use crate::error::{Error, Result};
 use crate::service::{AppParts, Job, Stage, Ticks, contain, log_tick, run_limited};
 use crate::session::Session;
@@ -42,6 +45,8 @@ struct Actor<S> {
     tick_waits: Vec<Duration>,
     /// Set if the room is saved.
     saver: Option<Saver>,
+    /// Set if the room has synchronized state.
+    syncer: Option<Box<Syncer<S>>>,
     /// Whether the room was called. Ticks and scheduled calls begin then, so a room that was opened too late does nothing.
     has_begun: bool,
 }
@@ -93,21 +98,25 @@ pub(super) async fn run<S: Send + 'static>(
             Err(NotLoaded::Outdated) => return give_way(&room, &mut jobs),
         },
     };
-    let (value, tick_waits, save_wait) = match packed {
-        Some(PackedRoom { value, tick_waits, save_wait, .. }) => (Some(value), tick_waits, save_wait),
-        None => (contain("creating a room", async { (host.make)() }).await, Vec::new(), None),
+    let (value, tick_waits, save_wait, sync) = match packed {
+        Some(PackedRoom { value, tick_waits, save_wait, sync, .. }) => {
+            (Some(value), tick_waits, save_wait, sync)
+        }
+        None => (contain("creating a room", async { (host.make)() }).await, Vec::new(), None, None),
     };
     let Some(value) = value else {
         return refuse(&room, &mut jobs, &Error::internal("internal error"));
     };
     let saver = host.saver(&parts, beginning, save_wait);
+    let syncer = host.syncer(&room, sync.as_ref());
     let (instance, ticks) = (Instance { value, room }, Ticks::none());
-    let mut actor = Actor { host, parts, instance, jobs, ticks, tick_waits, saver, has_begun: false };
+    let mut actor = Actor { host, parts, instance, jobs, ticks, tick_waits, saver, syncer, has_begun: false };
     let begun = match beginning {
         Beginning::New => actor.open(&[Stage::Init, Stage::AfterInit]).await,
         Beginning::Loaded => actor.open(&[Stage::AfterInit]).await,
         Beginning::Moved => {
             actor.arrive().await;
+            actor.resume_sync(sync);
             Ok(())
         }
     };
@@ -201,13 +210,16 @@ impl<S: Send + 'static> Actor<S> {
             if !self.may_be_replaced() {
                 self.run_left_hooks().await;
             }
+            let sync_due = self.with_syncer(Syncer::poll).flatten();
             let save_due = self.save(false);
             let is_unsaved = self.saver.as_ref().is_some_and(|saver| saver.saves.is_unsaved());
             let due = match self.instance.room.next(!self.jobs.is_empty(), self.has_begun, is_unsaved) {
                 Next::End(why) => return Exit::End(why),
                 // Without ticks, which would change the value again.
                 Next::Save => self.save(true),
-                Next::Wait(due) => due.into_iter().chain(self.ticks.due()).chain(save_due).min(),
+                Next::Wait(due) => {
+                    due.into_iter().chain(self.ticks.due()).chain(save_due).chain(sync_due).min()
+                }
             };
             if let Some(on_stopped) = self.instance.room.take_stop_request() {
                 match self.stop(on_stopped).await {
@@ -276,7 +288,9 @@ impl<S: Send + 'static> Actor<S> {
             timeout(FOLLOW_TIME, saver.settle()).await.ok();
         }
         self.run_left_hooks().await;
-        let state = if self.has_begun && answered.is_ok() { self.pack() } else { None };
+        self.with_syncer(Syncer::flush);
+        let sync = self.syncer.as_ref().map(|syncer| syncer.pack());
+        let state = if self.has_begun && answered.is_ok() { self.pack(sync) } else { None };
         let decision = self.instance.room.decision();
         on_stopped(state);
         let next = timeout(MOVE_TIME, decision).await.ok().and_then(Result::ok).flatten();
@@ -285,11 +299,11 @@ impl<S: Send + 'static> Actor<S> {
     }
 
     /// Writes the room for another node or a store; `None` if that is not possible.
-    fn pack(&mut self) -> Option<Bytes> {
+    fn pack(&mut self, sync: Option<PackedSync>) -> Option<Bytes> {
         let (codec, now) = (self.host.codec.as_ref()?, Instant::now());
         let save_wait = self.saver.as_ref().map(|saver| saver.saves.wait(now));
         let Instance { value, room } = &mut self.instance;
-        let packed = PackedRoom { save_wait, ..room.packed(value, self.ticks.waits(now).collect()) };
+        let packed = PackedRoom { save_wait, sync, ..room.packed(value, self.ticks.waits(now).collect()) };
         let written = codec.write(packed);
         written.inspect_err(|error| self.host.table.log_unwritable(room, error)).ok()
     }
@@ -312,6 +326,9 @@ impl<S: Send + 'static> Actor<S> {
     }
 
     async fn run_left_hook(&mut self, session: Session, why: Left) {
+        if let Some(syncer) = &mut self.syncer {
+            syncer.handle_left(&session);
+        }
         let (Instance { value, room }, leaver) = (&mut self.instance, Leaver { session, why });
         for hook in &self.host.left {
             let work = hook(value, &leaver, room, &self.parts);
@@ -338,6 +355,21 @@ impl<S: Send + 'static> Actor<S> {
             log_tick(&self.host.table.name, outcome.and_then(|outcome| outcome));
             self.ticks.done(index, Instant::now());
             self.changed();
+            if let Some(syncer) = &mut self.syncer
+                && let Some(period) = self.ticks.period(index)
+            {
+                syncer.handle_tick(period);
+            }
+        }
+    }
+
+    /// The value may have changed.
+    fn changed(&mut self) {
+        if let Some(saver) = &mut self.saver {
+            saver.saves.handle_change();
+        }
+        if let Some(syncer) = &mut self.syncer {
+            syncer.handle_change();
         }
     }
 
@@ -349,6 +381,7 @@ impl<S: Send + 'static> Actor<S> {
             self.parts.report_lost_room(&self.instance.room, SUPERSEDED);
         }
         return_calls(&mut self.jobs);
+        self.with_syncer(Syncer::finish);
         self.instance.room.dismiss(why);
         // The later room of a strict service runs already.
         if why != EndReason::Superseded || !self.may_be_replaced() {

@@ -162,7 +162,7 @@ pub(super) enum Origin<S> {
 }
 
 /// A room that was found.
-enum Located {
+pub(super) enum Located {
     Here(Room),
     /// Another node has it.
     At(NodeId),

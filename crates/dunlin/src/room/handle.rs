@@ -1,11 +1,13 @@
 //! [`Room`]: the handle to one room, for its handlers and its task. `handle/moving.rs`: a room that moves to another node. `handle/listing.rs`: its entry
 //! in lists. `handle/places.rs`: the places of users. `handle/scheduled.rs`: its scheduled calls. `handle/strict.rs`: when a strict room may run.
+//! `handle/syncing.rs`: what waits for the next round of its synchronized state.
 
 mod listing;
 mod moving;
 mod places;
 mod scheduled;
 mod strict;
+mod syncing;
 
 use std::any::Any;
 use std::fmt;
@@ -18,6 +20,7 @@ use tokio::time::Instant;
 use self::listing::Listing;
 use self::moving::Moving;
 pub(crate) use self::scheduled::DueCall;
+use self::syncing::Inbox;
 use super::event::{RoomEnded, RoomLeft};
 use super::host::OnOpened;
 use super::meter::RoomMeter;
@@ -53,6 +56,8 @@ struct Inner {
     over: Notify,
     /// The mailbox of the room, with its type erased. Callers know the type.
     mailbox: Box<dyn Any + Send + Sync>,
+    /// Set if the room has synchronized state.
+    sync: Option<Box<Mutex<Inbox>>>,
 }
 
 struct Locked {
@@ -96,6 +101,7 @@ impl Room {
             changes: Notify::new(),
             over: Notify::new(),
             mailbox,
+            sync: options.has_parts.then(Box::default),
         })))
     }
 

@@ -55,3 +55,19 @@ pub(super) const LAST_SAVE_TIME: Duration = Duration::from_secs(5);
 pub(super) const LAST_SAVE_PATIENCE: Duration = Duration::from_secs(2);
 /// Attempts at the last save of a room that wait for an answer at the same time. Each one takes a turn of [`SAVES_MAX`].
 pub(super) const LAST_SAVE_ATTEMPTS_MAX: usize = 3;
+/// Default time between two rounds of the synchronized state: 20 a second are usual for games that interpolate.
+pub(super) const SYNC_EVERY_DEFAULT: Duration = Duration::from_millis(50);
+/// Unacknowledged bytes beyond which a member is skipped: four times those after which a client acknowledges.
+pub(super) const WINDOW_LEN: usize = 128 << 10;
+/// Age of an unacknowledged push from which a member is skipped: a client acknowledges after 500 ms, and the rest is for its round trip.
+pub(super) const ACK_WAIT_MS: u64 = 1_500;
+/// Time without an acknowledgement after which a member gets a push without parts, which reveals a lost last push or acknowledgement.
+pub(super) const PROBE_WAIT_MS: u64 = 5_000;
+/// Least time between two snapshots for a member, because each costs the whole state.
+pub(super) const SNAPSHOT_PAUSE_MS: u64 = 1_000;
+/// Interval in which a room checks whether a detached member that is behind has returned.
+pub(super) const DETACHED_CHECK_MS: u64 = 250;
+/// Bytes of the bases that a room keeps only for members that are behind: 32 of the longest snapshots.
+pub(super) const OLD_BASES_LEN_MAX: usize = 16 << 20;
+/// Events that wait for the next round: as many as a send queue holds by default.
+pub(super) const SYNC_EVENTS_MAX: usize = 1_024;

@@ -82,3 +82,42 @@ impl RoomMeter {
         self.turn_seconds.record(began.elapsed());
     }
 }
+
+/// Metrics of the synchronized state. Services without parts have none.
+pub(super) struct SyncMeter {
+    seconds: Histogram,
+    bytes: Counter,
+    snapshots: Counter,
+    skipped: Counter,
+    errors: Counter,
+}
+
+impl SyncMeter {
+    pub(super) fn new(service: &str) -> Self {
+        let labels = [("service", service.to_owned())];
+        Self {
+            seconds: histogram!("dunlin_room_sync_seconds", &labels),
+            bytes: counter!("dunlin_room_sync_bytes_total", &labels),
+            snapshots: counter!("dunlin_room_sync_snapshots_total", &labels),
+            skipped: counter!("dunlin_room_sync_skipped_total", &labels),
+            errors: counter!("dunlin_room_sync_errors_total", &labels),
+        }
+    }
+
+    /// Records the duration of a round that started at `began`.
+    pub(super) fn finished_round(&self, began: Instant) {
+        self.seconds.record(began.elapsed());
+    }
+
+    /// Counts the bytes that a round has sent to all members together, and its snapshots.
+    pub(super) fn sent(&self, len: usize, snapshots: u64) {
+        self.bytes.increment(u64::try_from(len).unwrap_or(u64::MAX));
+        self.snapshots.increment(snapshots);
+    }
+
+    /// Counts the members that got nothing in a round: because they are behind, or because of a part.
+    pub(super) fn left_out(&self, skipped: u64, failed: u64) {
+        self.skipped.increment(skipped);
+        self.errors.increment(failed);
+    }
+}

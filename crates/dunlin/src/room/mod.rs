@@ -14,6 +14,7 @@
 //! - `packed.rs`: a room on its way to another node or in a store. `codec.rs`: writes and reads it, and converts earlier versions.
 //! - `store.rs`: the interface of stores. `store/files.rs`: a store in files. `store/storage.rs`: the store as rooms use it, with time limits.
 //!   `store/saves.rs`: the state machine that decides when a room is saved.
+//! - `sync.rs`: state that members see and keep up to date.
 //! - `mount.rs`: adds a service to the application. `rooms.rs`: calls from other services. `stopping.rs`: reports of lost rooms.
 //!
 //! A room is a serial service that the framework starts and stops: `service/serial.rs` has its mailbox, `service/ticks.rs` its ticks.
@@ -42,6 +43,7 @@ mod stay;
 mod stopping;
 mod store;
 mod succession;
+mod sync;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -71,3 +73,6 @@ pub(crate) use stay::Stay;
 pub use store::files::{FileStore, FileStoreError};
 pub(crate) use store::storage::Storage;
 pub use store::{RoomStore, RoomStoreError, SaveId};
+#[cfg(feature = "cluster")]
+pub(crate) use sync::routes::synced_room;
+pub use sync::{EncodeFn, PartKey, PartValue, VersionFn, encode_value, hash_version};

@@ -13,6 +13,7 @@ use super::handle::Room;
 use super::lobby::seats;
 use super::packed::PackedRoom;
 use super::state::Left;
+use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn, routes};
 use super::table::{Options, Table};
 use crate::error::Result;
 use crate::serializer::SerializerKind;
@@ -52,6 +53,7 @@ pub(super) struct RoomHost<S> {
     pub(super) make: Make<S>,
     pub(super) hooks: Hooks<RoomHook<S>>,
     pub(super) left: Vec<LeftHook<S>>,
+    pub(super) synced: SyncSpec<S>,
     /// Set if the rooms move to other nodes or are saved.
     pub(super) codec: Option<Codec<S>>,
     /// Rooms of other nodes that were read, and may begin here.
@@ -74,6 +76,7 @@ pub struct RoomMount<'a, S> {
     options: Options,
     hooks: Hooks<RoomHook<S>>,
     left: Vec<LeftHook<S>>,
+    synced: SyncSpec<S>,
     codec: Option<Codec<S>>,
     version: Option<Version<S>>,
     routes: Vec<(RouteSpec, Option<SerializerKind>)>,
@@ -89,6 +92,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
             options: Options::DEFAULT,
             hooks: Hooks::default(),
             left: Vec::new(),
+            synced: SyncSpec::new(),
             codec: None,
             version: None,
             routes: Vec::new(),
@@ -169,6 +173,25 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// Sets the least time between two rounds of the synchronized state.
+    #[must_use]
+    pub fn sync_every(mut self, time: Duration) -> Self {
+        self.options.sync_every = time.clamp(Duration::from_millis(1), Duration::from_secs(86_400));
+        self
+    }
+
+    /// Adds a part of the synchronized state. Members for which `key` returns equal keys share a value, which is kept while its `version` stays the same.
+    pub fn synced<K: PartKey>(
+        &mut self,
+        name: &'static str,
+        key: fn(&S, &Session) -> K,
+        version: Option<VersionFn<S, K>>,
+        encode: EncodeFn<S, K>,
+    ) {
+        self.synced.add(name, Methods { key, version, encode });
+        self.options.has_parts = true;
+    }
+
     /// Sets the serializer of the routes that are added after this.
     pub fn serializer(&mut self, serializer: impl Into<SerializerKind>) {
         self.serializer = Some(serializer.into());
@@ -199,14 +222,17 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
     /// Adds the service.
     pub fn done(self) {
-        let Self { mut mount, make, options, hooks, left, mut codec, version, routes, needs, .. } = self;
+        let Self { mut mount, make, options, hooks, left, synced, mut codec, version, routes, needs, .. } =
+            self;
         if let Some(codec) = &mut codec {
             codec.version = version;
         }
         let may_move = options.may_move;
         let table = Arc::new(Table::new(mount.name().clone(), options));
-        let host = Arc::new(RoomHost { table, make, hooks, left, codec, arriving: Mutex::default() });
-        for (mut spec, serializer) in routes.into_iter().chain([(seats::route::<S>(), None)]) {
+        let host = Arc::new(RoomHost { table, make, hooks, left, synced, codec, arriving: Mutex::default() });
+        let sync_routes = options.has_parts.then(|| routes::specs::<S>(options.has_many));
+        let built_in = sync_routes.into_iter().flatten().chain([seats::route::<S>()]);
+        for (mut spec, serializer) in routes.into_iter().chain(built_in.map(|spec| (spec, None))) {
             spec.may_move = may_move;
             let service = Arc::new(host.clone());
             mount.add_route(&spec, RouteOwner { service, serializer, is_serial: true, is_room: true });

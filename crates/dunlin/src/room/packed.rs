@@ -2,6 +2,7 @@
 //!
 //! Another version of dunlin may read it, so new fields need `#[serde(default)]`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use dunlin_ids::SessionId;
@@ -28,6 +29,19 @@ pub(super) struct PackedRoom<V> {
     /// Time until the next save, for the next node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) save_wait: Option<Duration>,
+    /// Set for the next node, if the room has synchronized state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) sync: Option<PackedSync>,
+}
+
+/// The synchronized state of a room that moves. It has no bases, so the next node may have other parts.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct PackedSync {
+    pub(super) stream: u32,
+    /// The room's clock.
+    pub(super) time_ms: u64,
+    /// The members that have asked for the state.
+    pub(super) members: BTreeSet<SessionId>,
 }
 
 /// The room in lists.
@@ -59,8 +73,29 @@ pub(super) struct PackedCall {
 impl<V> PackedRoom<V> {
     /// The same room with another value.
     pub(super) fn with_value<W>(self, value: W) -> PackedRoom<W> {
-        let Self { value: _, version, members, members_max, tick_waits, scheduled, seats, entry, save_wait } =
-            self;
-        PackedRoom { value, version, members, members_max, tick_waits, scheduled, seats, entry, save_wait }
+        let Self {
+            value: _,
+            version,
+            members,
+            members_max,
+            tick_waits,
+            scheduled,
+            seats,
+            entry,
+            save_wait,
+            sync,
+        } = self;
+        PackedRoom {
+            value,
+            version,
+            members,
+            members_max,
+            tick_waits,
+            scheduled,
+            seats,
+            entry,
+            save_wait,
+            sync,
+        }
     }
 }

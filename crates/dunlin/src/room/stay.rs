@@ -53,6 +53,15 @@ impl Stay {
 }
 
 impl SessionRooms<Stay> {
+    /// The session's room of a service with this key; without a key, that of [`room_of`](Self::room_of).
+    pub(crate) fn find(&self, service: &str, key: Option<&str>) -> Option<&Stay> {
+        let Some(key) = key else { return self.room_of(service) };
+        self.all().find(|stay| match stay {
+            Stay::Here(room) => **room.service() == *service && room.key() == key,
+            Stay::Away(room) => *room.service == *service && *room.key == *key,
+        })
+    }
+
     /// Like [`enter`](Self::enter). The room also takes the place of its earlier addresses, which a session with several rooms of a service would keep.
     pub(crate) fn enter_stay(&mut self, stay: Stay, has_many: bool) -> Option<Stay> {
         let (service, key, token) = match &stay {

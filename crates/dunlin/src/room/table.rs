@@ -13,7 +13,7 @@ use hashbrown::{HashMap, HashSet};
 use tokio::sync::Notify;
 
 use super::handle::Room;
-use super::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT};
+use super::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, SYNC_EVERY_DEFAULT};
 use super::meter::RoomMeter;
 use super::refusal;
 use super::state::EndReason;
@@ -39,6 +39,10 @@ pub(super) struct Options {
     pub(super) saved: Option<Duration>,
     /// Capacity of a room's mailbox.
     pub(super) mailbox: usize,
+    /// Whether the service has synchronized state.
+    pub(super) has_parts: bool,
+    /// Least time between two rounds of that state.
+    pub(super) sync_every: Duration,
 }
 
 impl Options {
@@ -51,6 +55,8 @@ impl Options {
         may_move: false,
         saved: None,
         mailbox: 1024,
+        has_parts: false,
+        sync_every: SYNC_EVERY_DEFAULT,
     };
 }
 
@@ -72,6 +78,8 @@ pub(super) struct Table {
     unloadable: LogLimit,
     /// Limits the log lines about stored fields that were not read.
     unread: LogLimit,
+    /// Limits the log lines about state that cannot be sent.
+    unsynced: LogLimit<60>,
     /// Number of the last room that was opened without a directory.
     last: AtomicU64,
 }
@@ -109,6 +117,7 @@ impl Table {
             unwritable: LogLimit::default(),
             unloadable: LogLimit::default(),
             unread: LogLimit::default(),
+            unsynced: LogLimit::default(),
             last: AtomicU64::new(0),
         }
     }
@@ -227,6 +236,21 @@ impl Table {
         }
         if !unread.null_floats.is_empty() {
             tracing::warn!(service, ?key, fields = ?unread.null_floats, left_out, "floats of a room were stored as null, and are NaN now");
+        }
+    }
+
+    /// Logs that members got nothing in a round.
+    pub(super) fn log_unsynced(&self, room: &Room, part: Option<&str>, error: &str) {
+        if let Some(left_out) = self.unsynced.admit() {
+            let (service, key) = (&*self.name, room.key());
+            tracing::error!(
+                service,
+                ?key,
+                part,
+                error,
+                left_out,
+                "cannot send the state of a room to its members"
+            );
         }
     }
 

@@ -11,7 +11,9 @@ pub use super::closure::one_reads_the_body;
 pub use super::mount::{ask, service_of};
 pub use super::output::finish_notify;
 pub use super::start::{RouteFn, route_fn};
-pub use crate::room::{RoomTarget, in_room, room_key};
+pub use crate::room::{
+    EncodeFn, PartKey, PartValue, RoomTarget, VersionFn, encode_value, hash_version, in_room, room_key,
+};
 
 /// The payload of a typed call. With a re-export of serde's trait instead, the compiler would name this module in each message about that trait.
 pub trait CallPayload: Serialize {}

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
+use dunlin_wire::sync::ACK_METHOD;
 use serde::Serialize;
 
 use super::call::{Call, CallFuture};
@@ -100,6 +101,11 @@ pub(crate) fn service_name(route: &str) -> &str {
     route.rsplit_once('.').map_or(route, |(service, _)| service)
 }
 
+/// Whether a route has the name of the one that acknowledges synchronized state.
+pub(crate) fn is_ack_route(route: &str) -> bool {
+    route.rsplit_once('.').is_some_and(|(_, method)| method == ACK_METHOD)
+}
+
 fn as_str<S: serde::Serializer>(name: &Arc<str>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(name)
 }
@@ -121,6 +127,8 @@ pub(crate) struct RouteEntry {
     pub(super) is_awaited: bool,
     /// Whether a handler for the whole service answers.
     pub(super) is_catch_all: bool,
+    /// Whether the route acknowledges the synchronized state of a room. Its calls pass no layers, which could delay, count or refuse them.
+    pub(super) is_ack: bool,
     /// Metrics of the route, if the application has a [`MeterLayer`](super::MeterLayer).
     pub(super) meter: MeterCell,
 }
@@ -138,6 +146,7 @@ impl RouteEntry {
             is_forwarded: self.is_forwarded,
             is_awaited: self.is_awaited,
             is_catch_all: self.is_catch_all,
+            is_ack: self.is_ack,
             meter: MeterCell::default(),
         }
     }
@@ -163,6 +172,11 @@ impl RouteEntry {
     /// Whether the calls of one session to this route may run at the same time.
     pub(crate) fn is_concurrent(&self) -> bool {
         self.info.is_concurrent
+    }
+
+    /// Whether the route acknowledges the synchronized state of a room.
+    pub(crate) fn is_ack(&self) -> bool {
+        self.is_ack
     }
 
     /// Whether the route does not exist for clients.

@@ -25,6 +25,10 @@ impl<H: Copy> Hooks<H> {
         self.stages.iter().filter(move |(at, _)| *at == stage).map(|(_, hook)| *hook)
     }
 
+    pub(crate) fn has_tick(&self, period: Duration) -> bool {
+        self.ticks.iter().any(|(own, _)| *own == period)
+    }
+
     pub(crate) fn add_tick(&mut self, period: Duration, tick: H) {
         self.ticks.push((period.clamp(PERIOD_MIN, PERIOD_MAX), tick));
     }

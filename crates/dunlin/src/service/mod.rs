@@ -48,6 +48,8 @@ pub(crate) use call::ReplyTo;
 pub use call::{Call, CallFuture, CallKind, Handler, Reply};
 pub(crate) use call_order::{CallOrder, CallQueue, QueuedCall};
 pub use closure::{HandlerFn, NotifyFn, RouteOptions};
+#[cfg(feature = "cluster")]
+pub(crate) use entry::is_ack_route;
 pub(crate) use entry::{RouteEntry, service_name};
 pub use entry::{RouteInfo, RouteKind};
 pub use extract::{Extract, FromApp, Route, State, Uid};
@@ -73,7 +75,7 @@ pub use serial::{SerialHook, SerialMount};
 pub use set::{BuildError, ServiceSet};
 pub use shared::{SharedHook, SharedMount};
 pub(crate) use start::{Started, Starters, route_fn};
-pub(crate) use tasks::{Tasks, TasksEnded, contain};
+pub(crate) use tasks::{Tasks, TasksEnded, contain, panic_text};
 pub(crate) use ticks::Ticks;
 #[cfg(feature = "cluster")]
 pub(crate) use trace::carried_span;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::session::Session;
 
 /// A filter that sees every push before it is queued for a client. Closures with the same signature are
-/// filters too.
+/// filters too. It does not see the patches of synchronized state.
 ///
 /// It runs in the thread that pushes, once for each recipient of a broadcast, so it must be fast and must not
 /// block.

@@ -120,6 +120,22 @@ impl Router {
         entry
     }
 
+    /// The entry for the route of another node that acknowledges synchronized state.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn forwarded_ack(&self, name: &str, function: Arc<dyn RouteFn>) -> Arc<RouteEntry> {
+        let mut entry = self.built_in_concurrent(name, function);
+        if let Some(entry) = Arc::get_mut(&mut entry) {
+            (entry.is_forwarded, entry.is_ack) = (true, true);
+        }
+        entry
+    }
+
+    /// The names of this node's routes that acknowledge synchronized state.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn ack_routes(&self) -> impl Iterator<Item = String> {
+        self.entries.iter().filter(|entry| entry.is_ack).map(|entry| entry.name().to_string())
+    }
+
     /// The entry for a route of the framework itself.
     pub(crate) fn built_in(&self, name: &str, function: Arc<dyn RouteFn>) -> Arc<RouteEntry> {
         self.entry_of(name, function, Arc::new(()))
@@ -150,6 +166,7 @@ impl Router {
             is_forwarded: false,
             is_awaited: false,
             is_catch_all: false,
+            is_ack: false,
             meter: MeterCell::default(),
         })
     }
@@ -180,13 +197,13 @@ impl Router {
     pub(crate) fn start(&self, call: Call, starters: &mut Starters) -> Started<Result<Reply>> {
         match call.entry().index.and_then(|index| starters.get_mut(index)) {
             Some(starter) if self.layers.is_handler() => starter.start(call),
-            _ => Started::polled(self.layers.dispatch(call)),
+            _ => Started::polled(self.run(call)),
         }
     }
 
     /// The future of a whole call, for callers outside of a shard.
     pub(crate) fn run(&self, call: Call) -> CallFuture {
-        self.layers.dispatch(call)
+        if call.entry().is_ack() { RouteEntry::handle(call) } else { self.layers.dispatch(call) }
     }
 
     /// The routes of services, sorted by name.

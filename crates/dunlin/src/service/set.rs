@@ -13,7 +13,7 @@ use tower_layer::Layer;
 use super::call::{Call, Handler, Reply};
 use super::catch_all::CatchAll;
 use super::closure::{HandlerFn, NotifyFn, RouteOptions};
-use super::entry::{RouteEntry, RouteInfo, service_name};
+use super::entry::{RouteEntry, RouteInfo, is_ack_route, service_name};
 use super::layer::CallService;
 use super::lifecycle::{Component, Lifecycle};
 use super::meter::MeterCell;
@@ -334,6 +334,7 @@ fn entry_of(
         is_forwarded: false,
         is_awaited: false,
         is_catch_all: false,
+        is_ack: pending.is_room && is_ack_route(&pending.name),
         meter: MeterCell::default(),
     }
 }

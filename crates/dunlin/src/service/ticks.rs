@@ -51,6 +51,11 @@ impl<H: Copy> Ticks<H> {
         Some((index, tick.work))
     }
 
+    /// The period of a tick.
+    pub(crate) fn period(&self, index: usize) -> Option<Duration> {
+        self.0.get(index).map(|tick| tick.period)
+    }
+
     /// A tick has finished.
     pub(crate) fn done(&mut self, index: usize, now: Instant) {
         if let Some(tick) = self.0.get_mut(index) {

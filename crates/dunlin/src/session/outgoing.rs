@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use dunlin_wire::sync::PATCH_ROUTE;
 use dunlin_wire::{ClientAbilities, MessageHead, Route};
 
 use super::{Pushed, RemoteGate, Session};
@@ -60,7 +61,7 @@ pub(crate) struct PushContent<'a> {
 
 impl PushContent<'_> {
     /// A copy that outlives the push.
-    pub(super) fn to_owned(&self) -> PushContent<'static> {
+    pub(crate) fn to_owned(&self) -> PushContent<'static> {
         let Self { route, body, is_text, coalesce_key } = self;
         PushContent {
             route: Cow::Owned(route.clone().into_owned()),
@@ -132,9 +133,10 @@ impl<'a> Outgoing<'a> {
         Ok(Pushed::Queued)
     }
 
-    /// Whether all sessions get the same push, because no filter of the application can change it.
+    /// Whether all sessions get the same push, because no filter of the application can change it. Filters do not see patches, because each one builds on the
+    /// one before.
     pub(crate) fn is_same_for_all(&self) -> bool {
-        self.app.push_filters.is_empty()
+        self.app.push_filters.is_empty() || self.content.route == PATCH_ROUTE
     }
 
     pub(crate) fn key(&self) -> Option<u64> {
@@ -144,7 +146,7 @@ impl<'a> Outgoing<'a> {
     /// The packet for this client; `None` if a filter of the application drops the push.
     pub(crate) fn packet_for(&mut self, session: &Session) -> Result<Option<Bytes>, PushError> {
         let abilities = session.abilities();
-        if !self.app.push_filters.is_empty() {
+        if !self.is_same_for_all() {
             let mut body = self.content.body.clone();
             if !self.app.push_filters.pass(session, &self.content.route, &mut body) {
                 return Ok(None);

@@ -117,6 +117,8 @@ impl ClusterSettings {
         shared.room_cluster.set(host.clone()).ok();
         let routes = router.infos();
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
+        // Gates without the service learn from this that it has synchronized state.
+        offer.idempotent_routes.extend(router.ack_routes());
         if host.distributes_by_key() {
             offer.features.push(NodeRecord::BY_KEY.to_owned());
         }

@@ -18,7 +18,7 @@ use crate::cluster::calls::own::{self, Sent};
 use crate::cluster::calls::target::Target;
 use crate::context::{AppContext, OwnCall};
 use crate::error::{Error, Result};
-use crate::room::{RoomAddress, refusal as room_refusal, with_session_rooms};
+use crate::room::{RoomAddress, refusal as room_refusal, synced_room, with_session_rooms};
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, Reply, Router, service_name};
 use crate::session::{Home, Session};
@@ -74,10 +74,15 @@ impl ClusterHost {
     /// Runs a call of a session on the node that has its room. `here` is the route of this node, if it has the service.
     async fn call_room(self: Arc<Self>, call: Call, here: Option<Here>, names_room: bool) -> Result<Reply> {
         let service = service_name(call.route());
-        let stay = with_session_rooms(call.session(), |rooms| rooms.room_of(service)?.host()).flatten();
-        let mut node = match (stay, &here) {
+        let key = synced_room(&call);
+        let stay = with_session_rooms(call.session(), |rooms| {
+            rooms.find(service, key.as_deref()).or_else(|| rooms.room_of(service))?.host()
+        });
+        let mut node = match (stay.flatten(), &here) {
             (Some(host), _) if !names_room => host,
             (_, Some(_)) => self.id(),
+            // It has passed no layers, so only that of a member goes to another node.
+            (None, None) if call.entry().is_ack() => return Ok(Reply::empty()),
             (_, None) => self.any_node(&call)?,
         };
         let is_of_node = matches!(*call.session().home(), Home::NoClient(_));

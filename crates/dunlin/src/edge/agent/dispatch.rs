@@ -50,11 +50,21 @@ impl Agent {
         } else {
             Bytes::copy_from_slice(payload)
         };
-        if !entry.is_concurrent() && self.must_wait() {
+        if !self.may_start(entry) {
             self.enqueue(QueuedCall { entry: entry.clone(), reply_to, body: payload, context: () });
         } else {
             self.start(entry, reply_to, payload, ctx);
         }
+    }
+
+    /// Whether a call that arrives now starts at once.
+    fn may_start(&mut self, entry: &RouteEntry) -> bool {
+        // An acknowledgement goes to a room, and the previous gate still has the addresses of those.
+        #[cfg(feature = "cluster")]
+        if entry.is_ack() && self.awaits_previous_gate() {
+            return false;
+        }
+        entry.is_concurrent() || !self.must_wait()
     }
 
     fn answer_unknown_route(&mut self, route: RouteBytes<'_>, reply_to: ReplyTo, ctx: &mut AgentContext<'_>) {

@@ -14,7 +14,7 @@ use crate::cluster::{Arrival, Departure, GateClaim};
 use crate::context::Refusal;
 use crate::edge::resume::{Denied, Resumable, RunningCalls, Secret};
 use crate::error::Error;
-use crate::service::QueuedCall;
+use crate::service::{CallOrder, QueuedCall};
 use crate::session::{Claims, CloseReason, Outbox};
 
 /// A session that another gate has claimed. It stays as it is, in case that the other gate does not take it.
@@ -67,6 +67,11 @@ impl Agent {
             ResumeState::Left(left) => Some(&mut left.running),
             _ => None,
         }
+    }
+
+    /// Whether the session has come from another gate, whose calls have not ended yet.
+    pub(super) fn awaits_previous_gate(&mut self) -> bool {
+        self.order == CallOrder::Running && self.running_calls().is_some_and(|calls| !calls.has_ordered())
     }
 
     /// Checks whether another gate may have the session.

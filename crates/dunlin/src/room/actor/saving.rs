@@ -131,13 +131,6 @@ async fn raise_tokens(storage: &Storage, room: &Room) -> Result<()> {
 }
 
 impl<S: Send + 'static> Actor<S> {
-    /// The value may have changed.
-    pub(super) fn changed(&mut self) {
-        if let Some(saver) = &mut self.saver {
-            saver.saves.handle_change();
-        }
-    }
-
     /// Lets a strict room that continues after a pause end if the store has a later one. The directory may not know that one, if its node has gone.
     pub(super) async fn check_store(&mut self) {
         let room = &self.instance.room;
@@ -176,7 +169,7 @@ impl<S: Send + 'static> Actor<S> {
         if !self.instance.room.is_used() || self.instance.room.is_ending() {
             return None;
         }
-        let value = self.pack();
+        let value = self.pack(None);
         let saver = self.saver.as_mut()?;
         let Some(value) = value else {
             saver.saves.skip(now);
@@ -214,7 +207,7 @@ impl<S: Send + 'static> Actor<S> {
             return saver.saves.is_stored();
         }
         let storage = saver.storage.clone();
-        let cause = match self.pack() {
+        let cause = match self.pack(None) {
             None => "its value cannot be written as JSON",
             Some(value) => {
                 match storage.change_last(&self.instance.room, &storage.next_change(Some(value))).await {

@@ -89,6 +89,7 @@ impl Room {
             seats: locked.state.seats().map(seat).collect(),
             entry: Some(locked.listing.pack()),
             save_wait: None,
+            sync: None,
         }
     }
 
@@ -115,6 +116,8 @@ impl Room {
 
     /// Lets the members follow the room to the next node. Calls that arrive here go there, too.
     pub(in crate::room) fn hand_over(&self, next: &RemoteRoom) {
+        // Tasks with a clone of the room may have added them since its last round.
+        self.broadcast_all(self.take_sync_events());
         let members = {
             let mut locked = self.lock();
             locked.state.end(EndReason::Superseded);

@@ -1,0 +1,35 @@
+//! How the task of a room runs the rounds of its synchronized state.
+
+use super::Actor;
+use crate::room::handle::Room;
+use crate::room::mount::RoomHost;
+use crate::room::packed::PackedSync;
+use crate::room::sync::Syncer;
+
+impl<S: Send + 'static> RoomHost<S> {
+    /// What runs the rounds of a room that begins here; `None` if the service has no parts.
+    pub(super) fn syncer(&self, room: &Room, moved: Option<&PackedSync>) -> Option<Box<Syncer<S>>> {
+        let options = self.table.options;
+        let follows_tick = || self.hooks.has_tick(options.sync_every);
+        options.has_parts.then(|| Box::new(Syncer::new(&self.synced, room, follows_tick(), moved)))
+    }
+}
+
+impl<S: Send + 'static> Actor<S> {
+    /// Runs `work` with the value, if the room has parts. A strict room sends nothing while another one with its key may run.
+    pub(super) fn with_syncer<T>(&mut self, work: impl FnOnce(&mut Syncer<S>, &S) -> T) -> Option<T> {
+        if self.syncer.is_none() || self.may_be_replaced() {
+            return None;
+        }
+        self.syncer.as_deref_mut().map(|syncer| work(syncer, &self.instance.value))
+    }
+
+    /// Gives a snapshot to each member that has followed the room to this node, and had asked for the state before.
+    pub(super) fn resume_sync(&self, moved: Option<PackedSync>) {
+        let (Some(moved), room) = (moved, &self.instance.room) else { return };
+        for member in room.members().iter().filter(|member| moved.members.contains(&member.id())) {
+            // It may have left, or the program of this node has no parts.
+            room.request_snapshot(member).ok();
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! One part of one room: calls the application's method once for each key in a round, or less often with a version.
+//!
+//! A part for all members has the key `()`, and one for each member has its session ID.
+
+use std::hash::{BuildHasher as _, Hash};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use dunlin_wire::sync::{ENCODED_LEN_MAX, Encoded, PUSH_LEN_MAX, SerializeError};
+use foldhash::quality::{FixedState, RandomState};
+use hashbrown::HashMap;
+use serde::Serialize;
+
+use crate::service::panic_text;
+use crate::session::Session;
+
+/// The key of a method with `#[synced(by = ..)]`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be the key of a #[synced] method",
+    label = "returns a key that cannot be compared",
+    note = "members with equal keys share a value: add `#[derive(PartialEq, Eq, Hash)]` to `{Self}`"
+)]
+pub trait PartKey: Eq + Hash + Send + 'static {}
+
+#[diagnostic::do_not_recommend]
+impl<K: Eq + Hash + Send + 'static> PartKey for K {}
+
+/// The result of a method with `#[synced]`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be sent to the members of a room",
+    label = "returns a value that cannot be serialized",
+    note = "a #[synced] method returns a value with `serde::Serialize`, and no `Result`: derive that trait"
+)]
+pub trait PartValue {
+    /// Serializes the value. If it is unchanged, the result is `previous`.
+    ///
+    /// # Errors
+    ///
+    /// [`SerializeError`].
+    fn encode(&self, previous: Option<&Encoded>) -> Result<Encoded, SerializeError>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: Serialize> PartValue for T {
+    fn encode(&self, previous: Option<&Encoded>) -> Result<Encoded, SerializeError> {
+        Encoded::new(self, previous)
+    }
+}
+
+/// [`PartValue::encode`] as a function, so that the compiler reports the missing trait instead of a missing method.
+///
+/// # Errors
+///
+/// [`SerializeError`].
+pub fn encode_value<T: PartValue>(value: &T, previous: Option<&Encoded>) -> Result<Encoded, SerializeError> {
+    value.encode(previous)
+}
+
+/// The version of a part as a number.
+pub fn hash_version<T: Hash + ?Sized>(version: &T) -> u64 {
+    FixedState::default().hash_one(version)
+}
+
+/// Returns the version of a part for a member and its key.
+pub type VersionFn<S, K> = fn(&S, &Session, &K) -> u64;
+
+/// Serializes a part for a member and its key. The last argument is the previous result for this key.
+pub type EncodeFn<S, K> = fn(&S, &Session, &K, Option<&Encoded>) -> Result<Encoded, SerializeError>;
+
+/// Why a member gets nothing in a round.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum PartError {
+    #[error("the method has panicked: {0}")]
+    Panicked(Arc<str>),
+    #[error("its value cannot be serialized")]
+    Serialize(#[source] SerializeError),
+    #[error("the snapshot of all parts has more than {PUSH_LEN_MAX} bytes")]
+    SnapshotTooLong,
+    #[error("all parts together have more than {ENCODED_LEN_MAX} bytes")]
+    StateTooLong,
+}
+
+/// The functions that the macro generates for a part.
+pub(in crate::room) struct Methods<S, K> {
+    pub(in crate::room) key: fn(&S, &Session) -> K,
+    pub(in crate::room) version: Option<VersionFn<S, K>>,
+    pub(in crate::room) encode: EncodeFn<S, K>,
+}
+
+/// A part of a service, with the type of its key erased.
+pub(super) trait PartSpec<S>: Send + Sync {
+    /// The part of a new room.
+    fn open(&self) -> Box<dyn Part<S>>;
+}
+
+/// A part of one room, with the type of its key erased.
+pub(super) trait Part<S>: Send {
+    /// The value for a member. `changes` counts the changes of the room; while it stays the same, no value is serialized twice.
+    fn value(&mut self, room: &S, member: &Session, changes: u64) -> Result<Encoded, PartError>;
+
+    /// Drops the values of the keys that no member has needed since the last change.
+    fn drop_unused(&mut self, changes: u64);
+}
+
+struct Values<S, K> {
+    methods: Methods<S, K>,
+    by_key: HashMap<K, Value, RandomState>,
+}
+
+/// The last value for one key.
+struct Value {
+    encoded: Result<Encoded, PartError>,
+    version: Option<u64>,
+    /// Number of the room's changes when the value was last known to be current.
+    changes: u64,
+}
+
+impl<S: 'static, K: PartKey> PartSpec<S> for Methods<S, K> {
+    fn open(&self) -> Box<dyn Part<S>> {
+        Box::new(Values { methods: Self { ..*self }, by_key: HashMap::default() })
+    }
+}
+
+impl<S, K: PartKey> Part<S> for Values<S, K> {
+    fn value(&mut self, room: &S, member: &Session, changes: u64) -> Result<Encoded, PartError> {
+        let Methods { key, version, encode } = self.methods;
+        without_panic(|| {
+            let key = key(room, member);
+            let last = self.by_key.get(&key);
+            if let Some(last) = last.filter(|last| last.changes == changes) {
+                return last.encoded.clone();
+            }
+            let version = version.map(|version| version(room, member, &key));
+            let encoded = match last.map(|last| (&last.encoded, last.version)) {
+                Some((Ok(same), last)) if version.is_some() && version == last => Ok(same.clone()),
+                last => without_panic(|| {
+                    let previous = last.and_then(|(encoded, _)| encoded.as_ref().ok());
+                    encode(room, member, &key, previous).map_err(PartError::Serialize)
+                }),
+            };
+            self.by_key.insert(key, Value { encoded: encoded.clone(), version, changes });
+            encoded
+        })
+    }
+
+    fn drop_unused(&mut self, changes: u64) {
+        self.by_key.retain(|_, value| value.changes == changes);
+    }
+}
+
+fn without_panic(work: impl FnOnce() -> Result<Encoded, PartError>) -> Result<Encoded, PartError> {
+    let outcome = catch_unwind(AssertUnwindSafe(work));
+    outcome.unwrap_or_else(|panic| Err(PartError::Panicked(panic_text(&*panic).into())))
+}

@@ -1,0 +1,143 @@
+//! The pushes of one round. Each difference is computed once, and members with equal pushes share one.
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dunlin_wire::sync::{Encoded, Head, PUSH_LEN_MAX, PushKind, encode_part};
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+
+/// What the pushes of a room say about it.
+#[derive(Debug)]
+pub(super) struct Stream {
+    /// Distinguishes the room from the client's other rooms, and from earlier ones with its key.
+    pub(super) id: [u8; 4],
+    pub(super) service: Arc<str>,
+    pub(super) key: Arc<str>,
+    /// Names of the parts.
+    pub(super) parts: Vec<&'static str>,
+}
+
+/// The payload of a push, with its receivers.
+#[derive(Debug)]
+pub(super) struct Push<M> {
+    pub(super) body: Bytes,
+    pub(super) members: Vec<M>,
+}
+
+/// Result of adding a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Added {
+    /// It gets a push of this length.
+    Push(usize),
+    /// Its values equal its bases.
+    Unchanged,
+    /// Its push would be too long.
+    TooLong,
+}
+
+/// See the module.
+pub(super) struct Pushes<'a, M> {
+    stream: &'a Stream,
+    time: u64,
+    /// The distinct operations on whole parts, each with the name of its part.
+    operations: Vec<Bytes>,
+    by_bytes: HashMap<Bytes, usize, RandomState>,
+    /// The operation for a part, a base and a value; `None` if both are equal. The value is kept, so that its ID stays unique.
+    by_pair: HashMap<(usize, usize, usize), (Option<usize>, Encoded), RandomState>,
+    /// The push for a distance and a list of operations; `None` if it is too long.
+    by_content: HashMap<(Option<NonZeroU64>, Vec<usize>), Option<usize>, RandomState>,
+    /// The list for the next member, so that it is not allocated again.
+    spare: Vec<usize>,
+    pushes: Vec<Push<M>>,
+}
+
+impl<'a, M: Clone> Pushes<'a, M> {
+    pub(super) fn new(stream: &'a Stream, time: u64) -> Self {
+        Self {
+            stream,
+            time,
+            operations: Vec::new(),
+            by_bytes: HashMap::default(),
+            by_pair: HashMap::default(),
+            by_content: HashMap::default(),
+            spare: Vec::new(),
+            pushes: Vec::new(),
+        }
+    }
+
+    /// Adds the push that turns the bases of a member into `values`: a snapshot if it has no bases. `last` is the time of its previous push.
+    pub(super) fn add(&mut self, member: &M, last: u64, bases: &[Encoded], values: &[Encoded]) -> Added {
+        let mut operations = std::mem::take(&mut self.spare);
+        operations.clear();
+        for (part, value) in values.iter().enumerate() {
+            operations.extend(self.operation(part, bases.get(part), value));
+        }
+        if operations.is_empty() {
+            self.spare = operations;
+            return Added::Unchanged;
+        }
+        let distance = NonZeroU64::new(self.time - last).filter(|_| !bases.is_empty());
+        self.add_content(member, (distance, operations))
+    }
+
+    /// Adds a push without parts.
+    pub(super) fn add_probe(&mut self, member: &M, last: u64) {
+        self.add_content(member, (NonZeroU64::new(self.time - last), Vec::new()));
+    }
+
+    pub(super) fn finish(self) -> Vec<Push<M>> {
+        self.pushes
+    }
+
+    /// Index of the operation that turns `base` into `value`; `None` if both are equal.
+    fn operation(&mut self, part: usize, base: Option<&Encoded>, value: &Encoded) -> Option<usize> {
+        let base_id = base.map_or(0, Encoded::id);
+        if base_id == value.id() {
+            return None;
+        }
+        let name = self.stream.parts.get(part)?;
+        let entry = self.by_pair.entry((part, base_id, value.id())).or_insert_with(|| {
+            let mut bytes = Vec::new();
+            let index = encode_part(name, base, value, &mut bytes).then(|| {
+                *self.by_bytes.entry(Bytes::from(bytes)).or_insert_with_key(|bytes| {
+                    self.operations.push(bytes.clone());
+                    self.operations.len() - 1
+                })
+            });
+            (index, value.clone())
+        });
+        entry.0
+    }
+
+    fn add_content(&mut self, member: &M, content: (Option<NonZeroU64>, Vec<usize>)) -> Added {
+        let index = if let Some(&index) = self.by_content.get(&content) {
+            self.spare = content.1;
+            index
+        } else {
+            let body = self.encode(content.0, &content.1);
+            let index = (body.len() <= PUSH_LEN_MAX).then(|| {
+                self.pushes.push(Push { body: body.into(), members: Vec::new() });
+                self.pushes.len() - 1
+            });
+            self.by_content.insert(content, index);
+            index
+        };
+        let Some(push) = index.and_then(|index| self.pushes.get_mut(index)) else { return Added::TooLong };
+        push.members.push(member.clone());
+        Added::Push(push.body.len())
+    }
+
+    fn encode(&self, distance: Option<NonZeroU64>, operations: &[usize]) -> Vec<u8> {
+        let Stream { id, service, key, .. } = self.stream;
+        let kind =
+            distance.map_or(PushKind::Snapshot { service, key }, |distance| PushKind::Patch { distance });
+        let mut body = Vec::new();
+        Head { stream: *id, time: self.time, kind }.encode(&mut body);
+        for operation in operations.iter().filter_map(|index| self.operations.get(*index)) {
+            body.extend_from_slice(operation);
+        }
+        body
+    }
+}

@@ -1,0 +1,77 @@
+//! The two routes of each service with parts: `$sync` asks for a snapshot, and `$ack` acknowledges pushes. Their payloads are JSON with every serializer.
+//!
+//! `$sync` is an ordinary call in the mailbox, so it follows a room that moves. `$ack` waits for nothing, and runs no code of the application.
+
+use dunlin_directory::{FindMode, RoomKey};
+use dunlin_wire::sync::{ACK_METHOD, AckBody, SYNC_METHOD, SyncBody};
+use serde::de::DeserializeOwned;
+
+use crate::error::{Error, Result};
+use crate::room::call::{Located, RoomTarget, in_room, room_key};
+use crate::room::handle::with_session_rooms;
+use crate::room::refusal;
+use crate::room::stay::Stay;
+use crate::service::{Call, Reply, RouteKind, RouteSpec, route_fn};
+
+/// The routes for rooms with values of type `S`. `has_many`: a session may be in several rooms, so payloads have a key.
+pub(in crate::room) fn specs<S: Send + 'static>(has_many: bool) -> [RouteSpec; 2] {
+    let mut sync =
+        RouteSpec::new(SYNC_METHOD, RouteKind::Request, |_| {}, || route_fn(request_snapshot::<S>));
+    let mut ack = RouteSpec::new(ACK_METHOD, RouteKind::Notify, |_| {}, || route_fn(acknowledge));
+    (sync.names_room, ack.names_room, ack.is_concurrent) = (has_many, has_many, true);
+    [sync, ack]
+}
+
+/// The key in the payload of a call to one of these routes, by which a gate finds the room among those of the session.
+#[cfg(feature = "cluster")]
+pub(crate) fn synced_room(call: &Call) -> Option<String> {
+    let (_, method) = call.route().rsplit_once('.')?;
+    [SYNC_METHOD, ACK_METHOD].contains(&method).then(|| read::<SyncBody>(call).ok()?.room)?
+}
+
+async fn request_snapshot<S: Send + 'static>(call: Call) -> Result<Reply> {
+    let body = if call.body().is_empty() { None } else { read::<Option<SyncBody>>(&call)? };
+    let target = match body.and_then(|body| body.room).filter(|_| call.info().names_room) {
+        None => RoomTarget::OfSession,
+        Some(key) => match locate(&call, Some(&key)).await?.ok_or_else(refusal::not_in_room)? {
+            Located::Here(_) => RoomTarget::To(key),
+            Located::At(node) => return Ok(Reply::address(node)),
+        },
+    };
+    in_room::<S, _>(call, target, |_, room, call| {
+        Box::pin(async move { room.request_snapshot(call.session()).map(|()| Reply::text("{}")) })
+    })
+    .await
+}
+
+async fn acknowledge(call: Call) -> Result<Reply> {
+    let AckBody { room, time } = read(&call)?;
+    match locate(&call, room.as_deref()).await? {
+        Some(Located::Here(room)) => room.acknowledge(call.session(), time),
+        Some(Located::At(node)) => return Ok(Reply::address(node)),
+        // The session has left since it got the push.
+        None => {}
+    }
+    Ok(Reply::empty())
+}
+
+fn read<T: DeserializeOwned>(call: &Call) -> Result<T> {
+    let body = serde_json::from_slice(call.body());
+    body.map_err(|error| Error::bad_request(format!("invalid payload: {error}")))
+}
+
+/// The session's room with this key, or without a key its only room. No room is opened or loaded.
+async fn locate(call: &Call, key: Option<&str>) -> Result<Option<Located>> {
+    let (session, service) = (call.session(), call.info().service());
+    let key = key.filter(|_| call.info().names_room);
+    match with_session_rooms(session, |rooms| rooms.find(service, key).cloned()).flatten() {
+        Some(Stay::Here(room)) => return Ok(Some(Located::Here(room))),
+        Some(Stay::Away(room)) => return Ok(Some(Located::At(room.host))),
+        None => {}
+    }
+    // A gate of an earlier version does not read the key, and sends the call to the node of any room of the session.
+    let cluster = session.app().room_cluster.get().filter(|_| session.is_remote());
+    let Some((cluster, key)) = cluster.zip(key) else { return Ok(None) };
+    let host = cluster.find_room(RoomKey::new(service, room_key(key)?), FindMode::Look).await?;
+    Ok(host.filter(|host| *host != cluster.node()).map(Located::At))
+}

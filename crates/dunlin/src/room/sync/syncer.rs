@@ -1,0 +1,201 @@
+//! Runs the rounds of one room in its task: gives `rounds.rs` the clock, the calls of members and the values of the parts, and sends its pushes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin_files::chain;
+use dunlin_wire::sync::{Encoded, PATCH_ROUTE};
+use tokio::time::Instant;
+
+use super::part::{Methods, Part, PartError, PartKey, PartSpec};
+use super::pushes::{Push, Stream};
+use super::rounds::{Reach, Rounds, Source};
+use crate::group::{deliver, sort_for_delivery};
+use crate::room::handle::Room;
+use crate::room::meter::SyncMeter;
+use crate::room::packed::PackedSync;
+use crate::session::{Outgoing, Session};
+
+/// Greatest clock that is taken from another node. Clients read times below 2^53.
+const MOVED_TIME_MAX: u64 = 1 << 52;
+
+/// The parts of a service.
+pub(in crate::room) struct SyncSpec<S>(Vec<(&'static str, Box<dyn PartSpec<S>>)>);
+
+impl<S: 'static> SyncSpec<S> {
+    pub(in crate::room) const fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    pub(in crate::room) fn add<K: PartKey>(&mut self, name: &'static str, methods: Methods<S, K>) {
+        self.0.push((name, Box::new(methods)));
+    }
+}
+
+/// See the module.
+pub(in crate::room) struct Syncer<S> {
+    room: Room,
+    rounds: Rounds<Session>,
+    parts: Vec<Box<dyn Part<S>>>,
+    /// Number of times that code of the application has run in the room.
+    changes: u64,
+    /// When the room began on this node, and its clock at that time.
+    began: (Instant, u64),
+    /// Whether a tick has the period of the rounds. Each round then follows that tick; rounds between ticks would delay its changes.
+    follows_tick: bool,
+    meter: SyncMeter,
+}
+
+impl<S> Syncer<S> {
+    /// `moved` is set for a room that comes from another node.
+    pub(in crate::room) fn new(
+        spec: &SyncSpec<S>,
+        room: &Room,
+        follows_tick: bool,
+        moved: Option<&PackedSync>,
+    ) -> Self {
+        let (id, time) = moved.map_or_else(|| (fastrand::u32(..), 0), |moved| (moved.stream, moved.time_ms));
+        let time = time.min(MOVED_TIME_MAX);
+        let (names, parts) = spec.0.iter().map(|(name, part)| (*name, part.open())).unzip();
+        let (service, key) = (room.service().clone(), Arc::from(room.key()));
+        Self {
+            room: room.clone(),
+            meter: SyncMeter::new(&service),
+            rounds: Rounds::new(Stream { id: id.to_le_bytes(), service, key, parts: names }, time),
+            parts,
+            changes: 0,
+            began: (Instant::now(), time),
+            follows_tick,
+        }
+    }
+
+    /// What the next node needs to continue.
+    pub(in crate::room) fn pack(&self) -> PackedSync {
+        PackedSync {
+            stream: u32::from_le_bytes(self.rounds.stream_id()),
+            time_ms: self.now().max(self.rounds.time()),
+            members: self.rounds.members().map(Session::id).collect(),
+        }
+    }
+
+    /// Code of the application has run.
+    pub(in crate::room) fn handle_change(&mut self) {
+        self.changes += 1;
+        self.rounds.handle_change();
+    }
+
+    /// A tick with this period has run.
+    pub(in crate::room) fn handle_tick(&mut self, period: Duration) {
+        if period == self.room.table().options.sync_every {
+            self.rounds.allow_from(0);
+        }
+    }
+
+    pub(in crate::room) fn handle_left(&mut self, member: &Session) {
+        self.rounds.handle_left(member.id().get());
+    }
+
+    /// Runs a round, if one is due. Returns when the next one is.
+    pub(in crate::room) fn poll(&mut self, value: &S) -> Option<Instant> {
+        self.take_calls();
+        if self.rounds.members().len() == 0 || self.rounds.due().is_some_and(|due| due <= self.now()) {
+            self.run(value, Reach::Ready);
+        }
+        let (began, time) = self.began;
+        self.rounds.due().map(|due| began + Duration::from_millis(due.saturating_sub(time)))
+    }
+
+    /// Runs a round at once, because the room is about to move.
+    pub(in crate::room) fn flush(&mut self, value: &S) {
+        self.take_calls();
+        self.run(value, Reach::Ready);
+    }
+
+    /// Gives all members the last state of a room that ends.
+    pub(in crate::room) fn finish(&mut self, value: &S) {
+        self.take_calls();
+        self.handle_change();
+        self.run(value, Reach::All);
+    }
+
+    /// The room's clock.
+    fn now(&self) -> u64 {
+        self.began.1.saturating_add(milliseconds(self.began.0.elapsed()))
+    }
+
+    fn take_calls(&mut self) {
+        let calls = self.room.take_sync_calls();
+        for (id, time) in calls.acks {
+            self.rounds.handle_ack(id.get(), time);
+        }
+        // One that has left since its call would never be removed.
+        for member in calls.requests.into_iter().filter(|member| self.room.contains(member)) {
+            self.rounds.handle_request(member.id().get(), member);
+        }
+        if calls.has_events {
+            self.handle_change();
+        }
+    }
+
+    /// Runs a round, unless no member has asked for the state, and sends the events that wait for it.
+    fn run(&mut self, value: &S, reach: Reach) {
+        let events = self.room.take_sync_events();
+        if self.rounds.members().len() > 0 {
+            self.run_round(value, reach);
+        }
+        self.room.broadcast_all(events);
+    }
+
+    fn run_round(&mut self, value: &S, reach: Reach) {
+        let (began, now, changes) = (std::time::Instant::now(), self.now(), self.changes);
+        let mut source = RoomSource { value, parts: &mut self.parts, changes };
+        let (pushes, report) = self.rounds.run(now, reach, &mut source);
+        let len = pushes.iter().map(|push| push.body.len() * push.members.len()).sum();
+        pushes.into_iter().for_each(|push| self.send(push));
+        if let Some((part, error)) = &report.failure {
+            self.room.table().log_unsynced(&self.room, Some(part), &chain(error));
+        }
+        // A round that has only looked at windows says nothing about the keys that are needed.
+        if report.compared > 0 {
+            self.parts.iter_mut().for_each(|part| part.drop_unused(changes));
+            self.meter.finished_round(began);
+        }
+        self.meter.sent(len, report.snapshots);
+        self.meter.left_out(report.skipped, report.failed);
+        if !self.follows_tick {
+            // From the end of the round, so that long rounds leave time for calls.
+            self.rounds.allow_from(self.now() + milliseconds(self.room.table().options.sync_every));
+        }
+    }
+
+    /// Sends a push. A member that misses it finds that out from its next one.
+    fn send(&self, Push { body, mut members }: Push<Session>) {
+        let Ok(app) = self.room.app() else { return };
+        sort_for_delivery(&mut members);
+        if let Err(error) = deliver(&app, &members, &mut Outgoing::raw(&app, PATCH_ROUTE, body), |_| true) {
+            self.room.table().log_unsynced(&self.room, None, &chain(&error));
+        }
+    }
+}
+
+/// The value of a room, as a round reads it.
+struct RoomSource<'a, S> {
+    value: &'a S,
+    parts: &'a mut [Box<dyn Part<S>>],
+    changes: u64,
+}
+
+impl<S> Source<Session> for RoomSource<'_, S> {
+    fn is_detached(&self, member: &Session) -> bool {
+        member.is_detached()
+    }
+
+    fn value(&mut self, part: usize, member: &Session) -> Result<Encoded, PartError> {
+        let part = self.parts.get_mut(part).expect("the rounds have the names of these parts");
+        part.value(self.value, member, self.changes)
+    }
+}
+
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
