@@ -22,6 +22,7 @@ use crate::error::{ConnectError, NotifyError, RequestError};
 use crate::push::{PushQueue, Pushes};
 use crate::state::{CloseReason, State, StateWatch};
 use crate::stay::{Place, Places};
+use crate::sync::Mirrors;
 
 /// A client of one server. Clones are cheap and share the connection, which [`Client::close`] or dropping the last clone closes.
 #[derive(Debug, Clone)]
@@ -359,6 +360,10 @@ impl Client {
 
     pub(crate) fn places(&self) -> &Places {
         &self.handle.shared.places
+    }
+
+    pub(crate) fn mirrors(&self) -> &Mirrors {
+        &self.handle.shared.mirrors
     }
 
     fn check_notification(&self, route: &str, payload_len: usize) -> Result<(), NotifyError> {

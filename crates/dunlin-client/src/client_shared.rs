@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 use crate::push::Subscriptions;
 use crate::state::{CloseReason, State};
 use crate::stay::Places;
+use crate::sync::Mirrors;
 
 /// State that the handles of a client share with its task.
 #[derive(Debug)]
@@ -18,6 +19,7 @@ pub(crate) struct ClientShared {
     pub(crate) state: watch::Sender<State>,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) places: Places,
+    pub(crate) mirrors: Mirrors,
     /// Whether the next connection may continue the session, so that notifications wait for it. Set before the state becomes `Reconnecting`.
     pub(crate) has_kept_session: AtomicBool,
     /// Separate from the queue of commands, so that a close takes effect while the server reads nothing.
@@ -36,6 +38,7 @@ impl ClientShared {
             state: watch::Sender::new(State::Connecting),
             subscriptions: Subscriptions::default(),
             places: Places::default(),
+            mirrors: Mirrors::default(),
             has_kept_session: AtomicBool::new(false),
             close_requested: Notify::new(),
             handshake: Mutex::default(),

@@ -4,8 +4,8 @@
 
 //! ## Source files
 //!
-//! - Public API: `client.rs` (the handle), `builder.rs` (settings), `push.rs` (subscriptions), `stay.rs` (rooms), `state.rs`, `reconnect.rs`
-//!   (retry policy), `error.rs`.
+//! - Public API: `client.rs` (the handle), `builder.rs` (settings), `push.rs` (subscriptions), `stay.rs` (rooms), `sync.rs` (their state),
+//!   `state.rs`, `reconnect.rs` (retry policy), `error.rs`.
 //! - Connecting: `connect.rs`, with `url.rs`, `dial.rs` (all addresses of a name), `tls.rs` or `no_tls.rs`, `credentials.rs` (values
 //!   obtained for each connection) and `refusal.rs` (which refusals are temporary).
 //! - Running: `driver.rs` is the task of a client. It runs one `connection.rs` after another, each over a `link.rs` (the byte stream).
@@ -32,6 +32,7 @@ mod renewal;
 mod session;
 mod state;
 mod stay;
+mod sync;
 #[cfg(feature = "tls")]
 mod tls;
 #[cfg(not(feature = "tls"))]
@@ -46,4 +47,5 @@ pub use push::{Push, Pushes};
 pub use reconnect::Reconnect;
 pub use state::{CloseReason, State, StateWatch};
 pub use stay::{Stay, StayEnd};
+pub use sync::{SyncError, Synced};
 pub use url::UrlError;

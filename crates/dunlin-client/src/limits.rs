@@ -49,6 +49,9 @@ pub(crate) const STAY_REPORT_AFTER: Duration = Duration::from_secs(10);
 /// Longest delay that a refused login can ask for, so that a wrong value does not keep a client away permanently.
 pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
+/// Minimum time between two entries that refusals of `$sync` cause, so that a wrong route does not cause a stream of calls.
+pub(crate) const SYNC_ENTER_PAUSE: Duration = Duration::from_secs(10);
+
 /// A login is renewed at most this long before it expires.
 pub(crate) const RENEW_AHEAD: Duration = Duration::from_secs(120);
 

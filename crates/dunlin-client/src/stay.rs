@@ -75,7 +75,7 @@ impl Client {
         Req: Serialize + ?Sized,
         Res: DeserializeOwned + Send + 'static,
     {
-        self.start_stay(route, serde_json::to_value(request), |_| None, entered)
+        self.start_stay(route, encode_request(request), |_| None, entered)
     }
 
     /// As [`Client::stay`], for a call that must not be repeated, such as one that creates a room. `again` gets each answer, and returns the route and the
@@ -102,27 +102,48 @@ impl Client {
         Req: Serialize + ?Sized,
         Res: DeserializeOwned + Send + 'static,
     {
-        self.start_stay(route, serde_json::to_value(request), move |answer| Some(again(answer)), entered)
+        self.start_stay(route, encode_request(request), move |answer| Some(again(answer)), entered)
     }
 
-    fn start_stay<Res: DeserializeOwned + Send + 'static>(
+    fn start_stay<Res: DeserializeOwned>(
         &self,
         route: &str,
-        request: serde_json::Result<Value>,
-        again: impl FnMut(&Res) -> Option<(String, Value)> + Send + 'static,
+        payload: Result<Bytes, RequestError>,
+        mut again: impl FnMut(&Res) -> Option<(String, Value)> + Send + 'static,
         mut entered: impl FnMut(Result<Res, RequestError>) + Send + 'static,
     ) -> Stay {
-        let place = self.places().add(route, request.as_ref().unwrap_or(&Value::Null));
+        let place = self.places().add(route, payload.as_deref().unwrap_or_default());
+        self.visit(place, route, payload, move |route, outcome| {
+            let outcome = outcome.and_then(|answer| decode_answer(route, &answer));
+            let call = outcome.as_ref().ok().and_then(&mut again);
+            entered(outcome);
+            call
+        })
+    }
+
+    /// Starts the task of a place. `report` gets the route and the outcome of calls, and may return the call for the repetitions.
+    pub(crate) fn visit(
+        &self,
+        place: Arc<Place>,
+        route: &str,
+        payload: Result<Bytes, RequestError>,
+        mut report: impl FnMut(&str, Result<Bytes, RequestError>) -> Option<(String, Value)> + Send + 'static,
+    ) -> Stay {
         let visit = Visit { client: self.downgrade(), states: self.watch_state(), place: Arc::clone(&place) };
         let route = route.to_owned();
         let task = tokio::spawn(async move {
-            match request {
-                Ok(request) => visit.run(route, request, again, entered).await,
-                Err(error) => entered(Err(RequestError::Serialize(error))),
+            match payload {
+                Ok(payload) => visit.run(route, payload, report).await,
+                Err(error) => drop(report(&route, Err(error))),
             }
         });
         Stay { task, place }
     }
+}
+
+/// Encodes a request in JSON.
+pub(crate) fn encode_request(request: &(impl Serialize + ?Sized)) -> Result<Bytes, RequestError> {
+    serde_json::to_vec(request).map(Bytes::from).map_err(RequestError::Serialize)
 }
 
 /// The task that keeps a client in a room.
@@ -140,21 +161,20 @@ struct Failures {
 }
 
 impl Visit {
-    async fn run<Res: DeserializeOwned>(
+    async fn run(
         mut self,
         mut route: String,
-        mut request: Value,
-        mut again: impl FnMut(&Res) -> Option<(String, Value)>,
-        mut entered: impl FnMut(Result<Res, RequestError>),
+        mut payload: Bytes,
+        mut report: impl FnMut(&str, Result<Bytes, RequestError>) -> Option<(String, Value)>,
     ) {
         let mut failures: Option<Failures> = None;
-        while let Some(outcome) = self.call(&route, &request).await {
-            match outcome.and_then(|answer| decode_answer(&route, &answer)) {
+        while let Some(outcome) = self.call(&route, &payload).await {
+            match outcome {
                 Err(error) if is_repeated(&error, self.place.was_entered()) => {
                     let failures = failures.get_or_insert_with(Failures::new);
                     tracing::debug!(%route, error = ?error, "failed to enter, will retry");
                     if failures.takes_report(&error) {
-                        entered(Err(error));
+                        report(&route, Err(error));
                     }
                     tokio::select! {
                         biased;
@@ -164,11 +184,10 @@ impl Visit {
                 }
                 outcome => {
                     failures = None;
-                    if let Some(call) = outcome.as_ref().ok().and_then(&mut again) {
-                        (route, request) = call;
-                        self.place.set_call(&route, &request);
+                    if let Some((next_route, request)) = report(&route, outcome) {
+                        (route, payload) = (next_route, request.to_string().into());
+                        self.place.set_call(&route, &payload);
                     }
-                    entered(outcome);
                     self.place.due().await;
                 }
             }
@@ -176,12 +195,12 @@ impl Visit {
     }
 
     /// Makes the call when the client is connected. `None` if the repetition has ended before the answer.
-    async fn call(&mut self, route: &str, request: &Value) -> Option<Result<Bytes, RequestError>> {
+    async fn call(&mut self, route: &str, payload: &Bytes) -> Option<Result<Bytes, RequestError>> {
         let client = self.connected().await?;
         if !self.place.begin_call() {
             return None;
         }
-        let outcome = client.enter(route, request.to_string().into(), Arc::clone(&self.place)).await;
+        let outcome = client.enter(route, payload.clone(), Arc::clone(&self.place)).await;
         let is_closed = matches!(outcome, Err(RequestError::Closed { .. }));
         (!is_closed && !self.place.has_ended_before_answer()).then_some(outcome)
     }
@@ -222,7 +241,7 @@ impl Failures {
 }
 
 /// Whether the call may succeed later. An internal error of the service may not.
-fn is_repeated(error: &RequestError, was_entered: bool) -> bool {
+pub(crate) fn is_repeated(error: &RequestError, was_entered: bool) -> bool {
     match error {
         RequestError::Server(error) if is_too_early(error) => was_entered,
         RequestError::Server(error) => error.code != 500 && u16::try_from(error.code).is_ok_and(is_temporary),
@@ -239,7 +258,7 @@ fn is_repeated(error: &RequestError, was_entered: bool) -> bool {
 
 /// Whether a call that has succeeded before may only be too early: the previous session still has the seat, the new one has not logged in or entered its
 /// room yet, or the only node with the route restarts.
-fn is_too_early(error: &ServerError) -> bool {
+pub(crate) fn is_too_early(error: &ServerError) -> bool {
     let reason = error.details.as_ref().and_then(|details| details.get("reason")?.as_str());
     match error.code {
         401 => true,

@@ -21,7 +21,9 @@ impl Connection {
     pub(super) fn handle_events(&mut self, shared: &ClientShared) {
         loop {
             self.full_queue = match self.protocol.peek_event() {
-                Some(ClientEvent::Push { route, .. }) => shared.subscriptions.full_queue(route),
+                Some(ClientEvent::Push { route, .. }) if !shared.mirrors.takes(route) => {
+                    shared.subscriptions.full_queue(route)
+                }
                 _ => None,
             };
             if self.full_queue.is_some() {
@@ -53,6 +55,9 @@ impl Connection {
             }
             ClientEvent::TimedOut { id } => {
                 self.reply(id, |&PendingRequest { timeout, .. }| Err(RequestError::TimedOut { timeout }));
+            }
+            ClientEvent::Push { route, payload } if shared.mirrors.takes(&route) => {
+                shared.mirrors.handle_push(&payload);
             }
             ClientEvent::Push { route, payload } => {
                 shared.places.handle_push(&route, &payload);

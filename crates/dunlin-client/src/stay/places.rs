@@ -3,8 +3,10 @@
 //! The task of the connection reports answers, pushes and new sessions here in the server's order. So the end of a room takes effect before a later new
 //! session, however late the task of a `stay` runs, and no event waits in a queue that could overflow.
 //!
-//! Events name a room by its key. That of an entering call is its payload or a field of it; that of a created room can only be in the answer.
+//! Events name a room by its key. That of an entering call is its payload or a field of it; that of a created room can only be in the answer. A
+//! snapshot of a synchronized room contains the key itself.
 
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
@@ -15,7 +17,7 @@ use tokio::sync::watch;
 /// Length of the key of a created room: 128 random bits in hexadecimal.
 const CREATED_KEY_LEN: usize = 32;
 
-/// Why a [`Stay`](crate::Stay) does not repeat its call any more.
+/// Why a [`Stay`](crate::Stay) or a [`Synced`](crate::Synced) does not repeat its call any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StayEnd {
@@ -27,6 +29,23 @@ pub enum StayEnd {
     Replaced,
     /// The client is closed.
     ClientClosed,
+    /// A call has failed permanently. Only for a [`Synced`](crate::Synced), which has the [error](crate::Synced::error).
+    Refused,
+    /// A later [`Synced`](crate::Synced) has entered another room of the service. Only for a `Synced`.
+    Switched,
+}
+
+impl fmt::Display for StayEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Closed => "the room was closed",
+            Self::Removed => "the session was removed from the room",
+            Self::Replaced => "a later session of the user has taken the seat",
+            Self::ClientClosed => "the client is closed",
+            Self::Refused => "a call was refused",
+            Self::Switched => "the session has entered another room of the service",
+        })
+    }
 }
 
 /// The places of all `stay`s of a client.
@@ -43,11 +62,15 @@ struct Registered {
 #[derive(Debug)]
 pub(crate) struct Place(watch::Sender<PlaceState>);
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct PlaceState {
     service: String,
     /// Texts in the payload. One of them is the key, unless the route creates the room.
     names: Vec<String>,
+    /// The key in the last snapshot of the room.
+    key: Option<String>,
+    /// Number of successful calls.
+    entries: u64,
     /// The last successful answer.
     answer: Option<Bytes>,
     /// Whether the current call has succeeded before the end.
@@ -67,11 +90,11 @@ struct RoomEvent {
 
 impl Places {
     /// Adds the place of a call. It is removed when it is dropped.
-    pub(crate) fn add(&self, route: &str, request: &Value) -> Arc<Place> {
+    pub(crate) fn add(&self, route: &str, payload: &[u8]) -> Arc<Place> {
         let mut registered = self.lock();
         let end = registered.is_closed.then_some(StayEnd::ClientClosed);
         let place = Arc::new(Place(watch::Sender::new(PlaceState { end, ..PlaceState::default() })));
-        place.set_call(route, request);
+        place.set_call(route, payload);
         registered.places.retain(|place| place.strong_count() > 0);
         registered.places.push(Arc::downgrade(&place));
         place
@@ -110,7 +133,7 @@ impl Places {
     /// A new session has begun, or pushes may be missing.
     pub(crate) fn repeat_all(&self) {
         for place in self.open_places() {
-            place.0.send_modify(|state| state.is_due = true);
+            place.repeat();
         }
     }
 
@@ -118,7 +141,7 @@ impl Places {
     pub(crate) fn close(&self) {
         self.lock().is_closed = true;
         for place in self.open_places() {
-            place.0.send_modify(|state| state.end = Some(StayEnd::ClientClosed));
+            place.finish(StayEnd::ClientClosed);
         }
     }
 
@@ -134,8 +157,9 @@ impl Places {
 
 impl Place {
     /// Sets the call whose room the events are compared with.
-    pub(super) fn set_call(&self, route: &str, request: &Value) {
-        let texts: Vec<&Value> = match request {
+    pub(super) fn set_call(&self, route: &str, payload: &[u8]) {
+        let request = serde_json::from_slice(payload).unwrap_or_default();
+        let texts: Vec<&Value> = match &request {
             Value::Object(fields) => fields.values().collect(),
             Value::Array(fields) => fields.iter().collect(),
             whole => vec![whole],
@@ -144,6 +168,35 @@ impl Place {
             route.rsplit_once('.').map_or(route, |(service, _)| service).clone_into(&mut state.service);
             state.names = texts.into_iter().filter_map(Value::as_str).map(str::to_owned).collect();
         });
+    }
+
+    /// Sets the key of the room, from a snapshot.
+    pub(crate) fn set_key(&self, key: &str) {
+        self.0.send_modify(|state| state.key = Some(key.to_owned()));
+    }
+
+    pub(crate) fn service(&self) -> String {
+        self.0.borrow().service.clone()
+    }
+
+    /// Whether the calls of both places enter different rooms of one service.
+    pub(crate) fn is_other_room_than(&self, other: &Self) -> bool {
+        let (this, other) = (self.0.borrow().clone(), other.0.borrow());
+        let is_same = match &this.key {
+            Some(key) if this.names_key(key) => other.names_key(key),
+            _ => this.names == other.names,
+        };
+        this.service == other.service && !is_same
+    }
+
+    /// The client may have left the room, or may have missed pushes.
+    pub(crate) fn repeat(&self) {
+        self.0.send_modify(|state| state.is_due = true);
+    }
+
+    /// Ends the repetition, unless it has ended.
+    pub(crate) fn finish(&self, end: StayEnd) {
+        self.0.send_modify(|state| state.end = state.end.or(Some(end)));
     }
 
     /// A call begins, which makes up for all earlier events. `false` if the repetition has ended.
@@ -156,6 +209,7 @@ impl Place {
     pub(crate) fn handle_answer(&self, answer: &Bytes) {
         self.0.send_modify(|state| {
             (state.answer, state.is_answered) = (Some(answer.clone()), state.end.is_none());
+            state.entries += 1;
         });
     }
 
@@ -166,11 +220,21 @@ impl Place {
     }
 
     /// Whether any call has succeeded.
-    pub(super) fn was_entered(&self) -> bool {
+    pub(crate) fn was_entered(&self) -> bool {
         self.0.borrow().answer.is_some()
     }
 
-    pub(super) fn end(&self) -> Option<StayEnd> {
+    /// Number of the call by which the client is in the room. `None` while it may be outside, or may have missed pushes.
+    pub(crate) fn entry(&self) -> Option<u64> {
+        self.0.borrow().entry()
+    }
+
+    /// Waits until [`Place::entry`] differs from `entry`, and returns it.
+    pub(crate) async fn entry_after(&self, entry: Option<u64>) -> Option<u64> {
+        self.0.subscribe().wait_for(|state| state.entry() != entry).await.ok()?.entry()
+    }
+
+    pub(crate) fn end(&self) -> Option<StayEnd> {
         self.0.borrow().end
     }
 
@@ -180,7 +244,7 @@ impl Place {
         self.0.subscribe().wait_for(|state| state.is_due || state.end.is_some()).await.ok();
     }
 
-    pub(super) async fn ended(&self) -> StayEnd {
+    pub(crate) async fn ended(&self) -> StayEnd {
         let mut states = self.0.subscribe();
         let end = states.wait_for(|state| state.end.is_some()).await.ok().and_then(|state| state.end);
         end.unwrap_or(StayEnd::ClientClosed)
@@ -188,7 +252,16 @@ impl Place {
 }
 
 impl PlaceState {
+    fn entry(&self) -> Option<u64> {
+        (self.is_answered && !self.is_due && self.end.is_none()).then_some(self.entries)
+    }
+
     fn has_key(&self, key: &str) -> bool {
+        self.key.as_deref() == Some(key) || self.names_key(key)
+    }
+
+    /// Whether the key is in the call or its answer.
+    fn names_key(&self, key: &str) -> bool {
         let is_in = |answer: &Bytes| answer.windows(CREATED_KEY_LEN).any(|text| text == key.as_bytes());
         self.names.iter().any(|name| name == key)
             || (key.len() == CREATED_KEY_LEN && self.answer.as_ref().is_some_and(is_in))

@@ -1,0 +1,267 @@
+//! The synchronized state of a room, as a value that stays current.
+//!
+//! This file has the handle. A `stay` keeps the client in the room. The task of the connection applies patches to a `sync/mirror.rs`, so none waits in a
+//! queue, and the task in `sync/follower.rs` sends `$sync` and `$ack`, whether or not the program reads the value.
+
+mod follower;
+mod mirror;
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use dunlin_wire::sync::State as RoomState;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::sync::watch;
+
+use self::follower::Follower;
+pub(crate) use self::mirror::Mirrors;
+use self::mirror::{Mirror, MirrorState};
+use crate::client::{Client, decode_answer};
+use crate::error::{RequestError, ServerError};
+use crate::state::{State, StateWatch};
+use crate::stay::{Stay, StayEnd, encode_request, is_repeated};
+
+/// The synchronized state of a room, see [`Client::sync`]. When it is dropped, the client remains in the room, but receives no further changes.
+#[must_use = "dropping it ends the synchronization"]
+pub struct Synced<T> {
+    stay: Stay,
+    mirror: Arc<Mirror>,
+    /// Notified only of changes of the value.
+    changes: watch::Receiver<MirrorState>,
+    states: StateWatch,
+    value: PhantomData<fn() -> T>,
+}
+
+/// Why a [`Synced`] returns no value.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum SyncError {
+    /// The first snapshot has not arrived yet.
+    #[error("no state of the room has arrived yet")]
+    NoValue,
+    /// The entering call or `$sync` has failed, for example with 403, or with 404 because the service has no synchronized parts.
+    #[error("request {route} failed")]
+    Request {
+        /// Route of the request.
+        route: String,
+        /// Error of the request.
+        #[source]
+        source: Arc<RequestError>,
+    },
+    /// No further change follows.
+    #[error("synchronization has ended: {0}")]
+    Ended(StayEnd),
+    /// The state does not have the expected type.
+    #[error("failed to deserialize the state of the room")]
+    Deserialize(#[source] Arc<serde_json::Error>),
+}
+
+impl SyncError {
+    /// The server's error, if the server answered with one.
+    #[must_use]
+    pub fn server(&self) -> Option<&ServerError> {
+        match self {
+            Self::Request { source, .. } => source.server(),
+            _ => None,
+        }
+    }
+}
+
+impl Client {
+    /// Enters a room of a dunlin server as [`Client::stay`] does, and keeps a copy of its synchronized state. `T` has a field for each part that the
+    /// program reads, or is [`serde_json::Value`].
+    ///
+    /// After a missing patch, and whenever the client has entered again, it asks for a snapshot. Temporary errors are retried; a permanent one ends the
+    /// synchronization. From the first call on, no subscription of this client receives the push `$patch`.
+    ///
+    /// # Panics
+    ///
+    /// Outside of a tokio runtime.
+    pub fn sync<T>(&self, route: &str, request: &(impl Serialize + ?Sized)) -> Synced<T> {
+        self.start_sync(route, encode_request(request), None, |_, _| Ok(None))
+    }
+
+    /// As [`Client::sync`], for a service with `many`. `room` is the key of the room that the call enters.
+    ///
+    /// # Panics
+    ///
+    /// Outside of a tokio runtime.
+    pub fn sync_room<T>(&self, route: &str, request: &(impl Serialize + ?Sized), room: &str) -> Synced<T> {
+        self.start_sync(route, encode_request(request), Some(room), |_, _| Ok(None))
+    }
+
+    /// As [`Client::sync`], with any payload. `room` is only for a service with `many`.
+    ///
+    /// # Panics
+    ///
+    /// Outside of a tokio runtime.
+    pub fn sync_raw<T>(&self, route: &str, payload: impl Into<Bytes>, room: Option<&str>) -> Synced<T> {
+        self.start_sync(route, Ok(payload.into()), room, |_, _| Ok(None))
+    }
+
+    /// As [`Client::sync`], for a program that needs the answers of the entering call. `entered` gets answers and errors as in [`Client::stay`]. For a call
+    /// that must not be repeated, such as one that creates a room, it returns the route and the request for the repetitions. `room` is only for a service
+    /// with `many`.
+    ///
+    /// # Panics
+    ///
+    /// Outside of a tokio runtime.
+    pub fn sync_with<T, Res: DeserializeOwned>(
+        &self,
+        route: &str,
+        request: &(impl Serialize + ?Sized),
+        room: Option<&str>,
+        mut entered: impl FnMut(Result<Res, &RequestError>) -> Option<(String, Value)> + Send + 'static,
+    ) -> Synced<T> {
+        self.start_sync(route, encode_request(request), room, move |route, outcome| match outcome {
+            Ok(answer) => decode_answer(route, answer).map(|answer| entered(Ok(answer))),
+            Err(error) => Ok(entered(Err(error))),
+        })
+    }
+
+    fn start_sync<T, F>(
+        &self,
+        route: &str,
+        payload: Result<Bytes, RequestError>,
+        room: Option<&str>,
+        mut entered: F,
+    ) -> Synced<T>
+    where
+        F: FnMut(&str, Result<&Bytes, &RequestError>) -> Result<Option<(String, Value)>, RequestError>,
+        F: Send + 'static,
+    {
+        let place = self.places().add(route, payload.as_deref().unwrap_or_default());
+        let mirror = self.mirrors().add(Arc::clone(&place), room);
+        let changes = mirror.subscribe();
+        tokio::spawn(Follower::new(self, Arc::clone(&mirror)).run());
+        let reported = Arc::clone(&mirror);
+        let stay = self.visit(place, route, payload, move |route, outcome| {
+            let again = entered(route, outcome.as_ref());
+            outcome.and(again).unwrap_or_else(|error| {
+                let is_final = !is_repeated(&error, reported.place.was_entered());
+                reported.handle_error(route, error, is_final);
+                None
+            })
+        });
+        Synced { stay, mirror, changes, states: self.watch_state(), value: PhantomData }
+    }
+}
+
+impl<T: DeserializeOwned> Synced<T> {
+    /// The latest value. It is kept while the client reconnects, and after the end. Each call deserializes it.
+    ///
+    /// # Errors
+    ///
+    /// [`SyncError::NoValue`] before the first snapshot, or [`SyncError::Deserialize`].
+    pub fn get(&self) -> Result<T, SyncError> {
+        let state = self.changes.borrow().replica.state().cloned();
+        read(state)
+    }
+
+    /// Waits for a value that neither this method nor [`Synced::wait_for`] has returned. Changes since the previous call are merged. A snapshot that equals
+    /// the value is no change.
+    ///
+    /// # Errors
+    ///
+    /// After the last value, [`SyncError::Request`] for a refusal, and otherwise [`SyncError::Ended`]. [`SyncError::Deserialize`] concerns only one value.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: no change is lost.
+    pub async fn changed(&mut self) -> Result<T, SyncError> {
+        tokio::select! {
+            // Cannot fail: `self.mirror` holds the sender.
+            _ = self.changes.changed() => {}
+            end = self.stay.ended() => {
+                if !self.changes.has_changed().unwrap_or(false) {
+                    return Err(self.error().filter(|_| end == StayEnd::Refused).unwrap_or(SyncError::Ended(end)));
+                }
+            }
+        }
+        self.take()
+    }
+
+    /// Returns the latest value if `is_wanted` accepts it, and otherwise waits for one that it accepts.
+    ///
+    /// # Errors
+    ///
+    /// As [`Synced::changed`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe, but [`Synced::changed`] does not return the values that `is_wanted` has refused.
+    pub async fn wait_for(&mut self, mut is_wanted: impl FnMut(&T) -> bool) -> Result<T, SyncError> {
+        let mut value = match self.take() {
+            Err(SyncError::NoValue) => self.changed().await?,
+            latest => latest?,
+        };
+        while !is_wanted(&value) {
+            value = self.changed().await?;
+        }
+        Ok(value)
+    }
+
+    fn take(&mut self) -> Result<T, SyncError> {
+        let state = self.changes.borrow_and_update().replica.state().cloned();
+        read(state)
+    }
+}
+
+impl<T> Synced<T> {
+    /// The room's clock in the latest push; `None` before the first snapshot. It starts again when a lost room is opened again.
+    #[must_use]
+    pub fn time(&self) -> Option<Duration> {
+        self.changes.borrow().replica.time().map(Duration::from_millis)
+    }
+
+    /// Whether the value follows the room: the client is connected, has a snapshot, and has detected no loss since.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        matches!(self.states.current(), State::Connected { .. }) && self.mirror.is_live()
+    }
+
+    /// The refusal that has ended the synchronization, or a temporary error that has kept the client out of the room for 10 seconds (429: at once).
+    #[must_use]
+    pub fn error(&self) -> Option<SyncError> {
+        self.changes.borrow().error.clone()
+    }
+
+    /// Why the synchronization has ended; `None` while it continues.
+    #[must_use]
+    pub fn end(&self) -> Option<StayEnd> {
+        self.stay.end()
+    }
+
+    /// Waits until the synchronization ends.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: it has no effect on the synchronization.
+    pub async fn ended(&self) -> StayEnd {
+        self.stay.ended().await
+    }
+}
+
+impl<T> Drop for Synced<T> {
+    fn drop(&mut self) {
+        // Ends the follower. No handle is left to read the reason.
+        self.mirror.place.finish(StayEnd::ClientClosed);
+    }
+}
+
+impl<T> fmt::Debug for Synced<T> {
+    // The value may be large, and may contain secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Synced").field("time", &self.time()).field("end", &self.end()).finish_non_exhaustive()
+    }
+}
+
+/// Deserializes a state. The caller holds no lock, so the connection does not wait for this.
+fn read<T: DeserializeOwned>(state: Option<RoomState>) -> Result<T, SyncError> {
+    state.ok_or(SyncError::NoValue)?.read().map_err(|error| SyncError::Deserialize(Arc::new(error)))
+}

@@ -1,0 +1,104 @@
+//! The task that sends `$sync` and `$ack` for one mirror. The replica of `dunlin-wire` decides when each is due.
+//!
+//! Invariant: an acknowledgement never waits for the answer to `$sync`.
+
+use std::sync::Arc;
+
+use dunlin_wire::sync::Call;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::mirror::Mirror;
+use crate::client::{Client, WeakClient};
+use crate::deadline::passed;
+use crate::error::RequestError;
+use crate::limits::SYNC_ENTER_PAUSE;
+use crate::state::{State, StateWatch};
+use crate::stay::{encode_request, is_repeated, is_too_early};
+
+/// The task of a mirror. It ends with the mirror's place.
+pub(super) struct Follower {
+    client: WeakClient,
+    states: StateWatch,
+    mirror: Arc<Mirror>,
+    /// The latest `$sync` while it has no outcome, which is its route and its error.
+    syncing: JoinSet<Option<(String, RequestError)>>,
+    /// When a refusal of `$sync` last caused a new entry.
+    entered_again_at: Option<Instant>,
+}
+
+impl Follower {
+    pub(super) fn new(client: &Client, mirror: Arc<Mirror>) -> Self {
+        let (client, states) = (client.downgrade(), client.watch_state());
+        Self { client, states, mirror, syncing: JoinSet::new(), entered_again_at: None }
+    }
+
+    pub(super) async fn run(mut self) {
+        let mirror = Arc::clone(&self.mirror);
+        let mut entry = None;
+        loop {
+            tokio::select! {
+                biased;
+                _ = mirror.place.ended() => return,
+                next = mirror.place.entry_after(entry) => {
+                    entry = next;
+                    self.handle_entry(entry);
+                }
+                Some(state) = self.states.changed() => {
+                    // The pauses between requests for a snapshot may have grown while the client was away.
+                    if matches!(state, State::Connected { .. }) && !mirror.is_live() {
+                        mirror.restart(entry);
+                    }
+                }
+                Some(outcome) = self.syncing.join_next() => {
+                    if let Ok(Some((route, error))) = outcome {
+                        self.handle_error(&route, error);
+                    }
+                }
+                () = mirror.rescheduled.notified() => {}
+                () = passed(mirror.deadline()) => {}
+            }
+            while let Some(call) = mirror.poll_call() {
+                self.send(call).await;
+            }
+        }
+    }
+
+    fn handle_entry(&mut self, entry: Option<u64>) {
+        self.syncing = JoinSet::new();
+        self.mirror.restart(entry);
+        if let (Some(client), Some(_)) = (self.client.upgrade(), entry) {
+            client.mirrors().handle_entry(&self.mirror);
+        }
+    }
+
+    async fn send(&mut self, call: Call) {
+        let Some(client) = self.client.upgrade() else { return };
+        match call {
+            // After a lost acknowledgement the room sends a push without parts, which is acknowledged again.
+            Call::Ack { route, body } => drop(client.notify(&route, &body).await),
+            Call::Sync { route, body } => {
+                self.syncing = JoinSet::new();
+                self.syncing.spawn(async move {
+                    let error = client.request_raw(&route, encode_request(&body).ok()?).await.err()?;
+                    Some((route, error))
+                });
+            }
+        }
+    }
+
+    /// Handles an error of `$sync`. After a temporary one the replica asks again, because no snapshot arrives.
+    fn handle_error(&mut self, route: &str, error: RequestError) {
+        tracing::debug!(%route, error = ?error, "failed to ask for a snapshot");
+        let has_value = self.mirror.has_value();
+        // The room may have been lost since the entry. If the error repeats before the first snapshot, the call enters no room with parts.
+        let may_have_left =
+            error.server().is_some_and(|error| is_too_early(error) && (!has_value || error.code == 409));
+        if may_have_left && self.entered_again_at.is_none_or(|at| at.elapsed() >= SYNC_ENTER_PAUSE) {
+            self.entered_again_at = Some(Instant::now());
+            self.mirror.place.repeat();
+        } else if !is_repeated(&error, has_value) && !matches!(error, RequestError::Closed { .. }) {
+            self.mirror.handle_error(route, error, true);
+        }
+    }
+}
