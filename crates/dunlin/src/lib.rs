@@ -86,6 +86,7 @@
 #[doc = include_str!("../../../docs/services.md")]
 #[doc = include_str!("../../../docs/users.md")]
 #[doc = include_str!("../../../docs/rooms.md")]
+#[doc = include_str!("../../../docs/state.md")]
 #[doc = include_str!("../../../docs/limits.md")]
 #[doc = include_str!("../../../docs/clusters.md")]
 #[doc = include_str!("../../../docs/coming-from-nano.md")]
@@ -131,6 +132,7 @@ pub use context::{
     Admission, Admitted, CallOptions, Cluster, GateConfig, GateStats, NodeAnswer, Refusal, Resume, Resumed,
     UpgradeHeaders,
 };
+pub use dunlin_client::{StayEnd, SyncError, Synced};
 #[cfg(feature = "cluster")]
 #[expect(deprecated, reason = "programs may use it here")]
 pub use dunlin_cluster::OutsiderError;

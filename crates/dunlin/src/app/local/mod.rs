@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_client::{Client, CloseReason, Pushes};
+use dunlin_client::{Client, CloseReason, Pushes, Synced};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -156,6 +156,36 @@ impl LocalClient {
     pub async fn notify_raw(&self, route: &str, body: impl Into<Bytes>) -> Result<(), CallError> {
         self.client.notify_raw(route, body).await?;
         Ok(self.client.flush().await?)
+    }
+
+    /// Enters a room, and keeps a copy of its synchronized state. `T` has a field for each part that the test reads, or is `serde_json::Value`. The client is
+    /// a member when [`Synced::changed`] has returned the first value. From now on [`LocalClient::next_push`] does not return the push `$patch`.
+    ///
+    /// # Panics
+    ///
+    /// If the application's serializer cannot serialize `body`.
+    pub fn sync<T>(&self, route: &str, body: impl Serialize) -> Synced<T> {
+        self.sync_raw(route, self.entering_body(&body), None)
+    }
+
+    /// As [`LocalClient::sync`], for a service with `many`. `room` is the key of the room that the call enters.
+    ///
+    /// # Panics
+    ///
+    /// As [`LocalClient::sync`].
+    pub fn sync_room<T>(&self, route: &str, body: impl Serialize, room: &str) -> Synced<T> {
+        self.sync_raw(route, self.entering_body(&body), Some(room))
+    }
+
+    /// As [`LocalClient::sync`], with a serialized body. `room` is only for a service with `many`.
+    pub fn sync_raw<T>(&self, route: &str, body: impl Into<Bytes>, room: Option<&str>) -> Synced<T> {
+        self.client.sync_raw(route, body, room)
+    }
+
+    fn entering_body(&self, body: &impl Serialize) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.serializer.serialize(body, &mut bytes).expect("the body of `sync` can be serialized");
+        bytes
     }
 
     /// Waits for the next push. `None` when the connection is closed and all pushes were taken.
