@@ -15,7 +15,10 @@ impl ClusterHost {
     pub(in crate::cluster) fn report_unreached(&self, id: SessionId, node: NodeId) {
         let previous = {
             let sessions = self.handovers.sessions();
-            let entry = sessions.get(&id).filter(|entry| entry.known_to.contains(&node));
+            // An announcement that the node has not confirmed may have been lost with the link.
+            let entry = sessions.get(&id).filter(|entry| {
+                entry.known_to.contains(&node) || entry.residence.awaited_nodes().contains(&node)
+            });
             entry.and_then(|entry| entry.before.last().copied())
         };
         if let Some(peer) = previous.and_then(|gate| self.links()?.peer(gate)) {
