@@ -1,6 +1,7 @@
 //! Clients that return to other gates than before.
 
 mod groups;
+mod player;
 mod rooms;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,125 +11,19 @@ use std::time::Duration;
 use dunlin_cluster::frame::{Answer, Frame, Outcome, Reply, Said};
 use dunlin_cluster::{Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, MemoryNetwork, Offer, Peer};
 use dunlin_registry::MemoryRegistry;
-use dunlin_wire::resume::{ResumeOutcome, ResumeReason};
-use dunlin_wire::{ClientConfig, ClientEvent, ClientProtocol, Millis};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use dunlin_wire::ClientEvent;
+use dunlin_wire::resume::ResumeReason;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
+use self::player::Player;
 use crate::Result;
 use crate::app::{App, Node, TestCluster};
 use crate::context::{Resume, lines_of};
-use crate::edge::MemoryPipe;
 use crate::login::Logins;
 use crate::service;
 use crate::service::{Msg, Raw};
 use crate::session::Session;
-
-/// A client whose connections the test chooses.
-struct Player {
-    protocol: ClientProtocol,
-    pipe: MemoryPipe,
-    began: Instant,
-}
-
-impl Player {
-    async fn connect(gate: &Node) -> Self {
-        let protocol = ClientProtocol::resumable(ClientConfig::default(), fastrand::u64(1..), Millis::ZERO);
-        let mut player = Self { protocol: protocol.unwrap(), pipe: gate.pipe(), began: Instant::now() };
-        player.protocol.keep_when_sent_away();
-        assert!(matches!(player.event().await, ClientEvent::Connected { .. }));
-        player.flush().await;
-        player
-    }
-
-    fn now(&self) -> Millis {
-        Millis(u64::try_from(self.began.elapsed().as_millis()).unwrap())
-    }
-
-    /// Loses the connection, and connects to a gate. Returns the gate's answer about the session.
-    async fn return_to(&mut self, gate: &Node) -> ClientEvent {
-        self.protocol.disconnect();
-        let now = self.now();
-        self.protocol.reconnect(now).unwrap();
-        self.pipe = gate.pipe();
-        let event = self.event().await;
-        self.flush().await;
-        event
-    }
-
-    async fn resume_at(&mut self, gate: &Node) {
-        match self.return_to(gate).await {
-            ClientEvent::Resumed { returned, .. } => {
-                assert_eq!((returned.outcome, returned.lost), (ResumeOutcome::Resumed, 0), "{returned:?}");
-            }
-            other => panic!("{other:?}"),
-        }
-    }
-
-    /// Moves to the gate `other` and back, so that both gates have links.
-    async fn link_gates(&mut self, own: &Node, other: &Node) {
-        for gate in [other, own] {
-            self.resume_at(gate).await;
-            sleep(Duration::from_millis(100)).await;
-        }
-    }
-
-    async fn flush(&mut self) {
-        let mut bytes = Vec::new();
-        while self.protocol.poll_transmit(&mut bytes) {}
-        self.pipe.write_all(&bytes).await.unwrap();
-    }
-
-    async fn event(&mut self) -> ClientEvent {
-        let next = async {
-            loop {
-                self.flush().await;
-                if let Some(event) = self.protocol.poll_event() {
-                    return event;
-                }
-                let mut input = [0; 4096];
-                let len = self.pipe.read(&mut input).await.unwrap();
-                assert!(len > 0, "the gate closed the connection");
-                let now = self.now();
-                self.protocol.handle_bytes(now, &input[..len]).unwrap();
-            }
-        };
-        timeout(Duration::from_secs(20), next).await.expect("the gate sends something")
-    }
-
-    fn ask(&mut self, route: &str, payload: &str) -> u64 {
-        let now = self.now();
-        self.protocol.request(now, route, payload.as_bytes(), 15_000).unwrap()
-    }
-
-    async fn answer(&mut self) -> String {
-        match self.event().await {
-            ClientEvent::Response { result, .. } => String::from_utf8(result.unwrap()).unwrap(),
-            other => panic!("{other:?}"),
-        }
-    }
-
-    async fn request(&mut self, route: &str, payload: &str) -> String {
-        self.ask(route, payload);
-        self.answer().await
-    }
-
-    /// Returns to a gate that does not continue the session. Returns the reason.
-    async fn lose_at(&mut self, gate: &Node) -> Option<ResumeReason> {
-        match self.return_to(gate).await {
-            ClientEvent::SessionLost { reason, .. } => reason,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    async fn push(&mut self) -> String {
-        match self.event().await {
-            ClientEvent::Push { payload, .. } => String::from_utf8(payload).unwrap(),
-            other => panic!("{other:?}"),
-        }
-    }
-}
 
 fn gate() -> App {
     App::new().configure(|gate| gate.resume = Some(Resume::default()))
@@ -216,6 +111,20 @@ async fn a_session_stops_waiting_for_pushes_through_its_old_gate_and_is_notified
     assert_eq!(player.push().await, r#"{"reason":"link"}"#);
     assert_eq!([player.push().await, player.answer().await], ["held", "hi"]);
     assert!(asked.elapsed() < Duration::from_secs(4), "{:?}", asked.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_ends_if_the_announcement_of_a_move_is_lost_with_the_link() {
+    let (cluster, kept) = two_gates().await;
+    let mut player = Player::connect(cluster.node("one")).await;
+    player.request("Keep.me", "hi").await;
+    let copy = kept.lock().unwrap().clone().unwrap();
+    cluster.cut("two", "backend");
+    player.resume_at(cluster.node("two")).await;
+    assert_eq!(player.push().await, r#"{"reason":"state"}"#);
+    sleep(Duration::from_millis(100)).await;
+    assert!(copy.is_closed(), "the first gate has ended it");
+    assert_eq!(cluster.node("backend").stats().visitors, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -526,6 +435,7 @@ async fn play(gates: Arc<Mutex<Vec<Arc<Node>>>>, is_over: Arc<AtomicBool>) -> u3
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn no_client_notices_that_all_gates_are_restarted() {
     const GATES: [&str; 3] = ["one", "two", "three"];
     let counter = App::new().route("Count.next", |session: Session, Raw(body): Raw| async move {
