@@ -65,7 +65,7 @@ fn read_value(name: &str, path: &Path) -> Result<String, SetupError> {
 fn insert(headers: &mut HeaderMap, name: &str, value: &str) -> Result<(), SetupError> {
     let header = HeaderName::try_from(name).map_err(|_| invalid(name, "its name is malformed"))?;
     if RESERVED.contains(&header.as_str()) {
-        return Err(invalid(name, "the node decides on this header"));
+        return Err(invalid(name, "the node sets this header itself"));
     }
     let value = HeaderValue::try_from(value.trim());
     let mut value = value.map_err(|_| invalid(name, "its value has a control character"))?;

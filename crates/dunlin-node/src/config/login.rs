@@ -11,7 +11,7 @@ use super::lists::list;
 use super::sections::TlsSection;
 use super::units::Time;
 
-/// Logins that a web application decides on.
+/// Logins that a web application accepts or refuses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

@@ -13,8 +13,13 @@ pub(crate) fn deadline_in(time: Duration) -> Instant {
     now.checked_add(time).unwrap_or_else(|| now + TIME_MAX)
 }
 
+/// The current time in Unix microseconds.
+pub(crate) fn unix_us() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.map_or(0, |since| u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
+}
+
 /// The current time in Unix milliseconds.
 pub(crate) fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    unix_us() / 1000
 }

@@ -6,7 +6,6 @@ mod cluster;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, Weak};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use dunlin_directory::limits::NAME_LEN_MAX;
 use dunlin_directory::{
@@ -18,7 +17,7 @@ use tokio::time::Instant;
 use super::pending::{PendingLogin, Waiters};
 use super::stats::Counts;
 use super::{LoginCluster, LoginStats, Logins};
-use crate::context::{Directory, DirectoryShell};
+use crate::context::{Directory, DirectoryShell, unix_us};
 use crate::session::{BindError, ClientId, CloseReason, Session, SessionId, SessionLogin};
 
 /// ID of a node without a cluster.
@@ -284,11 +283,6 @@ impl State {
     fn session(&self, id: SessionId) -> Option<Session> {
         self.sessions.get(&id).map(|entry| entry.session.clone())
     }
-}
-
-fn unix_us() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
 }
 
 impl fmt::Debug for LoginDirectory {
