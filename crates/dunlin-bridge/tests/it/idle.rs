@@ -111,6 +111,7 @@ async fn arrive(calls: u64, settings: impl Fn(HttpService) -> HttpService) -> bo
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn none_of_10000_calls_with_pauses_meets_the_close_of_an_idle_connection() {
     assert!(arrive(10_000, |service| service).await);
 }

@@ -87,6 +87,7 @@ async fn error_responses_are_counted_by_their_code() {
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn requests_without_a_response_fail_the_run() {
     let (node, url, _) = gate().await;
     let line = "--route Echo.silent --clients 2 --duration 50ms --warmup 0s --timeout 2s";

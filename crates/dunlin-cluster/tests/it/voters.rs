@@ -155,6 +155,7 @@ async fn a_voter_joins_a_running_group_through_any_of_its_voters() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in CI"]
 async fn a_node_with_very_many_watches_and_lock_requests_stays_in_its_cluster() {
     const WATCHES: usize = 1_000;
     let dir = tempfile::tempdir().unwrap();

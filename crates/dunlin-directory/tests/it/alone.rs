@@ -17,6 +17,7 @@ fn alone() -> Directory {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn a_hundred_thousand_logins_and_logouts_leave_no_entry() {
     let mut directory = alone();
     for number in 1..=100_000_u64 {

@@ -43,6 +43,7 @@ fn after_network_partitions_each_user_has_one_session_and_no_table_has_old_ones(
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn each_injected_fault_is_found() {
     for fault in Fault::ALL {
         must_find(fault, |seed| World::new(seed, fault.trouble(), Some(fault)).run().is_err());

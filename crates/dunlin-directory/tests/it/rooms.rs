@@ -58,6 +58,7 @@ fn two_strict_rooms_with_one_key_never_run_at_the_same_time() {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn each_injected_fault_of_rooms_is_found() {
     for fault in Fault::ALL {
         must_find(fault, |seed| World::new(seed, fault.trouble(), Some(fault)).run().is_err());

@@ -36,6 +36,7 @@ async fn a_member_alone_conforms() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in CI"]
 async fn each_member_of_a_group_conforms_with_any_leader() {
     let group = Group::of(3).await;
     let leader = group.leader().await;
@@ -47,6 +48,7 @@ async fn each_member_of_a_group_conforms_with_any_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in CI"]
 async fn a_remote_registry_conforms_while_a_member_fails() {
     let mut served = Served::of(3).await;
     let client = || served.client().with_timeout(PATIENCE);

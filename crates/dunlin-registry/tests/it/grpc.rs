@@ -250,6 +250,7 @@ async fn nodes_find_each_other_after_the_registry_was_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn a_request_to_stop_is_noticed_after_all_members_started_again_from_snapshots() {
     let mut served =
         Served::with(3, |config| (config.snapshot_entries, config.snapshot_tail) = (10, 2)).await;

@@ -97,6 +97,7 @@ async fn a_numbered_command_is_applied_once_at_whichever_member_it_is_repeated()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in CI"]
 async fn very_many_clients_leave_no_state_behind_and_do_not_affect_an_idle_one() {
     let group = Group::of(1).await;
     let put = || Operation::Put(Put { key: "key".into(), value: "x".into(), lease: 0 });
@@ -203,6 +204,7 @@ async fn a_member_joins_and_gets_a_vote_and_another_is_removed_permanently() {
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn a_new_member_gets_a_snapshot_of_a_compacted_log_and_restarts_from_it() {
     let mut group = Group::with(3, |config| {
         config.snapshot_entries = 50;

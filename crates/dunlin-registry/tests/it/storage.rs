@@ -17,6 +17,7 @@ fn len_of(dir: &Path) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn overwriting_a_key_repeatedly_takes_bounded_disk_space() {
     let mut group = Group::with(3, |config| config.snapshot_log_len_min = 8 << 20).await;
     let leader = group.leader().await;

@@ -250,6 +250,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn no_room_exceeds_its_limit_and_no_member_remains_after_it_has_left() {
     let mut ends = BTreeMap::new();
     for seed in 0..30 {

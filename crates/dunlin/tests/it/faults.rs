@@ -163,6 +163,7 @@ async fn an_unknown_dictionary_code_is_answered_with_not_found() {
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn ten_thousand_unknown_routes_are_answered_and_leave_nothing_behind() {
     let gate = Gate::new().await;
     let mut wire = gate.working().await;

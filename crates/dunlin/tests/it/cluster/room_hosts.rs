@@ -1,6 +1,6 @@
 //! Rooms on several nodes: each key has one room, which clients of all gates enter.
 
-mod earlier_gates;
+pub(crate) mod earlier_gates;
 
 use std::time::Duration;
 
@@ -105,6 +105,7 @@ async fn members(cluster: &TestCluster, gates: &[&str], count: usize) -> Vec<Mem
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn rooms_stay_when_nodes_start_and_stop_and_newcomers_of_all_gates_find_them() {
     let mut cluster = two_hosts(&["gate-1", "gate-2"]).await;
     let members = members(&cluster, &["gate-1", "gate-2"], 60).await;
@@ -289,6 +290,7 @@ async fn members_behind_a_cut_link_are_notified_and_find_the_same_room_afterward
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in CI"]
 async fn broadcasts_follow_the_answer_to_the_entering_call_also_on_other_gates() {
     let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
     let config = |name: &str| {

@@ -29,6 +29,7 @@ async fn many_connections_are_accepted_over_several_turns() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_flood_of_small_messages_neither_lengthens_a_turn_nor_delays_other_clients() {
     let mut rig = Rig::new();
     let floods: Vec<usize> = (0..40).map(|_| rig.open()).collect();

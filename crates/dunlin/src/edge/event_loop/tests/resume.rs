@@ -174,6 +174,7 @@ impl SimGate for ShardGate {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn simulated_clients_of_a_shard_lose_nothing_and_get_nothing_twice() {
     let mut returns = 0;
     for seed in 0..60 {
