@@ -295,6 +295,8 @@ impl Host for ClusterHost {
 
     fn linked(&self, peer: &Peer) {
         SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_link(self, peer, true));
+        let copied: Vec<_> = self.copied.known_to(peer.node_id()).into_iter().map(SessionId::of).collect();
+        self.copied.get_all(&copied).iter().for_each(|session| session.send_absence(peer));
         self.notices.add_node(peer);
         if let Some(peer) = self.links().and_then(|links| links.peer(peer.node_id())) {
             self.notices.send(&peer);

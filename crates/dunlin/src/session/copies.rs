@@ -138,9 +138,10 @@ impl Session {
         self.state().get_or_insert_default().copies.replace(Box::new(copies))
     }
 
-    /// Notes that a node has a current copy.
+    /// Notes that a node has a copy, of which this node has just become the gate. The copy has missed the return of the client.
     pub(crate) fn add_copy(&self, peer: &Arc<Peer>) {
         self.state().get_or_insert_default().copies.get_or_insert_default().renew(peer);
+        self.send_absence(peer);
     }
 
     /// Calls `read` with the list of copies, if there is one.
@@ -207,17 +208,19 @@ impl Session {
         Ok(sent)
     }
 
-    /// Sends a node with a new copy whether the session is detached.
-    fn send_absence(&self, peer: &Peer) {
+    /// Sends whether the session is detached to a node whose copy is new, or may have missed a change. Otherwise a copy could stay detached, and its rooms
+    /// would skip it permanently.
+    pub(crate) fn send_absence(&self, peer: &Peer) {
         let send = |is_detached| {
             // A node that is not reached gets the whole state with the session's next call.
             peer.send(altered(self, SessionChange::Detached(is_detached))).ok();
         };
-        if self.is_detached() {
-            send(true);
-            // The client may have returned at this moment, and that message may have been sent first.
-            if !self.is_detached() {
-                send(false);
+        let is_detached = self.is_detached();
+        if is_detached || self.has_returned() {
+            send(is_detached);
+            // That may have changed at this moment, and the message about it may have been sent first.
+            if self.is_detached() != is_detached {
+                send(!is_detached);
             }
         }
     }

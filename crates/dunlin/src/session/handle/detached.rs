@@ -97,6 +97,12 @@ impl Session {
         self.out().resumable.get_or_insert_default().is_detached = is_detached;
     }
 
+    /// Whether the client has returned to this session at any time.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn has_returned(&self) -> bool {
+        self.out().resumable.as_ref().is_some_and(|resumable| resumable.returned.is_some())
+    }
+
     /// Lets the session outlive its connections.
     pub(crate) fn make_resumable(&self) {
         self.out().resumable = Some(Resumable::default());
