@@ -6,15 +6,20 @@
 //! - Room: [`Encoded`] is a serialized value. A push is a [`Head`], followed by [`encode_part`] for each part that has changed.
 //! - Client: a [`Replica`] takes pushes, holds the [`State`], and returns the [`Call`]s that are due.
 //!
+//! Writing goes from `serialize` over `layout` and `difference` to `output`; reading from `reader` over `apply` and `state` to `deserialize`.
+//!
 //! Invariants: values have the shape that `serde_json` gives them, except that NaN and infinity stay floats; a push is applied whole or not at
 //! all; a push takes time and memory in proportion to its length, plus one copy of the lists, objects and texts that it edits.
 
 mod apply;
+mod buffer;
+mod containers;
 mod deserialize;
 mod difference;
 mod encoded;
 mod format;
 mod head;
+mod keys;
 mod layout;
 mod limits;
 mod lists;

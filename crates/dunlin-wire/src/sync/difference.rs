@@ -1,8 +1,10 @@
-//! The difference between two encoded values, as ops. Equal runs are found by comparing bytes; only changed children are looked into.
+//! The difference between two encoded values, as ops.
+//!
+//! One pass over both compares bytes up to the next difference, and then counts the children before it. Only changed children are looked into.
 
 use super::encoded::Encoded;
 use super::format::{append_text, append_uint, is_small, op, tag, zigzag};
-use super::layout::{self, HEADER_LEN, Key, RECORD, after, common_len, entry_len, first, value_len};
+use super::layout::{self, HEADER_LEN, Key, RECORD, SHORT_INT, after, common_len, first, value_end};
 use super::lists::{self, Step};
 use super::output::{Ops, Output};
 
@@ -15,132 +17,204 @@ pub fn encode_part(name: &str, base: Option<&Encoded>, current: &Encoded, out: &
         return false;
     }
     append_text(name.as_bytes(), out);
-    let (mut output, mut ops) = (Output::new(out), Ops::default());
-    match base {
-        Some(base) => change(&mut output, &mut ops, base.bytes(), current.bytes()),
-        None => set(&mut output, &mut ops, current.bytes()),
+    let (old, new) = (base.map_or(&[][..], Encoded::bytes), current.bytes());
+    let (mut walk, mut ops) = (Walk { old, new, output: Output::new(out) }, Ops::default());
+    if base.is_some() {
+        walk.change(&mut ops, Position { old: 0, new: 0, equal_end: 0 });
+    } else {
+        walk.set(&mut ops, new);
     }
-    output.end(&ops);
+    walk.output.end(&ops);
     true
 }
 
-/// Writes the op for a value that has changed.
-#[inline]
-fn change<'a>(output: &mut Output<'a>, ops: &mut Ops, old: &[u8], new: &'a [u8]) {
-    match (old, new) {
-        (_, &[tag::F32, a, b, c, d]) => {
-            output.op(ops, op::SET_F32);
-            output.bytes.extend_from_slice(&[a, b, c, d]);
-        }
-        (_, [tag::F64, bytes @ ..]) => {
-            output.op(ops, op::SET_F64);
-            output.bytes.extend_from_slice(bytes);
-        }
-        ([tag::INT, ..], [tag::INT, ..]) => match (layout::int(old), layout::int(new)) {
-            (old, new) if is_small(old) && is_small(new) => {
-                output.op(ops, op::ADD);
-                append_uint(zigzag(new - old), output.bytes);
+struct Walk<'a> {
+    old: &'a [u8],
+    new: &'a [u8],
+    output: Output<'a>,
+}
+
+/// Offsets in both values.
+#[derive(Clone, Copy)]
+struct Position {
+    old: usize,
+    new: usize,
+    /// Offset in the new value of the first byte from here on that differs. It can be behind the end of the current container.
+    equal_end: usize,
+}
+
+impl Position {
+    /// Advances over bytes that are equal.
+    #[inline(always)]
+    const fn pass(self, new: usize) -> Self {
+        Self { old: self.old + new - self.new, new, equal_end: self.equal_end }
+    }
+}
+
+impl<'a> Walk<'a> {
+    #[inline(always)]
+    fn position(&self, old: usize, new: usize) -> Position {
+        let rests = self.old.get(old..).zip(self.new.get(new..));
+        Position { old, new, equal_end: new + rests.map_or(0, |(old, new)| common_len(old, new)) }
+    }
+
+    /// Writes the op for the value at `at`, which has changed. Returns the position behind it.
+    #[inline(always)]
+    fn change(&mut self, ops: &mut Ops, at: Position) -> Position {
+        let heads = (layout::head(self.old, at.old), layout::head(self.new, at.new));
+        let (old_end, new_end) = match heads {
+            (Some((tag::F32, _)), Some((tag::F32, bits))) => {
+                self.output.op(ops, op::SET_F32);
+                self.output.bytes.extend_from_slice(&bits.to_le_bytes());
+                (at.old + HEADER_LEN, at.new + HEADER_LEN)
             }
-            _ => set(output, ops, new),
-        },
-        ([tag::TEXT, ..], [tag::TEXT, ..]) => match layout::text(new).strip_prefix(layout::text(old)) {
-            Some(tail) => {
-                output.op(ops, op::APPEND);
-                append_text(tail, output.bytes);
+            (Some((SHORT_INT, old)), Some((SHORT_INT, new))) => {
+                self.add(ops, old.cast_signed().into(), new.cast_signed().into());
+                (at.old + HEADER_LEN, at.new + HEADER_LEN)
             }
-            None => set(output, ops, new),
-        },
-        ([was, ..], [kind @ (tag::LIST | tag::OBJECT | RECORD), _, _, _, _, content @ ..])
-            if was == kind && !content.is_empty() =>
+            (Some((was, old_len)), Some((kind @ (tag::LIST | tag::OBJECT | RECORD), new_len @ 1..)))
+                if was == kind =>
+            {
+                self.output.op(ops, op::EDIT);
+                let content = at.new + HEADER_LEN;
+                let at = if at.equal_end < content {
+                    self.position(at.old + HEADER_LEN, content)
+                } else {
+                    at.pass(content)
+                };
+                let ends = (at.old + old_len as usize, at.new + new_len as usize);
+                return if kind == tag::LIST {
+                    self.edit_list(at, ends)
+                } else {
+                    self.edit_object(at, ends, kind)
+                };
+            }
+            _ => {
+                let (old, new) = (first(after(self.old, at.old)), first(after(self.new, at.new)));
+                self.replace(ops, old, new);
+                (at.old + old.len(), at.new + new.len())
+            }
+        };
+        self.position(old_end, new_end)
+    }
+
+    /// The less common cases of [`change`](Self::change).
+    #[inline(never)]
+    fn replace(&mut self, ops: &mut Ops, old: &[u8], new: &'a [u8]) {
+        let small = |value| layout::int(value).filter(|int| is_small(*int));
+        if let [kind @ (tag::F32 | tag::F64), bytes @ ..] = new {
+            self.output.op(ops, if *kind == tag::F32 { op::SET_F32 } else { op::SET_F64 });
+            self.output.bytes.extend_from_slice(bytes);
+        } else if let (Some(old), Some(new)) = (small(old), small(new)) {
+            self.add(ops, old, new);
+        } else if let ([tag::TEXT, ..], [tag::TEXT, ..]) = (old, new)
+            && let Some(tail) = layout::text(new).strip_prefix(layout::text(old))
         {
-            output.op(ops, op::EDIT);
-            match *kind {
-                tag::LIST => edit_list(output, after(old, HEADER_LEN), content),
-                _ => edit_object(output, after(old, HEADER_LEN), content, *kind == tag::OBJECT),
-            }
-        }
-        _ => set(output, ops, new),
-    }
-}
-
-fn set<'a>(output: &mut Output<'a>, ops: &mut Ops, value: &'a [u8]) {
-    output.op(ops, op::SET);
-    output.value(value);
-}
-
-/// Never inserts a key before the entry that had it is removed.
-fn edit_object<'a>(output: &mut Output<'a>, mut old: &[u8], mut new: &'a [u8], is_sorted: bool) {
-    let mut ops = Ops::default();
-    while let Some(equal_len) = pass_equal(&mut ops, &mut old, &mut new, entry_len) {
-        let key_len = value_len(new);
-        if key_len <= equal_len {
-            let (old_value, new_value) = (first(after(old, key_len)), first(after(new, key_len)));
-            change(output, &mut ops, old_value, new_value);
-            (old, new) = (after(old, key_len + old_value.len()), after(new, key_len + new_value.len()));
-        } else if is_removed(old, new, is_sorted) {
-            output.op(&mut ops, op::REMOVE);
-            old = after(old, entry_len(old));
+            self.output.op(ops, op::APPEND);
+            append_text(tail, self.output.bytes);
         } else {
-            output.op(&mut ops, op::INSERT);
-            output.entry(new);
-            new = after(new, entry_len(new));
+            self.set(ops, new);
         }
     }
-    output.end(&ops);
-}
 
-/// Whether the first old entry is to be removed, given that the first new entry has another key.
-fn is_removed(old: &[u8], new: &[u8], is_sorted: bool) -> bool {
-    match (old, new) {
-        ([], _) => false,
-        (_, []) => true,
-        _ if is_sorted => Key::of(old) < Key::of(new),
-        _ => layout::entries(old).any(|entry| first(entry) == first(new)),
+    #[inline(always)]
+    fn add(&mut self, ops: &mut Ops, old: i64, new: i64) {
+        self.output.op(ops, op::ADD);
+        append_uint(zigzag(new - old), self.output.bytes);
     }
-}
 
-fn edit_list<'a>(output: &mut Output<'a>, mut old: &[u8], mut new: &'a [u8]) {
-    let mut ops = Ops::default();
-    while pass_equal(&mut ops, &mut old, &mut new, value_len).is_some() {
-        let (step, count) = lists::align(old, new);
-        for _ in 0..count {
-            let (old_child, new_child) = (first(old), first(new));
-            match step {
-                Step::Change if old_child == new_child => ops.skip += 1,
-                Step::Change => change(output, &mut ops, old_child, new_child),
-                Step::Remove => output.op(&mut ops, op::REMOVE),
-                Step::Insert => {
-                    output.op(&mut ops, op::INSERT);
-                    output.value(new_child);
+    fn set(&mut self, ops: &mut Ops, value: &'a [u8]) {
+        self.output.op(ops, op::SET);
+        self.output.value(value);
+    }
+
+    /// Writes the ops for the entries from `at` to their ends. Never inserts a key before the entry that had it is removed.
+    #[inline(never)]
+    fn edit_object(&mut self, mut at: Position, (old_end, new_end): (usize, usize), kind: u8) -> Position {
+        let (new, mut ops) = (self.new, Ops::default());
+        while let Some(equal_end) = equal_end_within(at, old_end, new_end) {
+            let mut start = at.new;
+            let key_end = loop {
+                let (key_end, entry_end) = layout::entry_ends(new, start);
+                if entry_end > equal_end {
+                    break key_end;
                 }
-            }
-            old = if step == Step::Insert { old } else { after(old, old_child.len()) };
-            new = if step == Step::Remove { new } else { after(new, new_child.len()) };
+                (start, ops.skip) = (entry_end, ops.skip + 1);
+            };
+            at = if key_end <= equal_end {
+                self.change(&mut ops, at.pass(key_end))
+            } else {
+                self.remove_or_insert(&mut ops, at.pass(start), (old_end, new_end), kind)
+            };
+        }
+        self.output.end(&ops);
+        at.pass(new_end)
+    }
+
+    /// Writes the op for two entries with different keys, or for an entry at the end of the other object.
+    #[inline(never)]
+    fn remove_or_insert(&mut self, ops: &mut Ops, at: Position, ends: (usize, usize), kind: u8) -> Position {
+        let (old, new) = self.children(at, ends);
+        let is_removed = match (old, new) {
+            ([], _) => false,
+            (_, []) => true,
+            _ if kind == RECORD => layout::entries(old).any(|entry| first(entry) == first(new)),
+            _ => Key::of(old) < Key::of(new),
+        };
+        if is_removed {
+            self.output.op(ops, op::REMOVE);
+            self.position(at.old + layout::entry_len(old), at.new)
+        } else {
+            self.output.op(ops, op::INSERT);
+            self.output.entry(new);
+            self.position(at.old, at.new + layout::entry_len(new))
         }
     }
-    output.end(&ops);
+
+    /// Writes the ops for the elements from `at` to their ends.
+    #[inline(never)]
+    fn edit_list(&mut self, mut at: Position, (old_end, new_end): (usize, usize)) -> Position {
+        let mut ops = Ops::default();
+        // The rest of the step that `align` has chosen.
+        let (mut step, mut count) = (Step::Change, 0_usize);
+        while let Some(equal_end) = equal_end_within(at, old_end, new_end) {
+            let end = value_end(self.new, at.new);
+            if end <= equal_end && (count == 0 || step == Step::Change) {
+                (at, ops.skip, count) = (at.pass(end), ops.skip + 1, count.saturating_sub(1));
+                continue;
+            }
+            let (old, new) = self.children(at, (old_end, new_end));
+            if count == 0 {
+                (step, count) = lists::align(old, new);
+            }
+            count -= 1;
+            at = match step {
+                Step::Change => self.change(&mut ops, at),
+                Step::Remove => {
+                    self.output.op(&mut ops, op::REMOVE);
+                    self.position(value_end(self.old, at.old), at.new)
+                }
+                Step::Insert => {
+                    self.output.op(&mut ops, op::INSERT);
+                    self.output.value(first(new));
+                    self.position(at.old, end)
+                }
+            };
+        }
+        self.output.end(&ops);
+        at.pass(new_end)
+    }
+
+    /// The remaining children of both containers.
+    fn children(&self, at: Position, (old_end, new_end): (usize, usize)) -> (&'a [u8], &'a [u8]) {
+        (self.old.get(at.old..old_end).unwrap_or_default(), self.new.get(at.new..new_end).unwrap_or_default())
+    }
 }
 
-/// Passes the equal children at the start of both. Returns the number of equal bytes in the next child, or `None` if no difference remains.
-#[inline]
-fn pass_equal(
-    ops: &mut Ops,
-    old: &mut &[u8],
-    new: &mut &[u8],
-    child_len: impl Fn(&[u8]) -> usize,
-) -> Option<usize> {
-    let equal_len = common_len(old, new);
-    if equal_len == old.len() && equal_len == new.len() {
-        return None;
-    }
-    let mut passed = 0;
-    loop {
-        let end = passed + child_len(after(new, passed));
-        if end > equal_len {
-            (*old, *new) = (after(old, passed), after(new, passed));
-            return Some(equal_len - passed);
-        }
-        passed = end;
-        ops.skip += 1;
-    }
+/// End of the equal bytes from `at` on that are inside both containers; `None` if no difference remains in them.
+#[inline(always)]
+fn equal_end_within(at: Position, old_end: usize, new_end: usize) -> Option<usize> {
+    let shifted_old_end = at.new + old_end.checked_sub(at.old)?;
+    let equal_end = at.equal_end.min(new_end).min(shifted_old_end);
+    (at.new <= new_end && equal_end < new_end.max(shifted_old_end)).then_some(equal_end)
 }

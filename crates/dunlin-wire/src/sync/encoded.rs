@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use super::buffer::with_buffer;
 use super::limits::{DEPTH_MAX, ENCODED_LEN_MAX};
+use super::serialize::Slot;
 use super::writer::Writer;
 
 /// Why a value cannot be synchronized.
@@ -28,18 +30,23 @@ pub enum SerializeError {
 
 /// A serialized value of one part. Clones share the bytes. Values are equal if their bytes are, whatever the order of their maps was.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Encoded(Arc<Vec<u8>>);
+pub struct Encoded(Arc<[u8]>);
 
 impl Encoded {
-    /// Serializes `value`. `previous` is an earlier value of the same part: it sizes the buffer, and is returned if nothing has changed.
+    /// Serializes `value`. `previous` is an earlier value of the same part, which is returned if nothing has changed.
     ///
     /// # Errors
     /// The value is past a limit, has no form in JSON, or its `Serialize` failed. Serializing stops at that point.
     pub fn new<T: Serialize + ?Sized>(value: &T, previous: Option<&Self>) -> Result<Self, SerializeError> {
-        let mut writer = Writer::new(previous.map_or(0, Self::byte_len));
-        value.serialize(&mut writer).map_err(|failure| *failure.0)?;
-        let bytes = writer.finish().map_err(|failure| *failure.0)?;
-        Ok(previous.filter(|previous| *previous.0 == bytes).cloned().unwrap_or_else(|| Self(Arc::new(bytes))))
+        with_buffer(|buffer| {
+            let mut writer = Writer::new(buffer);
+            value.serialize(Slot::<false>(&mut writer)).map_err(|failure| *failure.0)?;
+            let bytes = writer.buffer.since(0).ok_or(SerializeError::TooLong)?;
+            Ok(previous
+                .filter(|previous| previous.bytes() == bytes)
+                .cloned()
+                .unwrap_or_else(|| Self(bytes.into())))
+        })
     }
 
     /// A number that clones share, and that no other value has while one of them exists.

@@ -1,6 +1,5 @@
 //! The numbers of the wire format, and its integers.
 
-use crate::append::append_front;
 use crate::message::append_id;
 
 /// First byte of a value.
@@ -52,36 +51,35 @@ pub(super) const UINT_END: u64 = 1 << 53;
 /// `serde_json` passes a `RawValue` as a struct of this name, whose one field is JSON text.
 pub(super) const RAW_VALUE: &str = "$serde_json::private::RawValue";
 
-#[inline]
+#[inline(always)]
 pub(super) const fn is_small(int: i64) -> bool {
     int.unsigned_abs() < SMALL_INT_END
 }
 
 /// Maps 0, -1, 1, -2 to 0, 1, 2, 3.
-#[inline]
+#[inline(always)]
 pub(super) const fn zigzag(int: i64) -> u64 {
     ((int << 1) ^ (int >> 63)).cast_unsigned()
 }
 
-#[inline]
+#[inline(always)]
 pub(super) const fn unzigzag(uint: u64) -> i64 {
     (uint >> 1).cast_signed() ^ -(uint & 1).cast_signed()
 }
 
-/// The bytes of a uint of at most 14 bits, and their number. Without a branch, because the data decides between one and two bytes.
-#[inline]
-pub(super) fn short_uint(uint: u64) -> Option<([u8; 2], usize)> {
-    let high = u8::try_from(uint >> 7).ok().filter(|high| *high < 0x80)?;
-    let [low, ..] = uint.to_le_bytes();
-    let is_long = high != 0;
-    Some(([low | u8::from(is_long) << 7, high], 1 + usize::from(is_long)))
+#[inline(always)]
+pub(super) fn append_uint(uint: u64, out: &mut Vec<u8>) {
+    match u8::try_from(uint) {
+        Ok(byte @ ..0x80) => out.push(byte),
+        _ => append_long_uint(uint, out),
+    }
 }
 
-#[inline]
-pub(super) fn append_uint(uint: u64, out: &mut Vec<u8>) {
-    match short_uint(uint) {
-        Some((bytes, len)) => append_front(&bytes, len, out),
-        None => append_id(uint, out),
+#[inline(never)]
+fn append_long_uint(uint: u64, out: &mut Vec<u8>) {
+    match u8::try_from(uint >> 7) {
+        Ok(high @ ..0x80) => out.extend_from_slice(&[uint as u8 | 0x80, high]),
+        _ => append_id(uint, out),
     }
 }
 

@@ -1,11 +1,13 @@
 //! The bytes inside an `Encoded`, and how to walk them. They never leave the process, so the layout can change at any time.
 //!
-//! - Scalars are as on the wire.
+//! - Scalars are as on the wire, except a [`SHORT_INT`].
 //! - A container is its tag, the length of its content in four bytes, and the content. So it is passed in one step.
 //! - An entry is two values: the key, which is a text or a small integer that is not negative, and the value.
 //! - The entries of an `OBJECT` are sorted by [`Key`]. Those of a [`RECORD`] are in the order of the struct's fields. No key occurs twice.
 //!
 //! Names are spelled each time: a constant costs the writer no more than a number would, and equal values have equal bytes without a shared table.
+
+use std::ops::Range;
 
 use super::format::{tag, unzigzag};
 use crate::message::split_id;
@@ -13,7 +15,13 @@ use crate::message::split_id;
 /// Tag of a struct. On the wire it is an object.
 pub(super) const RECORD: u8 = 10;
 
-/// Length of a container's tag and length.
+/// Tag of an integer in [`SHORT_INTS`], which follows in four bytes. A fixed length is faster to write and to pass than a uint.
+pub(super) const SHORT_INT: u8 = 11;
+
+/// The integers that have at most four bytes on the wire.
+pub(super) const SHORT_INTS: Range<i64> = -(1 << 27)..1 << 27;
+
+/// Length of a tag and four bytes: the start of a container, or a whole `F32` or [`SHORT_INT`].
 pub(super) const HEADER_LEN: usize = 5;
 
 /// The key of an entry, in the order of maps.
@@ -25,24 +33,72 @@ pub(super) enum Key<'a> {
 
 impl<'a> Key<'a> {
     /// The key at the start of `bytes`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn of(bytes: &'a [u8]) -> Self {
-        match bytes {
-            [tag::INT, ..] => Self::Integer(int(bytes).unsigned_abs()),
-            _ => Self::Name(text(bytes)),
-        }
+        int(bytes).map_or_else(|| Self::Name(text(bytes)), |integer| Self::Integer(integer.unsigned_abs()))
     }
 }
 
-/// Length of the value at the start of `bytes`. At least 1, so that every walk ends.
-#[inline]
-pub(super) fn value_len(bytes: &[u8]) -> usize {
-    match *bytes {
-        [tag::TEXT, len @ ..0x80, ..] => 2 + usize::from(len),
-        [tag::LIST | tag::OBJECT | RECORD, a, b, c, d, ..] => {
-            HEADER_LEN + u32::from_le_bytes([a, b, c, d]) as usize
+/// The tag at `offset`, and the four bytes behind it.
+#[inline(always)]
+pub(super) fn head(bytes: &[u8], offset: usize) -> Option<(u8, u32)> {
+    let (tag, word) = bytes.get(offset..)?.first_chunk::<HEADER_LEN>()?.split_first()?;
+    Some((*tag, u32::from_le_bytes(*word.first_chunk()?)))
+}
+
+/// End of the value at `offset`. It is above `offset`, so that every walk ends.
+#[inline(always)]
+pub(super) fn value_end(bytes: &[u8], offset: usize) -> usize {
+    offset + head(bytes, offset).and_then(common_value_len).unwrap_or_else(|| other_len(after(bytes, offset)))
+}
+
+/// Ends of the key and of the value of the entry at `offset`.
+#[inline(always)]
+pub(super) fn entry_ends(bytes: &[u8], offset: usize) -> (usize, usize) {
+    // One check of the bounds covers a short key and the head of its value.
+    const NAME_LEN_MAX: u8 = 31;
+    const WINDOW: usize = 2 + NAME_LEN_MAX as usize + HEADER_LEN;
+    if let Some(window) = bytes.get(offset..).and_then(<[u8]>::first_chunk::<WINDOW>) {
+        let key_len = match *window {
+            [tag::TEXT, len @ ..=NAME_LEN_MAX, ..] => 2 + usize::from(len),
+            [SHORT_INT, ..] => HEADER_LEN,
+            _ => return other_entry_ends(bytes, offset),
+        };
+        if let Some(len) = head(window, key_len).and_then(common_value_len) {
+            return (offset + key_len, offset + key_len + len);
         }
-        [tag::F32, ..] => 5,
+    }
+    other_entry_ends(bytes, offset)
+}
+
+#[inline(never)]
+fn other_entry_ends(bytes: &[u8], offset: usize) -> (usize, usize) {
+    let key_end = value_end(bytes, offset);
+    (key_end, value_end(bytes, key_end))
+}
+
+/// Length of a value by its [`head`], for the common kinds.
+#[inline(always)]
+const fn common_value_len((kind, word): (u8, u32)) -> Option<usize> {
+    if matches!(kind, tag::LIST | tag::OBJECT | RECORD) {
+        Some(HEADER_LEN + word as usize)
+    } else if kind == tag::F32 || kind == SHORT_INT {
+        Some(HEADER_LEN)
+    } else if kind == tag::TEXT && word & 0x80 == 0 {
+        Some(2 + (word & 0x7f) as usize)
+    } else {
+        None
+    }
+}
+
+#[inline(always)]
+pub(super) fn value_len(bytes: &[u8]) -> usize {
+    value_end(bytes, 0)
+}
+
+#[inline(never)]
+fn other_len(bytes: &[u8]) -> usize {
+    match *bytes {
         [tag::F64, ..] => 9,
         [tag::INT | tag::UINT, ..] => bytes.len() - operand(bytes).1.len(),
         [tag::TEXT, ..] => bytes.len() - operand(bytes).1.len() + text(bytes).len(),
@@ -51,24 +107,23 @@ pub(super) fn value_len(bytes: &[u8]) -> usize {
 }
 
 /// Length of the entry at the start of `bytes`.
-#[inline]
+#[inline(always)]
 pub(super) fn entry_len(bytes: &[u8]) -> usize {
-    let key_len = value_len(bytes);
-    key_len + value_len(after(bytes, key_len))
+    entry_ends(bytes, 0).1
 }
 
 /// The value at the start of `bytes`.
-#[inline]
+#[inline(always)]
 pub(super) fn first(bytes: &[u8]) -> &[u8] {
     bytes.get(..value_len(bytes)).unwrap_or(bytes)
 }
 
-#[inline]
+#[inline(always)]
 pub(super) fn after(bytes: &[u8], len: usize) -> &[u8] {
     bytes.get(len..).unwrap_or_default()
 }
 
-/// The children of a list, or keys and values of an object in turn.
+/// The elements of a list.
 pub(super) fn values(mut content: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let value = first(content);
@@ -83,32 +138,54 @@ pub(super) fn entries(mut content: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The uint behind a tag, and the bytes behind that.
-#[inline]
+#[inline(always)]
 pub(super) fn operand(value: &[u8]) -> (u64, &[u8]) {
     split_id(after(value, 1)).unwrap_or_default()
 }
 
-#[inline]
-pub(super) fn int(value: &[u8]) -> i64 {
-    unzigzag(operand(value).0)
+/// The integer at the start of `bytes`, if it is one of `i64`.
+#[inline(always)]
+pub(super) fn int(bytes: &[u8]) -> Option<i64> {
+    match *bytes {
+        [SHORT_INT, a, b, c, d, ..] => Some(i32::from_le_bytes([a, b, c, d]).into()),
+        [tag::INT, ..] => Some(unzigzag(operand(bytes).0)),
+        _ => None,
+    }
 }
 
-#[inline]
+#[inline(always)]
 pub(super) fn text(value: &[u8]) -> &[u8] {
     let (len, rest) = operand(value);
     usize::try_from(len).ok().and_then(|len| rest.get(..len)).unwrap_or_default()
 }
 
 /// Number of equal bytes at the start of both.
-#[inline]
+#[inline(always)]
 pub(super) fn common_len(a: &[u8], b: &[u8]) -> usize {
+    // Fields that change together are often adjacent.
+    match (a.first_chunk(), b.first_chunk()) {
+        (Some(a), Some(b)) if a != b => equal_bytes(*a, *b),
+        _ => long_common_len(a, b),
+    }
+}
+
+#[inline(never)]
+fn long_common_len(a: &[u8], b: &[u8]) -> usize {
+    // The compiler compares such blocks with vector instructions.
+    const BLOCK: usize = 32;
+    let blocks = a.as_chunks::<BLOCK>().0.iter().zip(b.as_chunks::<BLOCK>().0);
     let mut len = 0;
-    for (a, b) in a.as_chunks::<16>().0.iter().zip(b.as_chunks::<16>().0) {
-        let bits = u128::from_le_bytes(*a) ^ u128::from_le_bytes(*b);
-        if bits != 0 {
-            return len + bits.trailing_zeros() as usize / 8;
+    for (a, b) in blocks {
+        if a != b {
+            let words = a.as_chunks().0.iter().zip(b.as_chunks().0).map(|(a, b)| equal_bytes(*a, *b));
+            return len + words.rfold(0, |rest, word| if word < 8 { word } else { 8 + rest });
         }
-        len += 16;
+        len += BLOCK;
     }
     len + after(a, len).iter().zip(after(b, len)).take_while(|(a, b)| a == b).count()
+}
+
+#[inline(always)]
+const fn equal_bytes(a: [u8; 8], b: [u8; 8]) -> usize {
+    (u64::from_le_bytes(a) ^ u64::from_le_bytes(b)).trailing_zeros() as usize / 8
 }

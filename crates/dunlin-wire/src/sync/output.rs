@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use super::format::{append_uint, key, op, tag};
-use super::layout::{self, HEADER_LEN, Key, RECORD, after};
+use super::format::{append_uint, key, op, tag, zigzag};
+use super::layout::{self, HEADER_LEN, Key, RECORD, SHORT_INT, after};
 use super::limits::REPEATED_NAME_LEN_MAX;
 
 /// The ops for the children of one container, or the one op of a part.
@@ -12,7 +12,7 @@ pub(super) struct Ops {
     /// Unchanged children since the last op.
     pub(super) skip: u64,
     /// Offset of the last op in the output.
-    last: Option<usize>,
+    last: usize,
 }
 
 /// The output for one part, with the names that it has spelled.
@@ -29,16 +29,16 @@ impl<'a> Output<'a> {
     }
 
     /// Writes an op. Its operand has to follow.
-    #[inline]
+    #[inline(always)]
     pub(super) fn op(&mut self, ops: &mut Ops, code: u8) {
-        ops.last = Some(self.bytes.len());
+        ops.last = self.bytes.len();
         append_uint(std::mem::take(&mut ops.skip) << op::SKIP_SHIFT | u64::from(code), self.bytes);
     }
 
-    /// Marks the last op as such.
-    #[inline]
+    /// Marks the last op as such. There must be one.
+    #[inline(always)]
     pub(super) fn end(&mut self, ops: &Ops) {
-        if let Some(first_byte) = ops.last.and_then(|last| self.bytes.get_mut(last)) {
+        if let Some(first_byte) = self.bytes.get_mut(ops.last) {
             *first_byte |= op::LAST;
         }
     }
@@ -55,6 +55,10 @@ impl<'a> Output<'a> {
                 self.bytes.push(tag::OBJECT);
                 append_uint(layout::entries(content).count() as u64, self.bytes);
                 layout::entries(content).for_each(|entry| self.entry(entry));
+            }
+            &[SHORT_INT, a, b, c, d] => {
+                self.bytes.push(tag::INT);
+                append_uint(zigzag(i32::from_le_bytes([a, b, c, d]).into()), self.bytes);
             }
             _ => self.bytes.extend_from_slice(value),
         }

@@ -86,11 +86,17 @@ impl Replica {
         if matches!(self.phase, Phase::Stopped) {
             return Ok(Outcome::Ignored);
         }
+        let (was_live, stream) = (self.is_live(), self.stream());
         let outcome = self.try_push(push);
-        if self.is_live() && matches!(outcome, Ok(Outcome::Missing) | Err(_)) {
+        // An unasked snapshot of another stream can be a late one of an earlier room, after which no patch would fit.
+        if was_live && (matches!(outcome, Ok(Outcome::Missing) | Err(_)) || self.stream() != stream) {
             self.phase = Phase::Waiting { due: now.max(self.sync_from), retry_ms: SYNC_RETRY_MS_MIN };
         }
         outcome
+    }
+
+    fn stream(&self) -> Option<[u8; 4]> {
+        self.applied.as_ref().map(|applied| applied.stream)
     }
 
     fn try_push(&mut self, push: &[u8]) -> Result<Outcome, PushError> {

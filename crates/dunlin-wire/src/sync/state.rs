@@ -46,7 +46,7 @@ pub(super) enum Node {
     F32(u32),
     F64(u64),
     Text(Arc<str>),
-    List(Arc<[Node]>),
+    List(Arc<[Self]>),
     Object(Arc<[Entry]>),
 }
 

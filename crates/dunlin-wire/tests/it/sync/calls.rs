@@ -66,6 +66,16 @@ fn a_missing_push_causes_sync_at_once_but_a_second_after_the_last_one() {
 }
 
 #[test]
+fn an_unasked_snapshot_of_another_stream_causes_sync() {
+    let mut replica = replica();
+    replica.handle_push(Millis(0), &head(0)).unwrap();
+    replica.handle_push(Millis(0), &[b"late", &head(0)[4..]].concat()).unwrap();
+    assert_eq!(replica.poll_call(Millis(0)), sync());
+    replica.handle_push(Millis(0), &head(0)).unwrap();
+    assert_eq!(replica.handle_push(Millis(0), &head(1)), Ok(Outcome::Unchanged));
+}
+
+#[test]
 fn a_stopped_replica_keeps_its_state_and_an_equal_snapshot_is_no_change() {
     let mut pair = Pair::new();
     pair.send(&f32::NAN);

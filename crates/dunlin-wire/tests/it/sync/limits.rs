@@ -56,7 +56,31 @@ fn serializing_stops_at_the_length_limit() {
         assert_eq!(Encoded::new(&endless, None), Err(SerializeError::TooLong));
         assert!(endless.1.get() < ENCODED_LEN_MAX / 8);
     }
-    assert_eq!(Encoded::new(&"a".repeat(ENCODED_LEN_MAX), None), Err(SerializeError::TooLong));
+    for len in [ENCODED_LEN_MAX - 4, 2 * ENCODED_LEN_MAX, 3 * ENCODED_LEN_MAX] {
+        let text = "a".repeat(len);
+        assert_eq!(Encoded::new(&text, None), Err(SerializeError::TooLong));
+        assert_eq!(
+            Encoded::new(&BTreeMap::from([("1", &text), (&text, &text)]), None),
+            Err(SerializeError::TooLong)
+        );
+    }
+}
+
+#[test]
+fn the_length_limit_can_fall_anywhere_in_a_value() {
+    let text = "a".repeat(ENCODED_LEN_MAX);
+    let rest = (
+        json!({"b": [1], "a": 1_u64 << 40}),
+        Ok::<_, ()>(BTreeMap::from([(-1, "a text of more than 16 bytes")])),
+    );
+    let rest_len = Encoded::new(&("", &rest), None).unwrap().byte_len() + 3;
+    for short_len in (0..=rest_len).rev().step_by(2) {
+        let encoded = Encoded::new(&(&text[short_len..], &rest), None).map(|encoded| encoded.byte_len());
+        assert_eq!(
+            encoded,
+            if short_len == rest_len { Ok(ENCODED_LEN_MAX) } else { Err(SerializeError::TooLong) }
+        );
+    }
 }
 
 #[test]

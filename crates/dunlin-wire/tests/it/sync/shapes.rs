@@ -115,6 +115,7 @@ fn keys_that_json_refuses_are_refused() {
     refuses(f64::INFINITY);
     refuses(CString::new("bytes").unwrap());
     refuses(BTreeMap::from([(1, 2)]));
+    refuses(Ok::<u8, u8>(1));
 }
 
 #[test]
@@ -174,6 +175,32 @@ fn a_number_of_arbitrary_precision_is_a_number() {
     let mut pair = Pair::new();
     pair.send(&["-7", "18446744073709551615", "0.10", "1e3"].map(Number));
     assert_eq!(pair.read::<Value>(), json!([-7, u64::MAX, 0.1, 1000.0]));
+}
+
+#[test]
+fn a_value_can_be_encoded_while_another_one_is() {
+    struct Nested;
+    impl Serialize for Nested {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            Encoded::new("inner", None).unwrap().byte_len().serialize(serializer)
+        }
+    }
+    Pair::new().check(&("before", Nested, "after"));
+}
+
+#[test]
+fn texts_and_integers_of_every_length_are_exact() {
+    let alphabet: String = ('!'..='~').cycle().take(140).collect();
+    round_trip(
+        &(0..140)
+            .map(|len| (alphabet[..len].to_owned(), alphabet[140 - len..].to_owned()))
+            .collect::<BTreeMap<_, _>>(),
+    );
+    let mut pair = Pair::new();
+    for offset in -1..=1 {
+        let ints = (0..63).flat_map(|bits| [(1_i64 << bits) + offset, offset - (1 << bits)]);
+        pair.check(&(ints.clone().collect::<Vec<_>>(), ints.zip(0..).collect::<BTreeMap<_, u8>>()));
+    }
 }
 
 #[test]

@@ -1,0 +1,162 @@
+//! The memory in which values are serialized, and the scalars of `layout`. Each thread has one buffer that is long enough for any value.
+//!
+//! Serializing is most of the time of a round. This buffer never grows, so a write has no branch and no call, and the compiler keeps the position
+//! in a register. Writes are inlined into each `Serialize`, where the name of a field is a constant and costs two or three stores. Only the pages
+//! that values have reached take memory.
+
+use std::cell::Cell;
+
+use super::format::{tag, zigzag};
+use super::layout::{HEADER_LEN, SHORT_INT, SHORT_INTS};
+use super::limits::ENCODED_LEN_MAX;
+
+/// Longest write that needs no check of the position.
+const SLACK: usize = 32;
+
+/// Writes wrap around here. It is well above the limit, so that the compiler can omit the wrapping after a check of the limit.
+const WRAP_LEN: usize = 2 * ENCODED_LEN_MAX;
+
+type Bytes = [u8; WRAP_LEN + SLACK];
+
+thread_local! {
+    static SPARE: Cell<Option<Box<Bytes>>> = const { Cell::new(None) };
+}
+
+/// Calls `work` with an empty buffer. The memory is only reused; no call can read what an earlier one wrote.
+pub(super) fn with_buffer<R>(work: impl FnOnce(Buffer<'_>) -> R) -> R {
+    let mut bytes = SPARE.try_with(Cell::take).ok().flatten().unwrap_or_else(allocate);
+    let result = work(Buffer { bytes: &mut bytes, len: 0 });
+    // The thread may be ending.
+    SPARE.try_with(|spare| spare.set(Some(bytes))).ok();
+    result
+}
+
+fn allocate() -> Box<Bytes> {
+    vec![0; size_of::<Bytes>()].try_into().expect("the vector has the length of the array")
+}
+
+/// Bytes that are appended without checks. Once the length is past [`ENCODED_LEN_MAX`] it stays there, and the content is lost.
+#[derive(Debug)]
+pub(super) struct Buffer<'a> {
+    bytes: &'a mut Bytes,
+    len: usize,
+}
+
+impl Buffer<'_> {
+    #[inline(always)]
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// The bytes from `start` on, unless the buffer has overflowed.
+    #[inline(always)]
+    pub(super) fn since(&self, start: usize) -> Option<&[u8]> {
+        self.bytes.get(..ENCODED_LEN_MAX)?.get(start..self.len)
+    }
+
+    #[inline(always)]
+    pub(super) fn truncate(&mut self, len: usize) {
+        self.len = len;
+    }
+
+    /// Calls `work` with a copy of this handle. A function that is not inlined must get such a copy: if it got the address of the handle, the
+    /// compiler would have to reload the position after each write.
+    #[inline(always)]
+    pub(super) fn detached<R>(&mut self, work: impl FnOnce(&mut Buffer<'_>) -> R) -> R {
+        let mut copy = Buffer { bytes: self.bytes, len: self.len };
+        let result = work(&mut copy);
+        self.len = copy.len.min(ENCODED_LEN_MAX + 1);
+        result
+    }
+
+    /// Overwrites the bytes at `offset`.
+    #[inline(always)]
+    pub(super) fn set<const N: usize>(&mut self, offset: usize, bytes: [u8; N]) {
+        put(self.window(offset), 0, bytes);
+    }
+
+    #[inline(always)]
+    pub(super) fn array<const N: usize>(&mut self, bytes: [u8; N]) {
+        self.set(self.len, bytes);
+        self.len += N;
+    }
+
+    /// Appends a tag and four bytes.
+    #[inline(always)]
+    pub(super) fn word(&mut self, tag: u8, word: u32) {
+        let window = self.window(self.len);
+        put(window, 0, [tag]);
+        put(window, 1, word.to_le_bytes());
+        self.len += HEADER_LEN;
+    }
+
+    #[inline(always)]
+    pub(super) fn int(&mut self, int: i64) {
+        if SHORT_INTS.contains(&int) {
+            self.word(SHORT_INT, int as u32);
+        } else {
+            self.detached(|buffer| buffer.uint(tag::INT, zigzag(int)));
+        }
+    }
+
+    pub(super) fn uint(&mut self, tag: u8, mut uint: u64) {
+        self.array([tag]);
+        while uint >= 0x80 {
+            self.array([uint as u8 | 0x80]);
+            uint >>= 7;
+        }
+        self.array([uint as u8]);
+    }
+
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub(super) fn text(&mut self, text: &[u8]) {
+        let len = text.len();
+        let window = self.window(self.len);
+        put(window, 0, [tag::TEXT, len as u8]);
+        match len {
+            8..=16 => put_ends::<8>(window, text),
+            4..8 => put_ends::<4>(window, text),
+            2..4 => put_ends::<2>(window, text),
+            1 => put_ends::<1>(window, text),
+            _ => return self.detached(|buffer| buffer.long_text(text)),
+        }
+        // The remainder changes nothing, but gives the compiler a bound.
+        self.len += 2 + len % SLACK;
+    }
+
+    #[inline(never)]
+    fn long_text(&mut self, text: &[u8]) {
+        self.uint(tag::TEXT, text.len() as u64);
+        self.append(text);
+    }
+
+    pub(super) fn append(&mut self, bytes: &[u8]) {
+        let start = self.len;
+        self.len += bytes.len();
+        if let Some(space) = self.bytes.get_mut(start..self.len) {
+            space.copy_from_slice(bytes);
+        }
+    }
+
+    #[inline(always)]
+    fn window(&mut self, offset: usize) -> &mut [u8; SLACK] {
+        let rest = self.bytes.get_mut(offset % WRAP_LEN..);
+        rest.and_then(<[u8]>::first_chunk_mut).expect("the slack follows every offset")
+    }
+}
+
+#[inline(always)]
+fn put<const N: usize>(window: &mut [u8; SLACK], offset: usize, bytes: [u8; N]) {
+    if let Some(space) = window.get_mut(offset..).and_then(<[u8]>::first_chunk_mut) {
+        *space = bytes;
+    }
+}
+
+/// Copies a text of `N` to `2 * N` bytes as its first and its last `N`, which is faster than a call of `memcpy`.
+#[inline(always)]
+fn put_ends<const N: usize>(window: &mut [u8; SLACK], text: &[u8]) {
+    if let (Some(first), Some(last)) = (text.first_chunk::<N>(), text.last_chunk::<N>()) {
+        put(window, 2, *first);
+        put(window, 2 + text.len() - N, *last);
+    }
+}
