@@ -8,7 +8,7 @@ mod lobby;
 mod logins;
 mod logs;
 mod losses;
-mod room_hosts;
+pub(crate) mod room_hosts;
 mod room_moves;
 mod rooms;
 mod sessions;

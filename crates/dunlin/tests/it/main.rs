@@ -29,5 +29,6 @@ mod slow_clients;
 mod sockets;
 mod stopping;
 mod support;
+mod sync;
 mod tls;
 mod users;

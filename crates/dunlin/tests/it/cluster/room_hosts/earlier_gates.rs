@@ -13,7 +13,7 @@ use super::{NodeName, Table};
 
 /// Records pushes.
 #[derive(Default)]
-struct Gate(Mutex<Vec<Push>>);
+pub(crate) struct Gate(pub(crate) Mutex<Vec<Push>>);
 
 struct NoFrames;
 
@@ -42,7 +42,7 @@ impl Host for Gate {
     }
 }
 
-async fn call(peer: &Arc<Peer>, session: u64, route: &str, body: &str) -> String {
+pub(crate) async fn call(peer: &Arc<Peer>, session: u64, route: &str, body: &str) -> String {
     let call = Call {
         session,
         route: route.to_owned(),

@@ -1,0 +1,114 @@
+//! Parts that cannot be sent, and what operators see of rounds.
+
+use std::collections::BTreeMap;
+
+use dunlin::{App, Msg, Result, Session, SessionId, service};
+use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use serde::ser::Error as _;
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::viewer::{Viewer, pause};
+use super::{ann_and_bob, tables};
+use crate::logs::Lines;
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+enum Fault {
+    Panic,
+    Refusal,
+    Depth,
+    Size,
+}
+
+impl Serialize for Fault {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Panic => panic!("out of cards"),
+            Self::Refusal => Err(S::Error::custom("no such card")),
+            Self::Depth => {
+                (0..65).fold(serde_json::Value::Null, |inner, _| vec![inner].into()).serialize(serializer)
+            }
+            Self::Size => "x".repeat(512 << 10).serialize(serializer),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Fragile {
+    calls: u32,
+    faults: BTreeMap<SessionId, Option<Fault>>,
+}
+
+#[service(room)]
+impl Fragile {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[request]
+    async fn set(&mut self, session: Session, Msg(fault): Msg<Option<Fault>>) -> Result<()> {
+        self.calls += 1;
+        self.faults.insert(session.id(), fault);
+        Ok(())
+    }
+
+    #[synced]
+    fn calls(&self) -> u32 {
+        self.calls
+    }
+
+    #[synced]
+    fn own(&self, session: &Session) -> Option<Fault> {
+        *self.faults.get(&session.id())?
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_get_nothing_while_a_part_of_theirs_fails_and_the_log_names_it_once_a_minute() {
+    let causes =
+        [("Panic", "out of cards"), ("Refusal", "no such card"), ("Depth", "64"), ("Size", "524288 bytes")];
+    for (fault, cause) in causes {
+        let (lines, _guard) = Lines::caught();
+        let app = App::new().rooms::<Fragile>();
+        let node = app.local().await.unwrap();
+        let ann = Viewer::enter(&node, "Fragile", "vase").await;
+        let bob = Viewer::enter(&node, "Fragile", "vase").await;
+        ann.act("set", fault).await;
+        bob.act("set", ()).await;
+        assert_eq!((ann.take_kinds(), &bob.value()["calls"]), (vec![], &2.into()), "{fault}");
+        let logged = lines.with("cannot send the state");
+        let names_all =
+            |line: &String| ["Fragile", "vase", "part=\"own\"", cause].iter().all(|text| line.contains(text));
+        assert!(logged.len() == 1 && names_all(&logged[0]), "{logged:?}");
+        ann.act("set", ()).await;
+        assert_eq!(ann.value()["calls"], 3, "{fault}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn metrics_count_rounds_bytes_snapshots_and_skipped_members() {
+    let recorder = DebuggingRecorder::new();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+    let app = tables();
+    let (ann, bob) = ann_and_bob(&app).await;
+    let read = || {
+        let metrics = recorder.snapshotter().snapshot().into_vec().into_iter();
+        let counts = metrics.filter_map(|(key, _, _, value)| {
+            let name = key.key().name().strip_prefix("dunlin_room_sync_")?.to_owned();
+            assert!(key.key().labels().all(|label| (label.key(), label.value()) == ("service", "Table")));
+            match value {
+                DebugValue::Counter(count) => Some((name, usize::try_from(count).unwrap())),
+                DebugValue::Histogram(times) => Some((name, times.len())),
+                DebugValue::Gauge(_) => None,
+            }
+        });
+        counts.collect::<BTreeMap<_, _>>()
+    };
+    assert_eq!(read()["snapshots_total"], 2);
+    bob.redial(None);
+    pause(10).await;
+    ann.act("advance", ()).await;
+    let (counts, len) = (read(), ann.take_pushes()[0].payload.len());
+    let names = ["seconds", "bytes_total", "snapshots_total", "skipped_total", "errors_total"];
+    assert_eq!(names.map(|name| counts[name]), [1, len, 0, 1, 0]);
+}
