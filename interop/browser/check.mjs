@@ -108,13 +108,18 @@ async function checkPond(a, b) {
       key,
     );
   });
+  await claim("a page draws the tadpoles of the others, and its own only once", async () => {
+    const { mine, tadpoles: others } = await a.evaluate(() => window.__pond());
+    assert(mine.key !== undefined && !others[mine.key], "its own is among the others");
+  });
   await claim("links show a round trip", async () => {
     await waitFor(a, () => [...document.querySelectorAll(".link text")].every((text) => /^[\d.]+ ms$/.test(text.textContent)));
   });
   await claim("the source of the pond is shown with line numbers", async () => {
     await a.getByRole("tab", { name: "Source" }).click();
     await a.locator("#source-lines li").first().waitFor();
-    assert(/\basync fn swim\b/.test(await a.locator("#source-lines").innerText()), "no handler in it");
+    const source = await a.locator("#source-lines").innerText();
+    assert(/\basync fn swim\b/.test(source) && source.includes("#[synced]"), "no handler or no part in it");
     await shoot(a, "source");
     await a.getByRole("tab", { name: "Pond" }).click();
   });
@@ -203,6 +208,7 @@ async function checkKill(a) {
     await waitFor(a, (answered) => window.__state.counters.answered > answered + 100, before.counters.answered);
     await waitWhole(a);
     await waitFor(a, (old) => Object.values(window.__pond().tadpoles).some(({ node }) => node === old), before.leader);
+    assert(await a.locator("[data-testid=notice]").isHidden(), "the pond is shown as out of reach");
     await assertZeros(a);
     return `${(await state(a)).counters.answered} answered`;
   });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { clock, leaderText, linkText, radiusOf } from "../../crates/dunlin-demo/page/cluster.js";
 import { Gates } from "../../crates/dunlin-demo/page/gates.js";
-import { Mine, POND_LEN, School } from "../../crates/dunlin-demo/page/school.js";
+import { DELAY, Mine, POND_LEN, School } from "../../crates/dunlin-demo/page/school.js";
 import { tokenize } from "../../crates/dunlin-demo/page/source.js";
 
 const PORTS = [1, 2, 3];
@@ -28,62 +28,85 @@ describe("gates", () => {
   });
 });
 
-const at = (id, x, y, bot = true) => ({ id, x: x * POND_LEN, y: y * POND_LEN, bot });
-const pond = (...tadpoles) => [{ node: "n1", tadpoles }];
+const at = (x, y, node = "n1") => ({ x: x * POND_LEN, y: y * POND_LEN, node, bot: true });
+
+/** A school whose first update, at the time 5,000, had one tadpole. */
+function schoolOfOne() {
+  const school = new School();
+  school.handleAdded("1", at(0.2, 0.5));
+  school.handleTime(5_000);
+  return { school, tadpole: school.tadpoles.get("1") };
+}
+
+function assertNear(value, expected) {
+  assert.ok(Math.abs(value - expected) < 1e-9, `${value} is not ${expected}`);
+}
 
 describe("the school", () => {
-  test("has all tadpoles but our own", () => {
-    const school = new School();
-    school.handlePond([{ node: "n1", tadpoles: [at(1, 0.1, 0.1), at(2, 0.2, 0.2)] }, { node: "n2", tadpoles: [at(3, 0.3, 0.3)] }], 2);
-    assert.deepEqual([...school.tadpoles.keys()], [1, 3]);
+  test("is drawn between two positions by their times, whenever they have arrived", () => {
+    const { school, tadpole } = schoolOfOne();
+    for (const [x, time] of [[0.2, 5_000], [0.4, 5_100], [0.5, 5_300]]) school.handleChanged("1", at(x, 0.5), time);
+    for (const [ms, x] of [[DELAY, 0.2], [25, 0.25], [50, 0.35], [125, 0.45], [900, 0.5]]) {
+      school.swim(ms / 1000);
+      assertNear(tadpole.x, x);
+    }
+    assert.ok(Math.cos(tadpole.heading) > 0.999);
   });
 
-  test("swims towards where the server says, and arrives", () => {
-    const school = new School();
-    school.handlePond(pond(at(1, 0.2, 0.5)));
-    school.handlePond(pond(at(1, 0.4, 0.5)));
-    const tadpole = school.tadpoles.get(1);
-    school.swim(0.05);
-    assert.ok(tadpole.x > 0.2 && tadpole.x < 0.4, `at ${tadpole.x}`);
-    for (let step = 0; step < 40; step += 1) school.swim(0.05);
-    assert.ok(Math.abs(tadpole.x - 0.4) < 0.001 && Math.cos(tadpole.heading) > 0.999);
+  test("starts a resting tadpole from where it is drawn", () => {
+    const { school, tadpole } = schoolOfOne();
+    school.swim(60);
+    school.handleChanged("1", at(0.4, 0.5), 65_000);
+    school.handleTime(65_000);
+    school.swim(DELAY / 2 / 1000);
+    assertNear(tadpole.x, 0.3);
   });
 
-  test("of those who come and go leaves rings that fade, and none of those who were there first", () => {
-    const school = new School();
-    school.handlePond(pond(at(1, 0.2, 0.5)));
+  test("follows a clock that has jumped back", () => {
+    const { school, tadpole } = schoolOfOne();
+    school.handleTime(0);
+    school.handleChanged("1", at(0.4, 0.5), 0);
+    school.swim(DELAY / 2 / 1000);
+    assertNear(tadpole.x, 0.3);
+  });
+
+  test("keeps few positions while nothing is drawn, as in a hidden tab", () => {
+    const { school, tadpole } = schoolOfOne();
+    for (let time = 5_060; time < 65_000; time += 60) {
+      school.handleChanged("1", at(0.4, 0.5), time);
+      school.handleTime(time);
+    }
+    assert.ok(tadpole.path.length < 100, `${tadpole.path.length} positions`);
+  });
+
+  test("has fading rings for tadpoles that come and go, but not for those of the first update", () => {
+    const { school } = schoolOfOne();
     assert.equal(school.rings.length, 0);
-    school.handlePond(pond(at(2, 0.6, 0.5)));
-    assert.deepEqual([school.tadpoles.size, school.rings.length], [1, 2]);
+    school.handleRemoved("1");
+    school.handleAdded("2", at(0.6, 0.5));
+    assert.deepEqual([[...school.tadpoles.keys()], school.rings.length], [["2"], 2]);
     school.swim(5);
     assert.equal(school.rings.length, 0);
   });
 
-  test("waits for no word of a node that is down, and takes its tadpoles again when it is back", () => {
-    const school = new School();
-    school.handlePond(pond(at(1, 0.2, 0.5)));
-    school.handleNodes([{ name: "n1", phase: "down" }, { name: "n2", phase: "up" }]);
-    school.handlePond(pond(at(1, 0.2, 0.5)));
-    assert.deepEqual([school.tadpoles.size, school.rings.length], [0, 1]);
-    school.handleNodes([{ name: "n1", phase: "up" }]);
-    school.handlePond(pond(at(1, 0.2, 0.5)));
-    assert.equal(school.tadpoles.size, 1);
+  test("ignores changes of a tadpole that was not added, such as our own", () => {
+    const { school } = schoolOfOne();
+    school.handleChanged("2", at(0.6, 0.5), 5_060);
+    school.handleRemoved("2");
+    assert.deepEqual([school.tadpoles.size, school.rings.length], [1, 0]);
   });
 
   test("keeps a tadpole whose client changes its node, in the colour of the new one", () => {
-    const school = new School();
-    school.handlePond(pond(at(1, 0.2, 0.5)));
-    const tadpole = school.tadpoles.get(1);
-    school.handlePond([{ node: "n2", tadpoles: [at(1, 0.3, 0.5)] }]);
-    assert.deepEqual([school.tadpoles.get(1) === tadpole, tadpole.node, school.rings.length], [true, "n2", 0]);
+    const { school, tadpole } = schoolOfOne();
+    school.handleChanged("1", at(0.3, 0.5, "n2"), 5_060);
+    assert.deepEqual([school.tadpoles.get("1") === tadpole, tadpole.node, school.rings.length], [true, "n2", 0]);
   });
 
   test("settles at once when nothing is animated", () => {
-    const school = new School();
-    school.handlePond(pond(at(1, 0.2, 0.5)));
-    school.handlePond(pond(at(1, 0.8, 0.1)));
+    const { school, tadpole } = schoolOfOne();
+    school.handleChanged("1", at(0.8, 0.1), 5_060);
     school.settle();
-    assert.deepEqual([school.tadpoles.get(1).x, school.tadpoles.get(1).y], [0.8, 0.1]);
+    assert.deepEqual([tadpole.x, tadpole.y], [0.8, 0.1]);
   });
 });
 

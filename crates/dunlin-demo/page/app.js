@@ -5,6 +5,7 @@ import { Graph, leaderText, showButtons, showCounters, showEvents } from "./clus
 import { Gates } from "./gates.js";
 import { Mine, School } from "./school.js";
 import { showSource } from "./source.js";
+import { sync } from "./sync.js";
 import { Water } from "./water.js";
 
 const $ = (id) => document.getElementById(id);
@@ -12,30 +13,33 @@ const asked = new URLSearchParams(location.search);
 const isStatic = asked.get("static") === "1";
 const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
-const SWIM_EVERY = 80;
+const SWIM_EVERY = 60;
 const PING_EVERY = 2_000;
-/** Time without a connection after which the page shows that. */
+/** Time without a connection, or without the pond, after which the page shows that. */
 const LOST_AFTER = 400;
 const ROUTES = { "kill-leader": "Lab.kill_leader", drain: "Lab.drain", "slow-client": "Lab.slow_client" };
 
-const school = new School();
 const mine = new Mine();
 const water = new Water($("water"), { still: isStatic || reducedMotion.matches });
 const graph = new Graph($("graph"), toggleLink);
 let gates = null;
 let client = null;
-/** ID of the own tadpole. */
-let key = null;
-/** The node that has the room of the pond. */
-let host;
+/** The synchronized state of the room: `tadpoles`, `mine` and `host`. */
+let pond = null;
+let school = new School();
 let lostTimer = 0;
+let staleTimer = 0;
 let last = null;
 let refused = [];
 
 document.documentElement.classList.toggle("static", isStatic);
 // For tests: the last snapshot of the cluster, and the pond as it is drawn.
 window.__state = null;
-window.__pond = () => ({ mine: { ...mine, key }, host, tadpoles: Object.fromEntries(school.tadpoles) });
+window.__pond = () => ({
+  mine: { ...mine, key: pond?.value?.mine },
+  host: pond?.isLive ? pond.value.host : null,
+  tadpoles: Object.fromEntries(school.tadpoles),
+});
 
 // ---- The connection.
 
@@ -56,24 +60,32 @@ async function run() {
       return new WebSocket(`${scheme}://${location.hostname}:${gates.port}/`);
     },
   });
-  client.on("onPond", ({ host: node, schools }) => {
-    school.handlePond(schools, key);
-    showHost(node);
-  });
-  client.on("$room.lost", () => showHost(null));
   client.on("onCluster", show);
   client.on("state", ({ state, resume }) => {
-    // The node of the previous session may have had the pond.
-    if (resume?.outcome === "new") showHost(null);
     if (state === "connected") arrive(resume, store);
     else if (state === "dropped") leave();
     // An operator has kicked this page on the cluster page.
     else if (state === "closed") setTimeout(run, 1_000);
   });
-  const enter = { pond: "pond", get at() { return mine.spot; } };
-  client.stay("Pond.enter", enter, ({ id, at }) => {
-    if (key === null) mine.place(at);
-    key = id;
+  enterPond();
+}
+
+/** Enters the pond. `sync` keeps its state current through lost connections, moves of the room and crashes. */
+function enterPond() {
+  school = new School();
+  pond = sync(client, "Pond.enter", { pond: "pond", get at() { return mine.spot; } });
+  pond.each(({ tadpoles }) => tadpoles, {
+    added: (tadpole, key) => Number(key) === pond.value.mine || school.handleAdded(key, tadpole),
+    changed: (tadpole, key) => school.handleChanged(key, tadpole, pond.time),
+    removed: (_, key) => school.handleRemoved(key),
+  });
+  pond.watch(({ tadpoles }) => tadpoles, () => school.handleTime(pond.time));
+  pond.watch((parts) => parts.mine, (key, before) => before === undefined && mine.place(pond.value.tadpoles[key]));
+  pond.watch(({ host }) => host, (host) => graph.showHost(host));
+  pond.watchStatus(({ state }) => {
+    clearTimeout(staleTimer);
+    if (state === "live") showStale(false);
+    else if (state !== "joining") staleTimer = setTimeout(showStale, LOST_AFTER, true);
   });
 }
 
@@ -132,7 +144,9 @@ function tabNumber() {
 // Only the latest position counts, so the next one waits for the answer. Errors mean that the pond is out of reach, which the page shows.
 let swimming = null;
 setInterval(() => {
-  swimming ??= client?.request("Pond.swim", mine.spot).catch(() => {}).finally(() => (swimming = null));
+  // A page that was loaded again first needs the position of its tadpole.
+  if (!pond?.isLive) return;
+  swimming ??= client.request("Pond.swim", mine.spot).catch(() => {}).finally(() => (swimming = null));
 }, SWIM_EVERY);
 setInterval(async () => {
   try {
@@ -148,7 +162,6 @@ setInterval(async () => {
 function show(snapshot) {
   last = snapshot;
   window.__state = { ...snapshot, me: mine.node };
-  school.handleNodes(snapshot.nodes);
   graph.show(snapshot);
   showCounters(document, snapshot.counters);
   refused = refused.filter(({ at_ms }) => snapshot.now_ms - at_ms < 10_000);
@@ -162,13 +175,11 @@ function show(snapshot) {
   if (isStatic) draw();
 }
 
-/** @param {string | null} node The node that has the room of the pond; `null` while this page cannot reach it. */
-function showHost(node) {
-  if (node === host) return;
-  host = node;
-  graph.showHost(node);
-  $("notice").hidden = node !== null;
-  if (node === null) school.handlePond([], key);
+/** @param {boolean} isStale Whether this page cannot reach the pond. */
+function showStale(isStale) {
+  school.isStale = isStale;
+  graph.showHost(isStale ? null : pond.value.host);
+  $("notice").hidden = !isStale;
 }
 
 /** Shows the link to the cluster page, which only works on the machine of the demo. */

@@ -4,60 +4,60 @@
 
 export const POND_LEN = 10_000;
 
-/** Time constant in seconds with which drawn positions approach those of the server. */
+/** Milliseconds by which the drawn pond is behind the room, so that the next position of a tadpole has arrived. */
+export const DELAY = 180;
+/** Milliseconds between the two clocks beyond which the drawn pond jumps: after a pause, or in a new room. */
+const APART_MAX = 1_000;
+/** Time constant in seconds with which the own tadpole approaches the pointer. */
 const CATCH_UP = 0.14;
 /** Maximum speed of the own tadpole, in widths of the pond per second. */
 const SPEED_MAX = 0.55;
 /** Seconds for which the ring of an appearing or disappearing tadpole is visible. */
 const RING_LIFE = 1.1;
 const RINGS_MAX = 40;
+const PATH_MAX = 20;
 
-/** All tadpoles except the own one. */
+/** All tadpoles except the own one, interpolated by the clock of the room. */
 export class School {
+  /** By key. `path` has the positions that a tadpole has not reached yet, each with its time. */
   tadpoles = new Map();
   rings = [];
-  #isNew = true;
-  #gone = new Set();
+  /** Whether the pond is out of reach, so that the positions are old. */
+  isStale = false;
+  /** The time of the room that is drawn; `null` before the first update. */
+  #time = null;
 
-  /** Removes the tadpoles of nodes that are down at once, before their positions time out. */
-  handleNodes(nodes) {
-    this.#gone = new Set(nodes.filter(({ phase }) => phase === "down").map(({ name }) => name));
-    for (const [key, tadpole] of this.tadpoles) if (this.#gone.has(tadpole.node)) this.#remove(key, tadpole);
-  }
-
-  /** Applies an update of the server. `mine` is the ID of the own tadpole, which is ignored. */
-  handlePond(schools, mine) {
-    const present = new Set();
-    for (const { node, tadpoles } of schools) {
-      if (this.#gone.has(node)) continue;
-      for (const { id, x, y, bot } of tadpoles) {
-        if (id === mine) continue;
-        present.add(id);
-        this.#update(id, { node, bot, x: x / POND_LEN, y: y / POND_LEN });
-      }
-    }
-    for (const [key, tadpole] of this.tadpoles) {
-      if (!present.has(key)) this.#remove(key, tadpole);
-    }
-    this.#isNew = false;
-  }
-
-  #remove(key, tadpole) {
-    this.tadpoles.delete(key);
-    this.#ring(tadpole);
-  }
-
-  #update(key, { node, bot, x, y }) {
-    const known = this.tadpoles.get(key);
-    if (known) {
-      // Its client may be connected to another node now.
-      Object.assign(known, { node, to: { x, y } });
-      return;
-    }
-    const tadpole = { node, bot, x, y, to: { x, y }, heading: (x * 97 + y * 61) % (2 * Math.PI), speed: 0 };
+  handleAdded(key, { node, bot, ...spot }) {
+    const { x, y } = scaled(spot);
+    const tadpole = { node, bot, x, y, path: [], heading: (x * 97 + y * 61) % (2 * Math.PI), speed: 0 };
     this.tadpoles.set(key, tadpole);
     // Tadpoles of the first update have not just appeared.
-    if (!this.#isNew) this.#ring(tadpole);
+    if (this.#time !== null) this.#ring(tadpole);
+  }
+
+  handleChanged(key, { node, ...spot }, time) {
+    const tadpole = this.tadpoles.get(key);
+    if (!tadpole) return;
+    tadpole.node = node;
+    tadpole.path.push({ ...scaled(spot), time });
+    // A hidden tab gets updates, but draws nothing.
+    if (tadpole.path.length > PATH_MAX) tadpole.path.shift();
+  }
+
+  handleRemoved(key) {
+    if (this.tadpoles.has(key)) this.#ring(this.tadpoles.get(key));
+    this.tadpoles.delete(key);
+  }
+
+  /** Ends an update with this time. Updates arrive unevenly, so each corrects the drawn time only by a part. */
+  handleTime(time) {
+    const apart = this.#time === null ? Infinity : time - DELAY - this.#time;
+    if (Math.abs(apart) <= APART_MAX) {
+      this.#time += apart / 10;
+      return;
+    }
+    this.#time = time - DELAY;
+    this.#finishPaths();
   }
 
   #ring({ x, y, node }) {
@@ -65,20 +65,31 @@ export class School {
     if (this.rings.length > RINGS_MAX) this.rings.shift();
   }
 
-  /** Moves all tadpoles towards their positions for some seconds. */
+  /** Moves all tadpoles along their paths for some seconds. */
   swim(seconds) {
-    for (const tadpole of this.tadpoles.values()) approach(tadpole, tadpole.to, seconds);
+    if (this.#time === null) return;
+    const before = this.#time;
+    this.#time += seconds * 1000;
+    for (const tadpole of this.tadpoles.values()) {
+      const { x, y } = advance(tadpole, before, this.#time);
+      move(tadpole, x - tadpole.x, y - tadpole.y, seconds);
+    }
     for (const ring of this.rings) ring.age += seconds / RING_LIFE;
     this.rings = this.rings.filter(({ age }) => age < 1);
   }
 
-  /** Moves all tadpoles to their positions at once. */
+  /** Moves all tadpoles to their last positions at once, and removes the rings. */
   settle() {
-    for (const tadpole of this.tadpoles.values()) {
-      turn(tadpole, tadpole.to.x - tadpole.x, tadpole.to.y - tadpole.y, 1);
-      Object.assign(tadpole, tadpole.to);
-    }
+    this.#finishPaths();
     this.rings = [];
+  }
+
+  #finishPaths() {
+    for (const tadpole of this.tadpoles.values()) {
+      const { x, y } = tadpole.path.at(-1) ?? tadpole;
+      turn(tadpole, x - tadpole.x, y - tadpole.y, 1);
+      Object.assign(tadpole, { x, y, path: [] });
+    }
   }
 }
 
@@ -93,8 +104,8 @@ export class Mine {
   #home = { x: 0.5, y: 0.55 };
 
   /** Places the tadpole at a position of the server. */
-  place({ x, y }) {
-    this.#home = { x: x / POND_LEN, y: y / POND_LEN };
+  place(spot) {
+    this.#home = scaled(spot);
     Object.assign(this, this.#home);
   }
 
@@ -120,14 +131,34 @@ export class Mine {
   }
 }
 
+function scaled({ x, y }) {
+  return { x: x / POND_LEN, y: y / POND_LEN };
+}
+
+/** The position at `now` of a tadpole that was drawn at `before`. Removes the passed part of its path. */
+function advance({ x, y, path }, before, now) {
+  let from = { x, y, time: before };
+  while (path[0]?.time <= now) from = path.shift();
+  const [to] = path;
+  if (!to) return from;
+  const part = (now - from.time) / (to.time - from.time);
+  return { x: from.x + (to.x - from.x) * part, y: from.y + (to.y - from.y) * part };
+}
+
 function approach(tadpole, to, seconds, speedMax = Infinity) {
   const part = 1 - Math.exp(-seconds / CATCH_UP);
   let [dx, dy] = [(to.x - tadpole.x) * part, (to.y - tadpole.y) * part];
   const way = Math.hypot(dx, dy);
   if (way > 0 && way > speedMax * seconds) [dx, dy] = [(dx * speedMax * seconds) / way, (dy * speedMax * seconds) / way];
+  move(tadpole, dx, dy, seconds);
+}
+
+/** Moves a tadpole. Its heading, and the speed at which its tail beats, follow smoothly. */
+function move(tadpole, dx, dy, seconds) {
+  const part = 1 - Math.exp(-seconds / 0.1);
   tadpole.x += dx;
   tadpole.y += dy;
-  turn(tadpole, dx, dy, 1 - Math.exp(-seconds / 0.1));
+  turn(tadpole, dx, dy, part);
   const speed = seconds > 0 ? Math.hypot(dx, dy) / seconds : 0;
   tadpole.speed += (speed - tadpole.speed) * part;
 }

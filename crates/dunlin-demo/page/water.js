@@ -49,7 +49,8 @@ export class Water {
     this.#drawWater(time);
     for (const ring of this.#still ? [] : school.rings) this.#drawRing(ring);
     let phase = 0;
-    for (const tadpole of school.tadpoles.values()) {
+    for (const known of school.tadpoles.values()) {
+      const tadpole = school.isStale ? { ...known, node: null } : known;
       phase += 2.4;
       this.#drawTadpole(tadpole, { phase, time, size: tadpole.bot ? 1.15 : 1.4 });
       if (!tadpole.bot) this.#drawHalo(tadpole, 18);

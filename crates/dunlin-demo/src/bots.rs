@@ -10,6 +10,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use dunlin_client::{Client, Reconnect, RequestError, State};
+use serde::de::IgnoredAny;
 use tokio::net::TcpStream;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
@@ -18,7 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::checker::{ANSWER_TIMEOUT, Outcome};
 use crate::ledger::SharedChecker;
-use crate::messages::{Enter, Entered, Record, Recorded};
+use crate::messages::{Enter, Record, Recorded};
 use crate::swimmer::Swimmer;
 
 /// Interval at which a bot sends its position.
@@ -104,12 +105,8 @@ impl Bot {
     /// Swims with one client, from the gate `first` on, until it has been away from `home` for some seconds.
     async fn visit(&self, first: usize, home: usize, swimmer: &mut Swimmer) -> anyhow::Result<()> {
         let (client, attempts) = self.connect(first).await?;
-        let _stay =
-            client.stay("Pond.enter", &Enter::of_bot(swimmer.spot()), |entered: Result<Entered, _>| {
-                if let Err(error) = entered {
-                    tracing::info!(error = ?error, "a bot cannot enter the pond");
-                }
-            });
+        // A bot receives the pond like a page, but does not read it.
+        let _pond = client.sync::<IgnoredAny>("Pond.enter", &Enter::of_bot(swimmer.spot()));
         let is_home = || (first + attempts.load(Ordering::Relaxed) - 1) % self.gates.len() == home;
         let homesick = async {
             while is_home() {

@@ -37,45 +37,14 @@ impl Enter {
     }
 }
 
-/// Response to [`Enter`].
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Entered {
-    /// ID of the tadpole.
-    pub(crate) id: u32,
-    /// Position of the tadpole.
-    pub(crate) at: Spot,
-}
-
 /// One tadpole.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tadpole {
-    /// Random, and the same while its session is in the room.
-    pub(crate) id: u32,
+    /// The node that its client is connected to.
+    pub(crate) node: String,
     #[serde(flatten)]
     pub(crate) at: Spot,
     pub(crate) bot: bool,
-}
-
-impl Tadpole {
-    pub(crate) fn new(at: Spot, bot: bool) -> Self {
-        Self { id: fastrand::u32(..), at, bot }
-    }
-}
-
-/// The tadpoles of one node's clients.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct School {
-    pub(crate) node: String,
-    pub(crate) tadpoles: Vec<Tadpole>,
-}
-
-/// The whole pond, as clients receive it.
-#[derive(Debug, Clone, Serialize, Deserialize, Event)]
-#[event("onPond")]
-pub(crate) struct PondState {
-    /// The node that has the room.
-    pub(crate) host: String,
-    pub(crate) schools: Vec<School>,
 }
 
 /// A numbered request. The numbers of a client increase by one.

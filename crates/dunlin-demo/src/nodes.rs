@@ -254,7 +254,7 @@ fn limited(app: App, origin: OriginPolicy) -> App {
         gate.stop_timeout = Duration::from_secs(4);
         gate.drain_window = Duration::from_secs(1);
         gate.resume = Some(Resume::default().grace(GRACE));
-        // Some seconds of the pond. A client that is further behind has to reconnect.
+        // Small, so that the slow client is disconnected soon.
         gate.send_queue =
             SendQueue { bytes_max: 512 * 1024, packets_max: 256, when_full: WhenFull::Disconnect };
         gate.origin = origin;

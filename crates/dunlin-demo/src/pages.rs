@@ -22,7 +22,7 @@ const fn file(path: &'static str, content_type: &'static str, text: &'static str
     File { path, content_type, text }
 }
 
-const FILES: [File; 11] = [
+const FILES: [File; 12] = [
     file("/", HTML, include_str!("../page/index.html")),
     file("/app.js", SCRIPT, include_str!("../page/app.js")),
     file("/gates.js", SCRIPT, include_str!("../page/gates.js")),
@@ -31,6 +31,7 @@ const FILES: [File; 11] = [
     file("/cluster.js", SCRIPT, include_str!("../page/cluster.js")),
     file("/source.js", SCRIPT, include_str!("../page/source.js")),
     file("/dunlin.js", SCRIPT, include_str!("../../../clients/web/dunlin.js")),
+    file("/sync.js", SCRIPT, include_str!("../../../clients/web/sync.js")),
     file("/style.css", STYLE, include_str!("../page/style.css")),
     file("/icon.svg", IMAGE, include_str!("../page/icon.svg")),
     file("/pond.rs", PLAIN, include_str!("pond.rs")),
@@ -60,7 +61,7 @@ mod tests {
     #[test]
     fn the_page_contains_the_source_of_the_handlers() {
         let source = FILES.iter().find(|file| file.path == "/pond.rs").unwrap();
-        for handler in ["async fn enter", "async fn swim", "async fn left", "async fn show"] {
+        for handler in ["async fn enter", "async fn swim", "async fn left", "#[synced]"] {
             assert!(source.text.contains(handler), "{handler} is missing");
         }
     }

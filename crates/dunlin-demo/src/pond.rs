@@ -1,15 +1,17 @@
 //! The pond: one room, on one of three equal nodes. This file is its whole server; the page shows
 //! this source.
 //!
+//! The methods with `#[synced]` are what a client sees: the room sends it their changes.
+//!
 //! Clients of all nodes are its members. When its node drains, the room moves to another node, and
 //! so do the sessions of that node's clients. When its node is killed, the clients open a new one.
 
 use std::collections::BTreeMap;
 
-use dunlin::{App, Msg, Result, Room, Session, SessionId, State, service};
+use dunlin::{App, Msg, Result, Session, SessionId, State, service};
 use serde::{Deserialize, Serialize};
 
-use crate::messages::{Enter, Entered, NodeName, PondState, School, Spot, Tadpole};
+use crate::messages::{Enter, NodeName, Spot, Tadpole};
 
 /// Name of the value in a session that has the node of its client.
 const GATE: &str = "gate";
@@ -17,27 +19,46 @@ const GATE: &str = "gate";
 /// The value of the room. It goes to the next node when the room moves.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Pond {
-    /// The tadpole of each member, with the node of its client.
-    tadpoles: BTreeMap<SessionId, (String, Tadpole)>,
+    /// The node that has the room.
+    host: String,
+    /// The tadpole of each member, with a random ID.
+    tadpoles: BTreeMap<SessionId, (u32, Tadpole)>,
 }
 
-#[service(room, moves)]
+#[service(room, moves, sync_every = "60ms")]
 impl Pond {
+    /// The same for all members. Only the numbers that have changed are sent.
+    #[synced]
+    fn tadpoles(&self) -> BTreeMap<u32, &Tadpole> {
+        self.tadpoles.values().map(|(id, tadpole)| (*id, tadpole)).collect()
+    }
+
+    /// Different for each member: the ID of its own tadpole.
+    #[synced]
+    fn mine(&self, session: &Session) -> Option<u32> {
+        self.tadpoles.get(&session.id()).map(|(id, _)| *id)
+    }
+
+    #[synced]
+    fn host(&self) -> &str {
+        &self.host
+    }
+
     /// A client enters, and gets a tadpole. A page that was loaded again is still a member, and
-    /// gets the tadpole of its session.
+    /// keeps the tadpole of its session.
     #[request(enter = pond)]
-    async fn enter(&mut self, session: Session, Msg(enter): Msg<Enter>) -> Result<Entered> {
-        let new = || (gate_of(&session), Tadpole::new(enter.at.in_pond(), enter.bot));
-        let (_, tadpole) = self.tadpoles.entry(session.id()).or_insert_with(new);
-        Ok(Entered { id: tadpole.id, at: tadpole.at })
+    async fn enter(&mut self, session: Session, Msg(enter): Msg<Enter>) -> Result<()> {
+        let tadpole = Tadpole { node: gate_of(&session), at: enter.at.in_pond(), bot: enter.bot };
+        self.tadpoles.entry(session.id()).or_insert((fastrand::u32(..), tadpole));
+        Ok(())
     }
 
     /// A member sends the position of its tadpole, through whichever node it is connected to.
     /// It sends the next one after the answer, so that old positions cannot pile up.
     #[request]
     async fn swim(&mut self, session: Session, Msg(at): Msg<Spot>) -> Result<()> {
-        if let Some((gate, tadpole)) = self.tadpoles.get_mut(&session.id()) {
-            (*gate, tadpole.at) = (gate_of(&session), at.in_pond());
+        if let Some((_, tadpole)) = self.tadpoles.get_mut(&session.id()) {
+            (tadpole.node, tadpole.at) = (gate_of(&session), at.in_pond());
         }
         Ok(())
     }
@@ -48,16 +69,10 @@ impl Pond {
         self.tadpoles.remove(&session.id());
     }
 
-    /// Sends the whole pond to all members.
-    #[every("80ms")]
-    async fn show(&mut self, room: Room, State(here): State<NodeName>) -> Result<()> {
-        let mut by_gate = BTreeMap::<String, Vec<Tadpole>>::new();
-        for (gate, tadpole) in self.tadpoles.values().cloned() {
-            by_gate.entry(gate).or_default().push(tadpole);
-        }
-        let schools = by_gate.into_iter().map(|(node, tadpoles)| School { node, tadpoles });
-        room.broadcast(&PondState { host: here.node.clone(), schools: schools.collect() })?;
-        Ok(())
+    /// Runs when the room opens, and after each move.
+    #[after_init]
+    async fn arrive(&mut self, State(here): State<NodeName>) {
+        self.host.clone_from(&here.node);
     }
 }
 

@@ -1,4 +1,6 @@
 //! The slow client: a bot that stops reading until its gate disconnects it. Other clients are not affected. Then it reconnects.
+//!
+//! The pond's state alone cannot fill a send queue, because the room skips members that are behind. So the gate pushes large events.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, interval, sleep, timeout};
 
-use crate::messages::{Enter, Entered, Flood, Snapshot};
+use crate::messages::{Enter, Flood, Snapshot};
 use crate::snapshot::Watchers;
 use crate::swimmer::Swimmer;
 use crate::valve::{Valve, Valved};
@@ -51,7 +53,7 @@ impl SlowClient {
         let client = Client::builder(&format!("tcp://{gate}")).connect_over(stream).await?;
         let swimmer = Swimmer::new(fastrand::f64);
         let enter = Enter::of_bot(swimmer.spot());
-        client.request::<_, Entered>("Pond.enter", &enter).await.context("cannot enter the pond")?;
+        client.request::<_, ()>("Pond.enter", &enter).await.context("cannot enter the pond")?;
         Ok(Self { client, valve, swimmer })
     }
 

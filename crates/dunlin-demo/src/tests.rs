@@ -1,16 +1,16 @@
 //! The whole demo over real sockets, on free ports: three nodes, bots, and all faults.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 use std::net::TcpStream;
 
-use dunlin_client::{Client, Pushes, Reconnect, RequestError, Stay};
+use dunlin_client::{Client, Pushes, Reconnect, RequestError, Synced};
+use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::*;
-use crate::messages::{Entered, LinkPhase, Phase, PondState, Snapshot};
+use crate::messages::{LinkPhase, Phase, Snapshot, Spot, Tadpole};
 
 /// More than any step needs on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -19,14 +19,19 @@ async fn demo(bots: u16) -> Demo {
     Demo::start(&DemoArgs { addr: Some("127.0.0.1:0".parse().unwrap()), bots }).await.unwrap()
 }
 
+/// The parts of the pond.
+#[derive(Debug, PartialEq, Deserialize)]
+struct PondState {
+    tadpoles: BTreeMap<u32, Tadpole>,
+    mine: u32,
+    host: String,
+}
+
 /// A client that does what the page does.
 struct Page {
     client: Client,
-    pond: Pushes,
+    pond: Synced<PondState>,
     cluster: Pushes,
-    /// ID of its tadpole.
-    me: watch::Receiver<u32>,
-    _stay: Stay,
     last: Snapshot,
 }
 
@@ -38,18 +43,12 @@ impl Page {
             .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_millis(500)))
             .resume()
             .push_queue(4_096);
-        let (pond, cluster) = (builder.subscribe("onPond"), builder.subscribe("onCluster"));
+        let cluster = builder.subscribe("onCluster");
         let client = builder.connect().await.unwrap();
-        let (entered, mut me) = watch::channel(0);
-        let enter = json!({ "pond": "pond", "at": { "x": 1, "y": 2 } });
-        let _stay = client.stay("Pond.enter", &enter, move |answer: Result<Entered, _>| {
-            if let Ok(Entered { id, .. }) = answer {
-                entered.send_replace(id);
-            }
-        });
-        timeout(TIMEOUT, me.changed()).await.unwrap().unwrap();
+        let mut pond = client.sync("Pond.enter", &json!({ "pond": "pond", "at": { "x": 1, "y": 2 } }));
+        timeout(TIMEOUT, pond.changed()).await.unwrap().unwrap();
         let last = client.request("Lab.watch", &json!({})).await.unwrap();
-        Self { client, pond, cluster, me, _stay, last }
+        Self { client, pond, cluster, last }
     }
 
     async fn press(&self, button: &str, body: Value) -> Result<String, u32> {
@@ -75,25 +74,18 @@ impl Page {
 
     /// Waits for a state of the pond that matches.
     async fn pond(&mut self, what: &str, is_so: impl Fn(&PondState) -> bool) -> PondState {
-        let waiting = async {
-            loop {
-                let pond = self.pond.recv().await.expect("the connection lasts").json().unwrap();
-                if is_so(&pond) {
-                    return pond;
-                }
-            }
-        };
-        timeout(TIMEOUT, waiting).await.unwrap_or_else(|_| panic!("timeout: {what}"))
+        let found = timeout(TIMEOUT, self.pond.wait_for(is_so)).await;
+        found.unwrap_or_else(|_| panic!("timeout: {what}; the pond is {:?}", self.pond.get())).unwrap()
     }
 }
 
 fn count(pond: &PondState, node: &str) -> usize {
-    pond.schools.iter().filter(|school| school.node == node).map(|school| school.tadpoles.len()).sum()
+    pond.tadpoles.values().filter(|tadpole| tadpole.node == node).count()
 }
 
 /// The IDs of all tadpoles.
 fn ids(pond: &PondState) -> BTreeSet<u32> {
-    pond.schools.iter().flat_map(|school| &school.tadpoles).map(|tadpole| tadpole.id).collect()
+    pond.tadpoles.keys().copied().collect()
 }
 
 fn is_whole(snapshot: &Snapshot) -> bool {
@@ -129,6 +121,7 @@ async fn every_gate_serves_the_page() {
         assert!(page.contains("<title>dunlin"), "{page}");
         for (path, content_type, words) in [
             ("/dunlin.js", "text/javascript", "export function connect"),
+            ("/sync.js", "text/javascript", "export function sync"),
             ("/style.css", "text/css", ":root"),
             ("/icon.svg", "image/svg+xml", "<svg"),
             ("/pond.rs", "text/plain", "async fn swim"),
@@ -151,27 +144,25 @@ async fn all_tadpoles_are_visible_at_every_gate() {
         let before = page.pond("all tadpoles", all).await;
         let moved = |pond: &PondState| {
             let spots = |pond: &PondState, node: &str| -> Vec<_> {
-                let schools = pond.schools.iter().filter(|school| school.node == node);
-                let tadpoles = schools.flat_map(|school| &school.tadpoles).filter(|tadpole| tadpole.bot);
-                tadpoles.map(|tadpole| (tadpole.id, tadpole.at)).collect()
+                let bots = pond.tadpoles.iter().filter(|(_, tadpole)| tadpole.bot && tadpole.node == node);
+                bots.map(|(id, tadpole)| (*id, tadpole.at)).collect()
             };
             NAMES.iter().all(|node| spots(pond, node) != spots(&before, node))
         };
-        page.pond("all schools moved", moved).await;
+        page.pond("bots of all nodes moved", moved).await;
     }
     one.client.request::<_, ()>("Pond.swim", &json!({ "x": 4_321, "y": 60_000 })).await.unwrap();
-    let id = *one.me.borrow();
-    let is_there = |pond: &PondState| {
-        let schools = pond.schools.iter().filter(|school| school.node == "n1");
-        let mut mine = schools.flat_map(|school| &school.tadpoles).filter(|tadpole| tadpole.id == id);
-        mine.any(|tadpole| !tadpole.bot && (tadpole.at.x, tadpole.at.y) == (4_321, 10_000))
-    };
+    let id = one.pond.get().unwrap().mine;
+    assert_ne!(id, other.pond.get().unwrap().mine);
+    let expected = Tadpole { node: "n1".to_owned(), at: Spot { x: 4_321, y: 10_000 }, bot: false };
+    let is_there = |pond: &PondState| pond.tadpoles.get(&id) == Some(&expected);
     other.pond("the other tadpole at its place, no further than the shore", is_there).await;
     one.client.close().await;
     other.pond("the tadpole gone with its client", |pond| count(pond, "n1") == 2).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn after_the_leader_is_killed_requests_continue_and_it_restarts() {
     let demo = demo(9).await;
     let mut page = Page::at(&demo, 0).await;
@@ -189,8 +180,9 @@ async fn after_the_leader_is_killed_requests_continue_and_it_restarts() {
     assert_eq!(after.nodes[index_of(&old)].phase, Phase::Down);
     let answered = after.counters.answered;
     page.cluster("requests go on", |now| now.counters.answered > answered + 30).await;
-    while page.pond.try_recv().is_some() {}
-    page.pond("all bots swim on, wherever", |pond| ids(pond).len() == 10).await;
+    // A client keeps the last value of a lost room.
+    let last = page.pond.get().unwrap();
+    page.pond("all bots swim on, wherever", |pond| *pond != last && ids(pond).len() == 10).await;
     let back = page.cluster("the node back and all links up", is_whole).await;
     assert!(back.counters.is_clean(), "{:?}", back.counters);
     page.pond("bots at home again", |pond| count(pond, &old) > 0).await;
@@ -199,6 +191,7 @@ async fn after_the_leader_is_killed_requests_continue_and_it_restarts() {
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn members_behind_a_cut_link_leave_the_pond_and_return_when_it_is_restored() {
     let demo = demo(6).await;
     let mut page = Page::at(&demo, 0).await;
@@ -214,8 +207,7 @@ async fn members_behind_a_cut_link_leave_the_pond_and_return_when_it_is_restored
     assert_eq!(page.press("cut", json!({ "one": "n2", "other": "n3" })).await, Err(409));
     let is_cut = |now: &Snapshot| now.links.iter().any(|link| link.phase == LinkPhase::Cut);
     page.cluster("the link shown as cut", is_cut).await;
-    page.pond("the school behind the cut gone", |pond| count(pond, behind) == 0 && ids(pond).len() == 5)
-        .await;
+    page.pond("the bots behind the cut gone", |pond| count(pond, behind) == 0 && ids(pond).len() == 5).await;
     page.press("restore", json!({})).await.unwrap();
     page.pond("it is back", |pond| count(pond, behind) == 2).await;
     let healed = page.cluster("a whole cluster again", is_whole).await;
@@ -223,6 +215,7 @@ async fn members_behind_a_cut_link_leave_the_pond_and_return_when_it_is_restored
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn all_sessions_keep_their_tadpoles_when_the_node_of_the_pond_drains() {
     let demo = demo(6).await;
     let mut page = Page::at(&demo, 0).await;
@@ -249,6 +242,7 @@ async fn all_sessions_keep_their_tadpoles_when_the_node_of_the_pond_drains() {
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn a_stop_request_from_outside_drains_a_node() {
     let demo = demo(0).await;
     let mut page = Page::at(&demo, 0).await;
@@ -259,6 +253,7 @@ async fn a_stop_request_from_outside_drains_a_node() {
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn only_the_slow_client_is_disconnected() {
     let demo = demo(6).await;
     let mut page = Page::at(&demo, 0).await;
