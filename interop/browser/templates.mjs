@@ -1,15 +1,21 @@
 // templates.mjs: opens the pages of `dunlin new --game` and `--http express` in a real browser, each with its single node.
 //
-// Usage: node templates.mjs FOLDER GAME:PROGRAM CHAT:DUNLIN. GAME and CHAT are the folders of the projects. One line is printed per claim, logs and
-// screenshots go into FOLDER, and the exit code is 0 when every claim holds.
-import { join } from "node:path";
+// Usage: node templates.mjs FOLDER GAME:PROGRAM:EDITED CHAT:DUNLIN. GAME and CHAT are the folders of the projects. EDITED is the game's program after
+// `points` was renamed in server and page. One line is printed per claim, logs and screenshots go into FOLDER, and the exit code is 0 when every claim holds.
+import { join, resolve } from "node:path";
+import { PacketReader, decodeMessage } from "../../clients/web/dunlin.js";
+import { Replica, readHead } from "../../clients/web/sync.js";
 import { Deployment } from "../processes/deployment.mjs";
+import { eventually } from "../processes/wait.mjs";
 import { assert, claim, launch, newPage, verdict } from "./claims.mjs";
 
 /** @import { Page } from "playwright-core" */
+/** @import { Pond } from "../../crates/dunlin-cli/templates/game/page/game.js" */
 
 const DESKTOP = { viewport: { width: 1280, height: 800 } };
-const PHONE = { viewport: { width: 390, height: 844 }, colorScheme: "dark" };
+const PHONE = { viewport: { width: 390, height: 844 }, colorScheme: "dark", hasTouch: true };
+/** The type of the packets that have messages. */
+const DATA = 4;
 
 const [folder, ...projects] = process.argv.slice(2);
 const [game, chat] = projects.map((project) => {
@@ -48,60 +54,134 @@ async function restart(deployment, meanwhile = async () => {}) {
   await deployment.start(0);
 }
 
-/** @param {Page} page @param {number} points */
-async function score(page, points) {
-  await submit(page, "#answer input", await page.innerText("#word"));
-  await shows(page, "#players .you .points", String(points));
+/** The values that each page of the game has received, decoded from its WebSocket. @type {Map<Page, Replica<Pond>>} */
+const ponds = new Map();
+
+/** @param {object} options of the browser's context @param {string} [link] */
+async function openGame(options, link = game.pageUrl) {
+  /** @type {Page} */
+  const page = await newPage(browser, options, game.pageUrl, complaints, () => isBroken);
+  const pond = new Replica();
+  ponds.set(page, pond);
+  page.on("websocket", (socket) => {
+    const packets = new PacketReader(undefined, 255);
+    socket.on("framereceived", ({ payload }) => {
+      const messages = packets.read(Buffer.from(payload)).filter(({ type }) => type === DATA).map(({ body }) => decodeMessage(body));
+      for (const { route, body } of messages) if (route === "$patch" && readHead(body).service !== "Lobby") pond.apply(body);
+    });
+  });
+  await page.goto(link);
+  return page;
+}
+
+/** @param {Page} page */
+function pondOf(page) {
+  const value = ponds.get(page)?.value;
+  if (!value) throw new Error("the page has received no pond");
+  return value;
+}
+
+/** Moves the mouse to a point of the pond, or touches it on a phone, where the pond is turned. @param {Page} page @param {number[]} point */
+async function steer(page, [x, y]) {
+  const { x: left, y: top, width, height } = (await page.locator("canvas").boundingBox()) ?? { x: 0, y: 0, width: 0, height: 0 };
+  if (width > height) await page.mouse.move(left + (x / 800) * width, top + (y / 600) * height);
+  else await page.touchscreen.tap(left + (y / 600) * width, top + (x / 800) * height);
+}
+
+/** Leads ducklings to the nest until the page shows another number of points. @param {Page} page */
+async function score(page) {
+  const points = () => page.innerText("#ducks .you .tally");
+  const before = await points();
+  await eventually(async () => {
+    const { ducklings, me } = pondOf(page);
+    const away = (/** @type {{ at: number[] }} */ { at }) => Math.hypot(at[0] - me.duck.at[0], at[1] - me.duck.at[1]);
+    const all = Object.values(ducklings).sort((a, b) => away(a) - away(b));
+    await steer(page, all.some(({ mother }) => mother === idOf(page)) ? me.nest : all[0].at);
+    const now = await points();
+    assert(now !== before && Number(now) > 0, `the page shows "${now}" points`);
+  });
+}
+
+/** The ID of a page's duck. @param {Page} page */
+function idOf(page) {
+  const { ducks, me } = pondOf(page);
+  return Object.keys(ducks).find((id) => ducks[id].name === me.duck.name);
 }
 
 await Promise.all([game.start(0), chat.start(0), chat.startApplication()]);
-const [ann, bob] = [await open(game, DESKTOP), await open(game, PHONE)];
+const ann = await openGame(DESKTOP);
 
-await claim("the game shows why it refuses a name", async () => {
-  await shoot(ann, "game-join-desktop");
-  await submit(bob, "[name=name]", " ");
-  await shows(bob, "#error", "a name has 1 to 20 characters");
-  await shoot(bob, "game-join-phone");
+await claim("a visitor plays at once, against bots, with the pointer", async () => {
+  await shows(ann, "#connection", "connected");
+  await shows(ann, "#ducks .bot", "Pip");
+  await score(ann);
 });
 
-await claim("two players share a table, and the page fits a phone", async () => {
-  await submit(ann, "[name=name]", "ann");
-  await submit(bob, "[name=name]", "bob");
-  await shows(ann, "#players li", "bob");
-  await score(ann, 1);
-  await shows(bob, "#players li:first-child", /ann.*1/);
+await claim("the arrow keys steer", async () => {
+  await steer(ann, [400, 300]);
+  await ann.keyboard.down("ArrowLeft");
+  await eventually(() => assert(pondOf(ann).me.duck.at[0] === 0, "the duck does not reach the left edge"));
+  await ann.keyboard.up("ArrowLeft");
+});
+
+const bob = await openGame(PHONE, await ann.inputValue("#link"));
+
+await claim("the link leads a phone to the same pond, where it plays by touch", async () => {
+  await submit(ann, "#name", "ann");
+  await submit(bob, "#name", "<i>bob</i>");
+  await shows(ann, "#ducks .name", "<i>bob</i>");
+  await shows(bob, "#ducks .name", "ann");
+  await shows(bob, "#ponds li", /meadow.*2 of 6/);
+  await bob.evaluate(() => scrollTo(0, 0));
+  await score(bob);
   await Promise.all([shoot(ann, "game-desktop"), shoot(bob, "game-phone")]);
   assert(await bob.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page scrolls sideways");
 });
 
-await claim("a reloaded page keeps the seat and the points", async () => {
-  await ann.reload();
-  await shows(ann, "#players .you .points", "1");
-  await score(ann, 2);
-  assert((await ann.locator("#players li").count()) === 2, "the table has a third player");
-});
-
-await claim("a player without a page is shown as away, and can return", async () => {
+await claim("a player without a page is shown as away, and returns to the same duck", async () => {
+  const before = idOf(ann);
   await ann.goto("about:blank");
-  await shows(bob, "#players .away", "ann");
-  await shoot(bob, "game-away-phone");
+  await shows(bob, "#ducks .away", "ann");
   await ann.goBack();
-  await shows(ann, "#players .you .points", "2");
+  await shows(ann, "#ducks .you", "ann");
+  await ann.reload();
+  await shows(ann, "#ducks .you", "ann");
+  assert(idOf(ann) === before && (await ann.locator("#ducks li").count()) === 4, "the player has another duck");
 });
 
-await claim("after a restart of the server both pages join again", async () => {
-  await restart(game, () => shows(ann, "#table.stale").then(() => shoot(ann, "game-offline-desktop")));
-  await shows(ann, "#players .you .points", "0");
-  await score(ann, 1);
-  await shows(bob, "#players li:first-child", /ann.*1/);
-  isBroken = false;
-});
-
-await claim("a player who leaves frees the seat at once", async () => {
-  await bob.click("#leave");
-  await ann.locator("#players li", { hasText: "bob" }).waitFor({ state: "detached" });
+await claim("the lobby shows a new pond, and leads there", async () => {
+  await bob.click("#new-pond");
+  await ann.locator("#ducks li", { hasText: "bob" }).waitFor({ state: "detached" });
+  await shows(ann, "#ponds li", /meadow.*1 of 6/);
+  await ann.click('#ponds a[aria-current="false"]');
+  await shows(ann, "#ducks .name", "bob");
   await bob.close();
+});
+
+await claim("the game shows why it refuses a name", async () => {
+  await ann.evaluate(() => document.querySelector("#rename")?.setAttribute("novalidate", ""));
+  await submit(ann, "#name", " ");
+  await shows(ann, "#notice", "a name has 1 to 16 characters");
+  await submit(ann, "#name", "ann");
+  await shows(ann, "#connection", "connected");
+});
+
+await claim("after Ctrl-C and a new start the page plays on, without a reload", async () => {
+  const loadedAt = await ann.evaluate(() => performance.timeOrigin);
+  await restart(game, () => shows(ann, "#connection", "reconnecting").then(() => shoot(ann, "game-offline-desktop")));
+  await shows(ann, "#connection", "connected");
+  await score(ann);
+  assert((await ann.evaluate(() => performance.timeOrigin)) === loadedAt, "the page has reloaded");
+});
+
+await claim("after an edit that renames a field, the page reloads by itself and plays on", async () => {
+  game.program = resolve(projects[0].split(":")[2]);
+  await Promise.all([ann.waitForEvent("load"), restart(game)]);
+  await shows(ann, "#connection", "connected");
+  assert(!("points" in pondOf(ann).me.duck), "the edited program has the same fields");
+  await score(ann);
   await ann.close();
+  isBroken = false;
 });
 
 const [cid, dan] = [await open(chat, DESKTOP), await open(chat, PHONE)];

@@ -16,7 +16,19 @@ static FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
 /// The client for browsers.
 pub(crate) static WEB_CLIENT: &str = include_str!("../../../clients/web/dunlin.js");
-static WEB_CLIENT_TYPES: &str = include_str!("../../../clients/web/dunlin.d.ts");
+
+/// The modules that a page with synchronized rooms needs, and their types, by file name.
+pub(crate) static WEB_MODULES: [(&str, &str); 4] = [
+    ("dunlin.js", WEB_CLIENT),
+    ("dunlin.d.ts", include_str!("../../../clients/web/dunlin.d.ts")),
+    ("sync.js", include_str!("../../../clients/web/sync.js")),
+    ("sync.d.ts", include_str!("../../../clients/web/sync.d.ts")),
+];
+
+static REACT_MODULES: [(&str, &str); 2] = [
+    ("react.js", include_str!("../../../clients/web/react.js")),
+    ("react.d.ts", include_str!("../../../clients/web/react.d.ts")),
+];
 
 /// The folder of the copy in a project. `cargo vendor` would empty a folder named `vendor`.
 pub(crate) const FOLDER: &str = "third-party/dunlin";
@@ -68,8 +80,8 @@ pub(crate) fn write_to(folder: &Path) -> Result<()> {
             _ => write(&target, text)?,
         }
     }
-    write(&folder.join("clients/web/dunlin.js"), WEB_CLIENT)?;
-    write(&folder.join("clients/web/dunlin.d.ts"), WEB_CLIENT_TYPES)
+    let mut modules = WEB_MODULES.iter().chain(&REACT_MODULES);
+    modules.try_for_each(|(name, text)| write(&folder.join("clients/web").join(name), text))
 }
 
 /// The lock file of the workspace. Cargo keeps the versions of the crates that a project needs, and drops the others.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::settings::Settings;
 use super::{File, fill};
-use crate::source::{FOLDER, WEB_CLIENT};
+use crate::source::{FOLDER, WEB_MODULES};
 
 /// The source of dunlin's crates.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +40,15 @@ impl Kind {
     pub(super) const fn last_step(self) -> &'static str {
         match self {
             Self::Chat => "  dunlin client ws://127.0.0.1:3250/        send requests, in another terminal",
-            Self::Game => "\nThen open http://127.0.0.1:3250/ in two windows.",
+            Self::Game => "\nThen open http://127.0.0.1:3250/ and play.",
+        }
+    }
+
+    /// The lines of the manifest for crates that only this kind needs.
+    const fn dependencies(self) -> &'static str {
+        match self {
+            Self::Chat => "",
+            Self::Game => "fastrand = \"2\"\n",
         }
     }
 
@@ -71,11 +79,13 @@ const CHAT: [Template; 3] = [
     ("README.md", include_str!("../../templates/chat/README.md")),
 ];
 
-const GAME: [Template; 6] = [
+const GAME: [Template; 8] = [
     ("src/main.rs", include_str!("../../templates/game/src/main.rs")),
     ("src/tests.rs", include_str!("../../templates/game/src/tests.rs")),
     ("page/index.html", include_str!("../../templates/game/page/index.html")),
     ("page/game.js", include_str!("../../templates/game/page/game.js")),
+    ("page/motion.js", include_str!("../../templates/game/page/motion.js")),
+    ("page/scene.js", include_str!("../../templates/game/page/scene.js")),
     ("page/game.css", include_str!("../../templates/game/page/game.css")),
     ("README.md", include_str!("../../templates/game/README.md")),
 ];
@@ -85,6 +95,7 @@ pub(super) fn files(name: &str, kind: Kind, source: &Source) -> Vec<File> {
     let values = [
         ("name", name),
         ("rust_version", env!("CARGO_PKG_RUST_VERSION")),
+        ("dependencies", kind.dependencies()),
         ("three_nodes", &SETTINGS.readme()),
         ("dunlin", &crate_path("dunlin", source)),
         ("dunlin-node", &crate_path("dunlin-node", source)),
@@ -94,7 +105,7 @@ pub(super) fn files(name: &str, kind: Kind, source: &Source) -> Vec<File> {
     let mut files: Vec<_> = templates.map(|(path, text)| ((*path).to_owned(), fill(text, &values))).collect();
     files.extend(SETTINGS.files());
     if kind == Kind::Game {
-        files.push(("page/dunlin.js".to_owned(), WEB_CLIENT.to_owned()));
+        files.extend(WEB_MODULES.map(|(name, text)| (format!("page/{name}"), text.to_owned())));
     }
     files
 }
@@ -123,10 +134,19 @@ mod tests {
     fn no_placeholder_remains() {
         for kind in [Kind::Chat, Kind::Game] {
             for (path, text) in files("pond-chat", kind, &Source::Copy) {
+                let is_module = WEB_MODULES.iter().any(|(_, module)| *module == text);
                 // The types of scripts have double braces, with a space after them.
-                assert!(!text.replace("{{ ", "").contains("{{") || text == WEB_CLIENT, "{path}:\n{text}");
+                assert!(!text.replace("{{ ", "").contains("{{") || is_module, "{path}:\n{text}");
             }
         }
+    }
+
+    #[test]
+    fn the_server_of_the_game_has_at_most_200_lines() {
+        let files = files("pond-game", Kind::Game, &Source::Copy);
+        let server = files.iter().filter(|(path, _)| path.starts_with("src/") && path != "src/tests.rs");
+        let lines: usize = server.map(|(_, text)| text.lines().count()).sum();
+        assert!((1..=200).contains(&lines), "{lines}");
     }
 
     #[test]

@@ -109,10 +109,21 @@ fn a_new_game_names_its_page_and_has_the_client() {
     let game = dir.path().join("pond-game");
     let made = dunlin_new(&game, &["--game"]);
     assert!(text(&made.stdout).contains("open http://127.0.0.1:3250/"), "{}", text(&made.stdout));
-    for file in FILES.into_iter().chain(["page/index.html", "page/game.css", "page/game.js"]) {
+    let server = fs::read_to_string(game.join("src/main.rs")).unwrap();
+    let served = server.split("include_str!(\"../").skip(1).map(|rest| rest.split('"').next().unwrap());
+    for file in FILES.into_iter().chain(served) {
         assert!(game.join(file).is_file(), "{file}");
     }
-    assert!(fs::read_to_string(game.join("page/dunlin.js")).unwrap().contains("export function connect"));
+    for module in ["dunlin.js", "dunlin.d.ts", "sync.js", "sync.d.ts"] {
+        let original = fs::read_to_string(root().join("clients/web").join(module)).unwrap();
+        for folder in ["page", "third-party/dunlin/clients/web"] {
+            assert!(
+                fs::read_to_string(game.join(folder).join(module)).unwrap() == original,
+                "{folder}/{module}"
+            );
+        }
+    }
+    assert!(fs::read_to_string(game.join("Cargo.toml")).unwrap().contains("\nfastrand = \"2\"\nserde = "));
 }
 
 #[test]
