@@ -4,14 +4,16 @@
 // The projects run one after another. One line is printed for each claim, and the exit code is 0 if all hold. LOGS gets the logs of the nodes, and after
 // a failure the records of the visitors.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { chat } from "./chat.mjs";
 import { Deployment, NODES } from "./deployment.mjs";
 import { EVENTS } from "./events.mjs";
+import { game } from "./game.mjs";
 import { Visitor } from "./visitor.mjs";
 import { eventually } from "./wait.mjs";
-import * as workloads from "./workloads.mjs";
 
 /** @import { Event } from "./events.mjs" */
 /** @import { Workload } from "./workloads.mjs" */
@@ -50,11 +52,12 @@ async function fillRooms({ url }, workload) {
  */
 async function act(event, deployment, workload, visitors) {
   if (event.isQuiet) return event.happen(deployment, visitors);
-  let isOver = false;
+  const over = new AbortController();
+  const aborted = once(over.signal, "abort");
   const acting = visitors.map(async (visitor) => {
-    while (!isOver) {
+    while (!over.signal.aborted) {
       await workload.act(visitor).catch((error) => visitor.note("failed call", `${error.code}: ${error.message}`));
-      await sleep(Math.random() * 2 * PAUSE_MS);
+      await Promise.race([sleep(Math.random() * 2 * PAUSE_MS), aborted]);
     }
   });
   try {
@@ -62,7 +65,7 @@ async function act(event, deployment, workload, visitors) {
     await event.happen(deployment, visitors);
     await sleep(MARGIN_MS);
   } finally {
-    isOver = true;
+    over.abort();
     await Promise.all(acting);
   }
 }
@@ -83,7 +86,7 @@ async function check(event, workload, rooms) {
   checkNotices();
   await eventually(() => {
     for (const { name, isInRoom, client } of rooms.flat()) assert(isInRoom && client.state === "connected", `${name} is not in its room`);
-    rooms.forEach(workload.check);
+    workload.check(rooms);
   });
   checkNotices();
 }
@@ -99,7 +102,7 @@ function forget(workload, rooms) {
 async function run(logs, project) {
   const [kind, folder, program] = project.split(":");
   assert(kind === "chat" || kind === "game", `unknown workload ${kind}`);
-  const [workload, deployment] = [workloads[kind](), new Deployment(folder, program, logs)];
+  const [workload, deployment] = [{ chat, game }[kind](), new Deployment(folder, program, logs)];
   let claim = "three nodes start, and clients enter their rooms";
   /** @type {Visitor[][]} */
   let rooms = [];

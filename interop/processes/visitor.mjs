@@ -7,11 +7,18 @@ import { connect } from "../../clients/web/dunlin.js";
  * @typedef {"entered" | "reloaded" | "new session" | "gap" | "room lost" | "failed call" | "error" | "closed"} Notice
  */
 
+/**
+ * A loaded page. Its functions add to the visitor's record.
+ * @typedef {{ client: import("../../clients/web/dunlin.js").Client, entered: (answer: unknown) => void, received: (push: unknown) => void }} Page
+ */
+
 export class Visitor {
   /** What the page has seen since `record` was last emptied, in order. @type {Entry[]} */
   record = [];
   /** Whether the last thing that concerns the room was the answer to the entering call. */
   isInRoom = false;
+  /** All WebSocket messages that the visitor's pages have received. @type {Buffer[]} */
+  messages = [];
   #url;
   #workload;
   /** The content of the tab's sessionStorage. */
@@ -45,10 +52,16 @@ export class Visitor {
     let isLoaded = true;
     /** @type {(listener: (value: any) => unknown) => (value: unknown) => unknown} */
     const whileLoaded = (listener) => (value) => isLoaded && listener(value);
-    const stored = this.#stored;
+    const [stored, messages] = [this.#stored, this.messages];
     /** @type {Pick<Storage, "getItem" | "setItem" | "removeItem">} */
     const store = { getItem: (key) => stored.get(key) ?? null, setItem: (key, text) => stored.set(key, text), removeItem: (key) => stored.delete(key) };
     class PageSocket extends WebSocket {
+      /** @param {string} url */
+      constructor(url) {
+        super(url);
+        this.addEventListener("message", ({ data }) => messages.push(Buffer.from(data)));
+      }
+
       /** @param {Parameters<WebSocket["send"]>[0]} data */
       send(data) {
         if (isLoaded) super.send(data);
@@ -72,9 +85,10 @@ export class Visitor {
       this.isInRoom = false;
       this.note(notice, detail);
     };
-    client.on(this.#workload.push, whileLoaded((push) => this.record.push({ push })));
-    client.on("$room.lost", whileLoaded((room) => leave("room lost", room)));
-    client.on("$room.ended", whileLoaded((room) => leave("room lost", room)));
+    for (const route of ["$room.lost", "$room.ended"]) {
+      // A page may also be in a lobby.
+      client.on(route, whileLoaded((room) => (room.service === this.#workload.service ? leave("room lost", room) : this.note("room lost", room))));
+    }
     client.on("gap", whileLoaded((gap) => leave(gap.reason === "reloaded" ? "reloaded" : "gap", gap)));
     // Errors without a connection are failed attempts to connect.
     client.on("error", whileLoaded((error) => client.state === "connected" && this.note("error", error.message)));
@@ -82,10 +96,13 @@ export class Visitor {
       if (state === "closed") leave("closed", reason.message);
       if (state === "connected" && !["resumed", "gap"].includes(resume?.outcome)) leave("new session", resume);
     }));
-    const [route, body] = this.#workload.enter(this.room, this.name);
-    client.stay(route, body, (answer) => {
-      this.isInRoom = true;
-      this.note("entered", answer);
+    this.#workload.open(this, {
+      client,
+      entered: (answer) => {
+        this.isInRoom = true;
+        this.note("entered", answer);
+      },
+      received: whileLoaded((push) => this.record.push({ push })),
     });
     return client;
   }
