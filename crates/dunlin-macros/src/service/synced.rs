@@ -99,8 +99,13 @@ impl Part {
     pub(super) fn statement(&self, method: &Method, options: &ServiceOptions) -> TokenStream {
         let ident = &method.ident;
         let name = options.case.apply(ident.to_string().trim_start_matches("r#"));
+        let by_ident = self.by.as_ref().and_then(|by| by.segments.last()).map_or(ident, |last| &last.ident);
         let (key, parameters, argument) = match (&self.by, method.arguments.is_empty()) {
-            (Some(by), _) => (quote!(|room, session| #by(room, session)), quote!(room, _, key), quote!(key)),
+            (Some(by), _) => {
+                // An error about the type of the key points at the method that returns it.
+                let key = Ident::new("key", at(by_ident.span()));
+                (quote!(|room, session| #by(room, session)), quote!(room, _, #key), quote!(#key))
+            }
             (None, false) => (quote!(|_, session| session.id()), quote!(room, session, _), quote!(session)),
             (None, true) => (quote!(|_, _| ()), quote!(room, _, _), quote!()),
         };
@@ -112,8 +117,7 @@ impl Part {
             None => quote!(::core::option::Option::None),
         };
         let value = quote_spanned!(at(method.span())=> &Self::#ident(room, #argument));
-        let by = self.by.as_ref().and_then(|by| by.segments.last()).map_or(ident, |last| &last.ident);
-        quote_spanned! {at(by.span())=>
+        quote_spanned! {at(by_ident.span())=>
             service.synced(
                 #name,
                 #key,
