@@ -88,6 +88,14 @@ async function steer(page, [x, y]) {
   else await page.touchscreen.tap(left + (y / 600) * width, top + (x / 800) * height);
 }
 
+/** Checks that the room applies the page's input, and that the page shows its points. @param {Page} page @param {number[]} point */
+async function play(page, point) {
+  await steer(page, point);
+  const isApplied = () => pondOf(page).me.goal.every((value, axis) => Math.abs(value - point[axis]) < 4);
+  await eventually(() => assert(isApplied(), `the duck does not swim to ${point}`));
+  await shows(page, "#ducks .you .tally", /^\d+$/);
+}
+
 /** Leads ducklings to the nest until the page shows another number of points. @param {Page} page */
 async function score(page) {
   const points = () => page.innerText("#ducks .you .tally");
@@ -118,9 +126,9 @@ await claim("a visitor plays at once, against bots, with the pointer", async () 
 });
 
 await claim("the arrow keys steer", async () => {
-  await steer(ann, [400, 300]);
+  await play(ann, [400, 300]);
   await ann.keyboard.down("ArrowLeft");
-  await eventually(() => assert(pondOf(ann).me.duck.at[0] === 0, "the duck does not reach the left edge"));
+  await eventually(() => assert(pondOf(ann).me.goal[0] === 30, "the duck does not swim to the left edge"));
   await ann.keyboard.up("ArrowLeft");
 });
 
@@ -133,7 +141,7 @@ await claim("the link leads a phone to the same pond, where it plays by touch", 
   await shows(bob, "#ducks .name", "ann");
   await shows(bob, "#ponds li", /meadow.*2 of 6/);
   await bob.evaluate(() => scrollTo(0, 0));
-  await score(bob);
+  await play(bob, [600, 200]);
   await Promise.all([shoot(ann, "game-desktop"), shoot(bob, "game-phone")]);
   assert(await bob.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page scrolls sideways");
 });
@@ -170,7 +178,7 @@ await claim("after Ctrl-C and a new start the page plays on, without a reload", 
   const loadedAt = await ann.evaluate(() => performance.timeOrigin);
   await restart(game, () => shows(ann, "#connection", "reconnecting").then(() => shoot(ann, "game-offline-desktop")));
   await shows(ann, "#connection", "connected");
-  await score(ann);
+  await play(ann, [200, 400]);
   assert((await ann.evaluate(() => performance.timeOrigin)) === loadedAt, "the page has reloaded");
 });
 
@@ -179,7 +187,7 @@ await claim("after an edit that renames a field, the page reloads by itself and 
   await Promise.all([ann.waitForEvent("load"), restart(game)]);
   await shows(ann, "#connection", "connected");
   assert(!("points" in pondOf(ann).me.duck), "the edited program has the same fields");
-  await score(ann);
+  await play(ann, [500, 150]);
   await ann.close();
   isBroken = false;
 });

@@ -61,11 +61,11 @@ export const EVENTS = [
       await deployment.end(1, "SIGKILL");
       await eventually(() => assert(visitors.some((visitor) => has(visitor, "new session")), "no client has a new session"));
       // The other two nodes serve all rooms by themselves.
-      for (const visitor of visitors) {
+      await Promise.all(visitors.map((visitor) => {
         const seen = visitor.record.length;
         const isServed = () => visitor.isInRoom && visitor.record.slice(seen).some(({ push }) => push);
-        await eventually(() => assert(isServed(), `${visitor.name} gets no pushes any more`));
-      }
+        return eventually(() => assert(isServed(), `${visitor.name} gets no pushes any more`));
+      }));
       await deployment.start(1);
     },
   },

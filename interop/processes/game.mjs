@@ -2,7 +2,6 @@
 //
 // A pond never stands still, so values are compared at equal times of the room's clock. A snapshot is the room's own value at its time.
 import assert from "node:assert/strict";
-import { isDeepStrictEqual } from "node:util";
 import { readHead, sync } from "../../clients/web/sync.js";
 import { states } from "./workloads.mjs";
 
@@ -29,6 +28,9 @@ const LOSSES = ["new session", "room lost", "gap", "failed call"];
 
 /** @type {(visitor: Visitor) => Frame[]} */
 const framesOf = ({ record }) => record.flatMap(({ push }) => push ?? []);
+
+/** Keys have the room's order, and this is much faster than `isDeepStrictEqual`. @type {(a: unknown, b: unknown) => boolean} */
+const isEqual = (a, b) => JSON.stringify(a) === JSON.stringify(b);
 
 /** @returns {Workload} */
 export function game() {
@@ -84,9 +86,9 @@ export function game() {
       assert.equal(frame.stream, before.stream, `${visitor.name} is in another pond`);
       const [now, then] = [frame.value, before.value];
       const isNewRound = Object.entries(now.ducks).some(([duck, { wins }]) => wins > then.ducks[duck]?.wins);
-      assert(isNewRound || isDeepStrictEqual(now.me.nest, then.me.nest), `${visitor.name} has another nest`);
+      assert(isNewRound || isEqual(now.me.nest, then.me.nest), `${visitor.name} has another nest`);
       assert(isNewRound || now.me.duck.points >= then.me.duck.points, `${visitor.name} has lost points`);
-      assert.deepEqual(now.me.duck, now.ducks[id], `the parts of ${visitor.name} are from different times`);
+      assert(isEqual(now.me.duck, now.ducks[id]), `the parts of ${visitor.name} are from different times`);
       before = frame;
     }
   }
@@ -148,12 +150,13 @@ export function game() {
         const seen = Object.fromEntries(Object.entries(pond?.value?.ducks ?? {}).map(([id, { name }]) => [id, name]));
         assert.deepEqual(seen, names, `${visitor.name} does not see the players of the pond`);
         assert.deepEqual(lobby?.value, { ponds }, `${visitor.name} sees the lobby ${JSON.stringify(lobby?.value)}`);
-        checkPushes(visitor);
-        checkSeat(visitor);
       }
-      checkEqual(members);
-      checkHidden(members);
     }
+    // These read whole records, so they run only once nothing is awaited.
+    rooms.flat().forEach(checkPushes);
+    rooms.flat().forEach(checkSeat);
+    rooms.forEach(checkEqual);
+    rooms.forEach(checkHidden);
     asked.clear();
     checks += 1;
   }
@@ -178,7 +181,7 @@ function checkEqual(members) {
     for (const { stream, time, value } of framesOf(member).filter((frame) => frame.value)) {
       const [key, shared] = [`${stream} ${time}`, { ...value, me: null }];
       if (!first.has(key)) first.set(key, shared);
-      assert(isDeepStrictEqual(shared, first.get(key)), `${member.name} has another value than the others at ${time} ms`);
+      assert(isEqual(shared, first.get(key)), `${member.name} has another value than the others at ${time} ms`);
     }
   }
 }
@@ -191,7 +194,7 @@ function checkEqual(members) {
  * @param {((value: Value) => Record<string, unknown>)[]} collections
  */
 function checkCallbacks(room, collections) {
-  room.watch((value) => value, (now, before) => assert(!isDeepStrictEqual(now, before), "a callback for an equal value"));
+  room.watch((value) => value, (now, before) => assert(!isEqual(now, before), "a callback for an equal value"));
   for (const select of collections) {
     const known = new Map();
     room.each(select, {
@@ -200,12 +203,15 @@ function checkCallbacks(room, collections) {
         known.set(key, item);
       },
       changed(item, key) {
-        assert(known.has(key) && !isDeepStrictEqual(item, known.get(key)), `${key} has changed, but is absent or equal`);
+        assert(known.has(key) && !isEqual(item, known.get(key)), `${key} has changed, but is absent or equal`);
         known.set(key, item);
       },
       removed: (_, key) => assert(known.delete(key), `${key} was removed, but is absent`),
     });
-    room.watch(select, (now) => assert(isDeepStrictEqual(Object.fromEntries(known), now), "the callbacks do not add up to the value"));
+    room.watch(select, (now) => {
+      const keys = Object.keys(now);
+      assert(keys.length === known.size && keys.every((key) => known.get(key) === now[key]), "the callbacks do not add up to the value");
+    });
   }
 }
 

@@ -35,10 +35,13 @@ async function fillRooms({ url }, workload) {
     const members = [];
     for (const number of NODES) {
       const visitor = new Visitor(url, workload, room, `${room}-${number}`);
-      await eventually(() => assert(visitor.isInRoom, `${visitor.name} cannot enter: ${JSON.stringify(visitor.record)}`));
+      await eventually(() => assert.equal(visitor.client.state, "connected", `${visitor.name} cannot connect`));
       members.push(visitor);
     }
     rooms.push(members);
+  }
+  for (const visitor of rooms.flat()) {
+    await eventually(() => assert(visitor.isInRoom, `${visitor.name} cannot enter: ${JSON.stringify(visitor.record)}`));
   }
   return rooms;
 }

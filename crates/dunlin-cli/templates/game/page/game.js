@@ -17,6 +17,8 @@ import { sync } from "./sync.js";
 /** @typedef {{ row: HTMLElement, color: string }} Player a row of the scores, and the name of a CSS variable */
 
 const SEATS = 6;
+/** The distance from the edge at which a whole duck is still visible. */
+const SHORE = 30;
 const NAMES = ["Teal", "Eider", "Wigeon", "Pintail", "Smew", "Scoter", "Gadwall", "Mallard"];
 const PLACES = ["willow", "reed", "lily", "alder", "heron", "otter", "moss", "mill"];
 const STATES = { joining: "connecting", live: "connected", returning: "reconnecting", ended: "not playing" };
@@ -167,7 +169,7 @@ function steerByKeys(distance) {
 // `me.goal` is the last input that the room has applied. The page sends its goal until the two are equal, so a lost input needs no other care.
 setInterval(() => {
   if (held.size > 0) steerByKeys(100);
-  const wanted = goal?.map((value, axis) => Math.round(Math.min(Math.max(value, 0), SIZE[axis])));
+  const wanted = goal?.map((value, axis) => Math.round(Math.min(Math.max(value, SHORE), SIZE[axis] - SHORE)));
   if (wanted && pond.isLive && String(wanted) !== String(pond.value?.me.goal)) client.notify("Pond.steer", wanted);
 }, 50);
 

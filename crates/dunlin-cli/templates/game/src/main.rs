@@ -117,7 +117,7 @@ impl Pond {
         }
     }
 
-    /// A duck leads the ducklings that it touches. A nest takes them for its owner, whoever leads them.
+    /// A duck leads the ducklings that it touches. A nest takes the ducklings of any duck for its owner.
     fn swim(&mut self) {
         for (id, Player { duck, nest, goal }) in &mut self.players {
             duck.at = step(duck.at, *goal, if BOTS.contains(&id.as_str()) { 7.0 } else { 12.0 });
@@ -135,7 +135,7 @@ impl Pond {
     }
 
     /// The player of a session, or a bot by its name. A new one is added.
-    fn player(&mut self, id: impl ToString) -> &mut Player {
+    fn player(&mut self, id: impl std::fmt::Display) -> &mut Player {
         self.players.entry(id.to_string()).or_insert_with(|| {
             let duck = Duck { name: id.to_string(), at: anywhere(), ..Duck::default() };
             Player { goal: duck.at, nest: anywhere(), duck }
