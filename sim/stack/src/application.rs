@@ -1,9 +1,11 @@
 //! The application of the simulated nodes, written as the guides teach it: rooms of each kind, tokens, logins and resume.
 //!
-//! Each call increments the count of its room and broadcasts it, so a client can tell from the counts whether it has missed a push.
+//! Each call increments the count of its room and broadcasts it, so a client can tell from the counts whether it has missed a push. Each room also
+//! has synchronized parts: one for all members, one for each member, and one for each squad.
 
 mod feed;
 mod rooms;
+pub(crate) mod secrets;
 
 use std::fmt;
 use std::time::Duration;
@@ -81,6 +83,12 @@ pub(crate) struct Add {
     pub(crate) delay: Duration,
     /// Whether the call ends the room.
     pub(crate) ends: bool,
+}
+
+/// Payload of `peek`, which answers with the synchronized value of its caller.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Peek {
+    pub(crate) key: String,
 }
 
 /// What has caused a [`Snapshot`].

@@ -5,9 +5,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use dunlin::Node;
-use tokio::io::{DuplexStream, copy_bidirectional, duplex};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, copy, duplex, split};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
+
+use crate::application::secrets::Scanner;
+use crate::observation::{Observation, Seen};
+use crate::trace;
 
 /// Time for which a gate considers a connection open that its client knows to be dead.
 const HALF_OPEN: Duration = Duration::from_secs(4);
@@ -44,6 +48,7 @@ pub(crate) struct Loss {
 /// The network of one device.
 #[derive(Clone)]
 pub(crate) struct Uplink {
+    user: usize,
     balancer: Balancer,
     state: Arc<Mutex<UplinkState>>,
 }
@@ -54,9 +59,9 @@ struct UplinkState {
 }
 
 impl Uplink {
-    pub(crate) fn new(balancer: Balancer) -> Self {
+    pub(crate) fn new(user: usize, balancer: Balancer) -> Self {
         let state = UplinkState { online_at: Instant::now(), connections: Vec::new() };
-        Self { balancer, state: Arc::new(Mutex::new(state)) }
+        Self { user, balancer, state: Arc::new(Mutex::new(state)) }
     }
 
     pub(crate) fn dial(&self) -> io::Result<DuplexStream> {
@@ -72,11 +77,12 @@ impl Uplink {
         let (near, mut far) = duplex(64 * 1024);
         let (lose, lost) = oneshot::channel();
         state.connections.push(lose);
+        let user = self.user;
         tokio::spawn(async move {
             let loss: Loss = tokio::select! {
                 biased;
                 Ok(loss) = lost => loss,
-                _ = copy_bidirectional(&mut far, &mut gate) => return,
+                _ = forward(user, &mut far, &mut gate) => return,
             };
             sleep(loss.stall).await;
             drop(far);
@@ -96,6 +102,31 @@ impl Uplink {
             connection.send(loss).ok();
         }
     }
+}
+
+/// Copies bytes in both directions, and reports the secrets in those for the client.
+async fn forward(
+    user: usize,
+    client: &mut DuplexStream,
+    gate: impl AsyncRead + AsyncWrite,
+) -> io::Result<()> {
+    let ((mut from_client, mut to_client), (mut from_gate, mut to_gate)) = (split(client), split(gate));
+    let up = async {
+        copy(&mut from_client, &mut to_gate).await?;
+        to_gate.shutdown().await
+    };
+    let down = async {
+        let (mut scanner, mut bytes) = (Scanner::default(), Vec::with_capacity(8 * 1024));
+        while from_gate.read_buf(&mut bytes).await? > 0 {
+            for owner in scanner.scan(&bytes) {
+                trace::observe(Observation::Client(user, Seen::Secret(owner)));
+            }
+            to_client.write_all(&bytes).await?;
+            bytes.clear();
+        }
+        to_client.shutdown().await
+    };
+    tokio::try_join!(up, down).map(drop)
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -5,6 +5,7 @@
 //! - No call runs twice, and each one runs as its user.
 //! - A member has its seat, and a user is never refused by a room in which their own earlier session has the seat.
 //! - A stored room opens again with all its values and scheduled calls. A room that was removed from the store does not come back.
+//! - After the faults the synchronized value of each client equals the room's. No client ever receives a secret of another user or side.
 //! - No call reaches a strict room after a later room with its key has answered.
 //!
 //! Without crashes and network faults, a stored room loses no answered call. In a deployment, in addition, each client keeps its session, and a room that
@@ -18,7 +19,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
 use std::time::Duration;
 
+use serde_json::Value;
+
 use self::room::{Known, RoomHistory};
+use crate::application::secrets::{hand_of, side_of};
 use crate::application::{Cause, Receipt, RoomId, Snapshot};
 use crate::observation::{Observation, Seen};
 use crate::plan::{LoginRule, Plan, Scenario};
@@ -49,6 +53,10 @@ pub struct Totals {
     pub notices: u64,
     /// Values that the store has accepted.
     pub saves: u64,
+    /// Synchronized values that were equal to their room's.
+    pub values: u64,
+    /// Secrets in the bytes for clients; one for each owner and connection.
+    pub secrets: u64,
 }
 
 impl AddAssign for Totals {
@@ -58,6 +66,8 @@ impl AddAssign for Totals {
         self.resumes += other.resumes;
         self.notices += other.notices;
         self.saves += other.saves;
+        self.values += other.values;
+        self.secrets += other.secrets;
     }
 }
 
@@ -73,6 +83,8 @@ struct View {
     /// The rounds in the first answer after the faults.
     rounds_after_faults: Option<u64>,
     has_recovered: bool,
+    /// Result of the last comparison of the synchronized value with the room's.
+    comparison: Option<Result<(), String>>,
 }
 
 struct Call {
@@ -140,7 +152,7 @@ impl Checker {
                     self.rooms.entry(*room).or_default().at_the_end = view.latest.take();
                 }
             }
-            Phase::Arrival | Phase::Faults | Phase::Silence | Phase::Return => {}
+            Phase::Arrival | Phase::Faults | Phase::Silence | Phase::Comparison | Phase::Return => {}
         }
     }
 
@@ -225,6 +237,10 @@ impl Checker {
                 self.mails_received.insert((user, *mail)) || !self.has_logins,
                 "has the push {mail} twice"
             ),
+            Seen::Secret(owner) => self.handle_secret(user, *owner)?,
+            Seen::Compared { room, value, is_live, expected } => {
+                self.view(user, *room)?.comparison = Some(self.compare(value.as_ref(), *is_live, expected));
+            }
             Seen::Account(account) => {
                 let uid = Some(uid(user));
                 ensure!(
@@ -233,6 +249,20 @@ impl Checker {
                 );
             }
         }
+        Ok(())
+    }
+
+    fn handle_secret(&mut self, user: usize, owner: char) -> Result<(), String> {
+        self.totals.secrets += 1;
+        ensure!(owner == hand_of(user) || owner == side_of(user), "has received a secret of {owner:?}");
+        Ok(())
+    }
+
+    fn compare(&mut self, value: Option<&Value>, is_live: bool, expected: &Value) -> Result<(), String> {
+        let value = value.ok_or("has no value")?;
+        ensure!(value == expected, "has {value} instead of {expected}");
+        ensure!(is_live, "is not live");
+        self.totals.values += 1;
         Ok(())
     }
 
@@ -375,6 +405,15 @@ impl Checker {
         }
         for ((user, _), view) in self.views.iter().filter(|((_, room), _)| !room.kind.is_room) {
             ensure!(view.has_recovered, "user {user}: the feed has stopped");
+        }
+        Ok(())
+    }
+
+    /// Whether the synchronized value of each member equals that of its room.
+    pub(crate) fn all_are_synchronized(&self) -> Result<(), String> {
+        for ((user, room), view) in self.views.iter().filter(|((_, room), _)| room.kind.is_room) {
+            let comparison = view.comparison.clone().unwrap_or_else(|| Err("gets no answer".to_owned()));
+            comparison.map_err(|error| format!("user {user} in {room:?} {error}"))?;
         }
         Ok(())
     }

@@ -1,8 +1,9 @@
 //! A simulation of the whole stack: real nodes with an application, and real clients, on paused time.
 //!
 //! A seed selects the nodes, the users and the faults (`plan`). Each node has a runtime of its own (`machine`), so it can be suspended and killed like a
-//! process. `world` runs the nodes and applies the faults; `player` is a user with `dunlin-client`. The `checker` gets only what clients, the store and an
-//! operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests Raft.
+//! process. `world` runs the nodes and applies the faults; `player` is a user with `dunlin-client`, who has a `seat` in each of their rooms. The `checker`
+//! gets only what clients, the store and an operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests
+//! Raft.
 //!
 //! A seed does not determine the order of hash maps or the choices of `tokio::select!`. So a report has the trace of the run that failed, and a rare error
 //! may need several runs of its seed.
@@ -18,6 +19,7 @@ mod observation;
 mod plan;
 mod player;
 mod run;
+mod seat;
 mod store;
 mod tokens;
 mod trace;

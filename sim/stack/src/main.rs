@@ -73,10 +73,11 @@ fn run_seeds(arguments: &Arguments) -> bool {
             totals += done.1;
         }
     });
-    let (errors, Totals { answers, pushes, resumes, notices, saves, .. }) = (errors.into_inner(), totals);
+    let (errors, Totals { answers, pushes, resumes, notices, saves, values, .. }) =
+        (errors.into_inner(), totals);
     println!(
         "{count} seeds in {:.1} s, {errors} with an error; {answers} answers, {pushes} pushes, {resumes} resumes, {notices} notices of a \
-         loss and {saves} saves checked",
+         loss, {saves} saves and {values} synchronized values checked",
         begin.elapsed().as_secs_f64()
     );
     errors == 0

@@ -1,6 +1,7 @@
 //! What clients, the store and an operator can observe. The checker gets nothing else.
 
 use dunlin::Stopped;
+use serde_json::Value;
 
 use crate::application::{Account, Receipt, RoomId, Snapshot};
 
@@ -31,7 +32,7 @@ pub(crate) enum Seen {
     Closed {
         reason: String,
     },
-    /// The server has refused a call of `stay`, and not for a passing reason.
+    /// The server has refused a call of `stay` or `sync`, and not for a passing reason.
     NotEntered {
         room: RoomId,
         error: String,
@@ -63,4 +64,13 @@ pub(crate) enum Seen {
     },
     /// The push of `Work.mail`.
     Mail(u64),
+    /// The raw bytes of a connection contain the first secret of this owner.
+    Secret(char),
+    /// The synchronized value of the client when the answer of `peek` arrived.
+    Compared {
+        room: RoomId,
+        value: Option<Value>,
+        is_live: bool,
+        expected: Value,
+    },
 }

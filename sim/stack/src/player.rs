@@ -5,7 +5,7 @@ use std::future::ready;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_client::{Client, Push, Pushes, Reconnect, RequestError, State, Stay};
+use dunlin_client::{Client, Push, Pushes, Reconnect, RequestError, State};
 use fastrand::Rng;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -18,6 +18,7 @@ use crate::application::{Add, GRACE, Join, Mail, RoomId, Snapshot};
 use crate::balancer::{Balancer, Loss, Uplink, lock};
 use crate::observation::{Observation, Seen};
 use crate::plan::{Habits, Plan, Scenario, ms};
+use crate::seat::{Seat, compare};
 use crate::{tokens, trace};
 
 /// Calls that a user makes without waiting for an answer.
@@ -37,6 +38,8 @@ pub(crate) enum Phase {
     Recovery,
     /// No more calls.
     Silence,
+    /// Users compare their synchronized values with those of their rooms.
+    Comparison,
     /// All clients are closed.
     Away,
     /// Users enter their rooms once more.
@@ -59,7 +62,7 @@ struct Device {
     /// Number of the session in the state of the client.
     session: u64,
     /// Without the rooms that were closed.
-    stays: BTreeMap<RoomId, Stay>,
+    stays: BTreeMap<RoomId, Seat>,
     /// Rooms whose service no node had when the user tried to enter them. The user tries again later.
     unserved: Arc<Mutex<Vec<RoomId>>>,
     calls: JoinSet<()>,
@@ -109,7 +112,7 @@ impl Player {
     }
 
     async fn connect(&self) -> Option<(Device, Pushes)> {
-        let (user, uplink) = (self.user, Uplink::new(self.balancer.clone()));
+        let (user, uplink) = (self.user, Uplink::new(self.user, self.balancer.clone()));
         let dialed = uplink.clone();
         let mut builder = Client::builder(if user % 2 == 0 { "ws://balancer/" } else { "tcp://balancer:1" })
             .dial_with(move || ready(dialed.dial()))
@@ -174,25 +177,30 @@ impl Player {
 
     /// Enters the rooms of the user in which the device does not stay.
     fn enter(&self, device: &mut Device) {
-        let may_lack_backends = self.plan.scenario != Scenario::Deployment;
+        let (user, may_lack_backends) = (self.user, self.plan.scenario != Scenario::Deployment);
+        let failed = |room: RoomId| {
+            let unserved = device.unserved.clone();
+            move |error: &RequestError| {
+                let RequestError::Server(error) = error else { return };
+                match error.code {
+                    // The client repeats the call.
+                    503 | 504 => {}
+                    404 if may_lack_backends => lock(&unserved).push(room),
+                    _ => report(user, Seen::NotEntered { room, error: format!("{error:?}") }),
+                }
+            }
+        };
+        // A refusal of `$sync` is only in the handle.
+        for (room, seat) in &device.stays {
+            seat.refusal().inspect(|error| failed(*room)(error));
+        }
         for room in lock(&device.unserved).drain(..) {
             device.stays.remove(&room);
         }
         for &room in &self.habits().rooms {
             device.stays.entry(room).or_insert_with(|| {
-                let (user, join) =
-                    (self.user, Join { key: room.key.to_string(), seats: self.plan.seats(room) });
-                let unserved = device.unserved.clone();
-                let entered = move |answer: Result<IgnoredAny, RequestError>| {
-                    let Err(RequestError::Server(error)) = answer else { return };
-                    match error.code {
-                        // `stay` repeats the call.
-                        503 | 504 => {}
-                        404 if may_lack_backends => lock(&unserved).push(room),
-                        _ => report(user, Seen::NotEntered { room, error: format!("{error:?}") }),
-                    }
-                };
-                device.client.stay(&format!("{}.join", room.kind.service), &join, entered)
+                let join = Join { key: room.key.to_string(), seats: self.plan.seats(room) };
+                Seat::take(&device.client, room, &join, failed(room))
             });
         }
     }
@@ -225,6 +233,7 @@ impl Player {
         let interval = match self.phase() {
             Phase::Faults => self.habits().call_interval,
             Phase::Recovery => Some(Duration::from_millis(600)),
+            Phase::Comparison => Some(Duration::from_millis(200)),
             Phase::Arrival | Phase::Silence | Phase::Away | Phase::Return => None,
         };
         self.after(interval)
@@ -243,6 +252,9 @@ impl Player {
         let has_faults = self.phase() == Phase::Faults;
         if !has_faults || self.rng.u8(..40) == 0 {
             self.enter(device);
+        }
+        if self.phase() == Phase::Comparison {
+            return self.compare(device);
         }
         let rooms: Vec<RoomId> = device.stays.keys().copied().filter(|room| room.kind.is_room).collect();
         let Some(room) = self.rng.choice(rooms).filter(|_| device.calls.len() < CALLS_MAX) else { return };
@@ -274,6 +286,18 @@ impl Player {
             device.calls.spawn(async move {
                 let answer = client.request(&format!("{}.add", room.kind.service), &add).await;
                 report(user, Seen::Answered { call, answer: answer.map_err(|error| format!("{error:?}")) });
+            });
+        }
+    }
+
+    fn compare(&self, device: &mut Device) {
+        for (&room, seat) in &device.stays {
+            let Seat::Room(synced) = seat else { continue };
+            let (user, client, synced) = (self.user, device.client.clone(), synced.clone());
+            device.calls.spawn(async move {
+                if let Some(compared) = compare(&client, room, &synced).await {
+                    report(user, compared);
+                }
             });
         }
     }

@@ -23,6 +23,9 @@ use crate::world::World;
 /// Time limit for each recovery. The longest pause of `stay` is 30 s.
 const PATIENCE: Duration = Duration::from_secs(45);
 
+/// Time after the last change by which each client has the value of its rooms: 6 s to repair a lost push, and one more for the comparison.
+const SYNC_PATIENCE: Duration = Duration::from_secs(7);
+
 /// The result of a run.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -72,6 +75,8 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     world.run_until(PATIENCE, |_| check(Checker::all_have_recovered))?;
     begin(Phase::Silence, world);
     world.run_until(PATIENCE, |_| check(Checker::all_agree))?;
+    begin(Phase::Comparison, world);
+    world.run_until(SYNC_PATIENCE, |_| check(Checker::all_are_synchronized))?;
     begin(Phase::Away, world);
     world.run_until(PATIENCE, |world| world.serving().try_for_each(|(name, node)| is_empty(name, node)))?;
     await_end_of_rooms(world, plan)?;

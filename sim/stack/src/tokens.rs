@@ -20,6 +20,11 @@ pub(crate) fn uid(user: usize) -> String {
     format!("user{user}")
 }
 
+/// The user with a name.
+pub(crate) fn user_of(uid: &str) -> usize {
+    uid.strip_prefix("user").and_then(|user| user.parse().ok()).expect("the name of a user")
+}
+
 /// A new token of a user.
 pub(crate) fn issue(user: usize) -> String {
     let expiry = (SystemTime::now() + LIFETIME).duration_since(UNIX_EPOCH).unwrap_or_default();

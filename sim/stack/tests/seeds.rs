@@ -7,7 +7,15 @@ fn assert_clean(seeds: std::ops::Range<u64>) {
         assert_eq!(report.error, None, "seed {seed}:\n{}", report.trace.join("\n"));
         totals += report.totals;
     }
-    let counts = [totals.answers, totals.pushes, totals.resumes, totals.notices, totals.saves];
+    let counts = [
+        totals.answers,
+        totals.pushes,
+        totals.resumes,
+        totals.notices,
+        totals.saves,
+        totals.values,
+        totals.secrets,
+    ];
     assert!(!counts.contains(&0), "a kind of event has never occurred: {totals:?}");
 }
 

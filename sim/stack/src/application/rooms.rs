@@ -5,12 +5,21 @@ use std::time::Duration;
 
 use dunlin::{App, Msg, Result, Room, Session, Uid, service};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Add, Cause, Join, Receipt, Snapshot, new_life, uid_of};
+use super::secrets::{hand_of, secret, side_of};
+use super::{Add, Cause, Join, Peek, Receipt, Snapshot, new_life, uid_of};
+use crate::tokens::user_of;
 
 /// Time between two scheduled calls.
 const ROUND: Duration = Duration::from_millis(900);
+
+/// Calls that the hand of a user keeps.
+const HAND_LEN: usize = 3;
+
+/// The key of a part: the side of a user, and a number that changes with some of their calls.
+type Squad = (char, u64);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Game {
@@ -21,7 +30,22 @@ struct Game {
     is_running: bool,
     /// By user, so `#[left]` of an earlier session must not run after a later one has entered.
     players: BTreeSet<String>,
+    /// The numbers of the latest calls of each user.
+    hands: BTreeMap<usize, Vec<u64>>,
     awkward: BTreeMap<(i32, i32), Option<f64>>,
+}
+
+/// The part for all members. It has nothing that scheduled calls change, so it can be compared when no user calls.
+#[derive(Serialize)]
+struct Board<'a> {
+    life: &'a str,
+    count: u64,
+    players: &'a BTreeSet<String>,
+}
+
+/// The user of a session. A member has one, since `join` takes `Uid`.
+fn user(session: &Session) -> usize {
+    user_of(&session.uid().expect("a member is logged in"))
 }
 
 fn awkward() -> BTreeMap<(i32, i32), Option<f64>> {
@@ -43,13 +67,37 @@ impl Game {
         }
     }
 
+    fn board(&self) -> Board<'_> {
+        Board { life: &self.life, count: self.count, players: &self.players }
+    }
+
+    fn hand(&self, user: usize) -> Vec<String> {
+        let calls = self.hands.get(&user).into_iter().flatten();
+        [&0].into_iter().chain(calls).map(|call| secret(hand_of(user), *call)).collect()
+    }
+
+    fn squad(&self, user: usize) -> Squad {
+        (side_of(user), self.hands.get(&user).and_then(|calls| calls.last()).map_or(0, |call| call / 4 % 2))
+    }
+
+    /// Depends only on the count.
+    fn plans(&self, &(side, squad): &Squad) -> BTreeMap<u64, String> {
+        (self.count / 3..self.count / 3 + 2).map(|step| (step, secret(side, 2 * step + squad))).collect()
+    }
+
+    fn draw(&mut self, user: usize, call: u64) {
+        let hand = self.hands.entry(user).or_default();
+        hand.push(call);
+        hand.drain(..hand.len().saturating_sub(HAND_LEN));
+    }
+
     fn schedule(&mut self, service: &str, room: &Room) -> Result<()> {
         self.is_running = true;
         room.later(ROUND, &format!("{service}.round"), &())
     }
 }
 
-/// Defines a service with the options in the first brackets. The second ones have the attribute of its route `add`.
+/// Defines a service with the options in the first brackets. The second ones have the attribute of its routes `add` and `peek`.
 macro_rules! game {
     ($name:ident, [$($options:tt)*], [$($add:tt)*]) => {
         #[derive(Default, Serialize, Deserialize)]
@@ -57,6 +105,31 @@ macro_rules! game {
 
         #[service(room, idle = "8s", $($options)*)]
         impl $name {
+            #[synced]
+            fn board(&self) -> Board<'_> {
+                self.0.board()
+            }
+
+            #[synced]
+            fn hand(&self, session: &Session) -> Vec<String> {
+                self.0.hand(user(session))
+            }
+
+            #[synced(by = squad, version = self.0.count)]
+            fn plans(&self, squad: &Squad) -> BTreeMap<u64, String> {
+                self.0.plans(squad)
+            }
+
+            fn squad(&self, session: &Session) -> Squad {
+                self.0.squad(user(session))
+            }
+
+            #[$($add)*]
+            async fn peek(&mut self, Uid(uid): Uid, Msg(_peek): Msg<Peek>) -> Result<Value> {
+                let (game, user) = (&self.0, user_of(&uid));
+                Ok(json!({ "board": game.board(), "hand": game.hand(user), "plans": game.plans(&game.squad(user)) }))
+            }
+
             #[init]
             async fn init(&mut self) -> Result<()> {
                 self.0 = Game { life: new_life(), awkward: awkward(), ..Game::default() };
@@ -81,6 +154,9 @@ macro_rules! game {
                     sleep(add.delay).await;
                 }
                 self.0.count += 1;
+                if let Some(uid) = session.uid() {
+                    self.0.draw(user_of(&uid), add.call);
+                }
                 let snapshot = self.0.snapshot(stringify!($name), &room, Cause::Call(add.call));
                 room.broadcast(&snapshot)?;
                 if add.ends {

@@ -77,3 +77,11 @@ fn a_stored_room_may_lose_answered_calls_only_in_a_run_with_faults() {
     assert_eq!(check(Scenario::Faults, history()), Ok(()));
     assert!(check(Scenario::Restore, history()).unwrap_err().contains("has lost answered calls"));
 }
+
+#[test]
+fn a_secret_of_another_user_or_side_is_an_error() {
+    assert_eq!(check(Scenario::Faults, [hand_of(0), side_of(2)].map(Seen::Secret)), Ok(()));
+    for owner in [hand_of(2), side_of(1)] {
+        assert!(check(Scenario::Faults, [Seen::Secret(owner)]).unwrap_err().contains("a secret of"));
+    }
+}
