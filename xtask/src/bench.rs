@@ -1,6 +1,6 @@
 //! `cargo xtask bench AREA`: measures dunlin and its peers in turn, as separate processes, and writes a table and JSON lines with the medians.
 //!
-//! `edge.rs`, `cluster.rs`, `http.rs`, `raft.rs` and `registry.rs` define what an area measures and how a run works. `programs.rs` builds and starts
+//! `edge.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs` and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts
 //! the processes, `results.rs` has the medians, and `bars.rs` compares them with the goals. `scale.rs` compares sizes instead of programs. A missed
 //! goal is printed and is no failure: figures depend on the machine.
 
@@ -16,6 +16,7 @@ mod registry;
 mod results;
 mod scale;
 mod sides;
+mod state;
 mod trials;
 
 use std::io::Write;
@@ -49,6 +50,8 @@ enum AreaName {
     Rafthttp(AreaArguments),
     /// Three members of the registry, and three of etcd: puts, gets, watches.
     Registry(AreaArguments),
+    /// Synchronized state of rooms beside Colyseus: bytes, and processor time of server and JavaScript client.
+    State(AreaArguments),
     /// Costs at 1, 10 and 100 times a common size.
     Scale(scale::ScaleArguments),
 }
@@ -103,6 +106,7 @@ pub(crate) fn run(arguments: &BenchArguments) -> Result<()> {
         AreaName::Http(arguments) => run_area::<http::Http>(arguments),
         AreaName::Rafthttp(arguments) => run_area::<raft::Raft>(arguments),
         AreaName::Registry(arguments) => run_area::<registry::Registry>(arguments),
+        AreaName::State(arguments) => run_area::<state::State>(arguments),
         AreaName::Scale(arguments) => scale::run(arguments),
     }
 }

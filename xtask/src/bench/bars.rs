@@ -106,6 +106,7 @@ mod tests {
     use crate::bench::edge::Edge;
     use crate::bench::http::Http;
     use crate::bench::raft::Raft;
+    use crate::bench::state::State;
 
     fn about<A: Area>(name: &str, metric: &'static str, peer: Side) -> usize {
         let line = Line {
@@ -140,6 +141,9 @@ mod tests {
         assert_eq!(about::<Http>("http/h1/1", "client_cpu_us_per_op", Side::Hyper), 0);
         assert_eq!(about::<Http>("http/tls/wave", "connections", Side::Go), 1);
         assert_eq!(about::<Raft>("rafthttp/app-64x256", "rate", Side::Go), 1);
+        for trial in State::trials(false) {
+            assert_eq!(about::<State>(&trial.name, cost, Side::Colyseus), 1, "{}", trial.name);
+        }
     }
 
     #[test]

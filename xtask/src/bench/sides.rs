@@ -27,6 +27,8 @@ pub(crate) enum Side {
     Go,
     /// `registry`: etcd.
     Etcd,
+    /// `state`: the npm package @colyseus/schema.
+    Colyseus,
 }
 
 impl Side {
@@ -45,6 +47,7 @@ impl Side {
             Self::Reqwest => "reqwest",
             Self::Go => "go",
             Self::Etcd => "etcd",
+            Self::Colyseus => "colyseus",
         }
     }
 }

@@ -1,0 +1,40 @@
+// The scene of `cargo xtask bench state`, and the processor time of a tick.
+
+import { readFileSync } from "node:fs";
+
+/**
+ * @typedef {{ name: string, x: number, y: number, angle: number, health: number, team: number }} Entity
+ *
+ * @typedef {object} Scene The file that xtask/src/bench/state.rs writes and documents.
+ * @property {[string, Entity][]} entities
+ * @property {number[][]} ticks
+ * @property {number[][]} views
+ * @property {boolean} has_integers
+ * @property {number} duration_ms
+ * @property {string} recording
+ */
+
+/** @type {Scene} */
+export const scene = JSON.parse(readFileSync(process.argv[2], "utf8"));
+
+function cpuUs() {
+  const { user, system } = process.cpuUsage();
+  return user + system;
+}
+
+/**
+ * Microseconds for one tick: the median of the second half of all passes over the scene's ticks. The first half lets the compiler finish.
+ * @param {() => () => void} prepare Returns a pass. Its own time is not counted.
+ */
+export function timeOfTick(prepare) {
+  const passes = [];
+  const end = cpuUs() + scene.duration_ms * 1000;
+  while (passes.length < 2 || cpuUs() < end) {
+    const pass = prepare();
+    const start = cpuUs();
+    pass();
+    passes.push((cpuUs() - start) / scene.ticks.length);
+  }
+  const warm = passes.slice(passes.length >> 1).sort((a, b) => a - b);
+  return warm[warm.length >> 1];
+}
