@@ -233,7 +233,7 @@ impl Player {
         let interval = match self.phase() {
             Phase::Faults => self.habits().call_interval,
             Phase::Recovery => Some(Duration::from_millis(600)),
-            Phase::Comparison => Some(Duration::from_millis(200)),
+            Phase::Comparison => Some(Duration::from_millis(400)),
             Phase::Arrival | Phase::Silence | Phase::Away | Phase::Return => None,
         };
         self.after(interval)

@@ -23,8 +23,8 @@ use crate::world::World;
 /// Time limit for each recovery. The longest pause of `stay` is 30 s.
 const PATIENCE: Duration = Duration::from_secs(45);
 
-/// Time after the last change by which each client has the value of its rooms: 6 s to repair a lost push, and one more for the comparison.
-const SYNC_PATIENCE: Duration = Duration::from_secs(7);
+/// Time after the last change by which each client has the value of its rooms: 5 s to detect a lost push, three slow rounds, and the comparison.
+const SYNC_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The result of a run.
 #[derive(Debug)]
