@@ -30,5 +30,6 @@ mod sockets;
 mod stopping;
 mod support;
 mod sync;
+mod synced_clients;
 mod tls;
 mod users;
