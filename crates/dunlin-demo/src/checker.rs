@@ -20,8 +20,9 @@ use crate::messages::Counters;
 #[cfg(test)]
 mod tests;
 
-/// Time limit for a request: the gate answers with an error after five seconds, and two more are for the network.
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(7);
+/// Time limit for a request. The gate answers each call within five seconds of its start, and a request can wait behind
+/// one that enters a pond whose node has crashed. Two more seconds are for the network.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Time that nodes may keep a session after its client left: longer than a cut link needs to be detected and restored.
 pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);

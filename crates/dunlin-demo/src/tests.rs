@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::*;
+use crate::checker::ANSWER_TIMEOUT;
 use crate::messages::{LinkPhase, Phase, Snapshot, Spot, Tadpole};
 
 /// More than any step needs on a busy machine.
@@ -186,6 +187,9 @@ async fn after_the_leader_is_killed_requests_continue_and_it_restarts() {
     let back = page.cluster("the node back and all links up", is_whole).await;
     assert!(back.counters.is_clean(), "{:?}", back.counters);
     page.pond("bots at home again", |pond| count(pond, &old) > 0).await;
+    let overdue = after.now_ms + u64::try_from(ANSWER_TIMEOUT.as_millis()).unwrap();
+    let late = page.cluster("the time limit of all requests at the kill", |now| now.now_ms > overdue).await;
+    assert!(late.counters.is_clean(), "{:?}", late.counters);
     let page = get(demo.gates[index_of(&old)], "/").await;
     assert!(page.contains("<title>dunlin"), "{page}");
 }
