@@ -13,6 +13,7 @@ use crate::target::Target;
   dunlin client tcp://127.0.0.1:3250 request Chat.join '{\"room\":\"pond\"}'
   dunlin client ws://127.0.0.1:3250/ request Chat.join - < body.json
   dunlin client wss://chat.example/ watch onLine --count 3 --token T
+  dunlin client ws://127.0.0.1:3250/ sync Table.join '\"pond\"'
   dunlin client ws://127.0.0.1:3250/ < commands.txt
 
 Exit codes: 0 success, 1 failure, 2 invalid command line, 4 error response from
@@ -49,6 +50,20 @@ pub(crate) enum ClientCommand {
         /// Print only pushes of this route
         route: Option<String>,
         /// Stop after this number of pushes; fewer within --timeout are a failure
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+        count: Option<u64>,
+    },
+    /// Enter a room, and show its synchronized state as it changes
+    ///
+    /// A terminal shows the current value in place. A pipe, or --json, gets the whole value as one line of JSON for each change. The command ends with the
+    /// room, or after --timeout.
+    Sync {
+        #[command(flatten)]
+        message: Message,
+        /// Key of the room; only for a service with `many`
+        #[arg(long, value_name = "KEY")]
+        room: Option<String>,
+        /// Stop after this number of values; fewer within --timeout are a failure
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
     },

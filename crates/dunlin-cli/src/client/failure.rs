@@ -5,7 +5,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
-use dunlin_client::{CloseReason, ConnectError, NotifyError, RequestError};
+use dunlin_client::{Client, CloseReason, ConnectError, NotifyError, RequestError, State, SyncError, Synced};
 use dunlin_files::chain;
 use serde_json::{Value, json};
 
@@ -90,8 +90,36 @@ impl Failure {
         Self::new(Kind::Connection, reason, "")
     }
 
-    pub(super) fn too_few(count: u64, wanted: u64) -> Self {
-        let message = format!("received {count} of {wanted} pushes in time");
+    pub(super) fn sync(error: &SyncError, client: &Client) -> Self {
+        match (error, client.state()) {
+            (SyncError::Request { route, source }, _) => Self::of_route(route, source),
+            (_, State::Closed { reason }) => Self::closed(&reason),
+            (error, _) => Self::new(Kind::Server, error, ""),
+        }
+    }
+
+    /// The first value of a room has not arrived in time.
+    pub(super) fn no_state(room: &Synced<Value>) -> Self {
+        match room.error() {
+            Some(SyncError::Request { route, source }) => Self::of_route(&route, &source),
+            _ => Self::new(Kind::Timeout, &SyncError::NoValue, ""),
+        }
+    }
+
+    /// A failure of the entering call, or of `$sync`, which the user has not typed.
+    fn of_route(route: &str, error: &RequestError) -> Self {
+        let mut failure = Self::request(error);
+        failure.message += match error.server().filter(|_| route.ends_with(".$sync")).map(|error| error.code)
+        {
+            Some(404) => "; does the service have `#[synced]` parts?",
+            Some(409) => "; the route has to enter a room, and --room has to be its key",
+            _ => "",
+        };
+        failure
+    }
+
+    pub(super) fn too_few(count: u64, wanted: u64, what: &str) -> Self {
+        let message = format!("received {count} of {wanted} {what} in time");
         Self { kind: Kind::Timeout, code: None, message, details: None }
     }
 

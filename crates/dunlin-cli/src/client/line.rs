@@ -1,10 +1,11 @@
 //! Parses the commands of the prompt of `dunlin client`. Pure.
 
 /// The commands, each with its arguments and its description.
-pub(super) const COMMANDS: [(&str, &str, &str); 6] = [
+pub(super) const COMMANDS: [(&str, &str, &str); 7] = [
     ("request", "ROUTE [JSON]", "send a request, and print the response"),
     ("notify", "ROUTE [JSON]", "send a notification"),
     ("watch", "[ROUTE|off]", "print pushes of all routes, of one, or none"),
+    ("sync", "ROUTE [JSON]", "enter a room, and print its state; also `sync --room KEY …`, `sync off`"),
     ("routes", "", "list the known routes, which Tab completes"),
     ("help", "", "list the commands"),
     ("quit", "", "close the connection, as Ctrl-D does"),
@@ -27,6 +28,13 @@ pub(super) enum Line {
         body: String,
     },
     Watch(Filter),
+    Sync {
+        route: String,
+        body: String,
+        /// Key of the room, for a service with `many`.
+        room: Option<String>,
+    },
+    SyncOff,
     Routes,
     Help,
     Quit,
@@ -64,6 +72,14 @@ pub(super) fn parse(text: &str) -> Result<Line, String> {
             "off" => Filter::None,
             route => Filter::Route(route.to_owned()),
         })),
+        "sync" if rest == "off" => Ok(Line::SyncOff),
+        "sync" => {
+            let (room, rest) = match split_word(rest) {
+                ("--room", rest) => (Some(split_word(rest).0.to_owned()), split_word(rest).1),
+                _ => (None, rest),
+            };
+            message(word, rest).map(|(route, body)| Line::Sync { route, body, room })
+        }
         "routes" => Ok(Line::Routes),
         "help" => Ok(Line::Help),
         "quit" | "exit" => Ok(Line::Quit),

@@ -1,20 +1,22 @@
 //! `dunlin client`: sends requests to a server of the nano protocol, one or interactively.
 //!
-//! `once.rs` runs a single action, `session.rs` an interactive session with lines from `terminal.rs`. Pure: `line.rs` parses lines, `routes.rs` completes them,
-//! `body.rs` checks and formats bodies, `failure.rs` formats failures.
+//! `once.rs` runs a single action, with `live.rs` for `sync`; `session.rs` runs an interactive session with lines from `terminal.rs`. Pure: `line.rs` parses
+//! lines, `routes.rs` completes them, `body.rs` checks and formats bodies, `outline.rs` lays out a room's state, `failure.rs` formats failures.
 
 mod args;
 pub(crate) mod body;
 mod failure;
 mod line;
+mod live;
 mod once;
+mod outline;
 mod routes;
 mod session;
 mod terminal;
 #[cfg(test)]
 mod tests;
 
-use std::io::{Write, stderr, stdout};
+use std::io::{IsTerminal, Write, stderr, stdout};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -30,14 +32,16 @@ use self::routes::Routes;
 use self::session::{End, Output, Session};
 use self::terminal::Prompt;
 
-/// Delays of the prompt before it reconnects: short for the user, and random so that clients do not reconnect all at once after a restart.
+/// Delays before a reconnect at a terminal: short for the user, and random so that clients do not reconnect all at once after a restart.
 const RECONNECT: Reconnect = Reconnect::full_jitter(Duration::from_millis(250), Duration::from_secs(5));
 
 /// Runs a single action, or an interactive session.
 pub(crate) async fn run(args: &ClientArgs) -> Result<ExitCode> {
     let is_json = args.target.json;
     if let Some(command) = &args.command {
-        let done = once::run(args, command, &mut stdout()).await?;
+        let size: fn() -> _ = terminal::size;
+        let size = (stdout().is_terminal() && !is_json).then_some(size);
+        let done = once::run(args, command, &mut stdout(), size).await?;
         return once::finish(done, is_json, &mut stderr());
     }
     let mut routes = args.routes.as_deref().map(Routes::read).transpose()?.unwrap_or_default();

@@ -9,20 +9,27 @@ use dunlin_node::cli::OutputClosed;
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
+use super::RECONNECT;
 use super::args::{ClientArgs, ClientCommand};
 use super::body::{self, as_text, as_value};
 use super::failure::Failure;
+use super::live::{Limits, View};
+use super::outline::Size;
 use crate::target::TIMEOUT_DEFAULT;
 
-/// Runs the action. The outer error is one of this process, such as a closed output; the inner one is the result of the action.
+/// Runs the action. The outer error is one of this process, such as a closed output; the inner one is the result of the action. `size` is set if `out` is
+/// a terminal that may be redrawn.
 pub(super) async fn run(
     args: &ClientArgs,
     command: &ClientCommand,
     out: &mut impl Write,
+    size: Option<fn() -> Size>,
 ) -> Result<Result<(), Failure>> {
     // The body is checked before the connection, so that an invalid one has no effect.
     let body = match command {
-        ClientCommand::Request(message) | ClientCommand::Notify(message) => {
+        ClientCommand::Request(message)
+        | ClientCommand::Notify(message)
+        | ClientCommand::Sync { message, .. } => {
             match body::given(&message.body, args.raw, std::io::stdin().lock()) {
                 Ok(body) => body,
                 Err(error) => return Ok(Err(Failure::body(&error))),
@@ -34,9 +41,12 @@ pub(super) async fn run(
         Ok(target) => target.builder(),
         Err(failure) => return Ok(Err(failure)),
     };
-    if matches!(command, ClientCommand::Watch { .. }) {
+    if matches!(command, ClientCommand::Watch { .. } | ClientCommand::Sync { .. }) {
         // `--timeout` limits the subscription, not the connection.
         builder = builder.connect_timeout(TIMEOUT_DEFAULT);
+    }
+    if matches!(command, ClientCommand::Sync { .. }) && size.is_some() {
+        builder = builder.reconnect(RECONNECT).resume();
     }
     let pushes = match command {
         ClientCommand::Watch { route: Some(route), .. } => Some(builder.subscribe(route)),
@@ -50,6 +60,11 @@ pub(super) async fn run(
     let done = match (command, pushes) {
         (ClientCommand::Watch { count, .. }, Some(pushes)) => {
             watch(args, &client, pushes, *count, out).await?
+        }
+        (ClientCommand::Sync { message, room, count }, _) => {
+            let room = client.sync_raw(&message.route, body, room.as_deref());
+            let limits = Limits { count: *count, time: args.target.timeout };
+            View::new(out, size).run(&client, room, limits).await?
         }
         (ClientCommand::Notify(message), _) => {
             client.notify_raw(&message.route, body).await.map_err(|error| Failure::notify(&error))
@@ -92,7 +107,9 @@ async fn watch(
             None => pushes.recv().await,
             Some(deadline) => match timeout_at(deadline, pushes.recv()).await {
                 Ok(next) => next,
-                Err(_) => return Ok(wanted.map_or(Ok(()), |wanted| Err(Failure::too_few(count, wanted)))),
+                Err(_) => {
+                    return Ok(wanted.map_or(Ok(()), |wanted| Err(Failure::too_few(count, wanted, "pushes"))));
+                }
             },
         };
         let Some(push) = next else { return Ok(Err(Failure::closed(&client.closed().await))) };

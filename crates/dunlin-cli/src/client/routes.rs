@@ -82,7 +82,7 @@ impl Routes {
                 let words = COMMANDS.iter().map(|(word, ..)| *word).filter(|word| word.starts_with(begun));
                 words.map(|word| format!("{word} ")).collect()
             }
-            (Some("request" | "notify" | "watch"), None) => {
+            (Some("request" | "notify" | "watch" | "sync"), None) => {
                 let names = self.names.range(begun.to_owned()..).take_while(|name| name.starts_with(begun));
                 names.map(|name| format!("{name} ")).collect()
             }

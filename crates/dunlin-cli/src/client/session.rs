@@ -6,16 +6,18 @@ use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result};
-use dunlin_client::{Client, Push, Pushes, State, StateWatch};
+use dunlin_client::{Client, Push, Pushes, State, StateWatch, StayEnd, SyncError, Synced};
 use dunlin_node::cli::OutputClosed;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 
 use super::body::{self, as_text, as_value};
 use super::failure::{Failure, Kind};
 use super::line::{self, COMMANDS, Filter, Line};
 use super::once::format_push;
 use super::routes::Routes;
+use crate::target::TIMEOUT_DEFAULT;
 
 /// A line, with a channel that is notified when its command is done.
 #[derive(Debug)]
@@ -49,6 +51,8 @@ pub(super) struct Session<Out, Err> {
     out: Out,
     err: Err,
     filter: Filter,
+    /// The room of the last `sync`, until it ends.
+    room: Option<Synced<Value>>,
     failure: Option<Failure>,
 }
 
@@ -62,7 +66,17 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
         err: Err,
     ) -> Self {
         let (client, pushes) = connected;
-        Self { client, pushes, routes, output, out, err, filter: Filter::default(), failure: None }
+        Self {
+            client,
+            pushes,
+            routes,
+            output,
+            out,
+            err,
+            filter: Filter::default(),
+            room: None,
+            failure: None,
+        }
     }
 
     /// Runs until `quit`, the end of the input, or the end of the connection.
@@ -82,6 +96,7 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
                     }
                 }
                 Some(push) = self.pushes.recv() => self.show_push(&push)?,
+                Some(changed) = async { Some(self.room.as_mut()?.changed().await) } => self.show_change(changed)?,
                 state = states.changed() => {
                     if self.handle_state(state, &mut states)? {
                         return Ok(End { failure: self.failure, is_lost: true });
@@ -108,6 +123,8 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
             Line::Help => self.show_help()?,
             Line::Routes => self.show_routes()?,
             Line::Watch(filter) => self.filter = filter,
+            Line::Sync { route, body, room } => self.sync(&route, body, room.as_deref()).await?,
+            Line::SyncOff => self.room = None,
             Line::Request { route, body } => self.request(&route, body).await?,
             Line::Notify { route, body } => self.notify(&route, body).await?,
         }
@@ -144,6 +161,30 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
         match self.client.notify_raw(route, body).await {
             Ok(()) => Ok(()),
             Err(error) => self.fail(Failure::notify(&error)),
+        }
+    }
+
+    /// Waits for the first value, so that the next line runs as a member of the room.
+    async fn sync(&mut self, route: &str, body: String, key: Option<&str>) -> Result<()> {
+        let Some(body) = self.checked(body)? else { return Ok(()) };
+        self.remember(route);
+        self.room = None;
+        let mut room = self.client.sync_raw(route, body, key);
+        let Ok(first) = timeout(TIMEOUT_DEFAULT, room.changed()).await else {
+            return self.fail(Failure::no_state(&room));
+        };
+        self.room = Some(room);
+        self.show_change(first)
+    }
+
+    fn show_change(&mut self, changed: Result<Value, SyncError>) -> Result<()> {
+        self.room.take_if(|_| changed.is_err());
+        match changed {
+            Ok(value) if self.output.is_json => self.show(&json!({ "state": value }).to_string()),
+            Ok(value) => self.show(&format!("state {}", body::printable(&value.to_string()))),
+            // The push `$room.ended` and the state of the client report these.
+            Err(SyncError::Ended(StayEnd::Closed | StayEnd::ClientClosed)) => Ok(()),
+            Err(error) => self.fail(Failure::sync(&error, &self.client)),
         }
     }
 

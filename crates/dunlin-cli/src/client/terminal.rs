@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result};
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
+use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -18,6 +18,7 @@ use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Editor, ExternalPrinter};
 use tokio::sync::{mpsc, oneshot};
 
+use super::outline::Size;
 use super::routes::Routes;
 use super::session::InputLine;
 
@@ -29,6 +30,13 @@ const LINE_LEN_MAX: u64 = 1 << 24;
 /// Whether input and output are a terminal.
 pub(super) fn is_prompting() -> bool {
     stdin().is_terminal() && stdout().is_terminal()
+}
+
+/// The current size of the terminal of standard output, or 80 by 24 if it reports none.
+pub(super) fn size() -> Size {
+    let size = tcgetwinsize(stdout()).ok().filter(|size| size.ws_col > 0 && size.ws_row > 0);
+    let (columns, rows) = size.map_or((80, 24), |size| (size.ws_col, size.ws_row));
+    Size { columns: columns.into(), rows: rows.into() }
 }
 
 /// Starts to read standard input line by line.

@@ -3,12 +3,13 @@
 use std::sync::{Arc, Mutex};
 
 use clap::Parser as _;
-use dunlin::{App, Error, Node, Raw, Session as Peer};
+use dunlin::{App, Error, Msg, Node, Raw, Room, Session as Peer, service};
 use dunlin_client::Client;
 use tokio::sync::{mpsc, oneshot};
 
 use super::args::ClientCommand;
 use super::failure::Kind;
+use super::outline::Size;
 use super::session::InputLine;
 use super::*;
 use crate::cli::{Cli, Command, Tool};
@@ -43,7 +44,7 @@ fn args(url: &str, more: &[&str]) -> ClientArgs {
 async fn once(args: &ClientArgs) -> (Result<(), Failure>, String) {
     let mut out = Vec::new();
     let command: &ClientCommand = args.command.as_ref().unwrap();
-    let done = once::run(args, command, &mut out).await.unwrap();
+    let done = once::run(args, command, &mut out, None).await.unwrap();
     (done, String::from_utf8(out).unwrap())
 }
 
@@ -164,5 +165,69 @@ async fn watch_ends_at_its_count_and_fails_if_the_time_is_over_before() {
     assert_eq!((failure.kind, failure.exit_code()), (Kind::Timeout, 5));
     let (done, _) = once(&args(&url, &["watch", "onOther", "--timeout", "20ms"])).await;
     assert_eq!(done, Ok(()), "the time limit is the end, without a count");
+    node.stop().await;
+}
+
+/// A room that counts up to the number in its key.
+#[derive(Default)]
+struct Counter {
+    count: u32,
+}
+
+#[service(room, many, sync_every = "5ms")]
+impl Counter {
+    #[synced]
+    const fn count(&self) -> u32 {
+        self.count
+    }
+
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> dunlin::Result<()> {
+        Ok(())
+    }
+
+    #[every("10ms")]
+    async fn tick(&mut self, room: Room) {
+        self.count = (self.count + 1).min(room.key().parse().unwrap());
+    }
+}
+
+async fn counter() -> (Node, String) {
+    let node = App::new().rooms::<Counter>().listen("127.0.0.1:0").start().await.unwrap();
+    let url = format!("ws://{}/", node.addrs()[0]);
+    (node, url)
+}
+
+#[tokio::test]
+async fn sync_prints_a_line_for_each_change_and_redraws_a_terminal() {
+    let (node, url) = counter().await;
+    let args = args(&url, &["sync", "Counter.join", "\"9999\"", "--room", "9999", "--count", "3"]);
+    let (done, out) = once(&args).await;
+    let counts: Vec<_> =
+        out.lines().map(|line| body::as_value(line.as_bytes())["count"].as_u64().unwrap()).collect();
+    assert!(done.is_ok() && counts.len() == 3 && counts.is_sorted_by(|a, b| a < b), "{done:?} {out}");
+
+    let (mut screen, command) = (Vec::new(), args.command.as_ref().unwrap());
+    once::run(&args, command, &mut screen, Some(|| Size { columns: 80, rows: 24 })).await.unwrap().unwrap();
+    let screen = String::from_utf8(screen).unwrap();
+    let frames: Vec<_> = screen.split("\x1b[2F").collect();
+    assert_eq!(frames.len(), 3, "{screen:?}");
+    assert!(frames.iter().all(|frame| frame.contains("count: ") && frame.contains("live, room time")));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn sync_reports_a_refusal_and_works_at_the_prompt() {
+    let (node, url) = counter().await;
+    let (done, out) =
+        once(&args(&url, &["sync", "Counter.join", "\"0\"", "--room", "1", "--count", "1"])).await;
+    let failure = done.unwrap_err();
+    assert_eq!((failure.exit_code(), out.as_str()), (4, ""));
+    assert!(failure.line(false).contains("--room has to be"), "{failure:?}");
+
+    let lines = ["sync --room 0 Counter.join \"0\"", "sync off", "sync Counter.none"];
+    let (out, err, _) = run_lines(&url, &lines).await;
+    assert_eq!(out, "state {\"count\":0}\n");
+    assert!(err.starts_with("error 404"), "{err}");
     node.stop().await;
 }
