@@ -25,6 +25,7 @@ fn all_promises_hold_for_the_first_seeds() {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn all_promises_hold_for_further_seeds() {
     assert_clean(10..20);
 }

@@ -43,7 +43,7 @@ const ARROWS: [Arrows; 35] = [
         &["dunlin-cluster", "dunlin-files", "dunlin-ids", "dunlin-registry"],
         &["dunlin-net"],
     ),
-    Arrows::of("dunlin-macros", &[], &["dunlin"]),
+    Arrows::of("dunlin-macros", &[], &[]),
     Arrows::of("dunlin-client", &["dunlin-net", "dunlin-wire"], &[]),
     Arrows::of(
         "dunlin",

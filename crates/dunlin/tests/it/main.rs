@@ -19,6 +19,7 @@ mod health;
 mod lifecycle;
 mod logins;
 mod logs;
+mod macros;
 mod order;
 mod proxies;
 mod proxy_headers;

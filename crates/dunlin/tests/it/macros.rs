@@ -1,5 +1,4 @@
 //! The macros `service` and `Event`, tested through a client inside the process. `dunlin-ui-tests` has the errors for wrong uses.
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,10 @@
 //! The macros in a crate that has renamed its dependency on `dunlin`, and in one that gets it through a re-export.
+//!
+//! As a test of `dunlin-macros` it would make cargo compile `dunlin` a second time, for the compiler's host.
+
+extern crate dunlin as dunlin2;
+// So that no path of a macro that begins with `::dunlin` resolves.
+extern crate self as dunlin;
 
 use dunlin2::{App, Cluster, Event, Groups, Msg, Result, Session, TestCluster, service};
 
