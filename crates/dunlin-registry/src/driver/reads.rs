@@ -1,7 +1,9 @@
 //! Reads that wait for a read index, of this member and of others.
 //!
-//! At most one read index request is in flight. It covers every read that arrived before it was sent; later reads share the next one. A
-//! leader adds the reads of other members to its own, so that it asks a quorum once for all of them.
+//! A read index request covers every read that arrived before it was sent; later reads share the next one, which is sent after the response
+//! or a timeout. A leader adds the reads of other members to its own, so that it asks a quorum once for all of them.
+//!
+//! A late response still answers the reads that its request covers. Otherwise no read would end while a round trip takes longer than the timeout.
 //!
 //! A request costs the same for one read as for a hundred. The next one is therefore sent when half as many reads wait as the last round
 //! had, or after a short delay. One reader alone, or two, are never delayed.
@@ -22,9 +24,13 @@ const REPEAT_TICKS: u64 = 2;
 pub(super) struct Reads {
     /// Reads that share the next request.
     next: Readers,
-    asked: Option<Asked>,
+    /// Reads that wait for a response, in the order of their first requests.
+    asked: Vec<Asked>,
+    /// Tick of the latest request.
+    asked_at: u64,
     /// Reads with a confirmed index that is not applied yet.
     answered: Vec<(u64, BTreeSet<RequestId>)>,
+    /// Number of the latest request.
     questions: u64,
     /// Number of waiting reads from which on the next request is sent without delay.
     expected: usize,
@@ -63,8 +69,8 @@ struct ForwardedRead {
 
 #[derive(Debug)]
 struct Asked {
+    /// The first request that covers these reads. All later ones do, too.
     question: u64,
-    at: u64,
     readers: Readers,
 }
 
@@ -82,13 +88,13 @@ pub(super) struct Answered {
 impl Reads {
     /// Without reads. Requests are numbered from a random number on, so that responses to an earlier process match none.
     pub(super) fn new(count_max: usize, questions: u64) -> Self {
-        let next = Readers::default();
-        Self { next, asked: None, answered: Vec::new(), questions, expected: 0, ticks: 0, count_max }
+        let (next, asked, answered) = (Readers::default(), Vec::new(), Vec::new());
+        Self { next, asked, asked_at: 0, answered, questions, expected: 0, ticks: 0, count_max }
     }
 
     /// Adds a read of this member. Returns the number of the request to send now, if any.
     pub(super) fn insert(&mut self, request: RequestId) -> Result<Option<u64>, RequestError> {
-        let asked = self.asked.as_ref().map_or(0, |asked| asked.readers.requests.len());
+        let asked: usize = self.asked.iter().map(|asked| asked.readers.requests.len()).sum();
         let answered: usize = self.answered.iter().map(|(_, requests)| requests.len()).sum();
         if self.next.requests.len() + asked + answered >= self.count_max {
             return Err(RequestError::Overloaded);
@@ -101,7 +107,7 @@ impl Reads {
     /// is dropped, as if the network had lost it; its member asks again.
     pub(super) fn insert_forwarded(&mut self, message: Message) -> Option<u64> {
         let Message { from, entries, .. } = message;
-        let asked = self.asked.as_ref().map_or(0, |asked| asked.readers.others.len());
+        let asked: usize = self.asked.iter().map(|asked| asked.readers.others.len()).sum();
         let len: usize = entries.iter().map(|entry| entry.data.len()).sum();
         if self.next.others.len() + asked < READS_OF_OTHERS_MAX && len <= READ_OF_OTHERS_LEN_MAX {
             self.next.others.push(ForwardedRead { from, entries });
@@ -111,7 +117,7 @@ impl Reads {
 
     pub(super) fn remove(&mut self, request: RequestId) {
         self.next.requests.remove(&request);
-        if let Some(asked) = &mut self.asked {
+        for asked in &mut self.asked {
             asked.readers.requests.remove(&request);
         }
         for (_, requests) in &mut self.answered {
@@ -121,12 +127,12 @@ impl Reads {
     }
 
     fn ask_unless_asked(&mut self) -> Option<u64> {
-        if self.asked.is_none() && self.next.len() >= self.expected { self.ask() } else { None }
+        if self.asked.is_empty() && self.next.len() >= self.expected { self.ask() } else { None }
     }
 
     /// Whether reads are held back for others that may arrive.
     pub(super) fn is_gathering(&self) -> bool {
-        self.asked.is_none() && !self.next.is_empty()
+        self.asked.is_empty() && !self.next.is_empty()
     }
 
     /// The delay is over. Returns the number of the request to send now, if any.
@@ -134,31 +140,29 @@ impl Reads {
         if self.is_gathering() { self.ask() } else { None }
     }
 
-    /// Begins a new request for the reads of the unanswered one and for all that wait.
+    /// Begins a new request for the reads of the unanswered ones and for all that wait.
     fn ask(&mut self) -> Option<u64> {
-        let mut readers = self.asked.take().map(|asked| asked.readers).unwrap_or_default();
-        readers.append(&mut self.next);
-        if readers.is_empty() {
+        let question = self.questions.wrapping_add(1);
+        self.asked.push(Asked { question, readers: take(&mut self.next) });
+        self.asked.retain(|asked| !asked.readers.is_empty());
+        if self.asked.is_empty() {
             return None;
         }
-        self.questions = self.questions.wrapping_add(1);
-        let question = self.questions;
-        self.asked = Some(Asked { question, at: self.ticks, readers });
+        (self.questions, self.asked_at) = (question, self.ticks);
         Some(question)
     }
 
     /// Returns the number of the request to send again, if the last one was not answered in time.
     pub(super) fn handle_tick(&mut self) -> Option<u64> {
         self.ticks += 1;
-        let ticks = self.ticks;
-        let is_late = self.asked.as_ref().is_some_and(|asked| ticks - asked.at >= REPEAT_TICKS);
+        let is_late = !self.asked.is_empty() && self.ticks - self.asked_at >= REPEAT_TICKS;
         if is_late { self.ask() } else { self.handle_gathered() }
     }
 
     /// The term or its leader has changed. Other members send their reads again, to the new leader.
     pub(super) fn forget_forwarded(&mut self) {
         self.next.others.clear();
-        if let Some(asked) = &mut self.asked {
+        for asked in &mut self.asked {
             asked.readers.others.clear();
         }
     }
@@ -168,14 +172,19 @@ impl Reads {
         self.ask()
     }
 
-    /// Handles a confirmed read index. Responses to earlier requests are ignored: their index may be older than writes that later reads
-    /// must see.
+    /// Handles a confirmed read index. Reads that arrived after its request was sent keep waiting: the index may be older than writes
+    /// that they must see.
     pub(super) fn handle_answer(&mut self, question: u64, index: LogIndex, applied: u64) -> Answered {
-        let Some(asked) = self.asked.take_if(|asked| asked.question == question) else {
+        // Numbers wrap around, and one that this process has not sent is older than all of its own.
+        let age = |question: u64| self.questions.wrapping_sub(question);
+        let count = self.asked.partition_point(|asked| age(asked.question) >= age(question));
+        if count == 0 {
             return Answered::default();
-        };
-        self.expected = usize::midpoint(asked.readers.len(), self.next.len());
-        let Readers { requests, others } = asked.readers;
+        }
+        let mut readers = Readers::default();
+        self.asked.drain(..count).for_each(|mut asked| readers.append(&mut asked.readers));
+        self.expected = usize::midpoint(readers.len(), self.next.len());
+        let Readers { requests, others } = readers;
         let ready = if index <= applied {
             requests.into_iter().collect()
         } else {

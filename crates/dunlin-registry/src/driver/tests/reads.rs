@@ -96,6 +96,22 @@ fn a_tick_sends_the_request_for_waiting_reads() {
 }
 
 #[test]
+fn a_response_after_the_timeout_answers_the_reads_before_its_request_and_no_others() {
+    let mut reads = Reads::new(READS_MAX, u64::MAX - 1);
+    let first = reads.insert(0).unwrap().unwrap();
+    assert_eq!(reads.insert(1), Ok(None));
+    let repeated: Vec<u64> = (0..4).filter_map(|_| reads.handle_tick()).collect();
+    let [second, third] = repeated[..] else { panic!("{repeated:?}") };
+    assert_eq!(reads.insert(2), Ok(None));
+    for unknown in [first - 1, third + 1] {
+        assert!(reads.handle_answer(unknown, 1, 1).ready.is_empty(), "this process has not sent {unknown}");
+    }
+    assert_eq!(reads.handle_answer(first, 1, 1).ready, [0]);
+    assert_eq!(reads.handle_answer(second, 1, 1).ready, [1]);
+    assert!(reads.handle_answer(third, 1, 1).ready.is_empty(), "the last read came after it");
+}
+
+#[test]
 fn the_response_to_another_member_has_its_context_and_waits_for_no_apply() {
     let mut reads = Reads::new(READS_MAX, 0);
     let question = reads.insert_forwarded(question_of(2, 8)).unwrap();
