@@ -27,6 +27,8 @@ async fn gate() -> (Node, String) {
             peer.kick("go away").ok();
             std::future::pending::<dunlin::Result<Raw>>().await
         })
+        // A stop waits for the handler that never answers.
+        .configure(|gate| gate.stop_timeout = std::time::Duration::from_secs(1))
         .dictionary([("Echo.ping", 1), ("Echo.tell", 2)]);
     let node = app.listen("127.0.0.1:0").start().await.unwrap();
     let url = format!("ws://{}/", node.addrs()[0]);
