@@ -121,7 +121,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_room_moves_total", "Attempts to move a room to another node, by result."),
     ("dunlin_room_saves_total", "Saves of rooms in their store, by result."),
     ("dunlin_room_sync_bytes_total", "Bytes of synchronized state that rooms have sent to their members."),
-    ("dunlin_room_sync_errors_total", "Members that got nothing in a round, because a part has failed."),
+    ("dunlin_room_sync_errors_total", "Members that got no state in a round, because a part has failed."),
     ("dunlin_room_sync_seconds", "Time that rounds of synchronized state took."),
     (
         "dunlin_room_sync_skipped_total",

@@ -28,7 +28,7 @@ async fn gate() -> (Node, String) {
             std::future::pending::<dunlin::Result<Raw>>().await
         })
         // A stop waits for the handler that never answers.
-        .configure(|gate| gate.stop_timeout = std::time::Duration::from_secs(1))
+        .configure(|gate| gate.stop_timeout = Duration::from_secs(1))
         .dictionary([("Echo.ping", 1), ("Echo.tell", 2)]);
     let node = app.listen("127.0.0.1:0").start().await.unwrap();
     let url = format!("ws://{}/", node.addrs()[0]);

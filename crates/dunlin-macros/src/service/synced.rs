@@ -6,7 +6,8 @@ use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
 use syn::spanned::Spanned as _;
 use syn::{
-    Attribute, Error, Expr, FnArg, Ident, Meta, Path, Result, ReturnType, Signature, Token, Type, parse_quote,
+    Attribute, Error, Expr, ExprLit, FnArg, Ident, Lit, Meta, Path, Result, ReturnType, Signature, Token,
+    Type, parse_quote,
 };
 
 use super::expand::at;
@@ -33,7 +34,7 @@ impl Parse for Part {
             if option == "by" {
                 part.by = Some(key_method(value(input, &option)?)?);
             } else if option == "version" {
-                part.version = Some(value(input, &option)?);
+                part.version = Some(version(value(input, &option)?)?);
             } else {
                 let message = format!("unknown option `{option}`; a #[synced] method has `by` and `version`");
                 return Err(Error::new(option.span(), message));
@@ -44,6 +45,16 @@ impl Parse for Part {
         }
         Ok(part)
     }
+}
+
+/// Refuses a version in quotes, with which the part would never be sent again.
+fn version(version: Expr) -> Result<Expr> {
+    if matches!(version, Expr::Lit(ExprLit { lit: Lit::Str(_), .. })) {
+        let message =
+            "a text never changes: write the expression without quotes, as in `version = self.edits`";
+        return Err(Error::new_spanned(version, message));
+    }
+    Ok(version)
 }
 
 /// The function that `by` names. A single name is a method of the room.

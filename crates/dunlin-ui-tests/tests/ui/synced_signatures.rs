@@ -64,6 +64,11 @@ impl Table {
     fn is_a_handler_too(&self) -> u32 {
         0
     }
+
+    #[synced(version = "self.edits")]
+    fn has_a_version_in_quotes(&self) -> u32 {
+        0
+    }
 }
 
 struct Empty;

@@ -154,6 +154,7 @@ async fn leave_schedule<S: Send + 'static>(due: DueCall) -> Result<()> {
 }
 
 /// How a room begins on this node.
+#[expect(clippy::large_enum_variant, reason = "it is only an argument, and is not stored")]
 pub(super) enum Origin<S> {
     /// It is opened. The function is called when its hooks have run, unless it cannot be added.
     New(Option<OnOpened>),

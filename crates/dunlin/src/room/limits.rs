@@ -65,6 +65,10 @@ pub(super) const ACK_WAIT_MS: u64 = 1_500;
 pub(super) const PROBE_WAIT_MS: u64 = 5_000;
 /// Least time between two snapshots for a member, because each costs the whole state.
 pub(super) const SNAPSHOT_PAUSE_MS: u64 = 1_000;
+/// Least time between two checks whether a large state still fits in a snapshot, because each costs one.
+pub(super) const SIZE_CHECK_MS: u64 = 10_000;
+/// Least time between two log lines about the parts of one room.
+pub(super) const UNSYNCED_LOG_MS: u64 = 60_000;
 /// Interval in which a room checks whether a detached member that is behind has returned.
 pub(super) const DETACHED_CHECK_MS: u64 = 250;
 /// Bytes of the bases that a room keeps only for members that are behind: 32 of the longest snapshots.

@@ -79,7 +79,7 @@ pub(super) struct Table {
     /// Limits the log lines about stored fields that were not read.
     unread: LogLimit,
     /// Limits the log lines about state that cannot be sent.
-    unsynced: LogLimit<60>,
+    unsynced: LogLimit<1>,
     /// Number of the last room that was opened without a directory.
     last: AtomicU64,
 }
@@ -239,19 +239,19 @@ impl Table {
         }
     }
 
-    /// Logs that members got nothing in a round.
-    pub(super) fn log_unsynced(&self, room: &Room, part: Option<&str>, error: &str) {
-        if let Some(left_out) = self.unsynced.admit() {
-            let (service, key) = (&*self.name, room.key());
-            tracing::error!(
-                service,
-                ?key,
-                part,
-                error,
-                left_out,
-                "cannot send the state of a room to its members"
-            );
-        }
+    /// Logs that members do not get the state. `false`: the line was left out.
+    pub(super) fn log_unsynced(&self, room: &Room, part: Option<&str>, error: &str) -> bool {
+        let Some(left_out) = self.unsynced.admit() else { return false };
+        let (service, key) = (&*self.name, room.key());
+        tracing::error!(
+            service,
+            ?key,
+            part,
+            error,
+            left_out,
+            "cannot send the state of a room to its members"
+        );
+        true
     }
 
     /// Marks a room as lost. `false`: it was marked before, or has been removed.

@@ -67,7 +67,7 @@ pub type VersionFn<S, K> = fn(&S, &Session, &K) -> u64;
 /// Serializes a part for a member and its key. The last argument is the previous result for this key.
 pub type EncodeFn<S, K> = fn(&S, &Session, &K, Option<&Encoded>) -> Result<Encoded, SerializeError>;
 
-/// Why a member gets nothing in a round.
+/// Why the values of a member cannot be sent.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum PartError {
     #[error("the method has panicked: {0}")]
@@ -76,6 +76,10 @@ pub(super) enum PartError {
     Serialize(#[source] SerializeError),
     #[error("the snapshot of all parts has more than {PUSH_LEN_MAX} bytes")]
     SnapshotTooLong,
+    #[error(
+        "the state has outgrown a snapshot of {PUSH_LEN_MAX} bytes: members get none when they enter, or when the room moves"
+    )]
+    Outgrown,
     #[error("all parts together have more than {ENCODED_LEN_MAX} bytes")]
     StateTooLong,
 }

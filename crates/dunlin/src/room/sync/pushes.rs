@@ -37,6 +37,12 @@ pub(super) enum Added {
     TooLong,
 }
 
+/// Index of a part, and the IDs of a base and a value.
+type Pair = (usize, usize, usize);
+
+/// The distance of a push, and the indexes of its operations.
+type Content = (Option<NonZeroU64>, Vec<usize>);
+
 /// See the module.
 pub(super) struct Pushes<'a, M> {
     stream: &'a Stream,
@@ -44,10 +50,10 @@ pub(super) struct Pushes<'a, M> {
     /// The distinct operations on whole parts, each with the name of its part.
     operations: Vec<Bytes>,
     by_bytes: HashMap<Bytes, usize, RandomState>,
-    /// The operation for a part, a base and a value; `None` if both are equal. The value is kept, so that its ID stays unique.
-    by_pair: HashMap<(usize, usize, usize), (Option<usize>, Encoded), RandomState>,
-    /// The push for a distance and a list of operations; `None` if it is too long.
-    by_content: HashMap<(Option<NonZeroU64>, Vec<usize>), Option<usize>, RandomState>,
+    /// The operation for each pair; `None` if both are equal. The value is kept, so that its ID stays unique.
+    by_pair: HashMap<Pair, (Option<usize>, Encoded), RandomState>,
+    /// The push for each content; `None` if it is too long.
+    by_content: HashMap<Content, Option<usize>, RandomState>,
     /// The list for the next member, so that it is not allocated again.
     spare: Vec<usize>,
     pushes: Vec<Push<M>>,
@@ -87,6 +93,14 @@ impl<'a, M: Clone> Pushes<'a, M> {
         self.add_content(member, (NonZeroU64::new(self.time - last), Vec::new()));
     }
 
+    /// Length of a snapshot with these values.
+    pub(super) fn snapshot_len(&mut self, values: &[Encoded]) -> usize {
+        let operations =
+            values.iter().enumerate().filter_map(|(part, value)| self.operation(part, None, value));
+        let operations: Vec<usize> = operations.collect();
+        self.encode(None, &operations).len()
+    }
+
     pub(super) fn finish(self) -> Vec<Push<M>> {
         self.pushes
     }
@@ -111,7 +125,7 @@ impl<'a, M: Clone> Pushes<'a, M> {
         entry.0
     }
 
-    fn add_content(&mut self, member: &M, content: (Option<NonZeroU64>, Vec<usize>)) -> Added {
+    fn add_content(&mut self, member: &M, content: Content) -> Added {
         let index = if let Some(&index) = self.by_content.get(&content) {
             self.spare = content.1;
             index

@@ -9,12 +9,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
-use dunlin_wire::sync::{ENCODED_LEN_MAX, Encoded};
+use dunlin_wire::sync::{ENCODED_LEN_MAX, Encoded, PUSH_LEN_MAX};
 
 use super::part::PartError;
 use super::pushes::{Added, Push, Pushes, Stream};
 use super::window::Window;
-use crate::room::limits::{DETACHED_CHECK_MS, OLD_BASES_LEN_MAX, SNAPSHOT_PAUSE_MS};
+use crate::room::limits::{DETACHED_CHECK_MS, OLD_BASES_LEN_MAX, SIZE_CHECK_MS, SNAPSHOT_PAUSE_MS};
 
 /// What a round reads of the room and of its members.
 pub(super) trait Source<M> {
@@ -34,6 +34,9 @@ pub(super) enum Reach {
     All,
 }
 
+/// The name of a part, and why it cannot be sent.
+type Failure = (&'static str, PartError);
+
 /// What a round has done, for metrics and the log.
 #[derive(Debug, Default)]
 pub(super) struct Report {
@@ -42,10 +45,10 @@ pub(super) struct Report {
     pub(super) snapshots: u64,
     /// Members that were detached, or whose window was full.
     pub(super) skipped: u64,
-    /// Members that got nothing because of a part.
+    /// Members that got no values because of a part.
     pub(super) failed: u64,
-    /// Name and error of the first such part.
-    pub(super) failure: Option<(&'static str, PartError)>,
+    /// The first such part, or one that would fail in a snapshot.
+    pub(super) failure: Option<Failure>,
 }
 
 /// See the module.
@@ -62,6 +65,8 @@ pub(super) struct Rounds<M> {
     needed_from: Option<u64>,
     /// Time from which a round may run; `None` from a round until [`allow_from`](Self::allow_from).
     allowed_from: Option<u64>,
+    /// Time from which a round checks again whether large values still fit in a snapshot.
+    size_check_from: u64,
 }
 
 /// A member that has asked for the state.
@@ -70,28 +75,19 @@ struct Subscriber<M> {
     member: M,
     /// One for each part; none if the member needs a snapshot.
     bases: Vec<Encoded>,
-    status: Status,
+    /// Whether the room may have changed since the bases were compared.
+    is_stale: bool,
     window: Window,
     /// Earliest time of its next snapshot.
     snapshot_from: u64,
-}
-
-/// How the bases of a member relate to the room.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Status {
-    /// They are its current values.
-    Current,
-    /// The room may have changed since they were compared.
-    Stale,
-    /// Its current values cannot be sent. The next attempt follows the next change.
-    Failed,
 }
 
 impl<M: Clone> Rounds<M> {
     /// `time` is that of the last round, on this node or the previous one.
     pub(super) const fn new(stream: Stream, time: u64) -> Self {
         let members = BTreeMap::new();
-        Self { stream, members, time, has_changed: false, needed_from: None, allowed_from: Some(0) }
+        let (needed_from, allowed_from) = (None, Some(0));
+        Self { stream, members, time, has_changed: false, needed_from, allowed_from, size_check_from: 0 }
     }
 
     pub(super) const fn stream_id(&self) -> [u8; 4] {
@@ -113,13 +109,13 @@ impl<M: Clone> Rounds<M> {
         let subscriber = self.members.entry(id).or_insert_with(|| Subscriber {
             member,
             bases: Vec::new(),
-            status: Status::Stale,
+            is_stale: true,
             window: Window::default(),
             snapshot_from: 0,
         });
         subscriber.bases.clear();
         subscriber.window.clear();
-        subscriber.status = Status::Stale;
+        subscriber.is_stale = true;
         self.needed_from = Some(0);
     }
 
@@ -127,7 +123,7 @@ impl<M: Clone> Rounds<M> {
     pub(super) fn handle_ack(&mut self, id: u64, time: u64) {
         let Some(subscriber) = self.members.get_mut(&id) else { return };
         subscriber.window.handle_ack(time);
-        if subscriber.status == Status::Stale {
+        if subscriber.is_stale {
             self.needed_from = Some(0);
         }
     }
@@ -169,11 +165,10 @@ impl<M: Clone> Rounds<M> {
             values: Vec::new(),
             pushes: Pushes::new(&self.stream, self.time),
             report: Report::default(),
+            size_check_from: &mut self.size_check_from,
         };
         let visit = |subscriber: &mut Subscriber<M>| {
-            if has_changed {
-                subscriber.status = Status::Stale;
-            }
+            subscriber.is_stale |= has_changed;
             round.visit(subscriber)
         };
         self.needed_from = self.members.values_mut().filter_map(visit).min();
@@ -185,13 +180,12 @@ impl<M: Clone> Rounds<M> {
 
     /// Drops the oldest bases of members that are behind, until the rest is within the limit. Bases that a current member shares do not count.
     fn drop_old_bases(&mut self) {
-        let is_behind = |subscriber: &Subscriber<M>| subscriber.status != Status::Current;
-        let old = self.members.values().filter(|member| is_behind(member)).flat_map(|member| &member.bases);
+        let old = self.members.values().filter(|member| member.is_stale).flat_map(|member| &member.bases);
         if old.map(Encoded::byte_len).sum::<usize>() <= OLD_BASES_LEN_MAX {
             return;
         }
         let (mut behind, current): (Vec<_>, Vec<_>) =
-            self.members.values_mut().partition(|member| is_behind(member));
+            self.members.values_mut().partition(|member| member.is_stale);
         let mut counted: HashSet<usize> =
             current.iter().flat_map(|member| &member.bases).map(Encoded::id).collect();
         behind.sort_by_key(|member| Reverse(member.window.last()));
@@ -216,12 +210,13 @@ struct Round<'a, M, S> {
     values: Vec<Encoded>,
     pushes: Pushes<'a, M>,
     report: Report,
+    size_check_from: &'a mut u64,
 }
 
 impl<M: Clone, S: Source<M>> Round<'_, M, S> {
     /// Gives a member its push, if it needs one and can take it. Returns when it needs a round again, without a change or an acknowledgement.
     fn visit(&mut self, subscriber: &mut Subscriber<M>) -> Option<u64> {
-        let is_stale = subscriber.status == Status::Stale;
+        let is_stale = subscriber.is_stale;
         if !is_stale && subscriber.window.probe_due().is_none() {
             return None;
         }
@@ -235,8 +230,9 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
                 self.report.skipped += 1;
             } else if may_skip && subscriber.bases.is_empty() && self.time < subscriber.snapshot_from {
                 return Some(subscriber.snapshot_from);
-            } else {
-                self.update(subscriber);
+            } else if let Err(failure) = self.update(subscriber) {
+                self.interrupt(subscriber, failure);
+                return Some(subscriber.snapshot_from);
             }
         }
         let window = &mut subscriber.window;
@@ -247,33 +243,54 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         window.probe_due()
     }
 
-    fn update(&mut self, subscriber: &mut Subscriber<M>) {
+    fn update(&mut self, subscriber: &mut Subscriber<M>) -> Result<(), Failure> {
         self.report.compared += 1;
-        match self.read_values(&subscriber.member).and_then(|()| self.add_push(subscriber)) {
-            Ok(()) => {
-                std::mem::swap(&mut subscriber.bases, &mut self.values);
-                subscriber.status = Status::Current;
-            }
-            Err(failure) => {
-                subscriber.status = Status::Failed;
-                self.report.failed += 1;
-                self.report.failure.get_or_insert(failure);
+        self.read_values(&subscriber.member)?;
+        self.add_push(subscriber)?;
+        self.check_size();
+        std::mem::swap(&mut subscriber.bases, &mut self.values);
+        subscriber.is_stale = false;
+        Ok(())
+    }
+
+    /// The values of a member cannot be sent. It waits for a snapshot, and its client learns that its value is no longer current: no client has a push of
+    /// time 0, so this one shows a missing push.
+    fn interrupt(&mut self, subscriber: &mut Subscriber<M>, failure: Failure) {
+        self.pushes.add_probe(&subscriber.member, 0);
+        subscriber.bases.clear();
+        subscriber.window.clear();
+        subscriber.snapshot_from = self.time + SNAPSHOT_PAUSE_MS;
+        self.report.failed += 1;
+        self.report.failure.get_or_insert(failure);
+    }
+
+    /// Reports values that have grown by patches beyond what a snapshot can hold. Otherwise that would show only when the room moves.
+    fn check_size(&mut self) {
+        if self.time >= *self.size_check_from && self.values_len() > PUSH_LEN_MAX {
+            *self.size_check_from = self.time + SIZE_CHECK_MS;
+            if self.pushes.snapshot_len(&self.values) > PUSH_LEN_MAX {
+                let part = self.largest_part();
+                self.report.failure.get_or_insert((part, PartError::Outgrown));
             }
         }
     }
 
-    fn read_values(&mut self, member: &M) -> Result<(), (&'static str, PartError)> {
+    fn values_len(&self) -> usize {
+        self.values.iter().map(Encoded::byte_len).sum()
+    }
+
+    fn read_values(&mut self, member: &M) -> Result<(), Failure> {
         self.values.clear();
         for (part, name) in self.parts.iter().enumerate() {
             self.values.push(self.source.value(part, member).map_err(|error| (*name, error))?);
         }
-        if self.values.iter().map(Encoded::byte_len).sum::<usize>() > ENCODED_LEN_MAX {
+        if self.values_len() > ENCODED_LEN_MAX {
             return Err((self.largest_part(), PartError::StateTooLong));
         }
         Ok(())
     }
 
-    fn add_push(&mut self, subscriber: &mut Subscriber<M>) -> Result<(), (&'static str, PartError)> {
+    fn add_push(&mut self, subscriber: &mut Subscriber<M>) -> Result<(), Failure> {
         let Subscriber { member, bases, window, snapshot_from, .. } = subscriber;
         let mut added = self.pushes.add(member, window.last(), bases, &self.values);
         let is_snapshot = bases.is_empty() || added == Added::TooLong;

@@ -12,6 +12,7 @@ use super::pushes::{Push, Stream};
 use super::rounds::{Reach, Rounds, Source};
 use crate::group::{deliver, sort_for_delivery};
 use crate::room::handle::Room;
+use crate::room::limits::UNSYNCED_LOG_MS;
 use crate::room::meter::SyncMeter;
 use crate::room::packed::PackedSync;
 use crate::session::{Outgoing, Session};
@@ -43,6 +44,8 @@ pub(in crate::room) struct Syncer<S> {
     began: (Instant, u64),
     /// Whether a tick has the period of the rounds. Each round then follows that tick; rounds between ticks would delay its changes.
     follows_tick: bool,
+    /// Time from which a failed part is logged again.
+    log_from: u64,
     meter: SyncMeter,
 }
 
@@ -66,6 +69,7 @@ impl<S> Syncer<S> {
             changes: 0,
             began: (Instant::now(), time),
             follows_tick,
+            log_from: 0,
         }
     }
 
@@ -152,8 +156,11 @@ impl<S> Syncer<S> {
         let (pushes, report) = self.rounds.run(now, reach, &mut source);
         let len = pushes.iter().map(|push| push.body.len() * push.members.len()).sum();
         pushes.into_iter().for_each(|push| self.send(push));
-        if let Some((part, error)) = &report.failure {
-            self.room.table().log_unsynced(&self.room, Some(part), &chain(error));
+        if let Some((part, error)) = &report.failure
+            && now >= self.log_from
+            && self.room.table().log_unsynced(&self.room, Some(part), &chain(error))
+        {
+            self.log_from = now + UNSYNCED_LOG_MS;
         }
         // A round that has only looked at windows says nothing about the keys that are needed.
         if report.compared > 0 {

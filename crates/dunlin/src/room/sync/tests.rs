@@ -192,26 +192,35 @@ fn the_oldest_bases_beyond_the_limit_are_dropped_and_their_members_get_snapshots
 }
 
 #[test]
-fn a_part_that_fails_withholds_all_parts_from_its_member_until_the_next_change() {
+fn a_member_whose_part_fails_gets_a_notice_each_second_and_then_a_snapshot() {
     let mut rig = Rig::synced(2);
     rig.table.broken.insert(1);
     rig.set_board("moved");
-    assert_eq!(rig.kinds(100), [(0, "patch")]);
+    assert_eq!(rig.kinds(100), [(0, "patch"), (1, "probe")]);
     assert!(matches!(rig.report.failure, Some(("hand", PartError::Panicked(_)))));
-    assert_eq!(rig.rounds.due(), Some(5_100), "only the window of the other member needs a round");
-    rig.table.broken.clear();
     rig.rounds.handle_change();
-    assert_eq!(rig.kinds(200), [(1, "patch")]);
+    assert_eq!((rig.kinds(200), rig.kinds(1_100)), (vec![], vec![(1, "probe")]));
+    rig.table.broken.clear();
+    assert_eq!(rig.kinds(2_100), [(1, "snapshot")]);
 }
 
 #[test]
 fn no_push_is_longer_than_its_limit() {
     let mut rig = Rig::synced(1);
     rig.set_hand(0, "x".repeat(PUSH_LEN_MAX));
-    assert_eq!(rig.kinds(100), []);
+    assert_eq!(rig.kinds(100), [(0, "probe")]);
     assert!(matches!(rig.report.failure, Some(("hand", PartError::SnapshotTooLong))));
-    rig.set_hand(0, "ace".to_owned());
-    assert_eq!(rig.kinds(200), [(0, "patch")], "the bases have stayed");
+}
+
+#[test]
+fn a_state_that_outgrows_a_snapshot_by_patches_is_reported_and_its_members_continue() {
+    let mut rig = Rig::synced(1);
+    rig.set_board(&"x".repeat(300_000));
+    assert_eq!((rig.kinds(100), rig.report.failure.is_none()), (vec![(0, "patch")], true));
+    rig.rounds.handle_ack(0, 100);
+    rig.set_hand(0, "x".repeat(250_000));
+    assert_eq!(rig.kinds(200), [(0, "patch")]);
+    assert!(matches!(rig.report.failure, Some(("board", PartError::Outgrown))));
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl Fragile {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_get_nothing_while_a_part_of_theirs_fails_and_the_log_names_it_once_a_minute() {
+async fn a_member_is_not_live_while_a_part_of_its_own_fails_and_the_log_names_it_once_a_minute() {
     let causes =
         [("Panic", "out of cards"), ("Refusal", "no such card"), ("Depth", "64"), ("Size", "524288 bytes")];
     for (fault, cause) in causes {
@@ -75,14 +75,34 @@ async fn members_get_nothing_while_a_part_of_theirs_fails_and_the_log_names_it_o
         let bob = Viewer::enter(&node, "Fragile", "vase").await;
         ann.act("set", fault).await;
         bob.act("set", ()).await;
-        assert_eq!((ann.take_kinds(), &bob.value()["calls"]), (vec![], &2.into()), "{fault}");
+        pause(3_000).await;
+        assert_eq!((ann.is_live(), &ann.value()["calls"]), (false, &0.into()), "{fault}");
+        assert_eq!((bob.is_live(), &bob.value()["calls"]), (true, &2.into()), "{fault}");
         let logged = lines.with("cannot send the state");
         let names_all =
             |line: &String| ["Fragile", "vase", "part=\"own\"", cause].iter().all(|text| line.contains(text));
         assert!(logged.len() == 1 && names_all(&logged[0]), "{logged:?}");
         ann.act("set", ()).await;
-        assert_eq!(ann.value()["calls"], 3, "{fault}");
+        pause(1_000).await;
+        assert_eq!((ann.is_live(), &ann.value()["calls"]), (true, &3.into()), "{fault}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_names_each_room_whose_part_fails() {
+    let (lines, _guard) = Lines::caught();
+    let app = App::new().rooms::<Fragile>();
+    let node = app.local().await.unwrap();
+    let keys = ["vase", "cup", "jug"];
+    let mut viewers = Vec::new();
+    for key in keys {
+        let viewer = Viewer::enter(&node, "Fragile", key).await;
+        viewer.act("set", "Refusal").await;
+        viewers.push(viewer);
+    }
+    pause(10_000).await;
+    let logged = lines.with("cannot send the state");
+    assert_eq!(keys.map(|key| logged.iter().filter(|line| line.contains(key)).count()), [1; 3], "{logged:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -106,6 +106,10 @@ impl Viewer {
         self.values().remove(0)
     }
 
+    pub(super) fn is_live(&self) -> bool {
+        self.seen().replicas.iter().all(Replica::is_live)
+    }
+
     pub(super) fn round(&self) -> u64 {
         self.value()["board"]["round"].as_u64().unwrap()
     }
