@@ -131,7 +131,7 @@ async fn routes_are_named_as_the_options_say() {
     );
     let [join, say, _, leave, mv, enter] = &*routes else { panic!("there are six routes") };
     assert_eq!(join.docs, "Enters a room.\n\nThe first member creates it.");
-    assert_eq!((join.payload_type, join.reply_type), (Some("macros::Join"), Some("macros::Joined")));
+    assert_eq!((join.payload_type, join.reply_type), (Some("it::macros::Join"), Some("it::macros::Joined")));
     assert_eq!((join.kind, say.kind), (RouteKind::Request, RouteKind::Notify));
     assert_eq!((leave.is_concurrent, mv.is_concurrent, enter.is_concurrent), (false, true, true));
 
