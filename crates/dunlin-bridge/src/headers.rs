@@ -102,8 +102,8 @@ mod tests {
     #[test]
     fn header_that_would_break_requests_is_refused_with_its_cause() {
         for (header, file, cause) in [
-            (("Content-Length", "1"), "a", "the node decides"),
-            (("webhook-signature", "v1,hunter2"), "a", "the node decides"),
+            (("Content-Length", "1"), "a", "the node sets"),
+            (("webhook-signature", "v1,hunter2"), "a", "the node sets"),
             (("x-key: hunter2", ""), "a", "name is malformed"),
             (("x-key", "hunter2\r\nx-other: 1"), "a", "control character"),
             (("x-token", "hunter2"), "a", "set twice"),
