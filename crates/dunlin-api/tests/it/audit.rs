@@ -17,6 +17,8 @@ async fn each_change_has_a_line_even_if_its_caller_gives_up_and_requests_without
     let log = tempfile::NamedTempFile::new().unwrap();
     let lines =
         tracing_subscriber::fmt().with_env_filter(EnvFilter::new("dunlin::audit=info")).with_ansi(false);
+    // With a single subscriber, `tracing` turns a log statement off for all threads if another thread is the first to reach it.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _guard = set_default(lines.without_time().with_writer(log.reopen().unwrap()).finish());
     let began = Arc::new(Notify::new());
     let app = || {

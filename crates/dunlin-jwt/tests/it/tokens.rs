@@ -166,6 +166,8 @@ fn no_log_contains_a_token_or_a_key() {
         .with_max_level(tracing::Level::TRACE)
         .with_writer(move || Page(writer.clone()))
         .finish();
+    // With a single subscriber, `tracing` turns a log statement off for all threads if another thread is the first to reach it.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let (good, bad) = tracing::subscriber::with_default(subscriber, || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {

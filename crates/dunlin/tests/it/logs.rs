@@ -33,6 +33,9 @@ impl Lines {
             .with_ansi(false)
             .with_writer(move || writer.clone())
             .finish();
+        // With a single subscriber, `tracing` turns a log statement off for all threads if another thread is the first to reach it.
+        static SECOND: std::sync::OnceLock<tracing::Dispatch> = std::sync::OnceLock::new();
+        SECOND.get_or_init(|| tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new()));
         (lines, tracing::subscriber::set_default(subscriber))
     }
 

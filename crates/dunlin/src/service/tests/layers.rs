@@ -192,6 +192,8 @@ async fn a_traced_call_has_a_span_and_an_outcome_and_at_a_lower_level_nothing() 
         (tracing::Level::INFO, &[]),
     ] {
         let log = Log::default();
+        // With a single subscriber, `tracing` turns a log statement off for all threads if another thread is the first to reach it.
+        let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
         let _guard = tracing::subscriber::set_default(SpanCounter { level, log: log.clone() });
         harness.request("A.b", "").await.unwrap();
         assert_eq!(log.take(), expected);
