@@ -14,7 +14,7 @@ export function useSync<T = any, A extends Api = any, R extends Extract<keyof A[
 ): Synced<T> | null;
 
 /**
- * The value of a handle or a selection of it; `undefined` while there is none. The component renders when the result changes.
+ * The value of a handle or a selection of it; `undefined` before the first snapshot. The component renders when the result changes.
  * A new list or plain object with the same entries, such as that of `Object.keys`, is no change.
  */
 export function useSynced<T>(handle: Synced<T> | null | undefined): T | undefined;

@@ -11,7 +11,7 @@ use crate::room::limits::SYNC_EVENTS_MAX;
 use crate::room::refusal;
 use crate::session::{Outgoing, PushContent, PushError, Session, SessionId};
 
-/// See the module.
+/// The calls and events that wait for the next round.
 #[derive(Default)]
 pub(super) struct Inbox {
     calls: SyncCalls,

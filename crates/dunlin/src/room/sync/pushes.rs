@@ -43,7 +43,7 @@ type Pair = (usize, usize, usize);
 /// The distance of a push, and the indexes of its operations.
 type Content = (Option<NonZeroU64>, Vec<usize>);
 
-/// See the module.
+/// Collects the pushes of one round.
 pub(super) struct Pushes<'a, M> {
     stream: &'a Stream,
     time: u64,

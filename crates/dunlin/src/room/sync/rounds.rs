@@ -51,7 +51,7 @@ pub(super) struct Report {
     pub(super) failure: Option<Failure>,
 }
 
-/// See the module.
+/// The members that synchronize with one room, and the times of its rounds.
 #[derive(Debug)]
 pub(super) struct Rounds<M> {
     stream: Stream,

@@ -33,7 +33,7 @@ impl<S: 'static> SyncSpec<S> {
     }
 }
 
-/// See the module.
+/// Runs the rounds of one room, and sends their pushes.
 pub(in crate::room) struct Syncer<S> {
     room: Room,
     rounds: Rounds<Session>,

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use crate::room::limits::{ACK_WAIT_MS, PROBE_WAIT_MS, WINDOW_LEN};
 
-/// See the module.
+/// The unacknowledged pushes of one member.
 #[derive(Debug, Default)]
 pub(super) struct Window {
     /// Time and length of each unacknowledged push with parts, oldest first.

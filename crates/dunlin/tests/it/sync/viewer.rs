@@ -18,7 +18,7 @@ pub(super) async fn pause(ms: u64) {
     sleep(Duration::from_millis(ms)).await;
 }
 
-/// See the module.
+/// A client that synchronizes with rooms, and records its pushes.
 pub(super) struct Viewer {
     pub(super) client: Client,
     service: &'static str,
