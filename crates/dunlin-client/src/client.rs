@@ -21,8 +21,7 @@ use crate::deadline::{deadline_after, within};
 use crate::error::{ConnectError, NotifyError, RequestError};
 use crate::push::{PushQueue, Pushes};
 use crate::state::{CloseReason, State, StateWatch};
-use crate::stay::{Place, Places};
-use crate::sync::Mirrors;
+use crate::stay::Place;
 
 /// A client of one server. Clones are cheap and share the connection, which [`Client::close`] or dropping the last clone closes.
 #[derive(Debug, Clone)]
@@ -39,7 +38,7 @@ struct Handle {
 }
 
 /// A handle that does not keep the client open.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct WeakClient(Weak<Handle>);
 
 impl WeakClient {
@@ -358,12 +357,12 @@ impl Client {
         WeakClient(Arc::downgrade(&self.handle))
     }
 
-    pub(crate) fn places(&self) -> &Places {
-        &self.handle.shared.places
+    pub(crate) fn shared(&self) -> &Arc<ClientShared> {
+        &self.handle.shared
     }
 
-    pub(crate) fn mirrors(&self) -> &Mirrors {
-        &self.handle.shared.mirrors
+    pub(crate) fn settings(&self) -> Settings {
+        self.handle.settings
     }
 
     fn check_notification(&self, route: &str, payload_len: usize) -> Result<(), NotifyError> {

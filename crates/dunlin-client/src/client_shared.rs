@@ -8,6 +8,7 @@ use dunlin_wire::HandshakeResponse;
 use dunlin_wire::resume::Returned;
 use tokio::sync::{Notify, watch};
 
+use crate::channel::Channels;
 use crate::push::Subscriptions;
 use crate::state::{CloseReason, State};
 use crate::stay::Places;
@@ -20,6 +21,7 @@ pub(crate) struct ClientShared {
     pub(crate) subscriptions: Subscriptions,
     pub(crate) places: Places,
     pub(crate) mirrors: Mirrors,
+    pub(crate) channels: Channels,
     /// Whether the next connection may continue the session, so that notifications wait for it. Set before the state becomes `Reconnecting`.
     pub(crate) has_kept_session: AtomicBool,
     /// Separate from the queue of commands, so that a close takes effect while the server reads nothing.
@@ -39,6 +41,7 @@ impl ClientShared {
             subscriptions: Subscriptions::default(),
             places: Places::default(),
             mirrors: Mirrors::default(),
+            channels: Channels::default(),
             has_kept_session: AtomicBool::new(false),
             close_requested: Notify::new(),
             handshake: Mutex::default(),

@@ -5,7 +5,7 @@
 //! ## Source files
 //!
 //! - Public API: `client.rs` (the handle), `builder.rs` (settings), `push.rs` (subscriptions), `stay.rs` (rooms), `sync.rs` (their state),
-//!   `state.rs`, `reconnect.rs` (retry policy), `error.rs`.
+//!   `channel.rs` (channels), `state.rs`, `reconnect.rs` (retry policy), `error.rs`.
 //! - Connecting: `connect.rs`, with `url.rs`, `dial.rs` (all addresses of a name), `tls.rs` or `no_tls.rs`, `credentials.rs` (values
 //!   obtained for each connection) and `refusal.rs` (which refusals are temporary).
 //! - Running: `driver.rs` is the task of a client. It runs one `connection.rs` after another, each over a `link.rs` (the byte stream).
@@ -13,6 +13,7 @@
 //! - `renewal.rs` renews logins, `deadline.rs` handles pauses of the program, and `limits.rs` has all bounds.
 
 mod builder;
+mod channel;
 mod client;
 mod client_shared;
 mod command;
@@ -41,6 +42,10 @@ mod tls;
 mod url;
 
 pub use builder::ClientBuilder;
+pub use channel::{
+    ChannelItem, ChannelPosition, ChannelPositionError, ItemPage, Members, Received, SubscribeOptions,
+    Subscription, SubscriptionError,
+};
 pub use client::Client;
 pub use error::{ConnectError, NotifyError, ProtocolFault, RequestError, ServerError};
 pub use push::{Push, Pushes};

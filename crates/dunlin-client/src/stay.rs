@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 pub use self::places::StayEnd;
 pub(crate) use self::places::{Place, Places};
+use crate::channel::Inbox;
 use crate::client::{Client, WeakClient, decode_answer};
 use crate::error::{RequestError, ServerError};
 use crate::limits::{STAY_PAUSES, STAY_REPORT_AFTER};
@@ -112,7 +113,7 @@ impl Client {
         mut again: impl FnMut(&Res) -> Option<(String, Value)> + Send + 'static,
         mut entered: impl FnMut(Result<Res, RequestError>) + Send + 'static,
     ) -> Stay {
-        let place = self.places().add(route, payload.as_deref().unwrap_or_default());
+        let place = self.shared().places.add(route, payload.as_deref().unwrap_or_default());
         self.visit(place, route, payload, move |route, outcome| {
             let outcome = outcome.and_then(|answer| decode_answer(route, &answer));
             let call = outcome.as_ref().ok().and_then(&mut again);
@@ -129,7 +130,7 @@ impl Client {
         payload: Result<Bytes, RequestError>,
         mut report: impl FnMut(&str, Result<Bytes, RequestError>) -> Option<(String, Value)> + Send + 'static,
     ) -> Stay {
-        let visit = Visit { client: self.downgrade(), states: self.watch_state(), place: Arc::clone(&place) };
+        let mut visit = Visit::new(self, Arc::clone(&place));
         let route = route.to_owned();
         let task = tokio::spawn(async move {
             match payload {
@@ -147,7 +148,7 @@ pub(crate) fn encode_request(request: &(impl Serialize + ?Sized)) -> Result<Byte
 }
 
 /// The task that keeps a client in a room.
-struct Visit {
+pub(crate) struct Visit {
     client: WeakClient,
     states: StateWatch,
     place: Arc<Place>,
@@ -161,8 +162,13 @@ struct Failures {
 }
 
 impl Visit {
-    async fn run(
-        mut self,
+    pub(crate) fn new(client: &Client, place: Arc<Place>) -> Self {
+        Self { client: client.downgrade(), states: client.watch_state(), place }
+    }
+
+    /// Repeats the call until the place ends. The place of a channel has a payload of its own for each call.
+    pub(crate) async fn run(
+        &mut self,
         mut route: String,
         mut payload: Bytes,
         mut report: impl FnMut(&str, Result<Bytes, RequestError>) -> Option<(String, Value)>,
@@ -194,13 +200,30 @@ impl Visit {
         }
     }
 
+    /// Makes a call that leaves the room, unless the client needs the room again. Temporary errors are retried.
+    pub(crate) async fn leave(mut self, route: &str, payload: Bytes, is_needed: impl Fn() -> bool) {
+        let mut failures = Failures::new();
+        while let Some(client) = self.connected().await.filter(|_| !is_needed()) {
+            if !client
+                .request_raw(route, payload.clone())
+                .await
+                .is_err_and(|error| is_repeated(&error, false))
+            {
+                return;
+            }
+            drop(client);
+            sleep(failures.next_pause()).await;
+        }
+    }
+
     /// Makes the call when the client is connected. `None` if the repetition has ended before the answer.
     async fn call(&mut self, route: &str, payload: &Bytes) -> Option<Result<Bytes, RequestError>> {
         let client = self.connected().await?;
         if !self.place.begin_call() {
             return None;
         }
-        let outcome = client.enter(route, payload.clone(), Arc::clone(&self.place)).await;
+        let payload = self.place.inbox().map_or_else(|| payload.clone(), Inbox::request);
+        let outcome = client.enter(route, payload, Arc::clone(&self.place)).await;
         let is_closed = matches!(outcome, Err(RequestError::Closed { .. }));
         (!is_closed && !self.place.has_ended_before_answer()).then_some(outcome)
     }

@@ -17,19 +17,23 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use self::follower::Follower;
 pub(crate) use self::mirror::Mirrors;
 use self::mirror::{Mirror, MirrorState};
-use crate::client::{Client, decode_answer};
+use crate::client::{Client, WeakClient, decode_answer};
+use crate::client_shared::ClientShared;
 use crate::error::{RequestError, ServerError};
 use crate::state::{State, StateWatch};
-use crate::stay::{Stay, StayEnd, encode_request, is_repeated};
+use crate::stay::{Place, Stay, StayEnd, encode_request, is_repeated};
 
 /// The synchronized state of a room, see [`Client::sync`]. When it is dropped, the client remains in the room, but receives no further changes.
 #[must_use = "dropping it ends the synchronization"]
 pub struct Synced<T> {
-    stay: Stay,
+    /// `None` for the presence of a channel, whose subscription keeps the client in the room.
+    stay: Option<Stay>,
+    follower: JoinHandle<()>,
     mirror: Arc<Mirror>,
     /// Notified only of changes of the value.
     changes: watch::Receiver<MirrorState>,
@@ -135,11 +139,9 @@ impl Client {
         F: FnMut(&str, Result<&Bytes, &RequestError>) -> Result<Option<(String, Value)>, RequestError>,
         F: Send + 'static,
     {
-        let place = self.places().add(route, payload.as_deref().unwrap_or_default());
-        let mirror = self.mirrors().add(Arc::clone(&place), room);
-        let changes = mirror.subscribe();
-        tokio::spawn(Follower::new(self, Arc::clone(&mirror)).run());
-        let reported = Arc::clone(&mirror);
+        let place = self.shared().places.add(route, payload.as_deref().unwrap_or_default());
+        let mut synced = Synced::follow(self.downgrade(), self.shared(), Arc::clone(&place), room);
+        let reported = Arc::clone(&synced.mirror);
         let stay = self.visit(place, route, payload, move |route, outcome| {
             let again = entered(route, outcome.as_ref());
             outcome.and(again).unwrap_or_else(|error| {
@@ -148,7 +150,8 @@ impl Client {
                 None
             })
         });
-        Synced { stay, mirror, changes, states: self.watch_state(), value: PhantomData }
+        synced.stay = Some(stay);
+        synced
     }
 }
 
@@ -177,7 +180,7 @@ impl<T: DeserializeOwned> Synced<T> {
         tokio::select! {
             // Cannot fail: `self.mirror` holds the sender.
             _ = self.changes.changed() => {}
-            end = self.stay.ended() => {
+            end = self.mirror.place.ended() => {
                 if !self.changes.has_changed().unwrap_or(false) {
                     return Err(self.error().filter(|_| end == StayEnd::Refused).unwrap_or(SyncError::Ended(end)));
                 }
@@ -213,6 +216,19 @@ impl<T: DeserializeOwned> Synced<T> {
 }
 
 impl<T> Synced<T> {
+    /// Keeps a copy of the room of a place.
+    pub(crate) fn follow(
+        client: WeakClient,
+        shared: &ClientShared,
+        place: Arc<Place>,
+        room: Option<&str>,
+    ) -> Self {
+        let (mirror, states) = (shared.mirrors.add(place, room), StateWatch::new(shared.state.subscribe()));
+        let changes = mirror.subscribe();
+        let follower = tokio::spawn(Follower::new(client, states.clone(), Arc::clone(&mirror)).run());
+        Self { stay: None, follower, mirror, changes, states, value: PhantomData }
+    }
+
     /// The room's clock in the latest push; `None` before the first snapshot. It starts again when a lost room is opened again.
     #[must_use]
     pub fn time(&self) -> Option<Duration> {
@@ -234,7 +250,7 @@ impl<T> Synced<T> {
     /// Why the synchronization has ended; `None` while it continues.
     #[must_use]
     pub fn end(&self) -> Option<StayEnd> {
-        self.stay.end()
+        self.mirror.place.end()
     }
 
     /// Waits until the synchronization ends.
@@ -243,14 +259,17 @@ impl<T> Synced<T> {
     ///
     /// Cancel safe: it has no effect on the synchronization.
     pub async fn ended(&self) -> StayEnd {
-        self.stay.ended().await
+        self.mirror.place.ended().await
     }
 }
 
 impl<T> Drop for Synced<T> {
     fn drop(&mut self) {
-        // Ends the follower. No handle is left to read the reason.
-        self.mirror.place.finish(StayEnd::ClientClosed);
+        self.follower.abort();
+        if self.stay.is_some() {
+            // No handle is left to read the reason.
+            self.mirror.place.finish(StayEnd::ClientClosed);
+        }
     }
 }
 

@@ -21,7 +21,9 @@ impl Connection {
     pub(super) fn handle_events(&mut self, shared: &ClientShared) {
         loop {
             self.full_queue = match self.protocol.peek_event() {
-                Some(ClientEvent::Push { route, .. }) if !shared.mirrors.takes(route) => {
+                Some(ClientEvent::Push { route, .. })
+                    if !shared.mirrors.takes(route) && !shared.channels.takes(route) =>
+                {
                     shared.subscriptions.full_queue(route)
                 }
                 _ => None,
@@ -61,7 +63,10 @@ impl Connection {
             }
             ClientEvent::Push { route, payload } => {
                 shared.places.handle_push(&route, &payload);
-                shared.subscriptions.publish(&route, payload);
+                shared.channels.handle_push(&route, &payload);
+                if !shared.channels.takes(&route) {
+                    shared.subscriptions.publish(&route, payload);
+                }
             }
             ClientEvent::Kicked { reason } => {
                 shared.set_kick_code(reason.code());

@@ -14,6 +14,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::watch;
 
+use crate::channel::Inbox;
+
 /// Length of the key of a created room: 128 random bits in hexadecimal.
 const CREATED_KEY_LEN: usize = 32;
 
@@ -33,6 +35,8 @@ pub enum StayEnd {
     Refused,
     /// A later [`Synced`](crate::Synced) has entered another room of the service. Only for a `Synced`.
     Switched,
+    /// The [`Subscription`](crate::Subscription) was dropped. Only for its presence.
+    Unsubscribed,
 }
 
 impl fmt::Display for StayEnd {
@@ -44,6 +48,7 @@ impl fmt::Display for StayEnd {
             Self::ClientClosed => "the client is closed",
             Self::Refused => "a call was refused",
             Self::Switched => "the session has entered another room of the service",
+            Self::Unsubscribed => "the client has unsubscribed",
         })
     }
 }
@@ -60,7 +65,11 @@ struct Registered {
 
 /// State of one `stay`.
 #[derive(Debug)]
-pub(crate) struct Place(watch::Sender<PlaceState>);
+pub(crate) struct Place {
+    state: watch::Sender<PlaceState>,
+    /// Set if the room is a channel.
+    inbox: Option<Arc<Inbox>>,
+}
 
 #[derive(Debug, Clone, Default)]
 struct PlaceState {
@@ -91,9 +100,21 @@ struct RoomEvent {
 impl Places {
     /// Adds the place of a call. It is removed when it is dropped.
     pub(crate) fn add(&self, route: &str, payload: &[u8]) -> Arc<Place> {
+        self.insert(route, payload, None)
+    }
+
+    /// Adds the place of a subscription to a channel.
+    pub(crate) fn add_channel(&self, route: &str, key: &str, inbox: Arc<Inbox>) -> Arc<Place> {
+        let place = self.insert(route, &[], Some(inbox));
+        place.set_key(key);
+        place
+    }
+
+    fn insert(&self, route: &str, payload: &[u8], inbox: Option<Arc<Inbox>>) -> Arc<Place> {
         let mut registered = self.lock();
         let end = registered.is_closed.then_some(StayEnd::ClientClosed);
-        let place = Arc::new(Place(watch::Sender::new(PlaceState { end, ..PlaceState::default() })));
+        let place =
+            Arc::new(Place { state: watch::Sender::new(PlaceState { end, ..PlaceState::default() }), inbox });
         place.set_call(route, payload);
         registered.places.retain(|place| place.strong_count() > 0);
         registered.places.push(Arc::downgrade(&place));
@@ -115,14 +136,16 @@ impl Places {
             _ => return,
         };
         let mut places = self.open_places();
-        places.retain(|place| place.0.borrow().service == event.service);
-        let has_key = |place: &Arc<Place>| place.0.borrow().has_key(&event.room);
+        places.retain(|place| place.state.borrow().service == event.service);
+        let has_key = |place: &Arc<Place>| place.state.borrow().has_key(&event.room);
+        // A channel outlasts its rooms, and `$room.left` may follow the `unsubscribe` of an earlier handle.
+        places.extract_if(.., |place| place.inbox.is_some()).filter(has_key).for_each(|place| place.repeat());
         // The server may derive the key from the payload in a way of its own, and a needless call does less harm than a missing one.
         if end.is_some() || places.iter().any(has_key) {
             places.retain(has_key);
         }
         for place in places {
-            place.0.send_modify(|state| match end {
+            place.state.send_modify(|state| match end {
                 // Before the first answer, the event is about an earlier visit.
                 Some(_) => state.end = end.filter(|_| state.answer.is_some()),
                 None => state.is_due = true,
@@ -164,7 +187,7 @@ impl Place {
             Value::Array(fields) => fields.iter().collect(),
             whole => vec![whole],
         };
-        self.0.send_modify(|state| {
+        self.state.send_modify(|state| {
             route.rsplit_once('.').map_or(route, |(service, _)| service).clone_into(&mut state.service);
             state.names = texts.into_iter().filter_map(Value::as_str).map(str::to_owned).collect();
         });
@@ -172,16 +195,20 @@ impl Place {
 
     /// Sets the key of the room, from a snapshot.
     pub(crate) fn set_key(&self, key: &str) {
-        self.0.send_modify(|state| state.key = Some(key.to_owned()));
+        self.state.send_modify(|state| state.key = Some(key.to_owned()));
+    }
+
+    pub(crate) fn inbox(&self) -> Option<&Inbox> {
+        self.inbox.as_deref()
     }
 
     pub(crate) fn service(&self) -> String {
-        self.0.borrow().service.clone()
+        self.state.borrow().service.clone()
     }
 
     /// Whether the calls of both places enter different rooms of one service.
     pub(crate) fn is_other_room_than(&self, other: &Self) -> bool {
-        let (this, other) = (self.0.borrow().clone(), other.0.borrow());
+        let (this, other) = (self.state.borrow().clone(), other.state.borrow());
         let is_same = match &this.key {
             Some(key) if this.names_key(key) => other.names_key(key),
             _ => this.names == other.names,
@@ -191,61 +218,66 @@ impl Place {
 
     /// The client may have left the room, or may have missed pushes.
     pub(crate) fn repeat(&self) {
-        self.0.send_modify(|state| state.is_due = true);
+        self.state.send_modify(|state| state.is_due = true);
     }
 
     /// Ends the repetition, unless it has ended.
     pub(crate) fn finish(&self, end: StayEnd) {
-        self.0.send_modify(|state| state.end = state.end.or(Some(end)));
+        self.state.send_modify(|state| state.end = state.end.or(Some(end)));
     }
 
     /// A call begins, which makes up for all earlier events. `false` if the repetition has ended.
     pub(super) fn begin_call(&self) -> bool {
-        self.0.send_modify(|state| (state.is_due, state.is_answered) = (false, false));
+        self.state.send_modify(|state| (state.is_due, state.is_answered) = (false, false));
         self.end().is_none()
     }
 
     /// The call has succeeded.
     pub(crate) fn handle_answer(&self, answer: &Bytes) {
-        self.0.send_modify(|state| {
-            (state.answer, state.is_answered) = (Some(answer.clone()), state.end.is_none());
+        if self.end().is_none() && self.inbox().is_some_and(|inbox| !inbox.handle_answer(answer)) {
+            self.finish(StayEnd::Refused);
+        }
+        // The answer of a channel contains no key, and may be long.
+        let answer = if self.inbox.is_some() { Bytes::new() } else { answer.clone() };
+        self.state.send_modify(|state| {
+            (state.answer, state.is_answered) = (Some(answer), state.end.is_none());
             state.entries += 1;
         });
     }
 
     /// Whether the outcome of the current call is of no use, because the repetition ended first.
     pub(super) fn has_ended_before_answer(&self) -> bool {
-        let state = self.0.borrow();
+        let state = self.state.borrow();
         state.end.is_some() && !state.is_answered
     }
 
     /// Whether any call has succeeded.
     pub(crate) fn was_entered(&self) -> bool {
-        self.0.borrow().answer.is_some()
+        self.state.borrow().answer.is_some()
     }
 
     /// Number of the call by which the client is in the room. `None` while it may be outside, or may have missed pushes.
     pub(crate) fn entry(&self) -> Option<u64> {
-        self.0.borrow().entry()
+        self.state.borrow().entry()
     }
 
     /// Waits until [`Place::entry`] differs from `entry`, and returns it.
     pub(crate) async fn entry_after(&self, entry: Option<u64>) -> Option<u64> {
-        self.0.subscribe().wait_for(|state| state.entry() != entry).await.ok()?.entry()
+        self.state.subscribe().wait_for(|state| state.entry() != entry).await.ok()?.entry()
     }
 
     pub(crate) fn end(&self) -> Option<StayEnd> {
-        self.0.borrow().end
+        self.state.borrow().end
     }
 
     /// Waits until the call has to be repeated, or the repetition ends.
     pub(super) async fn due(&self) {
         // Cannot fail: `self` holds the sender.
-        self.0.subscribe().wait_for(|state| state.is_due || state.end.is_some()).await.ok();
+        self.state.subscribe().wait_for(|state| state.is_due || state.end.is_some()).await.ok();
     }
 
     pub(crate) async fn ended(&self) -> StayEnd {
-        let mut states = self.0.subscribe();
+        let mut states = self.state.subscribe();
         let end = states.wait_for(|state| state.end.is_some()).await.ok().and_then(|state| state.end);
         end.unwrap_or(StayEnd::ClientClosed)
     }

@@ -9,14 +9,14 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::mirror::Mirror;
-use crate::client::{Client, WeakClient};
+use crate::client::WeakClient;
 use crate::deadline::passed;
 use crate::error::RequestError;
 use crate::limits::SYNC_ENTER_PAUSE;
 use crate::state::{State, StateWatch};
 use crate::stay::{encode_request, is_repeated, is_too_early};
 
-/// The task of a mirror. It ends with the mirror's place.
+/// The task of a mirror. It ends with the mirror's place or handle.
 pub(super) struct Follower {
     client: WeakClient,
     states: StateWatch,
@@ -28,8 +28,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    pub(super) fn new(client: &Client, mirror: Arc<Mirror>) -> Self {
-        let (client, states) = (client.downgrade(), client.watch_state());
+    pub(super) fn new(client: WeakClient, states: StateWatch, mirror: Arc<Mirror>) -> Self {
         Self { client, states, mirror, syncing: JoinSet::new(), entered_again_at: None }
     }
 
@@ -68,7 +67,7 @@ impl Follower {
         self.syncing = JoinSet::new();
         self.mirror.restart(entry);
         if let (Some(client), Some(_)) = (self.client.upgrade(), entry) {
-            client.mirrors().handle_entry(&self.mirror);
+            client.shared().mirrors.handle_entry(&self.mirror);
         }
     }
 
@@ -90,14 +89,14 @@ impl Follower {
     /// Handles an error of `$sync`. After a temporary one the replica asks again, because no snapshot arrives.
     fn handle_error(&mut self, route: &str, error: RequestError) {
         tracing::debug!(%route, error = ?error, "failed to ask for a snapshot");
-        let has_value = self.mirror.has_value();
+        let has_parts = self.mirror.has_value() || self.mirror.place.inbox().is_some();
         // The room may have been lost since the entry. If the error repeats before the first snapshot, the call enters no room with parts.
         let may_have_left =
-            error.server().is_some_and(|error| is_too_early(error) && (!has_value || error.code == 409));
+            error.server().is_some_and(|error| is_too_early(error) && (!has_parts || error.code == 409));
         if may_have_left && self.entered_again_at.is_none_or(|at| at.elapsed() >= SYNC_ENTER_PAUSE) {
             self.entered_again_at = Some(Instant::now());
             self.mirror.place.repeat();
-        } else if !is_repeated(&error, has_value) && !matches!(error, RequestError::Closed { .. }) {
+        } else if !is_repeated(&error, has_parts) && !matches!(error, RequestError::Closed { .. }) {
             self.mirror.handle_error(route, error, true);
         }
     }

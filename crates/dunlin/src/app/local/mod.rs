@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_client::{Client, CloseReason, Pushes, Synced};
+use dunlin_client::{Client, CloseReason, Pushes, SubscribeOptions, Subscription, Synced};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -180,6 +180,12 @@ impl LocalClient {
     /// As [`LocalClient::sync`], with a serialized body. `room` is only for a service with `many`.
     pub fn sync_raw<T>(&self, route: &str, body: impl Into<Bytes>, room: Option<&str>) -> Synced<T> {
         self.client.sync_raw(route, body, room)
+    }
+
+    /// Subscribes to a channel, such as `chat:pond`. The client gets what is published after [`Subscription::ready`] has returned. From now on
+    /// [`LocalClient::next_push`] does not return the push `$channel.item`.
+    pub fn channel(&self, name: &str, options: SubscribeOptions) -> Subscription {
+        self.client.channel(name, options)
     }
 
     fn entering_body(&self, body: &impl Serialize) -> Vec<u8> {

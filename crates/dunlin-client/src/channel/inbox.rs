@@ -1,0 +1,138 @@
+//! Where the task of the connection puts the answers and pushes of subscriptions, in the server's order. It never waits for the program.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+
+use super::cursor::{Cursor, Next};
+use super::values::ItemFields;
+use super::{SubscribeOptions, SubscriptionError};
+use crate::client::decode_answer;
+use crate::stay::{Place, StayEnd};
+
+const ITEM_ROUTE: &str = "$channel.item";
+const REMOVED_ROUTE: &str = "$channel.removed";
+
+/// The places of a client's subscriptions, by the name of their channel. `None` until the first one.
+#[derive(Debug, Default)]
+pub(crate) struct Channels(Mutex<Option<HashMap<String, Vec<Arc<Place>>>>>);
+
+/// The part of a [`Place`] that only a subscription has.
+#[derive(Debug)]
+pub(crate) struct Inbox {
+    /// Notified when the queue may have grown.
+    pub(super) filled: Notify,
+    state: Mutex<InboxState>,
+}
+
+#[derive(Debug)]
+pub(super) struct InboxState {
+    pub(super) cursor: Cursor,
+    /// The last reported error, until the client has subscribed.
+    pub(super) error: Option<SubscriptionError>,
+    /// The last accepted payload of `set_info`.
+    pub(super) info: Option<Bytes>,
+    /// Payload of `subscribe`.
+    request: Value,
+}
+
+/// Body of the push `$channel.removed`.
+#[derive(Deserialize)]
+struct Removed {
+    channel: String,
+}
+
+impl Channels {
+    pub(super) fn add(&self, name: &str, place: &Arc<Place>) {
+        self.lock().get_or_insert_default().entry(name.to_owned()).or_default().push(Arc::clone(place));
+    }
+
+    /// Removes the subscriptions of a channel that have ended. Returns whether it has others.
+    pub(super) fn prune(&self, name: &str) -> bool {
+        let mut channels = self.lock();
+        let Some(channels) = channels.as_mut() else { return false };
+        let Some(places) = channels.get_mut(name) else { return false };
+        places.retain(|place| place.end().is_none());
+        !places.is_empty() || channels.remove(name).is_none()
+    }
+
+    /// Whether pushes of this route are for channels only. A channel still sends some after its handle was dropped.
+    pub(crate) fn takes(&self, route: &str) -> bool {
+        route == ITEM_ROUTE && self.lock().is_some()
+    }
+
+    /// Handles a push of any route.
+    pub(crate) fn handle_push(&self, route: &str, payload: &[u8]) {
+        match route {
+            ITEM_ROUTE if self.takes(route) => match serde_json::from_slice::<ItemFields>(payload) {
+                Ok(fields) => self.handle_item(fields),
+                Err(error) => tracing::warn!(%error, "ignored a malformed item of a channel"),
+            },
+            REMOVED_ROUTE => {
+                let Ok(Removed { channel }) = serde_json::from_slice(payload) else { return };
+                // Before the first answer, the push is about an earlier subscription.
+                for place in self.places(&channel).iter().filter(|place| place.was_entered()) {
+                    place.finish(StayEnd::Removed);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn handle_item(&self, fields: ItemFields) {
+        let (places, position) = (self.places(&fields.channel), fields.position);
+        let item = fields.into_item();
+        for (place, inbox) in places.iter().filter_map(|place| Some((place, place.inbox()?))) {
+            // The lock comes first, so that the position does not change after a call has read it.
+            let mut state = inbox.lock();
+            if place.entry().is_some() && state.cursor.handle_push(position, item.clone()) == Next::Subscribe
+            {
+                place.repeat();
+            }
+            inbox.filled.notify_one();
+        }
+    }
+
+    fn places(&self, name: &str) -> Vec<Arc<Place>> {
+        self.lock().as_ref().and_then(|channels| channels.get(name)).cloned().unwrap_or_default()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<HashMap<String, Vec<Arc<Place>>>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Inbox {
+    pub(super) fn new(key: &str, options: SubscribeOptions, queue_len_max: usize) -> Self {
+        let SubscribeOptions { last, since, data } = options;
+        let request = json!({ "key": key, "last": last, "data": data });
+        let state =
+            InboxState { cursor: Cursor::new(since, queue_len_max), error: None, info: None, request };
+        Self { filled: Notify::new(), state: Mutex::new(state) }
+    }
+
+    /// The payload of the next `subscribe`.
+    pub(crate) fn request(&self) -> Bytes {
+        let state = &mut *self.lock();
+        state.request["since"] = json!(state.cursor.since());
+        state.request.to_string().into()
+    }
+
+    /// Handles the answer of `subscribe`. Returns `false` if it is malformed.
+    pub(crate) fn handle_answer(&self, answer: &[u8]) -> bool {
+        let answer = decode_answer("subscribe", answer);
+        let mut state = self.lock();
+        let handled = answer.map(|answer| state.cursor.handle_answer(answer));
+        state.error = handled.err().map(|error| SubscriptionError::Request(Arc::new(error)));
+        self.filled.notify_one();
+        state.error.is_none()
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, InboxState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

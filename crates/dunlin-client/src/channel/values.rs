@@ -1,0 +1,164 @@
+//! The values of channels as a client receives them: positions, items, and pages.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+/// The place of an item in its channel, written as `77-1798223400123456`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct ChannelPosition {
+    /// Number of the item. After a crash or a restored backup it can come again, but not with the same time.
+    pub number: u64,
+    /// Unix time in microseconds; greater than that of the item before.
+    pub time_us: u64,
+}
+
+/// A text is not a [`ChannelPosition`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("a position is two numbers with a hyphen, such as 77-1798223400123456")]
+#[non_exhaustive]
+pub struct ChannelPositionError;
+
+/// What [`Subscription::next`](super::Subscription::next) returns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Received {
+    /// The next item.
+    Item(ChannelItem),
+    /// Items are missing, or the channel has lost some that were received: load the data again. The [`last`](super::SubscribeOptions::last) items
+    /// follow, whether or not they were received before.
+    Reset,
+}
+
+/// An item of a channel.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChannelItem {
+    /// Its place in the channel.
+    pub position: ChannelPosition,
+    /// Name of the event. A client that sends can choose any name.
+    pub event: String,
+    /// JSON text, or the bytes of a binary item.
+    pub body: Bytes,
+    /// The user whose client has sent it; `None` for an item of the application.
+    pub from: Option<String>,
+}
+
+/// Items of a channel, oldest first.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct ItemPage {
+    /// At most 1,000, and 256 KiB.
+    pub items: Vec<ChannelItem>,
+    /// The argument `before` for the page of older items, if there is one.
+    pub next: Option<ChannelPosition>,
+}
+
+/// Users of a channel, each with an info of the type `I`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(bound = "I: Deserialize<'de>")]
+#[non_exhaustive]
+pub struct Members<I = Value> {
+    /// Infos by user ID. In presence it is empty above 1,000 users.
+    #[serde(deserialize_with = "null_as_default")]
+    pub members: BTreeMap<String, I>,
+    /// Number of all users.
+    #[serde(deserialize_with = "null_as_default")]
+    pub count: usize,
+    /// The argument `after` for the next page, if there is one; `None` in presence.
+    pub next: Option<String>,
+}
+
+/// The answer of the route `subscribe`.
+#[derive(Debug, Deserialize)]
+pub(super) struct Answer {
+    pub(super) position: ChannelPosition,
+    pub(super) items: Vec<ChannelItem>,
+    pub(super) recovered: Option<bool>,
+}
+
+/// An item in JSON, or the push `$channel.item`, which may have only `channel` and `position`.
+#[derive(Deserialize)]
+pub(super) struct ItemFields {
+    #[serde(default)]
+    pub(super) channel: String,
+    pub(super) position: ChannelPosition,
+    event: Option<String>,
+    /// Not parsed, so that no client can send a body that makes the answers for others unreadable.
+    body: Option<Box<RawValue>>,
+    body_base64: Option<String>,
+    from: Option<String>,
+}
+
+impl ChannelItem {
+    /// Deserializes the body from JSON.
+    ///
+    /// # Errors
+    ///
+    /// If the body is not JSON, or does not have the shape of `T`.
+    pub fn json<T: DeserializeOwned>(&self) -> serde_json::Result<T> {
+        serde_json::from_slice(&self.body)
+    }
+}
+
+impl ItemFields {
+    /// `None` without an event, or with invalid Base64.
+    pub(super) fn into_item(self) -> Option<ChannelItem> {
+        let body = match self.body_base64 {
+            Some(text) => STANDARD.decode(text).ok()?.into(),
+            None => {
+                self.body.map_or_else(|| "null".into(), |json| String::from(Box::<str>::from(json)).into())
+            }
+        };
+        Some(ChannelItem { position: self.position, event: self.event?, body, from: self.from })
+    }
+}
+
+impl<'de> Deserialize<'de> for ChannelItem {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let item = ItemFields::deserialize(deserializer)?.into_item();
+        item.ok_or_else(|| D::Error::custom("item without an event, or with invalid Base64"))
+    }
+}
+
+impl fmt::Display for ChannelPosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.number, self.time_us)
+    }
+}
+
+impl FromStr for ChannelPosition {
+    type Err = ChannelPositionError;
+
+    fn from_str(text: &str) -> Result<Self, ChannelPositionError> {
+        let (number, time_us) = text.split_once('-').ok_or(ChannelPositionError)?;
+        let (number, time_us) = number.parse().ok().zip(time_us.parse().ok()).ok_or(ChannelPositionError)?;
+        Ok(Self { number, time_us })
+    }
+}
+
+impl Serialize for ChannelPosition {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for ChannelPosition {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+    }
+}
+
+/// The parts of presence are null in a namespace without it.
+fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    parts: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(parts).map(Option::unwrap_or_default)
+}
