@@ -16,7 +16,7 @@ const TOOLS: [&str; 3] = ["dunlin-cli", "dunlin-demo", "dunlin-ui-tests"];
 const PARTS: [&str; 5] = ["Cargo.toml", "README.md", "build.rs", "page", "src"];
 
 /// Extensions of source files. Other files, such as the backups of an editor, stay out of the command.
-const EXTENSIONS: [&str; 6] = ["css", "html", "js", "md", "rs", "toml"];
+const EXTENSIONS: [&str; 7] = ["css", "html", "js", "md", "rs", "sql", "toml"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../..");

@@ -16,10 +16,11 @@
 //! |---|---|---|
 //! | `api` | yes | `api` |
 //! | `etcd` | yes | `cluster.etcd` |
-//! | `http-services` | yes | `http_services`, `clients.login`, `webhooks` |
+//! | `http-services` | yes | `http_services`, `clients.login`, `webhooks`, `channels.NAME.url` |
 //! | `nano` | yes | `cluster.nano_master` |
 //! | `jwt` | no | `clients.jwt` |
 //! | `otel` | no | `log.traces` |
+//! | `postgres` | no | `store.postgres_url_file`, `store.postgres_url` |
 //!
 //! A node does not start with a setting whose feature is off; the error names the feature.
 //!

@@ -99,6 +99,7 @@ pub(super) fn files(name: &str, kind: Kind, source: &Source) -> Vec<File> {
         ("three_nodes", &SETTINGS.readme()),
         ("dunlin", &crate_path("dunlin", source)),
         ("dunlin-node", &crate_path("dunlin-node", source)),
+        ("dunlin-channels", &crate_path("dunlin-channels", source)),
         ("dunlin-client", &crate_path("dunlin-client", source)),
     ];
     let templates = COMMON.iter().chain(kind.templates());

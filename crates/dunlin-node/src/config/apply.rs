@@ -93,12 +93,12 @@ impl AdminSection {
 ///
 /// # Errors
 ///
-/// When the keys for tokens, or the files for etcd, cannot be read, or the feature of a setting is off.
+/// When the keys for tokens, or the files for etcd, cannot be read, the store cannot be used, or the feature of a setting is off.
 ///
 /// # Panics
 ///
 /// With an etcd cluster, outside of a tokio runtime.
-pub(crate) fn apply(config: &Config, app: App) -> anyhow::Result<Configured> {
+pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configured> {
     // Also without a check, no node starts without the validation of clients that its settings have.
     if let Some(problem) = features::problems(config).first() {
         anyhow::bail!("{problem}");
@@ -134,6 +134,8 @@ pub(crate) fn apply(config: &Config, app: App) -> anyhow::Result<Configured> {
     for apply in [super::login::apply, super::http_services::apply, super::webhooks::apply] {
         app = apply(app, config)?;
     }
+    app = super::channels::apply(app, config)?;
+    app = super::store::apply(app, &config.store).await?;
     #[cfg(feature = "api")]
     if config.api.is_some() {
         app = dunlin_api::ServerApi::server_api(app);

@@ -117,6 +117,8 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     for problems in [super::login::problems, super::http_services::problems, super::webhooks::problems] {
         checker.problems.extend(problems(config));
     }
+    checker.problems.extend(super::channels::problems(config));
+    checker.problems.extend(super::store::problems(config));
     let hiding = Hiding::of(config);
     for problem in &mut checker.problems {
         problem.message = hiding.apply(&problem.message);

@@ -1,4 +1,4 @@
-//! The settings that `[http_services.NAME]`, `[clients.login]` and `[webhooks.NAME]` share.
+//! The settings that `[http_services.NAME]`, `[clients.login]`, `[webhooks.NAME]` and `[channels.NAME]` share.
 
 use std::time::Duration;
 
@@ -33,12 +33,23 @@ pub(super) const fn http_timeout() -> Time {
     Time(Duration::from_secs(5))
 }
 
-/// The `HttpService` with the settings that all three sections have.
+pub(super) const fn requests_max() -> usize {
+    64
+}
+
+pub(super) const fn waiting_max() -> usize {
+    1_024
+}
+
+/// The `HttpService` with the settings that all these sections have.
 #[cfg(feature = "http-services")]
 macro_rules! endpoint {
-    ($section:expr) => {{
+    ($section:expr) => {
+        endpoint!($section, &$section.url, &$section.secret_file)
+    };
+    ($section:expr, $url:expr, $secret_file:expr) => {{
         let section = $section;
-        let mut service = dunlin_bridge::HttpService::new(&section.url).secret_file(&section.secret_file);
+        let mut service = dunlin_bridge::HttpService::new($url).secret_file($secret_file);
         if let Some(path) = &section.unix_socket {
             service = service.unix_socket(path);
         }

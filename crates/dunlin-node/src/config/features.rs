@@ -4,13 +4,14 @@ use super::check::Problem;
 use super::sections::Config;
 
 /// The features, and whether the program has each.
-const FEATURES: [(&str, bool); 6] = [
+const FEATURES: [(&str, bool); 7] = [
     ("api", cfg!(feature = "api")),
     ("etcd", cfg!(feature = "etcd")),
     ("http-services", cfg!(feature = "http-services")),
     ("jwt", cfg!(feature = "jwt")),
     ("nano", cfg!(feature = "nano")),
     ("otel", cfg!(feature = "otel")),
+    ("postgres", cfg!(feature = "postgres")),
 ];
 
 /// Returns an error for each setting whose feature is off. Other code ignores such a setting.
@@ -19,15 +20,18 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
 }
 
 fn problems_with(config: &Config, features: &[(&str, bool)]) -> Vec<Problem> {
-    let Config { clients, cluster, log, .. } = config;
+    let Config { clients, cluster, log, store, .. } = config;
     let settings = [
         ("api", config.api.is_some(), "api"),
+        ("channels", config.channels.values().any(|section| section.url.is_some()), "http-services"),
         ("clients.jwt", clients.jwt.is_some(), "jwt"),
         ("clients.login", clients.login.is_some(), "http-services"),
         ("cluster.etcd", cluster.etcd.is_some(), "etcd"),
         ("cluster.nano_master", cluster.nano_master.is_some(), "nano"),
         ("http_services", !config.http_services.is_empty(), "http-services"),
         ("log.traces", log.traces.is_some(), "otel"),
+        ("store.postgres_url", store.postgres_url.is_some(), "postgres"),
+        ("store.postgres_url_file", store.postgres_url_file.is_some(), "postgres"),
         ("webhooks", !config.webhooks.is_empty(), "http-services"),
     ];
     let missing =
@@ -49,12 +53,15 @@ mod tests {
     fn setting_whose_feature_is_off_is_an_error_that_names_the_feature() {
         for (setting, name) in [
             ("api = {}", "api"),
+            ("channels.chat = { allow = 'application', url = 'a' }", "http-services"),
             ("clients.jwt = { keys = 'a' }", "jwt"),
             ("clients.login = { url = 'a', secret_file = 'a' }", "http-services"),
             ("cluster.etcd = {}", "etcd"),
             ("cluster.nano_master = 'a'", "nano"),
             ("http_services.Chat = { url = 'a', secret_file = 'a' }", "http-services"),
             ("log.traces = 'a'", "otel"),
+            ("store.postgres_url = 'a'", "postgres"),
+            ("store.postgres_url_file = 'a'", "postgres"),
             ("webhooks.app = { url = 'a', secret_file = 'a' }", "http-services"),
         ] {
             let config = toml::from_str(setting).unwrap();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::endpoint::{NullUid, http_timeout};
+use super::endpoint::{NullUid, http_timeout, requests_max, waiting_max};
 use super::lists::list;
 use super::sections::TlsSection;
 use super::units::{Size, Time};
@@ -63,14 +63,6 @@ pub struct HttpServiceSection {
 }
 
 // The defaults are those of `dunlin-bridge`, which a program may not have.
-
-const fn requests_max() -> usize {
-    64
-}
-
-const fn waiting_max() -> usize {
-    1_024
-}
 
 const fn response_max() -> Size {
     Size(1 << 20)

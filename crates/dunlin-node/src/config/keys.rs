@@ -115,13 +115,16 @@ pub(super) fn same_letters(name: &str) -> Option<&'static str> {
 pub(crate) fn changed(old: &Config, new: &Config) -> Vec<&'static str> {
     let values = |config: &Config| serde_json::to_value(config).unwrap_or_default();
     let (old, new) = (values(old), values(new));
-    let differs = |key: &&Key| {
-        // Tables with names of the operator are compared as a whole.
-        let path = key.path.split_once(&format!(".{NAME}")).map_or(&*key.path, |(table, _)| table);
+    // Tables with names of the operator are compared as a whole.
+    let whole =
+        |key: &'static Key| key.path.split_once(&format!(".{NAME}")).map_or(&*key.path, |(table, _)| table);
+    let differs = |path: &&str| {
         let pointer = format!("/{}", path.replace('.', "/"));
         old.pointer(&pointer) != new.pointer(&pointer)
     };
-    keys().iter().filter(differs).map(|key| &*key.path).collect()
+    let mut paths: Vec<_> = keys().iter().map(whole).filter(differs).collect();
+    paths.dedup();
+    paths
 }
 
 /// The most similar key.
@@ -262,6 +265,8 @@ mod tests {
         new.clients.unanswered_max += 1;
         new.log.traces = Some("http://127.0.0.1:4317".to_owned());
         assert_eq!(changed(&old, &new), ["clients.unanswered_max", "log.traces"]);
+        let new = toml::from_str("channels.chat.allow = 'users'\nstore.directory = 'data'").unwrap();
+        assert_eq!(changed(&old, &new), ["channels", "store.directory"]);
     }
 
     #[test]

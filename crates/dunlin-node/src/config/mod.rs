@@ -5,12 +5,13 @@
 //! - `keys.rs`: every key by itself, and the table in `docs/configuration.md`.
 //! - `secrets.rs`: keeps secrets in settings out of all output. `readers.rs`: files that a node may not be allowed to read.
 //! - `check.rs`: finds settings that cannot work. `apply.rs` applies settings to an application.
-//! - `api.rs`, `etcd.rs`, `http_services.rs`, `login.rs`, `tokens.rs`, `webhooks.rs`: one section each, with its type, its check and its application.
-//!   `endpoint.rs` has what the sections of web applications share. `features.rs` refuses a section whose feature is off.
+//! - `api.rs`, `channels.rs`, `etcd.rs`, `http_services.rs`, `login.rs`, `store.rs`, `tokens.rs`, `webhooks.rs`: one section each, with its type, its
+//!   check and its application. `endpoint.rs` has what the sections of web applications share. `features.rs` refuses a section whose feature is off.
 
 mod api;
 mod apply;
 mod args;
+mod channels;
 mod check;
 mod endpoint;
 mod etcd;
@@ -24,6 +25,7 @@ mod readers;
 mod secrets;
 mod sections;
 mod sources;
+mod store;
 mod tokens;
 mod units;
 mod webhooks;
@@ -31,6 +33,7 @@ mod webhooks;
 pub use self::api::{ApiSection, ApiTlsSection};
 pub(crate) use self::apply::{Configured, apply};
 pub use self::args::ConfigArgs;
+pub use self::channels::{Allow, ChannelSection};
 pub use self::check::{Problem, Severity};
 pub(crate) use self::check::{missing_services, problems};
 pub use self::endpoint::NullUid;
@@ -45,6 +48,7 @@ pub use self::sections::{
 };
 pub use self::sources::ConfigError;
 pub(crate) use self::sources::Sources;
+pub use self::store::StoreSection;
 pub use self::tokens::JwtSection;
 pub use self::units::{Limit, Size, Time};
 pub use self::webhooks::WebhookSection;

@@ -18,7 +18,8 @@ const NOT_A_PATH: &str =
     "<a value that is not shown, since it may be a secret instead of the path of its file>";
 
 /// Extensions by which a name without a folder is that of a file.
-const EXTENSIONS: [&str; 10] = ["crt", "env", "json", "jwks", "key", "pem", "secret", "token", "toml", "txt"];
+const EXTENSIONS: [&str; 11] =
+    ["crt", "env", "json", "jwks", "key", "pem", "secret", "token", "toml", "txt", "url"];
 
 /// The URLs of settings that have secrets, each with the text that replaces it.
 pub(super) struct Hiding(Vec<(String, String)>);
@@ -46,7 +47,8 @@ impl Config {
     pub(crate) fn shown(&self) -> anyhow::Result<String> {
         let mut settings = Table::try_from(self)?;
         visit_texts(&mut settings, &mut |key, text| {
-            *text = if key.name() == "fixed_headers" { MASK.to_owned() } else { masked_url(text) };
+            let is_secret = matches!(key.name(), "fixed_headers" | "postgres_url");
+            *text = if is_secret { MASK.to_owned() } else { masked_url(text) };
         });
         // The structure has the order of the documentation, a table that of the alphabet.
         Ok(toml::to_string(&settings.try_into::<Self>()?)?)
@@ -75,7 +77,8 @@ fn is_path(text: &str) -> bool {
         || exists(path)
         || path.parent().is_some_and(|folder| folder != Path::new("/") && exists(folder))
         || (is_plain && text.contains('/'))
-        || path.extension().is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known))
+        || (!text.contains('=')
+            && path.extension().is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known)))
 }
 
 #[cfg(test)]
@@ -107,6 +110,9 @@ mod tests {
             "webhooks.app = { url = 'URL', secret_file = '/no/such' }",
             "cluster = { listen = '127.0.0.1:0', voters = { 1 = 'URL' }, advertise = 'URL' }",
             "cluster = { listen = '127.0.0.1:0', etcd.members = ['URL'] }",
+            "channels.chat = { allow = 'application', url = 'URL', secret_file = '/no/such' }",
+            "store = 'URL'",
+            "store.directory = 'URL'",
             "admin.advertise = 'URL'",
             "log.traces = 'URL'",
             "log.format = 'URL'",
@@ -130,6 +136,8 @@ mod tests {
         for setting in [
             "admin.token_file = 'VALUE'",
             "api.keys_file = 'VALUE'",
+            "channels.chat = { allow = 'application', url = 'http://app/', secret_file = 'VALUE' }",
+            "store.postgres_url_file = 'VALUE'",
             "clients.tls = { certificate = '/no/such', key = 'VALUE' }",
             "clients.jwt.keys = 'VALUE'",
             "clients.login = { url = 'http://app/', secret_file = 'VALUE' }",
@@ -144,6 +152,20 @@ mod tests {
             }
             for path in ["/run/no-such/token", "Missing.secret", "src/Missing"] {
                 assert!(output(&setting.replace("VALUE", path)).contains(path), "{setting} with {path}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_password_of_a_database_is_not_shown_in_any_notation() {
+        for key in ["postgres_url", "postgres_url_file"] {
+            for url in [
+                "postgres://app:hunter2@db/shop",
+                "postgres://db/shop?password=hunter2&sslrootcert=ca.pem",
+                "host=db password=hunter2 sslrootcert=ca.pem",
+            ] {
+                let output = output(&format!("store.{key} = '{url}'"));
+                assert!(!output.contains("hunter2"), "{output}");
             }
         }
     }

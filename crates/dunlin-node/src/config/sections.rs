@@ -11,10 +11,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::api::ApiSection;
+use super::channels::ChannelSection;
 use super::etcd::EtcdSection;
 use super::http_services::HttpServiceSection;
 use super::lists::{list, some_list};
 use super::login::LoginSection;
+use super::store::StoreSection;
 use super::tokens::JwtSection;
 use super::units::{Limit, Size, Time, bytes, some_size};
 use super::webhooks::WebhookSection;
@@ -41,6 +43,10 @@ pub struct Config {
     pub api: Option<ApiSection>,
     /// Web applications that receive events, by names for logs and metrics. Each gate of a cluster needs the same.
     pub webhooks: BTreeMap<String, WebhookSection>,
+    /// Namespaces of channels, by their names.
+    pub channels: BTreeMap<String, ChannelSection>,
+    /// The store of saved rooms and stored channels.
+    pub store: StoreSection,
 }
 
 /// The process: its name, services and threads.

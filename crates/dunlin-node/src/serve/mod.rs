@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dunlin::{App, ClusterConfig, Node, ServeError, StopSignals};
+use dunlin::service::BuildError;
+use dunlin::{App, ClusterConfig, Node, ServeError, StartError, StopSignals};
 use dunlin_admin::{Admin, LABEL};
 #[cfg(feature = "api")]
 use dunlin_api::Api;
@@ -155,7 +156,7 @@ async fn serve(config: Config, app: App, args: ConfigArgs, log: LogHandle) -> Re
     let mut signals = StopSignals::catch().context("cannot catch SIGINT and SIGTERM")?;
     let hangups = signal(SignalKind::hangup()).context("cannot catch SIGHUP")?;
     let admin = start_admin(&config.admin, &log).await?;
-    let Configured { mut app, name, cluster, limit } = apply(&config, app)?;
+    let Configured { mut app, name, cluster, limit } = apply(&config, app).await?;
     if let Some(mut cluster) = cluster {
         if let Some(admin) = &admin {
             label(&mut cluster, &config.admin, admin);
@@ -163,7 +164,7 @@ async fn serve(config: Config, app: App, args: ConfigArgs, log: LogHandle) -> Re
         app = app.cluster(cluster);
     }
     let node = tokio::select! {
-        started = app.start() => Arc::new(started.context("cannot start the node")?),
+        started = app.start() => Arc::new(started.map_err(not_started)?),
         () = signals.first() => {
             tracing::info!("stopped by a signal while starting");
             return Ok(());
@@ -196,6 +197,17 @@ async fn serve(config: Config, app: App, args: ConfigArgs, log: LogHandle) -> Re
         Err(error) if is_unclean_stop(&error) => Err(error.into()),
         served => served.context("the node stopped without a signal"),
     }
+}
+
+/// The error of the library names only the method that sets a store.
+fn not_started(error: StartError) -> anyhow::Error {
+    let context = match &error {
+        StartError::Routes(BuildError::MissingRoomStore { .. }) => {
+            "cannot start the node without store.directory or store.postgres_url_file"
+        }
+        _ => "cannot start the node",
+    };
+    anyhow::Error::from(error).context(context)
 }
 
 async fn start_admin(section: &AdminSection, log: &LogHandle) -> Result<Option<Admin>> {

@@ -1,9 +1,10 @@
 //! Nodes as `serve` runs them, on free ports.
 
+mod channels;
 #[cfg(all(feature = "http-services", feature = "jwt"))]
 mod logins;
 
-use dunlin::{Raw, StartError};
+use dunlin::Raw;
 use dunlin_client::Client;
 
 use super::*;
@@ -19,7 +20,7 @@ fn echo() -> App {
 }
 
 async fn started(config: &Config, app: App) -> Result<Node, StartError> {
-    let Configured { app, cluster, .. } = apply(config, app).unwrap();
+    let Configured { app, cluster, .. } = apply(config, app).await.unwrap();
     match cluster {
         Some(cluster) => app.cluster(cluster).start().await,
         None => app.start().await,

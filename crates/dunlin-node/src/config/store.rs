@@ -1,0 +1,185 @@
+//! `[store]`: where saved rooms and stored channels are kept. PostgreSQL needs the feature `postgres`.
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use dunlin::{App, FileStore, FileStoreError};
+use dunlin_channels::WithChannels as _;
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::check::Problem;
+use super::sections::Config;
+use super::units::Size;
+
+/// The store of saved rooms and stored channels.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct StoreSection {
+    /// Directory for saved rooms and stored channels, on a node without a cluster. It is created if needed.
+    #[serde(deserialize_with = "unless_empty")]
+    pub directory: Option<PathBuf>,
+    /// File with the URL of a PostgreSQL database, instead of a directory. The same database for every node. Read at the start.
+    #[serde(deserialize_with = "unless_empty")]
+    pub postgres_url_file: Option<PathBuf>,
+    /// URL of the database instead of its file, for platforms that put it into a variable.
+    #[serde(deserialize_with = "unless_empty")]
+    pub postgres_url: Option<String>,
+    /// Whether a starting node updates the schema of the database. Otherwise it only checks it.
+    pub migrate: bool,
+    /// Memory for the histories of all channels on the node. Beyond it the longest are shortened. 256MiB unless set.
+    pub history_memory_max: Option<Size>,
+}
+
+impl Default for StoreSection {
+    fn default() -> Self {
+        Self {
+            directory: None,
+            postgres_url_file: None,
+            postgres_url: None,
+            migrate: true,
+            history_memory_max: None,
+        }
+    }
+}
+
+/// An empty variable unsets the store of a file, so that another variable can replace it.
+fn unless_empty<'de, D: Deserializer<'de>, T: From<String>>(deserializer: D) -> Result<Option<T>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    Ok((!text.is_empty()).then(|| text.into()))
+}
+
+impl StoreSection {
+    pub(super) const fn is_set(&self) -> bool {
+        self.directory.is_some() || self.postgres_url_file.is_some() || self.postgres_url.is_some()
+    }
+}
+
+/// Returns what cannot work in the section. Nothing is opened, since a running node may have the directory.
+pub(super) fn problems(config: &Config) -> Vec<Problem> {
+    let store = &config.store;
+    let kinds = [store.directory.is_some(), store.postgres_url_file.is_some(), store.postgres_url.is_some()];
+    if kinds.into_iter().filter(|is_set| *is_set).count() > 1 {
+        let message =
+            "set only one of directory, postgres_url_file and postgres_url; an empty value unsets one";
+        return vec![Problem::error("store", message)];
+    }
+    let message = match &store.directory {
+        Some(path) if path.to_string_lossy().contains("://") => {
+            "is a URL; write it into a file, and name that in store.postgres_url_file"
+        }
+        Some(_) if config.cluster.listen.is_some() => {
+            "is for a node without a cluster; set store.postgres_url_file instead, and copy the rooms with `dunlin store copy`"
+        }
+        Some(path) if path.exists() && !path.is_dir() => "is not a directory",
+        #[cfg(feature = "postgres")]
+        None => return with_feature::problem(store).into_iter().collect(),
+        _ => return Vec::new(),
+    };
+    vec![Problem::error("store.directory", message)]
+}
+
+/// Gives an application the store of the section, in the place of its own.
+pub(super) async fn apply(app: App, store: &StoreSection) -> anyhow::Result<App> {
+    let app = store.history_memory_max.map(Size::len).into_iter().fold(app, App::history_memory_max);
+    #[cfg(feature = "postgres")]
+    if let Some(postgres) = with_feature::postgres(store)? {
+        let prepared = postgres.prepare_or_retry(store.migrate).await;
+        prepared.with_context(|| format!("cannot use the database {postgres}"))?;
+        return Ok(app.room_store(postgres.clone()).history_store(postgres));
+    }
+    let Some(directory) = &store.directory else { return Ok(app) };
+    let opened = FileStore::open(directory);
+    let context = match &opened {
+        Err(FileStoreError::InUse { .. }) => {
+            "cannot open store.directory; stop the other node, or remove `FileStore::open` from this program"
+        }
+        _ => "cannot open store.directory",
+    };
+    Ok(app.room_store(opened.context(context)?))
+}
+
+#[cfg(feature = "postgres")]
+mod with_feature {
+    use dunlin_files::read_text;
+    use dunlin_postgres::Postgres;
+
+    use super::StoreSection;
+    use crate::cli::trimmed;
+    use crate::config::check::{Problem, is_any_pipe};
+
+    /// The database of the section, if it has one. No connection is made.
+    pub(super) fn postgres(store: &StoreSection) -> anyhow::Result<Option<Postgres>> {
+        let url = store.postgres_url_file.as_deref().map(read_text).transpose()?;
+        Ok(url.as_ref().or(store.postgres_url.as_ref()).map(|url| Postgres::new(trimmed(url))).transpose()?)
+    }
+
+    pub(super) fn problem(store: &StoreSection) -> Option<Problem> {
+        let key = match &store.postgres_url_file {
+            Some(path) if is_any_pipe([path]) => return None,
+            Some(_) => "store.postgres_url_file",
+            None => "store.postgres_url",
+        };
+        postgres(store).err().map(|error| Problem::error(key, format!("{error:#}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Sources;
+
+    fn check(settings: &str) -> Vec<String> {
+        problems(&toml::from_str(settings).unwrap()).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn a_directory_is_for_one_node_and_excludes_a_database() {
+        assert_eq!(check("store.directory = 'no/such'"), [""; 0]);
+        for (settings, text) in [
+            ("store.directory = 'a'\ncluster.listen = 'a:1'", "`store.directory`: is for a node without"),
+            ("store.directory = 'Cargo.toml'", "`store.directory`: is not a directory"),
+            ("store.directory = 'postgres://db/app'", "`store.directory`: is a URL"),
+            ("store = { directory = 'a', postgres_url_file = 'b' }", "`store`: set only one"),
+            ("store = { postgres_url = 'a', postgres_url_file = 'b' }", "`store`: set only one"),
+        ] {
+            let found = check(settings);
+            assert!(found.len() == 1 && found[0].starts_with(text), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn variables_replace_the_directory_of_a_file_by_a_database() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "store.directory = 'data'").unwrap();
+        let environment =
+            [("DUNLIN_STORE__DIRECTORY", ""), ("DUNLIN_STORE__POSTGRES_URL", "postgres://db/a\n")];
+        let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let sources = Sources { file: Some(file.path().to_owned()), environment, ..Sources::default() };
+        let store = sources.load().unwrap().store;
+        assert_eq!((store.directory, store.postgres_url.as_deref()), (None, Some("postgres://db/a")));
+    }
+
+    #[test]
+    #[cfg(feature = "postgres")]
+    fn the_file_with_the_url_is_read_as_editors_and_shells_save_it() {
+        let (file, url) = (tempfile::NamedTempFile::new().unwrap(), "postgres://app:hunter2@db:5433/shop");
+        let store =
+            StoreSection { postgres_url_file: Some(file.path().to_owned()), ..StoreSection::default() };
+        let utf16 = format!("\u{feff}{url}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let texts = [format!("{url}\n"), format!("\u{feff}{url}\r\n"), format!("\"{url}\" \n\n")];
+        for bytes in texts.map(String::into_bytes).into_iter().chain([utf16]) {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(with_feature::postgres(&store).unwrap().unwrap().to_string(), "db:5433/shop");
+        }
+        for text in ["", "hunter2", "mysql://app:hunter2@db/shop"] {
+            std::fs::write(&file, text).unwrap();
+            let problem = with_feature::problem(&store).unwrap();
+            assert!(
+                problem.key == "store.postgres_url_file" && !problem.message.contains("hunter2"),
+                "{problem}"
+            );
+        }
+    }
+}
