@@ -152,6 +152,10 @@ export interface StayOptions<Answer = any> {
   entering?: () => void;
   /** Gets the errors of this call that the event `error` reports. `isRetried` is `true` for a temporary one. */
   failed?: (error: DunlinError, isRetried: boolean) => void;
+  /** With `false`, pushes about rooms neither repeat nor end it. */
+  rooms?: boolean;
+  /** With `true`, only `failed` gets the errors. */
+  silent?: boolean;
 }
 
 export interface Resume {
@@ -238,14 +242,14 @@ export class Client<A extends Api = Api> {
    * Makes a call that enters a room or subscribes to something else, and repeats it when a new session begins, when pushes may be missing, and when the
    * room is lost or ends with its node. `entered` gets the answer each time. Temporary errors are retried after a growing pause; the event `error` reports
    * others, and temporary ones that last.
-   * Returns a function that ends this. The session remains in the room.
+   * Returns a function that ends this; the session remains in the room. Its method `repeat` makes the call again.
    */
   stay<R extends Key<A["requests"]>>(
     route: R,
     body: A["requests"][R]["in"] | Uint8Array | ArrayBuffer,
     entered: (answer: A["requests"][R]["out"]) => void,
     options?: StayOptions<A["requests"][R]["out"]>,
-  ): () => void;
+  ): { (): void; repeat(): void };
 
   /** Measures the round-trip time and resolves with it in milliseconds. */
   ping(options?: { timeout?: number; signal?: AbortSignal }): Promise<number>;

@@ -1,4 +1,5 @@
-// react.d.ts: types of react.js, hooks of React for the synchronized state of a room.
+// react.d.ts: types of react.js, hooks of React for the synchronized state of a room, and for channels.
+import type { Channel, Item, Presence, SubscribeOptions } from "./channels.js";
 import type { Api, Client } from "./dunlin.js";
 import type { SyncOptions, SyncStatus, Synced } from "./sync.js";
 
@@ -21,4 +22,27 @@ export function useSynced<T>(handle: Synced<T> | null | undefined): T | undefine
 export function useSynced<T, S>(handle: Synced<T> | null | undefined, select: (value: T) => S): S | undefined;
 
 /** The status of a handle; `joining` without one. */
-export function useSyncStatus(handle: Synced | null | undefined): SyncStatus;
+export function useSyncStatus(handle: Synced | Channel | null | undefined): SyncStatus;
+
+export interface UseChannelOptions extends SubscribeOptions {
+  /** Number of the newest items in `items`: 100 by default, or `last` if that is more. With 0 no item causes a render. */
+  keep?: number;
+  /** Gets each item. */
+  onItem?: (item: Item) => void;
+  /** Called when items are missing. */
+  onReset?: () => void;
+}
+
+/**
+ * Calls `subscribe` when the component is mounted, and closes the handle when it is unmounted. In strict mode it subscribes once.
+ * Another client, name, `last` or content of `data` replaces the handle; `since` is read only then. `channel` is `null` until the handle is open.
+ * `items` has the newest items of the application and of clients, oldest first, and is emptied by a `reset`.
+ */
+export function useChannel<Events = any, Info = any>(
+  client: Client<any> | null | undefined,
+  name: string,
+  options?: UseChannelOptions,
+): { channel: Channel<Events, Info> | null; items: readonly Item[] };
+
+/** The presence of a channel, for `useSynced`; `null` at first. */
+export function usePresence<Info>(channel: Channel<any, Info> | null | undefined): Synced<Presence<Info>> | null;

@@ -94,6 +94,25 @@ export function sync<T = any, A extends Api = any, R extends Extract<keyof A["re
   options?: SyncOptions<A["requests"][R]["out"]>,
 ): Synced<T>;
 
+// For modules that enter a room themselves, such as channels.js.
+
+/** What a module reports about its membership. */
+export interface EntranceHooks {
+  /** The entering call is due. */
+  entering(): void;
+  entered(body: unknown, answer: unknown): void;
+  failed(error: DunlinError, isRetried: boolean): void;
+  /** A push about the end of a membership, which ends the handle if it names the handle's room. */
+  left(event: { service: string; room: string; reason: string } | undefined): void;
+  ended(reason: string, error?: DunlinError | null): void;
+}
+
+/** Starts to report to the hooks. Returns the functions that stop it. */
+export type Entrance = (hooks: EntranceHooks) => (() => void)[];
+
+/** Follows the state of a room of a service with `many`, without entering it. */
+export function follow<T = any>(client: Client<any>, service: string, room: string, entrance: Entrance): Synced<T>;
+
 // The decoder, for tests and tools.
 
 export interface Head {

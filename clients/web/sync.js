@@ -21,6 +21,7 @@ const NOT_IN_ROOM_MAX = 2;
 /** @typedef {import("./sync.js").SyncOptions} SyncOptions */
 /** @typedef {import("./sync.js").SyncStatus} SyncStatus */
 /** @typedef {import("./sync.js").Head} Head */
+/** @typedef {import("./sync.js").Entrance} Entrance */
 /** @typedef {{ count: number, lastEntered: Synced | null }} Seat A session's place in a service, or in one room with `many`, and its open handles. */
 
 /** @type {WeakMap<Client, Map<string, Seat>>} */
@@ -36,7 +37,23 @@ const NOTHING = Symbol("nothing");
  * @param {SyncOptions} [options]
  */
 export function sync(client, route, body, options = {}) {
-  return new Synced(client, route, body, options);
+  return new Synced(client, route.slice(0, route.lastIndexOf(".")), options, (hooks) => [
+    // `stay` recognizes its room only if the call or the answer contains the key.
+    client.on("$room.left", hooks.left),
+    client.on("$room.ended", (event) => event?.reason === "closed" && hooks.left(event)),
+    client.stay(route, body, (answer) => hooks.entered(body, answer), { ...hooks, again: options.again }),
+  ]);
+}
+
+/**
+ * Follows the state of a room that another module enters.
+ * @param {Client} client
+ * @param {string} service
+ * @param {string} room
+ * @param {Entrance} entrance
+ */
+export function follow(client, service, room, entrance) {
+  return new Synced(client, service, { room }, entrance);
 }
 
 /** The handle that `sync` returns. sync.d.ts describes its members. */
@@ -73,26 +90,24 @@ class Synced {
 
   /**
    * @param {Client} client
-   * @param {string} route
-   * @param {unknown} body
+   * @param {string} service
    * @param {SyncOptions} options
+   * @param {Entrance} entrance
    */
-  constructor(client, route, body, options) {
+  constructor(client, service, options, entrance) {
     this.#client = client;
     this.#options = options;
-    this.#service = route.slice(0, route.lastIndexOf("."));
+    this.#service = service;
     this.#seat = this.#takeSeat();
     this.#cleanups.push(
       client.on("state", ({ resume }) => this.#handleConnection(resume?.outcome === "resumed")),
       client.on("$patch", (bytes) => this.#handlePush(bytes), { binary: true }),
-      // `stay` recognizes its room only if the call or the answer contains the key.
-      client.on("$room.left", (event) => this.#handleLeft(event)),
-      client.on("$room.ended", (event) => event?.reason === "closed" && this.#handleLeft(event)),
-      client.stay(route, body, (answer) => this.#handleEntered(body, answer), {
-        again: options.again,
+      ...entrance({
+        entered: (body, answer) => this.#handleEntered(body, answer),
+        left: (event) => this.#handleLeft(event),
         entering: () => this.#reset(null),
         failed: (error, isRetried) => (isRetried ? this.#update(error) : this.#end("refused", error)),
-        ended: (reason) => this.#end(reason),
+        ended: (reason, error) => this.#end(reason, error),
       }),
     );
     if (client.state === "closed") this.#end("disconnected", client.reason);

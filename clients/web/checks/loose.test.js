@@ -1,4 +1,4 @@
-// loose.test.js: runs the tests of sessions, rooms, logins, pages and state with dunlin.js and sync.js as Babel's loose mode compiles them.
+// loose.test.js: runs the tests of sessions, rooms, logins, pages, state and channels with the modules as Babel's loose mode compiles them.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -7,14 +7,14 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { transformSync } from "@babel/core";
 
-const TESTS = ["lifecycle", "login", "order", "page", "replica", "resume", "stay", "sync"].map((name) => `test/${name}.test.js`);
+const TESTS = ["channels", "lifecycle", "login", "order", "page", "replica", "resume", "stay", "sync"].map((name) => `test/${name}.test.js`);
 
 test("the client works after Babel's loose mode has compiled it", (t) => {
   const folder = mkdtempSync(join(tmpdir(), "dunlin-loose-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const source = (/** @type {string} */ path) => new URL(`../${path}`, import.meta.url);
   for (const path of ["package.json", "test", "testing"]) cpSync(source(path), join(folder, path), { recursive: true });
-  for (const name of ["dunlin.js", "sync.js"]) {
+  for (const name of ["dunlin.js", "sync.js", "channels.js"]) {
     const { code } = transformSync(readFileSync(source(name), "utf8"), {
       presets: [["@babel/preset-env", { loose: true, modules: false, targets: "ie 11" }]],
     });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { connect } from "@dunlin/client";
-import { useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
+import { useChannel, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
 import { parseHTML } from "linkedom";
 import { Fragment, StrictMode, act, createElement as h } from "react";
 import { renderToString } from "react-dom/server";
@@ -60,13 +60,21 @@ function Table({ name = "pond", unit = "a", route = "Table.join", options = {} }
   return h("p", null, h(Status, { table }), " ", h(Round, { table }), " ", h(Names, { table }), " ", h(Position, { table, name: unit }));
 }
 
+function Chat({ name, options }) {
+  const { channel, items } = useChannel(client, `chat:${name}`, { last: 2, ...options });
+  const count = useSynced(usePresence(channel), (s) => s.count);
+  return `${useSyncStatus(channel).state} ${count ?? "-"} [${items.map(({ body }) => body)}]`;
+}
+
+const line = (number) => ({ position: `${number}-${number}0`, event: "onLine", body: number });
+
 /** Answers all requests, and returns the routes and bodies of all calls except acknowledgements. */
-async function serve() {
+async function serve(answer = { key: "pond" }) {
   const calls = [];
   for (let messages; (messages = socket.takeMessages()).length > 0; ) {
-    for (const { id, route, json } of messages.filter(({ route }) => route !== "Table.$ack")) {
+    for (const { id, route, json } of messages.filter(({ route }) => !route.endsWith(".$ack"))) {
       calls.push([route, json]);
-      if (id !== null) await deliver(() => socket.answer(id, { key: "pond" }));
+      if (id !== null) await deliver(() => socket.answer(id, answer));
     }
   }
   return calls;
@@ -128,6 +136,26 @@ for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMo
       await render(props("second"));
       await deliver(() => socket.push("$session.gap", {}));
       assert.deepEqual([await serve(), seen], [[["Table.join", "pond"], ["Table.$sync", {}]], ["first", "second"]]);
+    });
+
+    test("a channel is subscribed to once, keeps its newest items until a reset, and never shows those of the previous one", async () => {
+      const seen = [];
+      const options = { keep: 3, onItem: ({ body }) => seen.push(body), onReset: () => seen.push("reset") };
+      const show = (name) => act(async () => root.render(h(Mode, null, name && h(Chat, { name, options }))));
+      const routes = async (answer) => (await serve(answer)).map(([route, { key, room }]) => `${route.split(".")[1]} ${key ?? room}`);
+      await show("pond");
+      assert.deepEqual(await routes({ position: "2-20", items: [line(1), line(2)] }), ["subscribe pond", "$sync pond"]);
+      await push(new FakeRoom({ service: "$channel:chat" }).snapshot({ members: { ann: {} }, count: 1 }));
+      for (const number of [3, 4]) await deliver(() => socket.push("$channel.item", { channel: "chat:pond", ...line(number) }));
+      assert.equal(container.textContent, "live 1 [2,3,4]");
+      await deliver(() => socket.push("$session.gap", {}));
+      await serve({ position: "9-90", recovered: false, items: [line(9)] });
+      assert.deepEqual([container.textContent, seen], ["live 1 [9]", [1, 2, 3, 4, "reset", 9]]);
+      await show("lake");
+      assert.equal(container.textContent, "joining - []");
+      assert.deepEqual(await routes({ position: "0-1", items: [] }), ["unsubscribe pond", "subscribe lake", "$sync lake"]);
+      await show(null);
+      assert.deepEqual(await routes(), ["unsubscribe lake"]);
     });
   });
 }

@@ -1,6 +1,7 @@
-// use.ts: the types of `sync` and its hooks as a program uses them, from the packed package. It is checked, not run.
+// use.ts: the types of `sync`, `subscribe` and their hooks as a program uses them, from the packed package. It is checked, not run.
 import { connect } from "@dunlin/client";
-import { useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
+import { subscribe } from "@dunlin/client/channels";
+import { useChannel, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
 import { type Synced, sync } from "@dunlin/client/sync";
 
 interface Game {
@@ -48,4 +49,19 @@ export function Hand() {
   exactly<View | undefined>()(useSynced(handle));
   exactly<string[] | null | undefined>()(useSynced(handle, (s) => s.hand));
   return useSyncStatus(handle).state;
+}
+
+const pond = subscribe<{ onLine: { text: string } }, { name: string }>(client, "chat:pond", { last: 20, since: localStorage.getItem("position") });
+pond.on("onLine", ({ text }, { position }) => [exactly<string>()(text), exactly<string>()(position)]);
+pond.on("reset", () => {});
+// @ts-expect-error: the event is unknown.
+pond.on("onLien", () => {});
+pond.onClient("typing", (_, { from }) => exactly<string>()(from));
+pond.presence().each((s) => s.members, { added: ({ name }, uid) => [exactly<string>()(name), exactly<string>()(uid)] });
+subscribe(untyped, "chat:pond").on("onLine", (line) => line.text);
+
+export function Online() {
+  const { channel, items } = useChannel<any, { name: string }>(client, "chat:pond", { last: 20 });
+  exactly<string | undefined>()(useSynced(usePresence(channel), (s) => s.members?.ann.name));
+  return [useSyncStatus(channel).state, items[0].position];
 }
