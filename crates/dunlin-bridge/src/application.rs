@@ -93,8 +93,8 @@ impl Application {
         self.effects.apply(request.route, request.session, reply).await
     }
 
-    /// Gets the reply to a call, and logs why there is none.
-    async fn ask(&self, request: &Request<'_>) -> Result<Reply> {
+    /// Gets the reply to a call without applying it, and logs why there is none.
+    pub(crate) async fn ask(&self, request: &Request<'_>) -> Result<Reply> {
         let begin = Instant::now();
         let deadline = begin + self.settings.timeout;
         let Some(passed) = Passed::begin(self, request) else {

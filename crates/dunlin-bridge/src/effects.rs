@@ -49,7 +49,7 @@ impl Effects {
         session: &Session,
         reply: Reply,
     ) -> Result<Option<Payload>> {
-        let Reply { logout, uid, expires_in, set, leave, join, push, body, body_base64, kick } = reply;
+        let Reply { logout, uid, expires_in, set, leave, join, push, body, body_base64, kick, .. } = reply;
         let user = if let Uid::User(user) = &uid { Some(user) } else { None };
         if user.into_iter().chain(&join).any(|name| name.len() > NAME_LEN_MAX) {
             return Err(Error::bad_request(format!(
@@ -68,7 +68,7 @@ impl Effects {
             self.change_attributes(route, session, &set)?;
             change_groups(session, &leave, &join).await?;
         }
-        Event::send_all(push, session, |index, error| self.warn_of_event(route, index, error)).await;
+        Event::send_all(push, session, |index, error| self.warn_of_event(route, index, error)).await?;
         if let Some(reason) = kick {
             // The session may have ended by itself.
             session.kick(reason).ok();
@@ -79,7 +79,8 @@ impl Effects {
     fn warn_of_event(&self, route: &str, index: usize, error: &EventError) {
         // Clients can cause it with their input.
         if self.log_limit.admit().is_some() {
-            tracing::warn!(route, error = chain(error), "dropped the event `push[{index}]` of a reply");
+            let verb = if matches!(error, EventError::Channel(_)) { "cannot publish" } else { "dropped" };
+            tracing::warn!(route, error = chain(error), "{verb} the event `push[{index}]` of a reply");
         }
     }
 

@@ -1,11 +1,13 @@
 //! Events that a web application sends to clients with its reply.
 //!
-//! Invariants: an event that cannot be sent has no effect on others; a session that an event names in several ways gets it once.
+//! Invariants: an event that cannot be sent has no effect on others, unless it is for a channel; a session that an event names in several ways gets
+//! it once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use dunlin::{Error, PushError, Session};
+use dunlin_channels::{Body, Channels, Item};
 use dunlin_reach::{Base64, Clients, Push, Recipients, SessionFilter, SessionList, lenient, payload};
 use dunlin_wire::ROUTE_LEN_MAX;
 use futures_util::future::try_join_all;
@@ -41,6 +43,12 @@ pub(crate) struct Event {
     session: Option<String>,
     #[serde(default, deserialize_with = "lenient::or_default")]
     except_caller: bool,
+    /// The channel to which it is published, in place of all other receivers.
+    #[serde(default, deserialize_with = "lenient::text")]
+    channel: Option<String>,
+    /// ID of the item in that channel.
+    #[serde(default, deserialize_with = "lenient::id")]
+    id: Option<String>,
 }
 
 /// Why an event cannot be sent.
@@ -54,33 +62,67 @@ pub(crate) enum EventError {
     TooLong(PushError),
     #[error("cannot reach the clients")]
     Clients(#[from] Error),
+    #[error(transparent)]
+    Channel(Error),
 }
 
 impl Event {
-    /// Sends events in their order, and calls `dropped` with the position of each that cannot be sent. They are queued for clients of this node, and on
-    /// their way to other nodes, when this returns.
-    pub(crate) async fn send_all(events: Vec<Self>, caller: &Session, dropped: impl Fn(usize, &EventError)) {
+    /// Checks that the fields fit each other.
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
+        let has_receiver =
+            self.group.is_some() || self.user.is_some() || !self.users.is_empty() || self.session.is_some();
+        match self.channel {
+            Some(_) if has_receiver || self.except_caller => Err(
+                "with `channel` it is for all subscribers, and can have no other receiver or `except_caller`",
+            ),
+            None if self.id.is_some() => Err("`id` needs a `channel`"),
+            _ => Ok(()),
+        }
+    }
+
+    /// Sends events in their order, and calls `failed` with the position of each that cannot be sent. They are in their channels, queued for clients of
+    /// this node, and on their way to other nodes, when this returns.
+    ///
+    /// # Errors
+    ///
+    /// That of the first event that its channel did not take. Later events are not sent.
+    pub(crate) async fn send_all(
+        events: Vec<Self>,
+        caller: &Session,
+        failed: impl Fn(usize, &EventError),
+    ) -> Result<(), Error> {
         for (index, event) in events.into_iter().enumerate() {
             if index > 0 && index.is_multiple_of(BURST) {
                 // The shard that runs this call writes nothing meanwhile, so even a fast client would have a full queue.
                 sleep(BURST_PAUSE).await;
             }
             if let Err(error) = event.send(caller).await {
-                dropped(index, &error);
+                failed(index, &error);
+                if let EventError::Channel(error) = error {
+                    return Err(error);
+                }
             }
         }
+        Ok(())
     }
 
     async fn send(self, caller: &Session) -> Result<(), EventError> {
-        let Self { name, body, body_base64, group, user, users, session, except_caller } = self;
+        let Self { name, body, body_base64, group, user, users, session, except_caller, channel, id } = self;
+        let body_base64 = lenient::body_base64(body.as_deref(), body_base64);
+        let body = body.unwrap_or_else(|| RawValue::NULL.to_owned());
+        if let Some(channel) = channel {
+            let mut item =
+                Item::new(name, body_base64.map_or(Body::Json(body), |Base64(bytes)| Body::Bytes(bytes)));
+            item.id = id;
+            let channels: Channels = caller.extract().map_err(EventError::Channel)?;
+            return channels.publish_item(&channel, item).await.map(drop).map_err(EventError::Channel);
+        }
         if name.len() > ROUTE_LEN_MAX {
             return Err(EventError::Name);
         }
         let session: Option<u64> =
             session.map(|id| id.parse()).transpose().map_err(|_| EventError::Session)?;
         let users = Vec::from_iter(users.into_iter().chain(user).collect::<BTreeSet<_>>());
-        let body_base64 = lenient::body_base64(body.as_deref(), body_base64);
-        let body = body.unwrap_or_else(|| RawValue::NULL.to_owned());
         if group.is_none() && users.is_empty() && session.is_none() {
             if except_caller {
                 return Ok(());

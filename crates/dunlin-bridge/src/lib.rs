@@ -5,13 +5,13 @@
 //! # Code map
 //!
 //! - `settings.rs`: [`HttpService`], how an application is called. `url.rs`: its URL. `headers.rs`: its fixed headers.
-//! - `handler.rs`: the routes of a service. `login.rs`: decisions on clients that connect.
+//! - `handler.rs`: the routes of a service. `login.rs`: decisions on clients that connect. `subscribe.rs`: on subscriptions.
 //! - `request.rs`: the body and the signed headers of a request. `secret.rs`: secrets and signatures.
 //! - `response.rs`: what a response means. `refusal.rs`: the client's error for a 4xx. `diagnosis.rs`: the text for the log.
 //! - `reply.rs`: the fields of a reply. `effects.rs`: their effects on the session. `event.rs`: events for clients of any node.
 //! - `application.rs`: places, deadlines, repetitions. `circuits.rs`: which calls are refused after failures, by the states of `breaker.rs`.
 //! - `endpoint.rs`, `transport.rs`: signed requests, and connections.
-//! - `webhooks.rs` and its folder: events about sessions, groups and nodes.
+//! - `webhooks.rs` and its folder: events about sessions, groups, channels and nodes.
 //! - `meter.rs`: metrics.
 //!
 //! Invariants: a call reaches the application at most once, unless its method is idempotent; no page of an application
@@ -34,6 +34,7 @@ mod request;
 mod response;
 mod secret;
 mod settings;
+mod subscribe;
 mod transport;
 mod url;
 mod webhooks;
@@ -45,7 +46,7 @@ pub use settings::{
     HttpService, IDLE_TIMEOUT_DEFAULT, NullUid, REQUESTS_MAX_DEFAULT, RESPONSE_MAX_DEFAULT, SetupError,
     TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT,
 };
-pub use webhooks::{SESSION_LOGOUT, SESSION_MOVED, WEBHOOK_EVENTS, Webhook, Webhooks};
+pub use webhooks::{CHANNEL_EVENTS, SESSION_LOGOUT, SESSION_MOVED, WEBHOOK_EVENTS, Webhook, Webhooks};
 
 use handler::HttpHandler;
 use login::HttpLogin;

@@ -7,7 +7,7 @@ use serde_json::Value;
 use serde_json::value::to_raw_value;
 
 use crate::application::{Application, Request};
-use crate::request::{Envelope, Kind, Payload};
+use crate::request::{Envelope, Kind, Payload, internal};
 use crate::settings::{HttpService, SetupError};
 
 /// The name of logins in logs and metrics, and the route of their requests.
@@ -29,7 +29,6 @@ impl HttpLogin {
 
     /// Returns what the client receives as `user`; `null` for nothing.
     async fn ask(&self, session: &Session, user: &Value) -> Result<Value, Error> {
-        let internal = |error: serde_json::Error| Error::internal("internal error").with_cause(error);
         let (kind, user) = (Kind::Login, Payload::Json(to_raw_value(user).map_err(internal)?));
         let mut envelope = Envelope::new(session, ROUTE, kind, &user);
         if !self.0.settings().login_headers.is_empty() {

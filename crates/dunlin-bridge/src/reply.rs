@@ -8,7 +8,7 @@ use dunlin_reach::lenient::{self, Id, ParseError};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::event::Event;
 use crate::request::Kind;
@@ -48,6 +48,14 @@ pub(crate) struct Reply {
     /// Ends the session with this reason, after the answer.
     #[serde(deserialize_with = "lenient::text")]
     pub(crate) kick: Option<String>,
+    /// What presence shows of the user. The reply to a subscription has only this field and the next two, and no other reply has them.
+    #[serde(deserialize_with = "unless_empty")]
+    pub(crate) info: Option<Value>,
+    /// Presence does not list the user.
+    #[serde(deserialize_with = "lenient::or_default")]
+    pub(crate) hidden: bool,
+    /// Whether the client may publish; unset, the rules of the namespace decide.
+    pub(crate) may_send: Option<bool>,
 }
 
 /// The field `uid` of a reply.
@@ -75,19 +83,39 @@ pub(crate) enum ReplyError {
     NotAnObject,
     #[error("field `expires_in`: only the reply to a login can have it")]
     Expiry,
+    #[error("field `push[{0}]`: {1}")]
+    Event(usize, &'static str),
+    #[error(
+        "a subscription is allowed by an object with any of `info`, `hidden` and `may_send`, and refused by the status 403"
+    )]
+    NotAPermission,
 }
 
 /// The fields of an object, as they are written.
 type Fields = BTreeMap<String, Box<RawValue>>;
 
 impl Reply {
-    /// Names of the fields.
+    /// Names of the fields, without those for a subscription.
     const FIELDS: [&str; 10] =
         ["logout", "uid", "expires_in", "set", "leave", "join", "push", "body", "body_base64", "kick"];
 
     /// Reads the body of a response. An empty one is a reply without fields.
     pub(crate) fn parse(body: &[u8], kind: Kind) -> Result<Self, ReplyError> {
-        let mut reply: Self = lenient::parse(body).map_err(|error| Self::explain(body, error))?;
+        let mut reply: Self = lenient::parse(body).map_err(|error| Self::explain(body, kind, error))?;
+        if kind == Kind::Subscribe {
+            return if reply.has_effects() { Err(ReplyError::NotAPermission) } else { Ok(reply) };
+        }
+        let granted = [
+            ("info", reply.info.is_some()),
+            ("hidden", reply.hidden),
+            ("may_send", reply.may_send == Some(true)),
+        ];
+        if let Some((field, _)) = granted.into_iter().find(|(_, is_set)| *is_set) {
+            return Err(ReplyError::UnknownField(field.to_owned()));
+        }
+        for (index, event) in reply.push.iter().enumerate() {
+            event.check().map_err(|fault| ReplyError::Event(index, fault))?;
+        }
         if reply.expires_in.is_some() && kind != Kind::Login {
             return Err(ReplyError::Expiry);
         }
@@ -98,9 +126,23 @@ impl Reply {
         Ok(reply)
     }
 
+    /// Whether a field is set that is not for a subscription. An application may have meant `{"body": false}` as a refusal.
+    fn has_effects(&self) -> bool {
+        let Self { logout, uid, expires_in, set, leave, join, push, body, body_base64, kick, .. } = self;
+        *logout
+            || matches!(uid, Uid::User(_))
+            || expires_in.is_some()
+            || !(set.is_empty() && leave.is_empty() && join.is_empty() && push.is_empty())
+            || body.as_ref().is_some_and(|body| body.get() != "null")
+            || body_base64.as_ref().is_some_and(|Base64(bytes)| !bytes.is_empty())
+            || kick.is_some()
+    }
+
     /// Tells an answer that is not in `body` from other faults.
-    fn explain(body: &[u8], error: ParseError) -> ReplyError {
+    fn explain(body: &[u8], kind: Kind, error: ParseError) -> ReplyError {
         match error.field() {
+            Some("hidden" | "may_send") if kind == Kind::Subscribe => error.into(),
+            _ if kind == Kind::Subscribe => ReplyError::NotAPermission,
             Some(field)
                 if !Self::FIELDS.iter().any(|known| field.split(['.', '[']).next() == Some(known)) =>
             {
@@ -143,6 +185,12 @@ impl<'de> Deserialize<'de> for Uid {
 /// Tells a field that is `null` from a missing one.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<RawValue>>, D::Error> {
     Box::deserialize(deserializer).map(Some)
+}
+
+/// Reads any value. `null`, `""`, `[]` and `{}` are unset.
+fn unless_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+    let value = Value::deserialize(deserializer)?;
+    Ok((![json!(null), json!(""), json!([]), json!({})].contains(&value)).then_some(value))
 }
 
 /// Reads a time in seconds. 0 is unset, as Go writes it; a negative time has passed.
@@ -202,6 +250,13 @@ mod tests {
             (r#"{"uid":1.5}"#, "field `uid`"),
             (r#"{"expires_in":1800000000}"#, "field `expires_in`: expected seconds from now"),
             (r#"{"push":[{"event":"a","to":"ann"}]}"#, "field `push[0].to`"),
+            (r#"{"info":{"name":"Ann"}}"#, "unknown field `info`"),
+            (r#"{"push":[{"event":"a"},{"event":"b","id":7}]}"#, "field `push[1]`: `id` needs a `channel`"),
+            (r#"{"push":[{"event":"a","channel":"a:b","user":7}]}"#, "field `push[0]`: with `channel`"),
+            (
+                r#"{"push":[{"event":"a","channel":"a:b","except_caller":true}]}"#,
+                "field `push[0]`: with `channel`",
+            ),
         ] {
             let error = parse(body).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");

@@ -44,6 +44,8 @@ pub(crate) enum Kind {
     Notify,
     /// The client connects.
     Login,
+    /// The client subscribes to a channel.
+    Subscribe,
 }
 
 /// The body of a request.
@@ -183,7 +185,7 @@ impl Attempt<'_> {
 }
 
 /// The error of a request that cannot be made, which is a fault of the gate.
-fn internal(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+pub(crate) fn internal(error: impl std::error::Error + Send + Sync + 'static) -> Error {
     Error::internal("internal error").with_cause(error)
 }
 

@@ -129,8 +129,8 @@ pub struct HttpService {
 }
 
 impl HttpService {
-    /// An application at `url`. Logins and webhooks call it as it is. For a service, the name of the method replaces `{method}` in it, as in
-    /// `http://app/chat/{method}/`; without that, the name is appended to the path. A query is kept.
+    /// An application at `url`. Logins, subscriptions and webhooks call it as it is. For a service, the name of the method replaces `{method}`
+    /// in it, as in `http://app/chat/{method}/`; without that, the name is appended to the path. A query is kept.
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: Private(url.into()),

@@ -1,4 +1,4 @@
-//! Webhooks: web applications receive what happens to sessions, groups and nodes.
+//! Webhooks: web applications receive what happens to sessions, groups, channels and nodes.
 //!
 //! - This file has the settings, and the hooks of the application that cause events.
 //! - `events.rs` encodes events, and gives them to the applications that want them.
@@ -22,6 +22,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use dunlin::service::{FromApp as _, Mount, RouteOptions, Service, Stage};
 use dunlin::{App, Cluster, Node, Raw, Session, State};
+use dunlin_channels::WithChannels as _;
 use dunlin_reach::Clients;
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
@@ -31,7 +32,7 @@ use self::followers::BACKUP_ROUTE;
 use self::watch::{ADOPT_ROUTE, GROUP_ROUTE, OCCUPIED_ROUTE, Watch};
 use crate::settings::{HttpService, SetupError};
 
-/// Names of the events that [`Webhook::events`] selects from, beside [`SESSION_MOVED`] and [`SESSION_LOGOUT`].
+/// Names of the events that [`Webhook::events`] selects from, beside [`CHANNEL_EVENTS`], [`SESSION_MOVED`] and [`SESSION_LOGOUT`].
 pub const WEBHOOK_EVENTS: [&str; 7] = [
     "session.opened",
     "session.login",
@@ -41,6 +42,10 @@ pub const WEBHOOK_EVENTS: [&str; 7] = [
     "node.started",
     "node.lost",
 ];
+
+/// Names of the events about channels. The node that has the channel sends them.
+pub const CHANNEL_EVENTS: [&str; 4] =
+    ["channel.occupied", "channel.empty", "presence.joined", "presence.left"];
 
 /// Name of the event that reports the new gate of a session. An application that does not name it in [`Webhook::events`] may keep the previous gate, and so gets
 /// `events.lost` when that one has left the cluster.
@@ -57,7 +62,11 @@ const SERVICE: &str = "$webhooks";
 
 /// The names of all events.
 pub(crate) fn event_names() -> impl Iterator<Item = &'static str> {
-    WEBHOOK_EVENTS.into_iter().chain([SESSION_MOVED, SESSION_LOGOUT, EVENTS_LOST])
+    WEBHOOK_EVENTS
+        .into_iter()
+        .chain([SESSION_MOVED, SESSION_LOGOUT])
+        .chain(CHANNEL_EVENTS)
+        .chain([EVENTS_LOST])
 }
 
 /// Reports that a session no longer has this user, if the node has webhooks.
@@ -89,7 +98,7 @@ impl Webhook {
         Self { endpoint, events: Vec::new() }
     }
 
-    /// Names of the events that are sent, from [`WEBHOOK_EVENTS`], [`SESSION_MOVED`] and [`SESSION_LOGOUT`]. Default: all.
+    /// Names of the events that are sent, from [`WEBHOOK_EVENTS`], [`CHANNEL_EVENTS`], [`SESSION_MOVED`] and [`SESSION_LOGOUT`]. Default: all.
     pub fn events(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.events = names.into_iter().map(Into::into).collect();
         self
@@ -115,8 +124,9 @@ impl Webhook {
 
 /// Webhooks of an application.
 pub trait Webhooks: Sized {
-    /// Sends events about sessions, groups and nodes to web applications, each with a name for logs and metrics. `node` is the name of this node where it
-    /// has no cluster. All gates of a cluster need the same webhooks. A second call replaces nothing: it fails when the application starts.
+    /// Sends events about sessions, groups, channels and nodes to web applications, each with a name for logs and metrics. `node` is the name of this node
+    /// where it has no cluster. All gates of a cluster, and all nodes with channels, need the same webhooks. A second call replaces nothing: it fails
+    /// when the application starts.
     ///
     /// # Errors
     ///
@@ -138,7 +148,7 @@ impl Webhooks for App {
         let watch = Arc::new(Watch::new(events.clone()));
         let tasks = Tasks::default();
         let (opened, bound, moved, closed) = (events.clone(), events.clone(), events.clone(), events.clone());
-        let (changed, starting) = (watch.clone(), watch.clone());
+        let (changed, starting, of_channels) = (watch.clone(), watch.clone(), events.clone());
         let (node_name, running) = (node.to_owned(), Arc::downgrade(&tasks.0));
         let app = dunlin_reach::reachable(self)
             .state(events.clone())
@@ -156,6 +166,7 @@ impl Webhooks for App {
             })
             .on_moved(move |session, from| moved.session_moved(session, from))
             .on_closed(move |session, reason| closed.session("session.closed", session, Some(reason)))
+            .on_channel_event(move |channel, event| of_channels.channel(channel, event))
             .on_group_changed(move |group| changed.group_changed(group.name()));
         let app = answering(app, GROUP_ROUTE, &watch, Watch::handle_group);
         let app = answering(app, OCCUPIED_ROUTE, &watch, Watch::handle_occupied);

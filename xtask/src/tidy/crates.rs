@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 35] = [
+const ARROWS: [Arrows; 38] = [
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
     Arrows::of("dunlin-ids", &[], &[]),
@@ -63,21 +63,44 @@ const ARROWS: [Arrows; 35] = [
         ],
         &[],
     ),
+    Arrows::of("dunlin-channels", &["dunlin", "dunlin-files", "dunlin-net"], &["dunlin-client"]),
+    Arrows::of(
+        "dunlin-postgres",
+        &["dunlin", "dunlin-channels", "dunlin-files", "dunlin-net"],
+        &["dunlin-store-suite"],
+    ),
+    Arrows::of("dunlin-store-suite", &["dunlin", "dunlin-channels"], &[]),
     Arrows::of("dunlin-port", &["dunlin", "dunlin-files", "dunlin-net"], &[]),
     Arrows::of("dunlin-reach", &["dunlin", "dunlin-net"], &[]),
     Arrows::of(
         "dunlin-api",
-        &["dunlin", "dunlin-files", "dunlin-net", "dunlin-port", "dunlin-reach"],
+        &["dunlin", "dunlin-channels", "dunlin-files", "dunlin-net", "dunlin-port", "dunlin-reach"],
         &["dunlin-http"],
     ),
     Arrows::of(
         "dunlin-bridge",
-        &["dunlin", "dunlin-files", "dunlin-http", "dunlin-net", "dunlin-reach", "dunlin-wire"],
+        &[
+            "dunlin",
+            "dunlin-channels",
+            "dunlin-files",
+            "dunlin-http",
+            "dunlin-net",
+            "dunlin-reach",
+            "dunlin-wire",
+        ],
         &["dunlin-client"],
     ),
     Arrows::of(
         "dunlin-admin",
-        &["dunlin", "dunlin-files", "dunlin-http", "dunlin-net", "dunlin-port", "dunlin-registry"],
+        &[
+            "dunlin",
+            "dunlin-channels",
+            "dunlin-files",
+            "dunlin-http",
+            "dunlin-net",
+            "dunlin-port",
+            "dunlin-registry",
+        ],
         &["dunlin-client"],
     ),
     Arrows::of(
@@ -87,10 +110,12 @@ const ARROWS: [Arrows; 35] = [
             "dunlin-admin",
             "dunlin-api",
             "dunlin-bridge",
+            "dunlin-channels",
             "dunlin-etcd",
             "dunlin-files",
             "dunlin-jwt",
             "dunlin-net",
+            "dunlin-postgres",
             "dunlin-rafthttp",
             "dunlin-registry",
         ],
@@ -107,6 +132,7 @@ const ARROWS: [Arrows; 35] = [
             "dunlin",
             "dunlin-api",
             "dunlin-bridge",
+            "dunlin-channels",
             "dunlin-client",
             "dunlin-demo",
             "dunlin-etcd",
@@ -126,10 +152,13 @@ const ARROWS: [Arrows; 35] = [
         &[
             "dunlin",
             "dunlin-admin",
+            "dunlin-api",
             "dunlin-bridge",
+            "dunlin-channels",
             "dunlin-etcd",
             "dunlin-http",
             "dunlin-poll",
+            "dunlin-postgres",
             "dunlin-rafthttp",
             "dunlin-registry",
             "dunlin-wire",
@@ -140,7 +169,7 @@ const ARROWS: [Arrows; 35] = [
     Arrows::of("dunlin-probe", &["dunlin", "dunlin-registry", "dunlin-wire"], &[]),
     Arrows::of(
         "dunlin-sim-stack",
-        &["dunlin", "dunlin-client", "dunlin-cluster", "dunlin-jwt", "dunlin-registry"],
+        &["dunlin", "dunlin-channels", "dunlin-client", "dunlin-cluster", "dunlin-jwt", "dunlin-registry"],
         &[],
     ),
     Arrows::of("dunlin-sim", &["dunlin-cluster", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry"], &[]),

@@ -7,8 +7,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use dunlin::{CloseReason, NodeId, Session};
+use dunlin_channels::ChannelEvent;
 use dunlin_reach::Clients;
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use super::delivery::Delivery;
 use super::{EVENTS_LOST, SESSION_LOGOUT, SESSION_MOVED, Webhook};
@@ -66,6 +68,16 @@ pub(super) struct GroupData<'a> {
     pub(super) group: &'a str,
 }
 
+/// Data of events about channels and their presence.
+#[derive(Serialize)]
+struct ChannelData<'a> {
+    channel: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uid: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    info: Option<&'a RawValue>,
+}
+
 /// Data of [`EVENTS_LOST`].
 #[derive(Serialize)]
 struct LostData {
@@ -91,8 +103,10 @@ impl Events {
 
     /// Sends an event to all applications that want it.
     pub(super) fn emit(&self, kind: &str, data: &impl Serialize) {
-        let count = self.count.fetch_add(1, Ordering::Relaxed);
-        self.emit_as(&format!("event_{:016x}_{count:x}", self.process), kind, data);
+        if self.deliveries.iter().any(|delivery| delivery.wants(kind)) {
+            let count = self.count.fetch_add(1, Ordering::Relaxed);
+            self.emit_as(&format!("event_{:016x}_{count:x}", self.process), kind, data);
+        }
     }
 
     /// Like [`emit`](Self::emit), with an id that several nodes give the same event.
@@ -130,6 +144,17 @@ impl Events {
     pub(super) fn session_moved(&self, session: &Session, from: NodeId) {
         self.previous_gates.lock().unwrap_or_else(PoisonError::into_inner).insert(from);
         self.emit(SESSION_MOVED, &SessionData { from: Some(from.to_string()), ..SessionData::of(session) });
+    }
+
+    pub(super) fn channel(&self, channel: &str, event: ChannelEvent<'_>) {
+        let (kind, uid, info) = match event {
+            ChannelEvent::Occupied => ("channel.occupied", None, None),
+            ChannelEvent::Empty => ("channel.empty", None, None),
+            ChannelEvent::Joined { uid, info } => ("presence.joined", Some(uid), Some(info)),
+            ChannelEvent::Left { uid } => ("presence.left", Some(uid), None),
+            _ => return,
+        };
+        self.emit(kind, &ChannelData { channel, uid, info });
     }
 
     /// A node has left the cluster. Applications that do not follow moves take the sessions that came from there for ended, and have to read them again.

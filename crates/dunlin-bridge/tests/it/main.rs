@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test that meets what it rules out fails")]
 
+mod channels;
 mod delivery;
 mod effects;
 mod failures;

@@ -25,7 +25,7 @@ fn gate(app: &WebApp) -> App {
 }
 
 /// All events in the order in which they have arrived, repetitions included.
-fn events(app: &WebApp) -> Vec<Value> {
+pub(crate) fn events(app: &WebApp) -> Vec<Value> {
     let batches = app.received().into_iter();
     batches.flat_map(|request| request.call["events"].as_array().unwrap().clone()).collect()
 }
@@ -35,7 +35,7 @@ fn of_type(app: &WebApp, kind: &str) -> Vec<Value> {
 }
 
 /// Waits until as many events of a type have arrived.
-async fn wait_for(app: &WebApp, kind: &str, count: usize) -> Vec<Value> {
+pub(crate) async fn wait_for(app: &WebApp, kind: &str, count: usize) -> Vec<Value> {
     let waiting = async {
         while of_type(app, kind).len() < count {
             sleep(Duration::from_millis(10)).await;

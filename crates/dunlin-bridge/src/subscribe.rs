@@ -1,0 +1,64 @@
+//! Subscriptions to channels that a web application decides on.
+//!
+//! Invariant: only a reply that can be read gives the permission.
+
+use std::sync::Arc;
+
+use dunlin::{Result, Session};
+use dunlin_channels::{ChannelRules, Grant, SERVICE_PREFIX};
+use serde_json::value::to_raw_value;
+use serde_json::{Value, json};
+
+use crate::application::{Application, Request};
+use crate::reply::Reply;
+use crate::request::{Envelope, Kind, Payload, internal};
+use crate::settings::{HttpService, SetupError};
+
+/// Asks a web application whether a client may subscribe to a channel of one namespace.
+struct HttpPermission {
+    application: Application,
+    namespace: String,
+    route: String,
+}
+
+impl HttpService {
+    /// Rules for the channels of `namespace` by which this application decides on each subscription. Its URL is called as it is.
+    ///
+    /// ```no_run
+    /// use dunlin::App;
+    /// use dunlin_bridge::HttpService;
+    /// use dunlin_channels::WithChannels as _;
+    ///
+    /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+    /// let application = HttpService::new("http://127.0.0.1:8000/subscribe").secret_file("dunlin.secret");
+    /// App::new().channels("chat", application.channel_rules("chat")?.presence()).serve("127.0.0.1:3250").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`SetupError`] when the URL, the secret or a certificate cannot be used, or no tokio runtime is running.
+    pub fn channel_rules(self, namespace: &str) -> Result<ChannelRules, SetupError> {
+        let service = format!("{SERVICE_PREFIX}{namespace}");
+        let permission = Arc::new(HttpPermission {
+            application: Application::new(&service, self)?,
+            namespace: namespace.to_owned(),
+            route: format!("{service}.subscribe"),
+        });
+        Ok(ChannelRules::allow(move |session, key, data| permission.clone().ask(session, key, data)))
+    }
+}
+
+impl HttpPermission {
+    async fn ask(self: Arc<Self>, session: Session, key: String, data: Value) -> Result<Grant> {
+        let (route, kind, url, session) = (&*self.route, Kind::Subscribe, self.application.url(), &session);
+        let wanted = json!({ "channel": format!("{}:{key}", self.namespace), "key": key, "data": data });
+        let wanted = Payload::Json(to_raw_value(&wanted).map_err(internal)?);
+        let body = Envelope::new(session, route, kind, &wanted).encode()?;
+        let request = Request { route, kind, url, session, body, is_idempotent: false };
+        let Reply { info, hidden, may_send, .. } = self.application.ask(&request).await?;
+        let grant = if hidden { Grant::new().hidden() } else { Grant::new() };
+        Ok(may_send.into_iter().fold(info.into_iter().fold(grant, Grant::info), Grant::may_send))
+    }
+}
