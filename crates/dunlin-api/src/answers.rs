@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dunlin_channels::{Position, Published};
 use dunlin_reach::ListedSession;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::openapi::CommandResult;
+use crate::openapi::{ChannelItem, CommandResult};
 
 /// The number of clients that get an event.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -42,7 +43,7 @@ pub(crate) struct Presence {
 }
 
 /// A page of users.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct UserPage {
     /// User IDs in ascending order.
     pub(crate) users: BTreeSet<String>,
@@ -52,6 +53,36 @@ pub(crate) struct UserPage {
     /// Nodes that did not answer. The list is incomplete then.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) missing: Vec<String>,
+    /// For a channel: what presence shows of each user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<BTreeMap<String, serde_json::Value>>")]
+    pub(crate) info: Option<BTreeMap<String, Box<RawValue>>>,
+    /// For a channel: the number of users in all pages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) user_count: Option<usize>,
+    /// For a channel: the number of subscriptions, also those that presence does not list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) session_count: Option<usize>,
+}
+
+/// A position in a channel.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ChannelPosition {
+    /// A client that subscribes with it as `since` gets all later items.
+    #[schemars(with = "String")]
+    pub(crate) position: Position,
+}
+
+/// A page of the items of a channel.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ItemPage {
+    /// The items, oldest first; 256 KiB at most.
+    #[schemars(with = "Vec<ChannelItem>")]
+    pub(crate) items: Vec<Published>,
+    /// `before` of the page with older items, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub(crate) next: Option<Position>,
 }
 
 /// A page of groups.

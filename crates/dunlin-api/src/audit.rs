@@ -1,7 +1,7 @@
 //! The lines of the audit log: one for each command that changes something, without its content.
 
 use crate::command::Command;
-use crate::parameters::{Attributes, Kick, Push};
+use crate::parameters::{Attributes, Kick, Membership, Push};
 
 /// Status of a command whose caller has closed the connection, as in the logs of nginx. The command may have had its effect.
 const ABANDONED: u16 = 499;
@@ -53,10 +53,19 @@ fn subject(command: &Command) -> Option<String> {
         Command::Push(Push { user, session, .. })
         | Command::Kick(Kick { user, session, .. })
         | Command::Set(Attributes { user, session, .. }) => client(user, session),
+        Command::Publish(publish) => format!("channel {}", publish.channel),
+        Command::Leave(Membership { channel: Some(channel), user, session, .. }) => {
+            format!("{} in channel {channel}", client(user, session))
+        }
         Command::Join(change) | Command::Leave(change) => {
             format!("{} in group {}", client(&change.user, &change.session), change.group)
         }
         Command::Call(call) => format!("route {}", call.route),
-        Command::Online(_) | Command::Members(_) | Command::Groups(_) | Command::Sessions(_) => return None,
+        Command::Online(_)
+        | Command::Members(_)
+        | Command::Groups(_)
+        | Command::Sessions(_)
+        | Command::History(_)
+        | Command::Position(_) => return None,
     })
 }

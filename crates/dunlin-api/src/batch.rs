@@ -1,8 +1,8 @@
 //! Divides a batch into waves: commands that start together instead of waiting for each other's answers. Pure.
 //!
-//! Only pushes share a wave, and only if that does not change their order at a client. Events for users or sessions take various ways, such as through
+//! Pushes share a wave only if that does not change their order at a client. Events for users or sessions take various ways, such as through
 //! the directory of logins, so those of a wave are for different ones. Events for groups are sent to all nodes in order, unless an id takes them to
-//! another node first.
+//! another node first. Items of different channels have no order, so they share waves of their own.
 
 use std::collections::HashSet;
 
@@ -12,13 +12,14 @@ use crate::parameters::Selection;
 /// Commands of a wave. Each is a call to every other node, and links refuse calls when thousands wait.
 const WAVE_LEN_MAX: usize = 100;
 
-/// The kind of clients that all pushes of a wave are for.
+/// The kind of receivers that all commands of a wave are for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Users,
     Sessions,
     Groups,
     All,
+    Channels,
 }
 
 /// The commands in their order, in waves.
@@ -42,9 +43,13 @@ pub(crate) fn waves(commands: Vec<Command>) -> Vec<Vec<Command>> {
     waves
 }
 
-/// The kind of a push, and the clients that no other push of its wave may name. `None` for a command that runs alone.
+/// The kind of a command, and the receivers that no other command of its wave may name. `None` for a command that runs alone.
 fn receivers(command: &Command) -> Option<(Kind, Vec<String>)> {
-    let Command::Push(push) = command else { return None };
+    let push = match command {
+        Command::Push(push) => push,
+        Command::Publish(publish) => return Some((Kind::Channels, vec![publish.channel.clone()])),
+        _ => return None,
+    };
     match push.selection().ok()? {
         Selection::Users(uids) => Some((Kind::Users, uids)),
         Selection::Session(id) => Some((Kind::Sessions, vec![id.to_string()])),
@@ -81,6 +86,14 @@ mod tests {
             lens([json!({ "group": "a" }), json!({ "groups": ["a", "b"] }), json!({ "group": "a" })]),
             [3]
         );
+    }
+
+    #[test]
+    fn item_waits_only_for_that_of_its_own_channel() {
+        let publish = |channel| json!({ "publish": { "channel": channel, "event": "e" } }).to_string();
+        let commands =
+            ["a:1", "a:2", "a:1", "b:1", "b:1"].map(|name| serde_json::from_str(&publish(name)).unwrap());
+        assert_eq!(waves(commands.into()).iter().map(Vec::len).collect::<Vec<_>>(), [2, 2, 1]);
     }
 
     #[test]

@@ -7,7 +7,8 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::parameters::{
-    Attributes, Call, Groups, Kick, Members, Membership, Online, Push, Sessions, limited,
+    Attributes, Call, Groups, History, Kick, Members, Membership, Online, Position, Publish, Push, Sessions,
+    limited,
 };
 
 /// Users, sessions, commands and items of a list in one request.
@@ -27,6 +28,9 @@ pub(crate) enum Command {
     Call(Call),
     Set(Attributes),
     Groups(Groups),
+    Publish(Publish),
+    History(History),
+    Position(Position),
 }
 
 /// A command as typed languages write it: with a field for each method, of which all but one are missing or `null`.
@@ -43,6 +47,9 @@ struct CommandFields {
     call: Option<Object<Call>>,
     set: Option<Object<Attributes>>,
     groups: Option<Object<Groups>>,
+    publish: Option<Object<Publish>>,
+    history: Option<Object<History>>,
+    position: Option<Object<Position>>,
 }
 
 /// The parameters of a command in a batch.
@@ -71,7 +78,7 @@ pub(crate) enum Task {
 impl Task {
     /// Reads the body of a request for a method.
     pub(crate) fn parse(method: &str, body: &[u8]) -> Result<Self> {
-        Ok(Self::One(match method {
+        let command = match method {
             "push" => Command::Push(read(body)?),
             "kick" => Command::Kick(read(body)?),
             "join" => Command::Join(read(body)?),
@@ -82,9 +89,13 @@ impl Task {
             "groups" => Command::Groups(read(body)?),
             "sessions" => Command::Sessions(read(body)?),
             "call" => Command::Call(read(body)?),
+            "publish" => Command::Publish(read(body)?),
+            "history" => Command::History(read(body)?),
+            "position" => Command::Position(read(body)?),
             "batch" => return Ok(Self::Batch(limited("commands", read::<Batch>(body)?.commands)?)),
             _ => return Err(Error::not_found("unknown method; see /v1/openapi.json")),
-        }))
+        };
+        command.checked().map(Self::One).map_err(|fault| Error::bad_request(format!("invalid body: {fault}")))
     }
 
     pub(crate) fn commands(&self) -> &[Command] {
@@ -122,10 +133,45 @@ impl Command {
             Self::Groups(_) => "groups",
             Self::Sessions(_) => "sessions",
             Self::Call(_) => "call",
+            Self::Publish(_) => "publish",
+            Self::History(_) => "history",
+            Self::Position(_) => "position",
         }
     }
 
-    /// The id that makes a repetition harmless.
+    /// The name of its channel. A command that has one concerns nothing else.
+    pub(crate) fn channel(&self) -> Option<&str> {
+        match self {
+            Self::Publish(Publish { channel, .. })
+            | Self::History(History { channel, .. })
+            | Self::Position(Position { channel }) => Some(channel),
+            Self::Leave(Membership { channel, .. }) | Self::Members(Members { channel, .. }) => {
+                channel.as_deref()
+            }
+            _ => None,
+        }
+    }
+
+    /// The command, unless it lacks its group or channel, or has both.
+    fn checked(self) -> Result<Self, &'static str> {
+        match &self {
+            Self::Join(Membership { channel: Some(_), .. }) => {
+                Err("field `channel`: clients subscribe by themselves")
+            }
+            Self::Join(Membership { group, .. }) if group.is_empty() => {
+                Err("field `group`: expected a value that is not empty")
+            }
+            Self::Leave(Membership { group, channel, .. })
+            | Self::Members(Members { group, channel, .. })
+                if group.is_empty() == channel.is_none() =>
+            {
+                Err("expected either `group` or `channel`")
+            }
+            _ => Ok(self),
+        }
+    }
+
+    /// The id that makes a repetition harmless. That of `publish` is not one: its channel recognizes it.
     pub(crate) fn id(&self) -> Option<&str> {
         match self {
             Self::Push(push) => push.id.as_deref(),
@@ -148,10 +194,13 @@ impl<'de> Deserialize<'de> for Command {
             fields.call.map(|Object(call)| Self::Call(call)),
             fields.set.map(|Object(set)| Self::Set(set)),
             fields.groups.map(|Object(groups)| Self::Groups(groups)),
+            fields.publish.map(|Object(publish)| Self::Publish(publish)),
+            fields.history.map(|Object(history)| Self::History(history)),
+            fields.position.map(|Object(position)| Self::Position(position)),
         ];
         let mut commands = commands.into_iter().flatten();
         match (commands.next(), commands.next()) {
-            (Some(command), None) => Ok(command),
+            (Some(command), None) => command.checked().map_err(D::Error::custom),
             _ => Err(D::Error::custom("expected one field with the name of a method")),
         }
     }
@@ -169,7 +218,8 @@ mod tests {
             { "push": { "event": "e", "user": 7, "group": "", "groups": null, "all": false, "except": null }, "kick": null },
             { "kick": { "session": 5, "reason": null } },
             { "members": { "group": 1, "after": null, "limit": 0 } },
-            { "sessions": [] },
+            { "sessions": [], "publish": null },
+            { "leave": { "group": "a", "channel": "", "user": 7 } },
         ] });
         let task = Task::parse("batch", commands.to_string().as_bytes()).unwrap();
         let sent = json!({ "Batch": [
@@ -177,6 +227,7 @@ mod tests {
             { "kick": { "session": "5" } },
             { "members": { "group": "1" } },
             { "sessions": {} },
+            { "leave": { "group": "a", "user": "7" } },
         ] });
         assert_eq!(json!(task), sent);
         assert_eq!(json!(serde_json::from_str::<Task>(&sent.to_string()).unwrap()), sent);

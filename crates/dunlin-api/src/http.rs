@@ -61,8 +61,12 @@ async fn close_unless_kept(mut response: Response) -> Response {
     response
 }
 
-async fn command(State(shared): State<Arc<Shared>>, Path(name): Path<String>, request: Request) -> Response {
-    let (headers, certificate) = (request.headers().clone(), request.extensions().get().cloned());
+async fn command(
+    State(shared): State<Arc<Shared>>,
+    Path(name): Path<String>,
+    mut request: Request,
+) -> Response {
+    let (headers, certificate) = (std::mem::take(request.headers_mut()), request.extensions().get().cloned());
     // Also the body of a request that is refused: a client that still sends would not see the response.
     let body = read_body(request).await;
     let (begin, is_whole) = (Instant::now(), body.is_ok());

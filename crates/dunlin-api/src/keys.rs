@@ -3,6 +3,8 @@
 //! A file has a table for each key, with its SHA-256 instead of the key itself. No error contains a part of the file. `keys/file.rs` follows its changes.
 
 mod file;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -12,6 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use dunlin::{Error, Result as CallResult};
+use dunlin_channels::{check_namespace, split_name};
 use dunlin_files::{FileError, read_text, replace_secret};
 use dunlin_net::TokenBucket;
 use ring::digest::{SHA256, digest};
@@ -29,9 +32,10 @@ const KEY_LEN: usize = 32;
 /// Commands per second of a key, unless its table says otherwise.
 pub const CALLS_PER_SECOND_MAX_DEFAULT: u32 = 1_000;
 
-/// Permissions beside `call:` and a route.
-const PERMISSIONS: [&str; 11] =
-    ["*", "push", "kick", "join", "leave", "set", "online", "members", "groups", "sessions", "call"];
+/// Permissions that a key with `namespaces` can use.
+const CHANNEL_PERMISSIONS: [&str; 6] = ["*", "publish", "history", "position", "members", "leave"];
+/// The others, beside `call:` and a route.
+const OTHER_PERMISSIONS: [&str; 8] = ["push", "kick", "join", "set", "online", "groups", "sessions", "call"];
 
 /// Why a file of keys cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -50,7 +54,7 @@ pub enum KeysError {
     },
     /// The syntax of the file is invalid.
     #[error(
-        "line {line} of {} is invalid: expected a table for each key, with `sha256`, `may` and `calls_per_second_max`",
+        "line {line} of {} is invalid: expected a table for each key, with `sha256`, `may`, `namespaces` and `calls_per_second_max`",
         path.display()
     )]
     Syntax {
@@ -77,8 +81,31 @@ pub enum KeysError {
 struct KeySection {
     sha256: Option<String>,
     may: Vec<String>,
+    namespaces: Option<Vec<String>>,
     #[serde(default = "calls_per_second_max")]
     calls_per_second_max: u32,
+}
+
+impl KeySection {
+    fn check(&self) -> Result<(), &'static str> {
+        if !self.may.iter().all(|may| is_permission(may)) {
+            return Err(
+                "`may` allows push, kick, join, leave, set, online, members, groups, sessions, publish, history, position, call, call:ROUTE and *",
+            );
+        }
+        if self.namespaces.is_some() && !self.may.iter().all(|may| CHANNEL_PERMISSIONS.contains(&&**may)) {
+            return Err(
+                "with `namespaces`, `may` allows only publish, history, position, members, leave and *",
+            );
+        }
+        if self.namespaces.iter().flatten().any(|name| check_namespace(name).is_err()) {
+            return Err("`namespaces` lists the parts of channel names before the colon, such as `chat`");
+        }
+        if self.calls_per_second_max == 0 {
+            return Err("`calls_per_second_max` must be at least 1");
+        }
+        Ok(())
+    }
 }
 
 const fn calls_per_second_max() -> u32 {
@@ -89,6 +116,8 @@ const fn calls_per_second_max() -> u32 {
 pub(crate) struct Key {
     pub(crate) name: String,
     may: Vec<String>,
+    /// If set, the key allows only commands for channels of these namespaces. Others, such as `call` or `kick`, could affect any channel.
+    namespaces: Option<Vec<String>>,
     calls_per_second_max: u32,
     bucket: Mutex<TokenBucket>,
 }
@@ -102,6 +131,15 @@ pub(crate) struct Keys {
 impl Key {
     /// Checks whether the key allows a command.
     pub(crate) fn check(&self, command: &Command) -> CallResult<()> {
+        if let Some(namespaces) = &self.namespaces {
+            let channel = command.channel().map(split_name).transpose()?;
+            if !channel.is_some_and(|(namespace, _)| namespaces.iter().any(|own| own == namespace)) {
+                let (name, list) = (&self.name, namespaces.join(", "));
+                return Err(Error::forbidden(format!(
+                    "the key `{name}` is only for channels of the namespaces [{list}]"
+                )));
+            }
+        }
         let method = command.method();
         let route = if let Command::Call(call) = command { Some(&*call.route) } else { None };
         let allows = |may: &String| match may.strip_prefix("call:") {
@@ -141,18 +179,12 @@ impl Keys {
             KeysError::Syntax { path: path.to_owned(), line: before.matches('\n').count() + 1 }
         })?;
         let mut keys = Self { by_digest: HashMap::new(), by_name: HashMap::new() };
-        for (name, KeySection { sha256, may, calls_per_second_max }) in sections {
+        for (name, section) in sections {
             let invalid = |fault| KeysError::Key { path: path.to_owned(), name: name.clone(), fault };
-            if !may.iter().all(|may| is_permission(may)) {
-                return Err(invalid(
-                    "`may` allows push, kick, join, leave, set, online, members, groups, sessions, call, call:ROUTE and *",
-                ));
-            }
-            if calls_per_second_max == 0 {
-                return Err(invalid("`calls_per_second_max` must be at least 1"));
-            }
+            section.check().map_err(invalid)?;
+            let KeySection { sha256, may, namespaces, calls_per_second_max } = section;
             let bucket = Mutex::new(TokenBucket::full(Instant::now()));
-            let key = Arc::new(Key { name: name.clone(), may, calls_per_second_max, bucket });
+            let key = Arc::new(Key { name: name.clone(), may, namespaces, calls_per_second_max, bucket });
             if let Some(sha256) = sha256 {
                 if sha256.len() != 64 || !sha256.bytes().all(|byte| byte.is_ascii_hexdigit()) {
                     return Err(invalid("`sha256` must have 64 hexadecimal digits"));
@@ -184,6 +216,25 @@ impl Keys {
 ///
 /// [`KeysError`] when the file is invalid or has a key of this name, a permission is unknown, or the file cannot be replaced.
 pub fn add_key(path: &Path, name: &str, may: &[String]) -> Result<String, KeysError> {
+    add_table(path, name, may, "")
+}
+
+/// Like [`add_key`], for a key that allows only commands for channels of these namespaces.
+///
+/// # Errors
+///
+/// As of [`add_key`]; also when a namespace is invalid, or a permission has no use for channels.
+pub fn add_channel_key(
+    path: &Path,
+    name: &str,
+    may: &[String],
+    namespaces: &[String],
+) -> Result<String, KeysError> {
+    add_table(path, name, may, &format!("namespaces = {}\n", serde_json::Value::from(namespaces)))
+}
+
+/// Adds the table of a new key, with further lines of TOML at its end.
+fn add_table(path: &Path, name: &str, may: &[String], lines: &str) -> Result<String, KeysError> {
     let write_error = |source| KeysError::Write { path: path.to_owned(), source };
     let mut text = if path.exists() { read_text(path)? } else { String::new() };
     if Keys::parse(path, &text)?.by_name.contains_key(name) {
@@ -203,14 +254,16 @@ pub fn add_key(path: &Path, name: &str, may: &[String]) -> Result<String, KeysEr
     // The strings of TOML have the escapes of JSON.
     let (quoted, may) = (serde_json::Value::from(name), serde_json::Value::from(may));
     // Writing to a string does not fail.
-    write!(text, "[{quoted}]\nsha256 = \"{}\"\nmay = {may}\n", digest_of(&key)).ok();
+    write!(text, "[{quoted}]\nsha256 = \"{}\"\nmay = {may}\n{lines}", digest_of(&key)).ok();
     Keys::parse(path, &text)?;
     replace_secret(path, text.as_bytes()).map_err(write_error)?;
     Ok(key)
 }
 
 fn is_permission(may: &str) -> bool {
-    PERMISSIONS.contains(&may) || may.strip_prefix("call:").is_some_and(|route| !route.is_empty())
+    CHANNEL_PERMISSIONS.contains(&may)
+        || OTHER_PERMISSIONS.contains(&may)
+        || may.strip_prefix("call:").is_some_and(|route| !route.is_empty())
 }
 
 fn digest_of(text: &str) -> String {
@@ -218,88 +271,9 @@ fn digest_of(text: &str) -> String {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut text, byte| {
-        write!(text, "{byte:02x}").ok();
-        text
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::{PermissionsExt as _, symlink};
-
-    use super::*;
-    use crate::command::Task;
-
-    fn parse(text: &str) -> Result<Keys, KeysError> {
-        Keys::parse(Path::new("keys.toml"), text)
-    }
-
-    fn command(method: &str, body: &str) -> Command {
-        Task::parse(method, body.as_bytes()).unwrap().commands()[0].clone()
-    }
-
-    #[test]
-    fn key_allows_its_methods_and_the_routes_of_its_patterns() {
-        let keys = parse("[shop]\nmay = ['push', 'call:Shop.*', 'call:Bank.balance']").unwrap();
-        let may =
-            |method: &str, body: &str| keys.by_name("shop").unwrap().check(&command(method, body)).is_ok();
-        let call = |route: &str| may("call", &format!("{{\"route\":\"{route}\"}}"));
-        assert!(may("push", r#"{"event":"e","user":"ann"}"#) && !may("kick", r#"{"user":"ann"}"#));
-        assert!(call("Shop.buy") && call("Bank.balance") && !call("Bank.open") && !call("Shopping.buy"));
-        let all = parse("[root]\nmay = ['*']").unwrap();
-        assert!(all.by_name("root").unwrap().check(&command("call", r#"{"route":"Bank.open"}"#)).is_ok());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn batch_is_counted_by_its_commands() {
-        let keys = parse("[shop]\nmay = []\ncalls_per_second_max = 10").unwrap();
-        let key = keys.by_name("shop").unwrap();
-        key.count(1).unwrap();
-        key.count(29).unwrap();
-        assert_eq!(key.count(1).unwrap_err().code(), Error::RATE_LIMITED);
-        tokio::time::sleep(Duration::from_millis(2_050)).await;
-        assert!(key.count(1).is_err());
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        key.count(1).unwrap();
-    }
-
-    #[test]
-    fn invalid_file_is_explained_without_its_content() {
-        for (text, expected) in [
-            ("[shop]\nmay = []\nkey = 'hunter2'", "line 3"),
-            ("[shop]\nmay = ['hunter2']", "`may` allows push"),
-            ("[shop]\nmay = []\nsha256 = 'hunter2'", "64 hexadecimal digits"),
-            ("hunter2", "line 1"),
-        ] {
-            let Err(error) = parse(text) else { panic!("{text}") };
-            let shown = format!("{error} {error:?}");
-            assert!(shown.contains(expected) && !shown.contains("hunter2"), "{shown}");
-        }
-    }
-
-    #[test]
-    fn new_key_is_found_by_its_text_beside_the_others_of_the_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("keys.toml");
-        std::fs::write(&path, "\u{feff}[old]\r\nmay = ['online']").unwrap();
-        let key = add_key(&path, "the \"shop\"", &["push".to_owned()]).unwrap();
-        assert!(matches!(add_key(&path, "old", &[]), Err(KeysError::Key { .. })));
-        let keys = Keys::read(&path).unwrap();
-        assert_eq!(keys.by_text(&key).unwrap().name, "the \"shop\"");
-        assert!(keys.by_name("old").is_some() && keys.by_text("").is_none());
-        assert!(!std::fs::read_to_string(&path).unwrap().contains(&key));
-    }
-
-    #[test]
-    fn new_key_keeps_the_mode_of_the_file_and_a_link_to_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, link) = (folder.path().join("keys.toml"), folder.path().join("link.toml"));
-        add_key(&path, "old", &[]).unwrap();
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
-        symlink(&path, &link).unwrap();
-        add_key(&link, "new", &[]).unwrap();
-        assert!(link.is_symlink() && Keys::read(&path).unwrap().by_name("new").is_some());
-        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o644);
-    }
+    // Each request needs a digest, for which `write!` is slow.
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    let mut text = String::with_capacity(2 * bytes.len());
+    text.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
+    text
 }

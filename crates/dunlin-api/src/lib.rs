@@ -1,4 +1,4 @@
-//! Server API: other programs push to clients, end sessions and call services over HTTP.
+//! Server API: other programs push to clients, publish to channels, end sessions and call services over HTTP.
 #![doc = ""]
 #![doc = include_str!("../README.md")]
 //!
@@ -34,7 +34,7 @@ use dunlin::service::RouteOptions;
 use dunlin::{App, CertificateWarning, Node, Raw, ServerTls, TlsError, TlsFiles};
 use dunlin_port::{BoundPort, Port};
 
-pub use self::keys::{CALLS_PER_SECOND_MAX_DEFAULT, KeysError, add_key};
+pub use self::keys::{CALLS_PER_SECOND_MAX_DEFAULT, KeysError, add_channel_key, add_key};
 use self::keys::{Keys, KeysFile};
 pub use self::openapi::document;
 use self::repetitions::Repetitions;

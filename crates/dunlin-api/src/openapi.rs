@@ -10,26 +10,32 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 
 use crate::answers::{
-    Changed, Delivered, Failed, Failure, GroupPage, Presence, Results, SessionPage, UserPage,
+    Changed, ChannelPosition, Delivered, Failed, Failure, GroupPage, ItemPage, Presence, Results,
+    SessionPage, UserPage,
 };
 use crate::command::Batch;
-use crate::parameters::{Attributes, Call, Groups, Kick, Members, Membership, Online, Push, Sessions};
+use crate::parameters::{
+    Attributes, Call, Groups, History, Kick, Members, Membership, Online, Position, Publish, Push, Sessions,
+};
 
 /// Makes the schema of a type, or a reference to it.
 type MakeSchema = fn(&mut SchemaGenerator) -> Schema;
 
 /// Name, summary, parameters and answer of each method.
-const METHODS: [(&str, &str, MakeSchema, MakeSchema); 11] = [
+const METHODS: [(&str, &str, MakeSchema, MakeSchema); 14] = [
     ("push", "Send an event to clients", of::<Push>, of::<Delivered>),
     ("kick", "End sessions", of::<Kick>, of::<Changed>),
     ("join", "Add sessions to a group", of::<Membership>, of::<Changed>),
-    ("leave", "Remove sessions from a group", of::<Membership>, of::<Changed>),
+    ("leave", "Remove sessions from a group or a channel", of::<Membership>, of::<Changed>),
     ("set", "Set attributes of sessions", of::<Attributes>, of::<Changed>),
     ("online", "Count the sessions of users", of::<Online>, of::<Presence>),
-    ("members", "List the users in a group", of::<Members>, of::<UserPage>),
+    ("members", "List the users in a group or a channel", of::<Members>, of::<UserPage>),
     ("groups", "List groups with their numbers of sessions", of::<Groups>, of::<GroupPage>),
     ("sessions", "List sessions", of::<Sessions>, of::<SessionPage>),
     ("call", "Call a route of a service", of::<Call>, any),
+    ("publish", "Add an item to a channel", of::<Publish>, of::<ChannelPosition>),
+    ("history", "List the items of a channel", of::<History>, of::<ItemPage>),
+    ("position", "Read the newest position of a channel", of::<Position>, of::<ChannelPosition>),
     ("batch", "Run commands one after another", of::<Batch>, of::<Results>),
 ];
 
@@ -64,7 +70,7 @@ impl JsonSchema for CommandResult {
     }
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let kinds: [MakeSchema; 8] = [
+        let kinds: [MakeSchema; 10] = [
             of::<Failed>,
             of::<Delivered>,
             of::<Changed>,
@@ -72,10 +78,31 @@ impl JsonSchema for CommandResult {
             of::<UserPage>,
             of::<GroupPage>,
             of::<SessionPage>,
+            of::<ChannelPosition>,
+            of::<ItemPage>,
             // The answer of `call`. With a schema for each type of JSON, the client for Java would not compile.
             any,
         ];
         json_schema!({ "anyOf": kinds.map(|kind| kind(generator)) })
+    }
+}
+
+/// The schema of an item, which `dunlin-channels` serializes.
+pub(crate) struct ChannelItem;
+
+impl JsonSchema for ChannelItem {
+    fn schema_name() -> Cow<'static, str> {
+        "ChannelItem".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "object", "required": ["position", "event"], "properties": {
+            "position": { "type": "string", "description": "Its place in the channel." },
+            "event": { "type": "string", "description": "Name of the event." },
+            "body": { "description": "Payload of the event." },
+            "body_base64": { "type": "string", "description": "Bytes in place of `body`." },
+            "from": { "type": "string", "description": "The user, if a client has sent the item." },
+        } })
     }
 }
 
@@ -158,6 +185,6 @@ mod tests {
         for (name, ..) in METHODS {
             assert_ne!(Task::parse(name, b"{}").map_or_else(|error| error.code(), |_| 0), 404, "{name}");
         }
-        assert!(Task::parse("publish", b"{}").is_err());
+        assert!(Task::parse("broadcast", b"{}").is_err());
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: unset fields are left out when a command is sent to another node, whose version may not know them.
 
+mod channels;
 mod push;
 
 use dunlin::{Error, Result};
@@ -12,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+pub(crate) use self::channels::{History, Position, Publish};
 pub(crate) use self::push::{PreparedPush, Push, Selection};
 use crate::command::ITEMS_MAX;
 use crate::openapi::OneOf;
@@ -32,14 +34,17 @@ pub(crate) struct Kick {
     reason: String,
 }
 
-/// Sessions and a group. Either `user` or `session` selects the sessions.
+/// Sessions, and a group or a channel. Either `user` or `session` selects the sessions.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(transform = OneOf(&["user", "session"]))]
 pub(crate) struct Membership {
-    /// Name of the group.
-    #[serde(deserialize_with = "required")]
+    /// Name of the group. Required without `channel`.
+    #[serde(default, deserialize_with = "name", skip_serializing_if = "String::is_empty")]
     pub(crate) group: String,
+    /// Only for `leave`, with `user`: the channel whose subscriptions end.
+    #[serde(default, deserialize_with = "lenient::text", skip_serializing_if = "Option::is_none")]
+    pub(crate) channel: Option<String>,
     /// All sessions of this user.
     #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
     pub(crate) user: Option<String>,
@@ -74,20 +79,24 @@ pub(crate) struct Online {
     users: Vec<String>,
 }
 
-/// A page of the users in a group.
+/// A page of the users in `group`, or in the presence of `channel`.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(transform = OneOf(&["group", "channel"]))]
 pub(crate) struct Members {
     /// Name of the group.
-    #[serde(deserialize_with = "required")]
-    group: String,
+    #[serde(default, deserialize_with = "name", skip_serializing_if = "String::is_empty")]
+    pub(crate) group: String,
+    /// Name of the channel.
+    #[serde(default, deserialize_with = "lenient::text", skip_serializing_if = "Option::is_none")]
+    pub(crate) channel: Option<String>,
     /// `next` of the previous page.
     #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
-    after: Option<String>,
+    pub(crate) after: Option<String>,
     /// Length of the page. The default and the maximum are 1,000.
     #[serde(default, deserialize_with = "limit", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "usize", range(min = 1, max = 1000))]
-    limit: Option<usize>,
+    pub(crate) limit: Option<usize>,
 }
 
 /// A page of the groups that have members, in the order of their names.
@@ -202,6 +211,11 @@ fn required<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Err
     lenient::id(deserializer)?.ok_or_else(|| D::Error::custom("expected a value that is not empty"))
 }
 
+/// Reads a name that is empty if it is unset.
+fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    lenient::id(deserializer).map(Option::unwrap_or_default)
+}
+
 /// Reads the length of a page. Go writes an unset number as 0.
 fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<usize>, D::Error> {
     Ok(Option::deserialize(deserializer)?.filter(|limit| *limit > 0))
@@ -221,7 +235,7 @@ fn session_id(field: &str, text: &str) -> Result<u64> {
         .map_err(|_| Error::bad_request(format!("field `{field}`: `{shown}` is not the id of a session")))
 }
 
-fn page_len(limit: Option<usize>) -> Result<usize> {
+pub(crate) fn page_len(limit: Option<usize>) -> Result<usize> {
     match limit.unwrap_or(ITEMS_MAX) {
         limit @ ..=ITEMS_MAX => Ok(limit),
         _ => Err(Error::bad_request(format!("field `limit`: expected a number from 1 to {ITEMS_MAX}"))),

@@ -1,10 +1,13 @@
 //! Carries out commands, on this node and through it on all others.
 
+mod channels;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use dunlin::service::{AppParts, BoxFuture, Call, Extract, FromApp, Needs};
 use dunlin::{CallOptions, Cluster, Error, Result, State};
+use dunlin_channels::Channels;
 use dunlin_files::chain;
 use dunlin_reach::{Clients, Reached};
 use futures_util::future::join_all;
@@ -51,6 +54,7 @@ struct Once {
 #[derive(Debug, Clone)]
 pub(crate) struct Runner {
     clients: Clients,
+    channels: Channels,
     cluster: Cluster,
     repetitions: Arc<Repetitions>,
 }
@@ -133,19 +137,23 @@ impl Runner {
             Command::Join(change) => {
                 Ok(changed(self.clients.change_membership(&change.prepare(true)?).await?))
             }
-            Command::Leave(change) => {
-                Ok(changed(self.clients.change_membership(&change.prepare(false)?).await?))
-            }
+            Command::Leave(change) => match &change.channel {
+                Some(channel) => self.leave_channel(channel, &change).await,
+                None => Ok(changed(self.clients.change_membership(&change.prepare(false)?).await?)),
+            },
             Command::Set(set) => self.set(set).await,
             Command::Online(online) => {
                 let Reached { answer: users, missing } = self.clients.online(&online.prepare()?).await?;
                 Ok(Done::new(&Presence { users, missing }, 0))
             }
+            Command::Members(ref members @ parameters::Members { channel: Some(ref channel), .. }) => {
+                self.channel_members(channel, members).await
+            }
             Command::Members(members) => {
                 let list = members.prepare()?;
                 let Reached { answer: users, missing } = self.clients.members(&list).await?;
                 let next = users.last().filter(|_| users.len() == list.limit).cloned();
-                Ok(Done::new(&UserPage { users, next, missing }, 0))
+                Ok(Done::new(&UserPage { users, next, missing, ..UserPage::default() }, 0))
             }
             Command::Groups(groups) => {
                 let list = groups.prepare()?;
@@ -161,6 +169,9 @@ impl Runner {
                 Ok(Done::new(&SessionPage { sessions: answer.into_values().collect(), next, missing }, 0))
             }
             Command::Call(call) => self.call(call).await,
+            Command::Publish(publish) => self.publish(publish).await,
+            Command::History(history) => self.history(history).await,
+            Command::Position(position) => self.position(position).await,
         }
     }
 
@@ -237,6 +248,7 @@ impl FromApp for Runner {
     fn from_app(app: &AppParts) -> Result<Self> {
         Ok(Self {
             clients: Clients::from_app(app)?,
+            channels: Channels::from_app(app)?,
             cluster: Cluster::from_app(app)?,
             repetitions: State::from_app(app)?.0,
         })

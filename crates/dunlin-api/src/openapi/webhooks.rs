@@ -21,8 +21,8 @@ pub(super) fn operations() -> Value {
     let reply = json!({ "description": "The reply", "content": content("ServiceReply") });
     let taken = json!({ "description": "The events are taken; each status 2xx means that" });
     json!({
-        "call": operation("answerCall", "A client calls an HTTP service, or connects", "ServiceCall", reply),
-        "events": operation("receiveEvents", "Sessions, groups or nodes have changed", "WebhookEvents", taken),
+        "call": operation("answerCall", "A client calls an HTTP service, connects, or subscribes", "ServiceCall", reply),
+        "events": operation("receiveEvents", "Sessions, groups, channels or nodes have changed", "WebhookEvents", taken),
     })
 }
 
@@ -43,13 +43,13 @@ pub(super) fn schemas() -> impl Iterator<Item = (String, Value)> {
 fn call() -> Value {
     let fields = json!({
         "route": of("string", "The route, such as `Chat.say`."),
-        "kind": of("string", "`request`, `notify`, or `login` for a client that connects."),
+        "kind": of("string", "`request`, `notify`, `login` for a client that connects, or `subscribe` for a channel."),
         "session": of("string", "Id of the session; `0` for a call without a client."),
         "uid": nullable("string", "User ID, or `null` before the login."),
         "attributes": map(true, "The attributes of the session."),
         "address": nullable("string", "IP address of the client."),
         "headers": map(json!({ "type": "string" }), "The configured headers of a client that connects."),
-        "body": { "description": "The payload." },
+        "body": { "description": "The payload. For `subscribe` an object with `channel`, its `key`, and the `data` of the client." },
         "body_base64": of("string", "The payload in place of `body`, if the serializer is not JSON."),
     });
     object(&["route", "kind", "session", "uid", "attributes", "address"], fields)
@@ -68,13 +68,16 @@ fn reply() -> Value {
         "body": { "description": "The answer to the client." },
         "body_base64": of("string", "The answer in place of `body`, if the serializer is not JSON."),
         "kick": of("string", "Ends the session with this reason, after the answer."),
+        "info": { "description": "Only for `subscribe`, whose reply has no other fields than this, `hidden` and `may_send`: what presence shows of the user." },
+        "hidden": of("boolean", "Only for `subscribe`: with `true`, presence does not list the user."),
+        "may_send": of("boolean", "Only for `subscribe`: whether the client may publish. Default: as the namespace is configured."),
     });
     object(&[], fields)
 }
 
 fn push() -> Value {
     let fields = json!({
-        "event": of("string", "Name of the event. It is for the caller, or for one of `group`, `user`, `users` and `session`."),
+        "event": of("string", "Name of the event. It is for the caller, or for one of `group`, `user`, `users`, `session` and `channel`."),
         "body": { "description": "Payload of the event." },
         "body_base64": of("string", "Payload in place of `body`, if the serializer is not JSON."),
         "group": of("string", "All members of this group."),
@@ -82,6 +85,8 @@ fn push() -> Value {
         "users": list(json!({ "type": "string" }), "All sessions of these users."),
         "session": of("string", "One session."),
         "except_caller": of("boolean", "With `true`, the session of the call does not get the event."),
+        "channel": of("string", "The channel to which the event is published, without other receivers and `except_caller`."),
+        "id": of("string", "With `channel`: the event is not published while the history has an item with this id."),
     });
     object(&["event"], fields)
 }
@@ -99,13 +104,15 @@ fn event() -> Value {
 fn data() -> Value {
     let fields = json!({
         "session": of("string", "For `session.*`: id of the session."),
-        "uid": nullable("string", "For `session.*`: user ID."),
+        "uid": nullable("string", "For `session.*` and `presence.*`: user ID."),
         "address": nullable("string", "For `session.*`: IP address of the client."),
         "node": of("string", "For `session.*` and `node.*`: id of the process."),
         "from": of("string", "For `session.moved`: id of the previous gate."),
         "reason": of("string", "For `session.closed`: the cause, such as `client` or `kicked`."),
         "seconds": of("integer", "For `session.closed`: age of the session."),
         "group": of("string", "For `group.*`: name of the group."),
+        "channel": of("string", "For `channel.*` and `presence.*`: name of the channel."),
+        "info": { "description": "For `presence.joined`: what presence shows of the user." },
         "name": of("string", "For `node.*`: name of the node."),
         "count": of("integer", "For `events.lost`: number of lost events; 0 if it is unknown."),
     });

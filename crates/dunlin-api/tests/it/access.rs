@@ -68,7 +68,7 @@ async fn malformed_request_is_explained() {
         let (status, answer) = rig.post(0, method, body).await;
         assert!(status == 400 && answer["message"].as_str().unwrap().contains(words), "{answer}");
     }
-    assert_eq!(rig.post(0, "publish", json!({})).await.0, 404);
+    assert_eq!(rig.post(0, "broadcast", json!({})).await.0, 404);
     let long = rig.post(0, "push", json!({ "event": "x".repeat(1 << 20), "user": "a" })).await;
     assert_eq!(long, (413, json!({ "code": 413, "message": "the body is over the limit of 1048576 bytes" })));
 }

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_channels::{ChannelRules, WithChannels as _};
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -23,7 +24,7 @@ async fn each_change_has_a_line_even_if_its_caller_gives_up_and_requests_without
     let began = Arc::new(Notify::new());
     let app = || {
         let began = began.clone();
-        gate().route("Shop.hang", move || {
+        gate().channels("chat", ChannelRules::anyone()).route("Shop.hang", move || {
             began.notify_one();
             pending::<dunlin::Result<()>>()
         })
@@ -34,6 +35,9 @@ async fn each_change_has_a_line_even_if_its_caller_gives_up_and_requests_without
     rig.post_with(0, "push", &[], push.clone()).await;
     let commands = json!([{ "push": push }, { "groups": {} }, { "kick": { "user": "ann" } }]);
     rig.post(0, "batch", json!({ "commands": commands })).await;
+    rig.post(0, "publish", json!({ "channel": "chat:pond", "event": "e", "body": "secret" })).await;
+    rig.post(0, "history", json!({ "channel": "chat:pond" })).await;
+    rig.post(0, "leave", json!({ "channel": "chat:pond", "user": "ann" })).await;
     tokio::select! {
         answer = rig.post(0, "call", json!({ "route": "Shop.hang" })) => panic!("{answer:?}"),
         () = began.notified() => {}
@@ -48,6 +52,8 @@ async fn each_change_has_a_line_even_if_its_caller_gives_up_and_requests_without
     let expected = [
         r#"method="push" count=1 status=200 subject="all clients""#,
         r#"method="kick" count=1 status=200 subject="user ann""#,
+        r#"method="publish" count=0 status=200 subject="channel chat:pond""#,
+        r#"method="leave" count=0 status=200 subject="user ann in channel chat:pond""#,
         r#"method="call" count=0 status=499 subject="route Shop.hang""#,
     ];
     let expected = expected.map(|fields| format!(" INFO dunlin::audit: server API key=\"root\" {fields}\n"));

@@ -4,6 +4,7 @@
 
 mod access;
 mod audit;
+mod channels;
 mod clients;
 mod connections;
 mod requests;
