@@ -177,6 +177,27 @@ async function checkRooms(page, browser) {
   }
 }
 
+/** @param {import("playwright-core").Browser} browser */
+async function checkChannels(browser) {
+  await claim("channels have their own table and tile, and a node without its database is red", async () => {
+    const withChannels = (state) => {
+      const metrics = state.nodes.flatMap(({ name: node }, index) => [
+        { name: "dunlin_rooms", value: 1000, labels: { node, service: "$channel:chat" } },
+        { name: "dunlin_channel_store_up", value: Math.min(index, 1), labels: { node } },
+      ]);
+      return { ...state, metrics: [...state.metrics, ...metrics] };
+    };
+    const page = await openChanged(browser, {}, withChannels);
+    assert((await page.locator('#namespaces tr[data-namespace="chat"]').count()) === 3, "not each node has a row");
+    assert(!(await text(page, "rooms")).includes("chat"), "channels are listed as rooms");
+    const tiles = (await page.locator("#tiles").innerText()).replace(/\s+/g, " ");
+    assert(tiles.includes("3000 channels"), tiles);
+    assert((await page.locator(".tile.bad").innerText()).startsWith("2 / 3"), "the tile of the database is not red");
+    await page.locator("#channels").getByText("no open channel").waitFor();
+    await page.context().close();
+  });
+}
+
 /** @param {import("playwright-core").Page} page */
 async function checkKeys(page) {
   await claim("rooms are listed by key before the routes, and found by a part of it", async () => {
@@ -225,6 +246,7 @@ try {
   await checkState(page);
   await checkLooks(browser);
   await checkRooms(page, browser);
+  await checkChannels(browser);
   await checkKeys(page);
   await checkSlow(browser);
   await checkIncident(browser);

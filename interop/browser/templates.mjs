@@ -196,30 +196,49 @@ const [cid, dan] = [await open(chat, DESKTOP), await open(chat, PHONE)];
 /** @param {Page} page @param {string} text */
 const say = (page, text) => submit(page, "#say input", text);
 
-await claim("the chat sends a line to its room, also after a reload", async () => {
-  await submit(cid, "[name=name]", "cid");
-  await submit(dan, "[name=name]", "dan");
-  await shows(dan, "#lines .note", "You are in pond");
-  await dan.reload();
-  await shows(dan, "#lines .note", "You are in pond");
-  await say(cid, "hello");
-  await shows(dan, "#lines li", "cid: hello");
+/** @param {Page} page @param {string} from @param {string} text */
+const showsLine = (page, from, text) => page.locator("#lines .line", { has: page.locator("b", { hasText: from }), hasText: text }).waitFor();
+/** @param {Page} page @param {string[]} names */
+const showsUsers = (page, names) => eventually(async () => {
+  const shown = await page.locator("#users span").allInnerTexts();
+  assert(String(shown) === String(names), `the page lists ${shown}`);
 });
 
-await claim("a member who joins another room gets no lines of the first", async () => {
+await claim("a newcomer sees the earlier lines and who is online, and markup stays text", async () => {
+  await submit(cid, "[name=name]", "<i>cid</i>");
+  await shows(cid, "#room", "pond");
+  await say(cid, "<b>first</b>");
+  await showsLine(cid, "<i>cid</i>", "<b>first</b>");
+  await submit(dan, "[name=name]", "dan");
+  await showsLine(dan, "<i>cid</i>", "<b>first</b>");
+  for (const page of [cid, dan]) await showsUsers(page, ["<i>cid</i>", "dan"]);
+});
+
+await claim("a reloaded page returns to its room, with each line once", async () => {
+  await dan.reload();
+  await say(cid, "hello");
+  await showsLine(dan, "cid", "hello");
+  await showsUsers(dan, ["<i>cid</i>", "dan"]);
+  assert((await dan.locator("#lines li").count()) === 2, `the page shows ${await dan.innerText("#lines")}`);
+  await Promise.all([shoot(cid, "chat-desktop"), shoot(dan, "chat-phone")]);
+  assert(await dan.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page scrolls sideways");
+});
+
+await claim("a member who joins another room leaves the first, and gets no lines of it", async () => {
   await submit(dan, "[name=room]", "lake");
-  await shows(dan, "#lines .note", "You are in lake");
+  await showsUsers(dan, ["dan"]);
+  await showsUsers(cid, ["<i>cid</i>"]);
   await say(cid, "only for the pond");
-  await shows(cid, "#lines li", "cid: only for the pond");
+  await showsLine(cid, "cid", "only for the pond");
   await say(dan, "alone");
-  await shows(dan, "#lines li", "dan: alone");
-  assert(!(await dan.innerText("#lines")).includes("only for the pond"), "the line has arrived");
+  await showsLine(dan, "dan", "alone");
+  assert((await dan.locator("#lines li").count()) === 1, `the page shows ${await dan.innerText("#lines")}`);
 });
 
 await claim("a whisper reaches a player in another room", async () => {
   await say(cid, "@dan psst");
-  await shows(dan, "#lines .note", "cid whispers: psst");
-  await shows(cid, "#lines .note", "to dan: psst");
+  await showsLine(dan, "cid</i> whispers", "psst");
+  await showsLine(cid, "to dan", "psst");
 });
 
 await claim("the chat reports a line that is sent while the application is down", async () => {
@@ -229,15 +248,18 @@ await claim("the chat reports a line that is sent while the application is down"
   await chat.startApplication();
 });
 
-await claim("the chat reports a lost line, and joins again after a restart", async () => {
+await claim("the chat reports lost lines, and joins again after a restart", async () => {
   await restart(chat, async () => {
+    await shows(dan, "#connection", "reconnecting");
     await say(dan, "too early");
     await shows(dan, "#lines .failure", '"too early" may be lost');
   });
-  await shows(dan, "#lines .note", "You are back in lake");
+  await shows(dan, "#lines .note", "Lines may be missing here");
+  await shows(dan, "#connection", "connected");
   await say(dan, "again");
-  await shows(dan, "#lines li", "dan: again");
-  await shoot(dan, "chat-phone");
+  await showsLine(dan, "dan", "again");
+  await showsUsers(dan, ["dan"]);
+  await shoot(dan, "chat-restarted-phone");
 });
 
 await claim("the pages log no errors", () => assert(complaints.length === 0, complaints.join("; ")));

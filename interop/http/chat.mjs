@@ -6,6 +6,7 @@
 import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import { subscribe } from "../../clients/web/channels.js";
 import { connect } from "../../clients/web/dunlin.js";
 
 const calls = Number(process.argv[2]);
@@ -17,10 +18,17 @@ const PLAYERS = Math.min(500, Math.ceil(calls / 2));
 async function player(host, name) {
   const client = connect(`ws://${host}:3250/`, { timeout: 10_000 });
   const lines = [];
-  client.on("onLine", (line) => lines.push(line));
   client.on("onWhisper", (line) => lines.push({ ...line, isWhisper: true }));
   await client.ready();
-  return { client, lines, join: (room = "pond") => client.request("Chat.join", { name, room }) };
+  const join = (room = "pond") => client.request("Chat.join", { name, room });
+  /** Subscribes to the channel of a room, and waits for the answer. */
+  const read = async (room) => {
+    const channel = subscribe(client, `chat:${room}`, { last: 10 });
+    channel.on("onLine", (line) => lines.push(line));
+    await new Promise((resolve) => channel.watchStatus(({ state, error }) => (state !== "joining" || error) && resolve()));
+    return channel;
+  };
+  return { client, lines, join, read };
 }
 
 /** Waits until a player has a line, and takes all its lines. @param {{ lines: object[] }} player */
@@ -31,7 +39,7 @@ async function received({ lines }) {
 
 /** Input that a framework's validation refuses reaches the client as its own fault, with the name of the field. @param {string} host */
 async function validation(host) {
-  const { client } = await player(host, "eve");
+  const { client, read } = await player(host, "eve");
   const cases = [[{ name: "", room: "pond" }, "name"], [{ name: "eve" }, "room"], ["no object", ""], [null, ""]];
   for (const [body, field] of cases) {
     const error = await client.request("Chat.join", body).then(() => ({}), (error) => error);
@@ -39,6 +47,7 @@ async function validation(host) {
     assert([400, 422].includes(error.code) && text.includes(String(field)), `${JSON.stringify(body)} gives ${text}`);
   }
   await assert.rejects(client.request("Chat.say", "too early"), { code: 403, message: "join a room first" });
+  assert.equal((await read("pond")).status.error?.code, 403);
   // FastAPI leaves an unknown path to its static files, which refuse the method.
   await assert.rejects(client.request("Chat.none"), { code: 404 });
 }
@@ -54,20 +63,27 @@ async function forgery(host, name) {
   assert.equal(response.status, 401);
 }
 
-/** Two players meet in a room, whisper through the server API, and part. @param {string} host */
+/** Two players meet in a room, see its history and each other, whisper through the server API, and part. @param {string} host */
 async function chat(host) {
   const [ann, bob] = [await player(host, "ann"), await player(host, "bob")];
   assert.deepEqual(await ann.join(), { room: "pond" });
+  await ann.read("pond");
+  await ann.client.request("Chat.say", "héllo 🐸");
   await bob.join();
-  ann.client.notify("Chat.say", "héllo 🐸");
+  const pond = await bob.read("pond");
   for (const reader of [ann, bob]) assert.deepEqual(await received(reader), [{ from: "ann", text: "héllo 🐸" }]);
+  assert.deepEqual((await pond.members()).members, { ann: { name: "ann" }, bob: { name: "bob" } });
+  const { error } = (await bob.read("lake")).status;
+  assert.deepEqual([error?.code, error?.message], [403, "join this room first"]);
 
   // A reply with unset fields has not logged ann out.
   await ann.client.request("Chat.whisper", { to: "bob", text: "psst 🐸" });
   assert.deepEqual(await received(bob), [{ from: "ann", text: "psst 🐸", isWhisper: true }]);
   await assert.rejects(ann.client.request("Chat.whisper", { to: "cid", text: "psst" }), { code: 409, message: "this player is not online" });
 
+  pond.close();
   await bob.join("lake");
+  await bob.read("lake");
   await ann.client.request("Chat.say", "for the pond");
   await bob.client.request("Chat.say", "for the lake");
   assert.deepEqual(await received(ann), [{ from: "ann", text: "for the pond" }]);
@@ -91,7 +107,7 @@ async function pause(host) {
 
 for (const [name, host] of gates) {
   for (const claim of [validation, forgery, chat]) await claim(host, name).catch((error) => assert.fail(`${name}: ${error.stack}`));
-  console.log(`${name}: invalid and forged calls are refused, lines and whispers arrive`);
+  console.log(`${name}: invalid and forged calls are refused, lines, history, presence and whispers arrive`);
 }
 const failures = await Promise.all(gates.map(async ([name, host]) => [name, await pause(host)]));
 assert.deepEqual(failures, gates.map(([name]) => [name, []]));

@@ -1,12 +1,16 @@
-// chat.mjs: the workload of the chat projects.
+// chat.mjs: the workload of the chat project, whose rooms are groups.
 import assert from "node:assert/strict";
 import { states } from "./workloads.mjs";
 
-/** @import { Visitor } from "./visitor.mjs" */
+/** @import { Notice, Visitor } from "./visitor.mjs" */
 /** @import { Workload } from "./workloads.mjs" */
 
-/** Members send numbered lines. Each line arrives once and in order, under the name that its author has logged in with. @returns {Workload} */
-export function chat() {
+/**
+ * Members send numbered lines. Each line arrives once and in order, under the name that its author has logged in with.
+ * @param {(notice: Notice) => boolean} excuses Whether lines may be missing at a notice.
+ * @returns {Workload}
+ */
+export function chat(excuses = (notice) => notice !== "failed call") {
   /**
    * `sent` has the lines that must arrive: those that were answered, and notifications while the author has no notice.
    * @type {(visitor: Visitor) => { next: number, sent: { line: number, isAnswered: boolean }[] }}
@@ -24,7 +28,7 @@ export function chat() {
       assert(isExcused || missed.length === 0, `${reader.name} has missed lines ${missed} of ${author.name} without a notice`);
     };
     for (const { push, notice } of reader.record) {
-      isExcused ||= notice !== undefined && notice !== "failed call";
+      isExcused ||= notice !== undefined && excuses(notice);
       if (push?.from !== author.name) continue;
       const line = Number(push.text);
       assert(line > last, `${reader.name} has received line ${line} of ${author.name} after line ${last}`);

@@ -77,6 +77,7 @@ export class Deployment {
     if (this.hasApplication) {
       settings["clients.origins"] = new URL(this.pageUrl).origin;
       settings["http_services.Chat.url"] = `${this.pageUrl}chat`;
+      settings["channels.chat.url"] = `${this.pageUrl}subscribe`;
       settings["api.listen"] = `${host}:708${number}`;
     }
     const file = number > 0 ? `cluster/node-${number}.toml` : "dunlin.toml";

@@ -8,7 +8,7 @@ import { eventually } from "./wait.mjs";
 /**
  * @typedef {object} Event
  * @property {string} claim
- * @property {(deployment: import("./deployment.mjs").Deployment, visitors: Visitor[]) => Promise<unknown>} happen
+ * @property {(deployment: import("./deployment.mjs").Deployment, visitors: Visitor[], workload: import("./workloads.mjs").Workload) => Promise<unknown>} happen
  * @property {Notice[]} [allows] notices that visitors may get; without any they keep their sessions and miss nothing
  * @property {boolean} [isQuiet] whether visitors make no calls meanwhile
  */
@@ -56,8 +56,9 @@ export const EVENTS = [
   { claim: "the reloaded pages see the same", happen: nothing },
   {
     claim: "after a kill, clients that missed something get a notice, and all return to their rooms",
-    allows: ["new session", "room lost", "gap", "entered", "failed call"],
-    async happen(deployment, visitors) {
+    allows: ["new session", "room lost", "gap", "entered", "failed call", "reset", "presence"],
+    async happen(deployment, visitors, workload) {
+      await workload.strand?.(`ws://${deployment.host}:3251/`, visitors);
       await deployment.end(1, "SIGKILL");
       await eventually(() => assert(visitors.some((visitor) => has(visitor, "new session")), "no client has a new session"));
       // The other two nodes serve all rooms by themselves.

@@ -8,6 +8,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { channels } from "./channels.mjs";
 import { chat } from "./chat.mjs";
 import { Deployment, NODES } from "./deployment.mjs";
 import { EVENTS } from "./events.mjs";
@@ -54,7 +55,7 @@ async function fillRooms({ url }, workload) {
  * @param {Visitor[]} visitors
  */
 async function act(event, deployment, workload, visitors) {
-  if (event.isQuiet) return event.happen(deployment, visitors);
+  if (event.isQuiet) return event.happen(deployment, visitors, workload);
   const over = new AbortController();
   const aborted = once(over.signal, "abort");
   const acting = visitors.map(async (visitor) => {
@@ -65,7 +66,7 @@ async function act(event, deployment, workload, visitors) {
   });
   try {
     await sleep(MARGIN_MS);
-    await event.happen(deployment, visitors);
+    await event.happen(deployment, visitors, workload);
     await sleep(MARGIN_MS);
   } finally {
     over.abort();
@@ -104,8 +105,8 @@ function forget(workload, rooms) {
 /** Runs one project up to its first false claim. Returns whether all claims hold. @param {string} logs @param {string} project */
 async function run(logs, project) {
   const [kind, folder, program] = project.split(":");
-  assert(kind === "chat" || kind === "game", `unknown workload ${kind}`);
-  const [workload, deployment] = [{ chat, game }[kind](), new Deployment(folder, program, logs)];
+  assert(kind === "channels" || kind === "chat" || kind === "game", `unknown workload ${kind}`);
+  const [workload, deployment] = [{ channels, chat, game }[kind](), new Deployment(folder, program, logs)];
   let claim = "three nodes start, and clients enter their rooms";
   /** @type {Visitor[][]} */
   let rooms = [];

@@ -4,7 +4,7 @@ import { connect } from "../../clients/web/dunlin.js";
 /**
  * A push, or a notice: an event by which the page learns that it may have missed something.
  * @typedef {{ push?: any, notice?: Notice, detail?: any }} Entry
- * @typedef {"entered" | "reloaded" | "new session" | "gap" | "room lost" | "failed call" | "error" | "closed"} Notice
+ * @typedef {"entered" | "reloaded" | "new session" | "gap" | "room lost" | "reset" | "presence" | "failed call" | "error" | "closed"} Notice
  */
 
 /**

@@ -14,15 +14,18 @@ use crate::new::{is_free, write};
 /// Paths from the root of the workspace, with their contents.
 static FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
-/// The client for browsers.
-pub(crate) static WEB_CLIENT: &str = include_str!("../../../clients/web/dunlin.js");
-
 /// The modules that a page with synchronized rooms needs, and their types, by file name.
 pub(crate) static WEB_MODULES: [(&str, &str); 4] = [
-    ("dunlin.js", WEB_CLIENT),
+    ("dunlin.js", include_str!("../../../clients/web/dunlin.js")),
     ("dunlin.d.ts", include_str!("../../../clients/web/dunlin.d.ts")),
     ("sync.js", include_str!("../../../clients/web/sync.js")),
     ("sync.d.ts", include_str!("../../../clients/web/sync.d.ts")),
+];
+
+/// What a page with channels needs in addition.
+pub(crate) static CHANNEL_MODULES: [(&str, &str); 2] = [
+    ("channels.js", include_str!("../../../clients/web/channels.js")),
+    ("channels.d.ts", include_str!("../../../clients/web/channels.d.ts")),
 ];
 
 static REACT_MODULES: [(&str, &str); 2] = [
@@ -80,7 +83,7 @@ pub(crate) fn write_to(folder: &Path) -> Result<()> {
             _ => write(&target, text)?,
         }
     }
-    let mut modules = WEB_MODULES.iter().chain(&REACT_MODULES);
+    let mut modules = WEB_MODULES.iter().chain(&CHANNEL_MODULES).chain(&REACT_MODULES);
     modules.try_for_each(|(name, text)| write(&folder.join("clients/web").join(name), text))
 }
 

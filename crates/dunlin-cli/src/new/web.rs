@@ -5,7 +5,7 @@ use clap::ValueEnum;
 use super::frameworks::{DJANGO, EXPRESS, FASTAPI, FLASK, LARAVEL, Parts, RAILS, SPRING, template};
 use super::settings::Settings;
 use super::{File, fill};
-use crate::source::WEB_CLIENT;
+use crate::source::{CHANNEL_MODULES, WEB_MODULES};
 
 /// A framework for web applications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -29,8 +29,9 @@ pub(crate) enum Framework {
 const SETTINGS: Settings = Settings { template: template!("dunlin.toml"), serve: "dunlin serve" };
 
 /// The files that all frameworks have.
-const FILES: [(&str, &str); 4] = [
+const FILES: [(&str, &str); 5] = [
     ("{{page}}/index.html", template!("page/index.html")),
+    ("{{page}}/chat.css", template!("page/chat.css")),
     ("{{page}}/chat.js", template!("page/chat.js")),
     (".gitignore", template!("gitignore")),
     ("README.md", template!("README.md")),
@@ -69,7 +70,8 @@ impl Framework {
         let mut files: Vec<_> =
             templates.map(|(path, text)| (fill(path, &values), fill(text, &values))).collect();
         files.extend(SETTINGS.files().into_iter().map(|(path, text)| (path, fill(&text, &values))));
-        files.push((format!("{}/dunlin.js", parts.page), WEB_CLIENT.to_owned()));
+        let modules = WEB_MODULES.iter().chain(&CHANNEL_MODULES);
+        files.extend(modules.map(|(name, text)| (format!("{}/{name}", parts.page), (*text).to_owned())));
         files
     }
 
@@ -97,11 +99,7 @@ mod tests {
         for framework in Framework::value_variants() {
             for (path, text) in framework.files("pond-chat") {
                 // The types of scripts have double braces, with a space after them.
-                assert!(
-                    path.ends_with("/dunlin.js")
-                        || !format!("{path}{text}").replace("{{ ", "").contains("{{"),
-                    "{path}:\n{text}"
-                );
+                assert!(!format!("{path}{text}").replace("{{ ", "").contains("{{"), "{path}:\n{text}");
             }
         }
     }

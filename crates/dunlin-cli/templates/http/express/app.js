@@ -26,13 +26,18 @@ app.use(express.static(file("page")));
 
 app.post("/chat/join", method((call) => {
   const [name, room] = [field(call, "name"), field(call, "room")];
-  const previous = call.attributes.room ?? room;
-  return { uid: name, set: { room }, leave: previous === room ? [] : [previous], join: [room], body: { room } };
+  return { uid: name, set: { room }, body: { room } };
+}));
+
+// Before a client may read a channel, the node asks here. All members see `info`.
+app.post("/subscribe", method((call) => {
+  if (call.body.key !== call.attributes.room) throw new Refusal(403, "join this room first");
+  return { info: { name: call.uid } };
 }));
 
 app.post("/chat/say", method((call) => {
   const line = { from: author(call), text: call.body };
-  return { push: [{ group: call.attributes.room, event: "onLine", body: line }] };
+  return { push: [{ channel: `chat:${call.attributes.room}`, event: "onLine", body: line }] };
 }));
 
 app.post("/chat/whisper", method(async (call) => {

@@ -10,9 +10,8 @@ await once(server, "listening");
 after(() => server.close());
 
 /** Sends a signed call, and returns the response. */
-async function call(method, body, session = {}) {
-  const fields = { route: `Chat.${method}`, kind: "request", session: "1", uid: null, attributes: {}, address: null };
-  const data = JSON.stringify({ ...fields, body, ...session });
+async function call(path, body, session = {}) {
+  const data = JSON.stringify({ session: "1", uid: null, attributes: {}, body, ...session });
   const now = new Date();
   const headers = {
     "content-type": "application/json",
@@ -20,26 +19,29 @@ async function call(method, body, session = {}) {
     "webhook-timestamp": String(Math.floor(now / 1000)),
     "webhook-signature": hooks[0].sign("call_1", now, data),
   };
-  return fetch(`http://127.0.0.1:${server.address().port}/chat/${method}`, { method: "POST", headers, body: data });
+  return fetch(`http://127.0.0.1:${server.address().port}${path}`, { method: "POST", headers, body: data });
 }
 
 test("join logs in and enters the room", async () => {
-  const reply = await (await call("join", { name: "ann", room: "pond" })).json();
-  assert.deepEqual([reply.uid, reply.join], ["ann", ["pond"]]);
+  const reply = await (await call("/chat/join", { name: "ann", room: "pond" })).json();
+  assert.deepEqual([reply.uid, reply.set], ["ann", { room: "pond" }]);
 });
 
-test("a second join leaves the first room", async () => {
-  const reply = await (await call("join", { name: "ann", room: "lake" }, { uid: "ann", attributes: { room: "pond" } })).json();
-  assert.deepEqual([reply.leave, reply.join], [["pond"], ["lake"]]);
+test("only the joined room may be subscribed to", async () => {
+  const pond = { channel: "chat:pond", key: "pond" };
+  const grant = await (await call("/subscribe", pond, { uid: "ann", attributes: { room: "pond" } })).json();
+  assert.deepEqual(grant, { info: { name: "ann" } });
+  assert.equal((await call("/subscribe", pond, { uid: "ann", attributes: { room: "lake" } })).status, 403);
+  assert.equal((await call("/subscribe", pond)).status, 403);
 });
 
 test("a line goes to the room of its author", async () => {
-  const reply = await (await call("say", "hello", { uid: "ann", attributes: { room: "pond" } })).json();
-  assert.deepEqual(reply.push, [{ group: "pond", event: "onLine", body: { from: "ann", text: "hello" } }]);
+  const reply = await (await call("/chat/say", "hello", { uid: "ann", attributes: { room: "pond" } })).json();
+  assert.deepEqual(reply.push, [{ channel: "chat:pond", event: "onLine", body: { from: "ann", text: "hello" } }]);
 });
 
 test("unsigned requests, and lines without a login, are refused", async () => {
-  assert.equal((await call("say", "hello")).status, 403);
+  assert.equal((await call("/chat/say", "hello")).status, 403);
   const unsigned = await fetch(`http://127.0.0.1:${server.address().port}/chat/say`, { method: "POST" });
   assert.equal(unsigned.status, 401);
 });

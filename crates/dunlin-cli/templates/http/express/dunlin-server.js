@@ -13,6 +13,11 @@ import { Webhook } from "standardwebhooks";
  * @typedef {{ uid?: string, logout?: boolean, set?: object, leave?: string[], join?: string[], push?: object[], body?: unknown, kick?: string }} Reply
  */
 
+/**
+ * The reply that permits a subscription to a channel.
+ * @typedef {{ info?: object, hidden?: boolean, may_send?: boolean }} Grant
+ */
+
 /** The value of a variable, or else the text of a file beside this one, in UTF-8 or UTF-16. @param {string} variable @param {string} file */
 function setting(variable, file) {
   const text = process.env[variable] || readFileSync(new URL(file, import.meta.url), "latin1");
@@ -47,7 +52,7 @@ export class Refusal extends Error {
 
 /**
  * Makes the handlers of a route for calls of the node.
- * @param {(call: Call) => Reply | void | Promise<Reply | void>} handle may throw a `Refusal`
+ * @param {(call: Call) => Reply | Grant | void | Promise<Reply | Grant | void>} handle may throw a `Refusal`
  * @returns {express.RequestHandler[]}
  */
 export function method(handle) {

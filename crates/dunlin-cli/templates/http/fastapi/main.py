@@ -27,6 +27,7 @@ class Call(BaseModel, Generic[Body]):
 class Event(BaseModel):
     event: str
     body: Any
+    channel: str | None = None
     group: str | None = None
     user: str | None = None
 
@@ -42,6 +43,16 @@ class Reply(BaseModel):
     push: list[Event] | None = None
     body: Any = None
     kick: str | None = None
+
+
+class Grant(BaseModel):
+    info: dict[str, Any] | None = None
+    hidden: bool | None = None
+    may_send: bool | None = None
+
+
+class Subscribe(BaseModel):
+    key: str
 
 
 class Join(BaseModel):
@@ -60,25 +71,30 @@ async def verify(request: Request) -> None:
         raise HTTPException(401, "invalid signature")
 
 
-chat = APIRouter(prefix="/chat", dependencies=[Depends(verify)])
+chat = APIRouter(dependencies=[Depends(verify)])
 
 
-@chat.post("/join")
+@chat.post("/chat/join")
 async def join(call: Call[Join]) -> Reply:
-    room = call.body.room
-    previous = call.attributes.get("room", room)
-    leave = None if previous == room else [previous]
-    return Reply(uid=call.body.name, set={"room": room}, leave=leave, join=[room], body={"room": room})
+    return Reply(uid=call.body.name, set={"room": call.body.room}, body={"room": call.body.room})
 
 
-@chat.post("/say")
+@chat.post("/subscribe")
+async def subscribe(call: Call[Subscribe]) -> Grant:
+    """Before a client may read a channel, the node asks here. All members see `info`."""
+    if call.body.key != call.attributes.get("room"):
+        raise HTTPException(403, "join this room first")
+    return Grant(info={"name": call.uid})
+
+
+@chat.post("/chat/say")
 async def say(call: Call[str]) -> Reply:
     line = {"from": call.author(), "text": call.body}
-    return Reply(push=[Event(group=call.attributes["room"], event="onLine", body=line)])
+    return Reply(push=[Event(channel="chat:" + call.attributes["room"], event="onLine", body=line)])
 
 
 # Without `async`, because `push` blocks: FastAPI runs the function on a thread.
-@chat.post("/whisper")
+@chat.post("/chat/whisper")
 def whisper(call: Call[Whisper]) -> None:
     line = {"from": call.author(), "text": call.body.text}
     # Unlike an event in the reply, a push returns the number of its receivers.

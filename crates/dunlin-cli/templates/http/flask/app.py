@@ -34,16 +34,23 @@ def page() -> Response:
 def join() -> dunlin.Reply:
     call = verified_call()
     name, room = field(call, "name"), field(call, "room")
-    previous = call["attributes"].get("room", room)
-    leave = [] if previous == room else [previous]
-    return {"uid": name, "set": {"room": room}, "leave": leave, "join": [room], "body": {"room": room}}
+    return {"uid": name, "set": {"room": room}, "body": {"room": room}}
+
+
+@app.post("/subscribe")
+def subscribe() -> dunlin.Grant:
+    """Before a client may read a channel, the node asks here. All members see `info`."""
+    call = verified_call()
+    if call["body"]["key"] != call["attributes"].get("room"):
+        refuse(403, "join this room first")
+    return {"info": {"name": call["uid"]}}
 
 
 @app.post("/chat/say")
 def say() -> dunlin.Reply:
     call = verified_call()
     line = {"from": call["uid"] or refuse(403, "join a room first"), "text": call["body"]}
-    return {"push": [{"group": call["attributes"]["room"], "event": "onLine", "body": line}]}
+    return {"push": [{"channel": "chat:" + call["attributes"]["room"], "event": "onLine", "body": line}]}
 
 
 @app.post("/chat/whisper")

@@ -34,6 +34,14 @@ class Reply(TypedDict, total=False):
     kick: str
 
 
+class Grant(TypedDict, total=False):
+    """The reply that permits a subscription to a channel."""
+
+    info: dict[str, Any]
+    hidden: bool
+    may_send: bool
+
+
 def _setting(variable: str, file: str) -> str:
     """The value of a variable, or else the text of a file beside this one, in UTF-8 or UTF-16."""
     text = os.environ.get(variable) or Path(__file__).with_name(file).read_text("ascii", "ignore")

@@ -6,10 +6,9 @@ from datetime import datetime, timezone
 import dunlin
 
 
-def signed(method: str, body: object, **session: object) -> tuple[str, dict[str, str]]:
-    """The content and the headers of a call."""
-    caller: dict[str, object] = {"session": "1", "uid": None, "attributes": {}, "address": None, **session}
-    content = json.dumps({"route": f"Chat.{method}", "kind": "request", "body": body, **caller})
+def signed(body: object, **session: object) -> tuple[str, dict[str, str]]:
+    """The content and the headers of a call, with the fields that the application reads."""
+    content = json.dumps({"session": "1", "uid": None, "attributes": {}, "body": body, **session})
     now = datetime.now(timezone.utc)
     return content, {
         "content-type": "application/json",

@@ -1,11 +1,12 @@
-"""One URL for each method of the service Chat."""
+"""One URL for each method of the service Chat, and one for subscriptions."""
 
 from django.urls import path
 
 from . import views
 
 urlpatterns = [
-    path("join/", views.join),
-    path("say/", views.say),
-    path("whisper/", views.whisper),
+    path("chat/join/", views.join),
+    path("chat/say/", views.say),
+    path("chat/whisper/", views.whisper),
+    path("subscribe/", views.subscribe),
 ]

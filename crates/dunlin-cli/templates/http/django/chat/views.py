@@ -35,10 +35,15 @@ def join(call: dunlin.Call) -> JsonResponse:
     if not form.is_valid():
         return JsonResponse(form.errors, status=400)
     name, room = form.cleaned_data["name"], form.cleaned_data["room"]
-    previous = call["attributes"].get("room", room)
-    leave = [] if previous == room else [previous]
-    reply = dunlin.Reply(uid=name, set={"room": room}, leave=leave, join=[room], body={"room": room})
-    return JsonResponse(reply)
+    return JsonResponse(dunlin.Reply(uid=name, set={"room": room}, body={"room": room}))
+
+
+@method
+def subscribe(call: dunlin.Call) -> JsonResponse:
+    """Before a client may read a channel, the node asks here. All members see `info`."""
+    if call["body"]["key"] != call["attributes"].get("room"):
+        return JsonResponse({"message": "join this room first"}, status=403)
+    return JsonResponse(dunlin.Grant(info={"name": call["uid"]}))
 
 
 @method
@@ -46,7 +51,7 @@ def say(call: dunlin.Call) -> JsonResponse:
     if not call["uid"]:
         return JsonResponse({"message": "join a room first"}, status=403)
     line = {"from": call["uid"], "text": call["body"]}
-    event = {"group": call["attributes"]["room"], "event": "onLine", "body": line}
+    event = {"channel": "chat:" + call["attributes"]["room"], "event": "onLine", "body": line}
     return JsonResponse(dunlin.Reply(push=[event]))
 
 

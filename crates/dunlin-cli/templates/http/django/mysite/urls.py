@@ -7,8 +7,8 @@ from django.views.static import serve
 PAGE = {"document_root": settings.BASE_DIR / "page"}
 
 urlpatterns = [
-    path("chat/", include("chat.urls")),
+    path("", include("chat.urls")),
     # In production a web server serves the folder of the page.
     path("", serve, {"path": "index.html", **PAGE}),
-    re_path(r"^(?P<path>\w+\.js)$", serve, PAGE),
+    re_path(r"^(?P<path>\w+\.(?:js|css))$", serve, PAGE),
 ]

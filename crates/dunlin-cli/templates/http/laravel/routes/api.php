@@ -7,8 +7,9 @@ use Illuminate\Support\Facades\Route;
 Route::get('/', fn () => response()->file(public_path('index.html')));
 
 // dunlin sends each call of a player as an HTTP request, and applies the reply.
-Route::prefix('chat')->middleware(Dunlin::class)->group(function () {
-    Route::post('join', [ChatController::class, 'join']);
-    Route::post('say', [ChatController::class, 'say']);
-    Route::post('whisper', [ChatController::class, 'whisper']);
+Route::middleware(Dunlin::class)->group(function () {
+    Route::post('chat/join', [ChatController::class, 'join']);
+    Route::post('chat/say', [ChatController::class, 'say']);
+    Route::post('chat/whisper', [ChatController::class, 'whisper']);
+    Route::post('subscribe', [ChatController::class, 'subscribe']);
 });

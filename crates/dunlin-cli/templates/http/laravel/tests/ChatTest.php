@@ -9,10 +9,9 @@ use Illuminate\Testing\TestResponse;
 final class ChatTest extends TestCase
 {
     /** Sends a signed call, and returns the response. */
-    private function send(string $method, mixed $body, array $session = []): TestResponse
+    private function send(string $path, mixed $body, array $session = []): TestResponse
     {
-        $fields = ['route' => "Chat.$method", 'kind' => 'request', 'session' => '1', 'uid' => null, 'attributes' => []];
-        $content = json_encode([...$fields, 'address' => null, 'body' => $body, ...$session]);
+        $content = json_encode(['session' => '1', 'uid' => null, 'attributes' => [], 'body' => $body, ...$session]);
         $time = time();
         $headers = $this->transformHeadersToServerVars([
             'accept' => 'application/json',
@@ -22,32 +21,35 @@ final class ChatTest extends TestCase
             'webhook-signature' => Dunlin::signatures('call_1', $time, $content)[0],
         ]);
 
-        return $this->call('POST', "/chat/$method", [], [], [], $headers, $content);
+        return $this->call('POST', $path, [], [], [], $headers, $content);
     }
 
     public function test_join_logs_in_and_enters_the_room(): void
     {
-        $reply = $this->send('join', ['name' => 'ann', 'room' => 'pond']);
-        $reply->assertOk()->assertJson(['uid' => 'ann', 'join' => ['pond']]);
-        $this->send('join', ['name' => '', 'room' => 'pond'])->assertStatus(422);
+        $reply = $this->send('/chat/join', ['name' => 'ann', 'room' => 'pond']);
+        $reply->assertOk()->assertJson(['uid' => 'ann', 'set' => ['room' => 'pond']]);
+        $this->send('/chat/join', ['name' => '', 'room' => 'pond'])->assertStatus(422);
     }
 
-    public function test_second_join_leaves_the_first_room(): void
+    public function test_only_the_joined_room_may_be_subscribed_to(): void
     {
-        $reply = $this->send('join', ['name' => 'ann', 'room' => 'lake'], ['uid' => 'ann', 'attributes' => ['room' => 'pond']]);
-        $reply->assertOk()->assertJson(['leave' => ['pond'], 'join' => ['lake']]);
+        $pond = ['channel' => 'chat:pond', 'key' => 'pond'];
+        $grant = $this->send('/subscribe', $pond, ['uid' => 'ann', 'attributes' => ['room' => 'pond']]);
+        $grant->assertExactJson(['info' => ['name' => 'ann']]);
+        $this->send('/subscribe', $pond, ['uid' => 'ann', 'attributes' => ['room' => 'lake']])->assertForbidden();
+        $this->send('/subscribe', $pond)->assertForbidden();
     }
 
     public function test_line_goes_to_the_room_of_its_author(): void
     {
-        $reply = $this->send('say', 'hello', ['uid' => 'ann', 'attributes' => ['room' => 'pond']]);
+        $reply = $this->send('/chat/say', 'hello', ['uid' => 'ann', 'attributes' => ['room' => 'pond']]);
         $line = ['from' => 'ann', 'text' => 'hello'];
-        $reply->assertExactJson(['push' => [['group' => 'pond', 'event' => 'onLine', 'body' => $line]]]);
+        $reply->assertExactJson(['push' => [['channel' => 'chat:pond', 'event' => 'onLine', 'body' => $line]]]);
     }
 
     public function test_unsigned_request_and_line_without_a_login_are_refused(): void
     {
-        $this->send('say', 'hello')->assertForbidden();
+        $this->send('/chat/say', 'hello')->assertForbidden();
         $this->postJson('/chat/say')->assertUnauthorized();
     }
 }

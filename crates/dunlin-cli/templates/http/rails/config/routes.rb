@@ -3,4 +3,5 @@ Rails.application.routes.draw do
   post "chat/join"
   post "chat/say"
   post "chat/whisper"
+  post "subscribe", to: "chat#subscribe"
 end

@@ -8,13 +8,11 @@ import org.springframework.http.HttpStatus;
 import org.springframework.http.HttpStatusCode;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
-import org.springframework.web.bind.annotation.RequestMapping;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.server.ResponseStatusException;
 
 /** The chat of {{name}}. dunlin sends each call of a player as an HTTP request, and applies the reply. */
 @RestController
-@RequestMapping("/chat")
 class ChatController {
     record Line(String from, String text) {}
 
@@ -24,23 +22,30 @@ class ChatController {
         this.dunlin = dunlin;
     }
 
-    @PostMapping("/join")
+    @PostMapping("/chat/join")
     Map<String, Object> join(@RequestBody Call<Map<String, String>> call) {
         String name = field(call, "name");
-        String room = field(call, "room");
-        Object previous = call.attributes().getOrDefault("room", room);
-        List<Object> leave = previous.equals(room) ? List.of() : List.of(previous);
-        Map<String, String> place = Map.of("room", room);
-        return Map.of("uid", name, "set", place, "leave", leave, "join", List.of(room), "body", place);
+        Map<String, String> place = Map.of("room", field(call, "room"));
+        return Map.of("uid", name, "set", place, "body", place);
     }
 
-    @PostMapping("/say")
+    /** Before a client may read a channel, the node asks here. All members see `info`. */
+    @PostMapping("/subscribe")
+    Map<String, Object> subscribe(@RequestBody Call<Map<String, Object>> call) {
+        if (!call.body().get("key").equals(call.attributes().get("room"))) {
+            throw new ResponseStatusException(HttpStatus.FORBIDDEN, "join this room first");
+        }
+        return Map.of("info", Map.of("name", author(call)));
+    }
+
+    @PostMapping("/chat/say")
     Map<String, Object> say(@RequestBody Call<String> call) {
         Line line = new Line(author(call), call.body());
-        return Map.of("push", List.of(Map.of("group", call.attributes().get("room"), "event", "onLine", "body", line)));
+        String channel = "chat:" + call.attributes().get("room");
+        return Map.of("push", List.of(Map.of("channel", channel, "event", "onLine", "body", line)));
     }
 
-    @PostMapping("/whisper")
+    @PostMapping("/chat/whisper")
     void whisper(@RequestBody Call<Map<String, String>> call) throws IOException {
         Line line = new Line(author(call), field(call, "text"));
         // Unlike an event in the reply, a push returns the number of its receivers.

@@ -24,12 +24,10 @@ class ChatTest {
     private Dunlin dunlin;
 
     /** Sends a signed call. Body and session are JSON. */
-    private ResultActions call(String method, String body, String session) throws Exception {
-        String content = """
-                {"route": "Chat.%s", "kind": "request", "session": "1", "address": null, "body": %s, %s}"""
-                .formatted(method, body, session);
+    private ResultActions call(String path, String body, String session) throws Exception {
+        String content = "{\"session\": \"1\", \"body\": %s, %s}".formatted(body, session);
         long time = Instant.now().getEpochSecond();
-        return client.perform(post("/chat/" + method)
+        return client.perform(post(path)
                 .contentType(MediaType.APPLICATION_JSON)
                 .header("webhook-id", "call_1")
                 .header("webhook-timestamp", time)
@@ -38,32 +36,34 @@ class ChatTest {
     }
 
     private static final String STRANGER = "\"uid\": null, \"attributes\": {}";
+    private static final String ANN = "\"uid\": \"ann\", \"attributes\": {\"room\": \"%s\"}";
 
     @Test
     void joinLogsInAndEntersTheRoom() throws Exception {
-        call("join", "{\"name\": \"ann\", \"room\": \"pond\"}", STRANGER)
+        call("/chat/join", "{\"name\": \"ann\", \"room\": \"pond\"}", STRANGER)
                 .andExpect(jsonPath("$.uid").value("ann"))
-                .andExpect(jsonPath("$.join[0]").value("pond"));
-        call("join", "{\"name\": \"\", \"room\": \"pond\"}", STRANGER).andExpect(status().is(422));
+                .andExpect(jsonPath("$.set.room").value("pond"));
+        call("/chat/join", "{\"name\": \"\", \"room\": \"pond\"}", STRANGER).andExpect(status().is(422));
     }
 
     @Test
-    void secondJoinLeavesTheFirstRoom() throws Exception {
-        call("join", "{\"name\": \"ann\", \"room\": \"lake\"}", "\"uid\": \"ann\", \"attributes\": {\"room\": \"pond\"}")
-                .andExpect(jsonPath("$.leave[0]").value("pond"))
-                .andExpect(jsonPath("$.join[0]").value("lake"));
+    void onlyTheJoinedRoomMayBeSubscribedTo() throws Exception {
+        String pond = "{\"channel\": \"chat:pond\", \"key\": \"pond\"}";
+        call("/subscribe", pond, ANN.formatted("pond")).andExpect(jsonPath("$.info.name").value("ann"));
+        call("/subscribe", pond, ANN.formatted("lake")).andExpect(status().isForbidden());
+        call("/subscribe", pond, STRANGER).andExpect(status().isForbidden());
     }
 
     @Test
     void lineGoesToTheRoomOfItsAuthor() throws Exception {
-        call("say", "\"hello\"", "\"uid\": \"ann\", \"attributes\": {\"room\": \"pond\"}")
-                .andExpect(jsonPath("$.push[0].group").value("pond"))
+        call("/chat/say", "\"hello\"", ANN.formatted("pond"))
+                .andExpect(jsonPath("$.push[0].channel").value("chat:pond"))
                 .andExpect(jsonPath("$.push[0].body.from").value("ann"));
     }
 
     @Test
     void unsignedRequestAndLineWithoutALoginAreRefused() throws Exception {
-        call("say", "\"hello\"", STRANGER).andExpect(status().isForbidden());
+        call("/chat/say", "\"hello\"", STRANGER).andExpect(status().isForbidden());
         client.perform(post("/chat/say").contentType(MediaType.APPLICATION_JSON).content("{}"))
                 .andExpect(status().isUnauthorized());
     }

@@ -7,13 +7,19 @@ class ChatController < ActionController::API
 
   def join
     name, room = field(:name), field(:room)
-    leave = [params.dig(:attributes, :room)].compact - [room]
-    reply uid: name, set: { room: room }, leave: leave, join: [room], body: { room: room }
+    reply uid: name, set: { room: room }, body: { room: room }
+  end
+
+  # Before a client may read a channel, the node asks here. All members see `info`.
+  def subscribe
+    return refuse(403, "join this room first") unless params[:body][:key] == params.dig(:attributes, :room)
+
+    reply info: { name: params[:uid] }
   end
 
   def say
     line = { from: params[:uid], text: params[:body] }
-    reply push: [{ group: params[:attributes][:room], event: "onLine", body: line }]
+    reply push: [{ channel: "chat:#{params[:attributes][:room]}", event: "onLine", body: line }]
   end
 
   def whisper

@@ -12,10 +12,17 @@ final class ChatController
     {
         $call->validate(['body.name' => 'required|string', 'body.room' => 'required|string']);
         ['name' => $name, 'room' => $room] = $call->input('body');
-        $previous = $call->input('attributes.room', $room);
-        $leave = $previous === $room ? [] : [$previous];
 
-        return ['uid' => $name, 'set' => ['room' => $room], 'leave' => $leave, 'join' => [$room], 'body' => ['room' => $room]];
+        return ['uid' => $name, 'set' => ['room' => $room], 'body' => ['room' => $room]];
+    }
+
+    /** Before a client may read a channel, the node asks here. All members see `info`. */
+    public function subscribe(Request $call): array
+    {
+        $room = $call->input('attributes.room');
+        abort_unless($room !== null && $room === $call->input('body.key'), 403, 'join this room first');
+
+        return ['info' => ['name' => $call->input('uid')]];
     }
 
     public function say(Request $call): array
@@ -23,7 +30,7 @@ final class ChatController
         abort_unless($call->filled('uid'), 403, 'join a room first');
         $line = ['from' => $call->input('uid'), 'text' => $call->input('body')];
 
-        return ['push' => [['group' => $call->input('attributes.room'), 'event' => 'onLine', 'body' => $line]]];
+        return ['push' => [['channel' => 'chat:'.$call->input('attributes.room'), 'event' => 'onLine', 'body' => $line]]];
     }
 
     public function whisper(Request $call): array

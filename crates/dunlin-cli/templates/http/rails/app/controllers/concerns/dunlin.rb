@@ -37,7 +37,7 @@ module Dunlin
 
   private
 
-  # Answers a call with any of `uid`, `logout`, `set`, `leave`, `join`, `push`, `body` and `kick`.
+  # Answers a call with any of `uid`, `logout`, `set`, `leave`, `join`, `push`, `body` and `kick`; a subscription with `info`, `hidden` and `may_send`.
   def reply(**fields)
     render json: fields
   end
