@@ -121,3 +121,24 @@ tests:
             exp_annotations: { summary: "the webhook app accepts no events" }
       - { eval_time: 20m, alertname: DunlinEventsWait, exp_alerts: [] }
       - { eval_time: 20m, alertname: DunlinEventsLost, exp_alerts: [] }
+
+  - name: One node loses its database for ten minutes. Another one fails in one poll and one save.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_channel_store_up{instance="g1"}', values: "1x10 0x20 1x20" }
+      - { series: 'dunlin_channel_store_up{instance="g2"}', values: "1x18 0 1x30" }
+      - { series: 'dunlin_room_saves_total{service="Farm",result="error",instance="g1"}', values: "0x10 0+6x20 120x20" }
+      - { series: 'dunlin_room_saves_total{service="Farm",result="error",instance="g2"}', values: "0x16 1x34" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: DunlinStoreDown
+        exp_alerts:
+          - exp_labels: { instance: g1, severity: page }
+            exp_annotations: { summary: "g1 does not reach the database of its channels" }
+      - eval_time: 10m
+        alertname: DunlinSavesFail
+        exp_alerts:
+          - exp_labels: { instance: g1, service: Farm, severity: page }
+            exp_annotations: { summary: "g1 cannot save the rooms of Farm" }
+      - { eval_time: 20m, alertname: DunlinStoreDown, exp_alerts: [] }
+      - { eval_time: 20m, alertname: DunlinSavesFail, exp_alerts: [] }

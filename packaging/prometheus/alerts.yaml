@@ -150,6 +150,20 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "clients of {{ $labels.node }} cause protocol errors"
+  - name: dunlin-store
+    rules:
+      - alert: DunlinStoreDown
+        expr: dunlin_channel_store_up == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} does not reach the database of its channels"
+      - alert: DunlinSavesFail
+        expr: sum by (instance, service) (rate(dunlin_room_saves_total{result="error"}[2m])) > 0
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} cannot save the rooms of {{ $labels.service }}"
   - name: dunlin-applications
     rules:
       - alert: DunlinApplicationUnreached

@@ -4,8 +4,8 @@ import { cut, Figures, short, span, time } from "./figures.js";
 import { act, follow, Locked, read, unlock } from "./feed.js";
 import { draw } from "./graph.js";
 import {
-  applications, certificates, conditionOfLogins, conditionOfRooms, events, expiry, groups, leases, links, logins, nodes, roomKeys, rooms, routes,
-  sessions,
+  applications, certificates, channels, conditionOfLogins, conditionOfRooms, events, expiry, groups, leases, links, logins, namespaceOf, namespaces,
+  nodes, roomKeys, rooms, routes, sessions,
 } from "./tables.js";
 import { make, update } from "./update.js";
 
@@ -38,6 +38,10 @@ function show(state) {
   groups($("groups"), state);
   leases($("leases"), state);
   applications($("http"), now, before);
+  namespaces($("namespaces"), state, now, before);
+  $("channels").closest(".card").hidden = $("namespaces").closest(".card").hidden;
+  // A search reads all channels of all nodes, so it is not repeated with each state.
+  if (!$("channels").closest(".card").hidden && !hasSearchedChannels) findChannels();
   rooms($("rooms"), state, now, before);
   $("keys").closest(".card").hidden = $("rooms").closest(".card").hidden;
   if (!$("keys").closest(".card").hidden) findRooms();
@@ -105,13 +109,17 @@ function tiles(state, now, before) {
     ["errors /s", short(now.rate(before, "dunlin_errors_total")), false, "dunlin_errors_total"],
   ];
   /** A tile for a part that not every application has; bad if one of its metric's samples is in a failed condition. */
-  const optional = (words, metric, conditionOf) => {
-    const samples = now.of(metric);
+  const optional = (words, metric, conditionOf, isMeant = () => true) => {
+    const samples = now.of(metric).filter(({ labels }) => isMeant(labels));
     const hasFailed = samples.some(({ labels }) => conditionOf(labels).state === "failed");
-    if (samples.length) figures.push([words, short(now.sum(metric)), hasFailed, metric]);
+    if (samples.length) figures.push([words, short(samples.reduce((sum, { value }) => sum + value, 0)), hasFailed, metric]);
   };
   optional("users logged in", "dunlin_directory_entries", ({ node }) => conditionOfLogins(node, now, before));
-  optional("rooms", "dunlin_rooms", (labels) => conditionOfRooms(labels, state, now, before));
+  const ofRooms = (labels) => conditionOfRooms(labels, state, now, before);
+  optional("channels", "dunlin_rooms", ofRooms, ({ service }) => namespaceOf(service));
+  optional("rooms", "dunlin_rooms", ofRooms, ({ service }) => !namespaceOf(service));
+  const stores = now.of("dunlin_channel_store_up");
+  if (stores.length) figures.push(["reach the database", ...part(stores.filter(({ value }) => value).length, stores.length), "dunlin_channel_store_up"]);
   const expiries = state.nodes.flatMap(({ look }) => (look?.certificates ?? []).map((certificate) => certificate.expires_at));
   const { left, condition } = expiry(Math.min(...expiries));
   if (condition !== "up") {
@@ -158,6 +166,22 @@ const find = async () => sessions($("sessions"), await read(`api/sessions?uid=${
 $("search").addEventListener("submit", (event) => {
   event.preventDefault();
   find().catch((error) => say(String(error)));
+});
+
+let hasSearchedChannels = false;
+
+async function findChannels() {
+  hasSearchedChannels = true;
+  try {
+    channels($("channels"), await read(`api/channels?name=${encodeURIComponent($("channel").value.trim())}`));
+  } catch (error) {
+    say(String(error));
+  }
+}
+
+$("channel-search").addEventListener("submit", (event) => {
+  event.preventDefault();
+  findChannels();
 });
 
 let isFindingRooms = false;

@@ -18,6 +18,13 @@ function fill(table, heads, rows, empty) {
   update(table, [make("thead", {}, make("tr", {}, ...heads.map(head))), make("tbody", {}, ...lines)]);
 }
 
+/**
+ * The namespace of a service of channels.
+ * @param {string} service
+ * @returns {string | undefined} `undefined` for other services.
+ */
+export const namespaceOf = (service) => /^\$channel:([^.]*)/.exec(service)?.[1];
+
 const button = (words, action, about) =>
   make("button", { type: "button", "data-key": action, "data-action": action, "data-about": JSON.stringify(about) }, words);
 
@@ -85,6 +92,8 @@ export function routes(table, state, now, before) {
   for (const { look } of state.nodes) for (const route of look?.routes ?? []) labels.set(route.name, route);
   // Routes by which nodes reach the clients of each other.
   for (const label of labels.keys()) if (/^\$(http|api|webhooks)\./.test(label)) labels.delete(label);
+  // All namespaces of channels have the same routes, most of which are rarely used.
+  for (const label of labels.keys()) if (namespaceOf(label) && !now.sum("dunlin_calls_total", { route: label })) labels.delete(label);
   const serving = (label) => {
     const service = label.replace(/\.[^.]*$/, "");
     return state.nodes.filter((node) => node.services.includes(service) || node.look?.routes.some((route) => route.name === label));
@@ -95,7 +104,7 @@ export function routes(table, state, now, before) {
     const of = { route: label };
     const errors = now.rate(before, "dunlin_calls_total", { ...of, outcome: "error" });
     const cells = [
-      make("span", { class: "strong name", title: [label, route?.docs].filter(Boolean).join("\n") }, label),
+      make("span", { class: "strong name", title: [label, route?.docs].filter(Boolean).join("\n") }, label.replace(/^\$channel:([^.]*)\./, "$1: ")),
       route?.kind,
       name(serving(label).map((node) => node.name).join(", ") || "–"),
       short(now.sum("dunlin_calls_running", of)),
@@ -126,9 +135,10 @@ export function applications(table, now, before) {
     const of = { service };
     const failures = APPLICATION_FAILURES.map((outcome) => now.rate(before, calls, { service, outcome }));
     const known = failures.filter((rate) => rate !== null);
+    const words = namespaceOf(service) ? `subscriptions to ${namespaceOf(service)}` : service === "$login" ? "logins" : service;
     const isOpen = now.sum("dunlin_http_service_circuit_open", of) > 0;
     const cells = [
-      make("span", { class: "strong name", title: service }, service === "$login" ? "logins" : service),
+      make("span", { class: "strong name", title: service }, words),
       make("span", { class: "state", "data-state": isOpen ? "down" : "up", title: isOpen ? "it keeps failing, so calls are refused for a while" : null }, isOpen ? "open" : "closed"),
       short(now.sum("dunlin_http_service_running", of)),
       short(now.sum("dunlin_http_service_waiting", of)),
@@ -169,11 +179,65 @@ export function conditionOfRooms({ service, node }, { nodes }, now, before) {
   return { state, words: state === "up" ? "ok" : state, title: state === "up" ? null : "new rooms are opened on other nodes" };
 }
 
+/**
+ * The services with rooms on each node.
+ * @param {import("./figures.js").Figures} now
+ * @returns {{service: string, node: string}[]}
+ */
+function places(now) {
+  const all = now.of("dunlin_rooms").map(({ labels: { service, node } }) => ({ service, node }));
+  return all.sort((a, b) => a.service.localeCompare(b.service) || a.node.localeCompare(b.node));
+}
+
+/**
+ * The channels of each namespace, by node.
+ * @param {HTMLTableElement} table
+ * @param {{nodes: object[]}} state
+ * @param {import("./figures.js").Figures} now
+ * @param {import("./figures.js").Figures | undefined} before
+ */
+export function namespaces(table, state, now, before) {
+  const subscriptions = "dunlin_channel_subscriptions_total";
+  const rows = places(now).filter(({ service }) => namespaceOf(service)).map((of) => {
+    const [namespace, node] = [namespaceOf(of.service), of.node];
+    const condition = conditionOfRooms(of, state, now, before);
+    const cells = [
+      make("span", { class: "strong name", title: namespace }, namespace),
+      make("span", { class: "state", "data-state": condition.state, title: condition.title }, condition.words),
+      name(node),
+      short(now.sum("dunlin_rooms", of)),
+      short(now.sum("dunlin_room_members", of)),
+      short(now.rate(before, "dunlin_channel_items_total", { namespace, node })),
+      ...["new", "recovered", "reset", "refused"].map((result) => short(now.sum(subscriptions, { namespace, node, result }) ?? 0)),
+      time(now.quantile(before, "dunlin_room_turn_seconds", 0.99, of), "≤ "),
+    ];
+    return { attributes: { "data-key": `${namespace}\n${node}`, "data-namespace": namespace, "data-node": node }, cells };
+  });
+  table.closest(".card").hidden = !rows.length;
+  const heads = [
+    "namespace", "state", "node", ["channels", "dunlin_rooms"], ["subscriptions", "dunlin_room_members"], ["items /s", "dunlin_channel_items_total"],
+    ...["new", "recovered", "reset", "refused"].map((result) => [result, `${subscriptions}{result="${result}"}`]),
+    ["p99 of calls", "dunlin_room_turn_seconds"],
+  ];
+  fill(table, heads, rows, "no channels");
+}
+
+/**
+ * Single channels.
+ * @param {HTMLTableElement} table
+ * @param {{channel: string, node: string, subscriptions: number, age_s: number}[]} found
+ */
+export function channels(table, found) {
+  const rows = found.map(({ channel, node, subscriptions, age_s: age }) => ({
+    attributes: { "data-key": `${channel}\n${node}`, "data-channel": channel },
+    cells: [make("span", { class: "strong name", title: channel }, channel), name(node), short(subscriptions), span(age)],
+  }));
+  fill(table, ["channel", "node", "subscriptions", "age"], rows, "no open channel has a matching name");
+}
+
 /** The rooms of each service, by node. */
 export function rooms(table, state, now, before) {
-  const places = now.of("dunlin_rooms").map(({ labels: { service, node } }) => ({ service, node }));
-  places.sort((a, b) => a.service.localeCompare(b.service) || a.node.localeCompare(b.node));
-  const rows = places.map((of) => {
+  const rows = places(now).filter(({ service }) => !namespaceOf(service)).map((of) => {
     const { service, node } = of;
     const condition = conditionOfRooms(of, state, now, before);
     const cells = [

@@ -18,8 +18,8 @@
 //! ```
 //!
 //! - Requests: `http.rs` has the routes, `access.rs` decides who may use them. `actions.rs` has the actions of the page in `page/`.
-//! - State: `watcher.rs` observes the nodes and records events (`changes.rs`, `events.rs`). `state.rs`, `sessions.rs`, `rooms.rs`, `voters.rs` and `unreached.rs`
-//!   collect what the page shows, with the reports of other nodes (`reports.rs`, `others.rs`). `polls.rs` tells a slow node from a dead one.
+//! - State: `watcher.rs` observes the nodes and records events (`changes.rs`, `events.rs`). `state.rs`, `sessions.rs`, `rooms.rs`, `channels.rs`, `voters.rs`
+//!   and `unreached.rs` collect what the page shows, with the reports of other nodes (`reports.rs`, `others.rs`). `polls.rs` tells a slow node from a dead one.
 //! - Metrics: `metrics.rs`, `links.rs`, `process.rs` and `certificates.rs` measure, `families.rs` and `samples.rs` write and parse the text format,
 //!   `origin.rs` adds the node to those that lack it.
 //! - `probe.rs` is the client side of the health check.
@@ -30,6 +30,7 @@ mod access;
 mod actions;
 mod certificates;
 mod changes;
+mod channels;
 mod descriptions;
 mod error;
 mod events;

@@ -44,7 +44,7 @@ pub(crate) const OTHERS_AT_ONCE_MAX: usize = 32;
 /// Maximum number of sessions in a result.
 pub(crate) const SESSIONS_MAX: usize = 50;
 
-/// Maximum number of rooms of one service in a result.
+/// Maximum number of rooms of one service, and of channels, in a result.
 pub(crate) const ROOMS_MAX: usize = 50;
 
 /// Number of the largest groups of a node that are shown and measured.

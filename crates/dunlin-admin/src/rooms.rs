@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Query, State};
 use axum::response::Json;
 use dunlin::Node;
+use dunlin_channels::SERVICE_PREFIX;
 use futures_util::future::join_all;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -45,13 +46,13 @@ pub(crate) async fn list(
     Json(join_all(finding).await.into_iter().flatten().collect())
 }
 
-/// The services with rooms of this node and all others.
+/// The services with rooms of this node and all others, without those of channels.
 fn services(node: &Node) -> BTreeSet<String> {
     let (routes, table) = (node.routes(), node.cluster().nodes());
     let own =
         routes.iter().filter(|route| route.is_room).filter_map(|route| Some(route.name.rsplit_once('.')?.0));
     let others = table.iter().flat_map(|record| &record.rooms).map(|service| &*service.name);
-    own.chain(others).map(str::to_owned).collect()
+    own.chain(others).filter(|service| !service.starts_with(SERVICE_PREFIX)).map(str::to_owned).collect()
 }
 
 async fn find(node: &Node, service: String, part: &str) -> Vec<RoomLine> {

@@ -12,6 +12,7 @@ use dunlin::{
     App, ClusterConfig, Groups, Node, Raw, Session, TestCluster, Timing, TlsFiles, UsedCertificate,
 };
 use dunlin_admin::{Admin, AdminConfig, AdminError, ProbeError, Token};
+use dunlin_channels::{ChannelRules, WithChannels as _};
 use dunlin_client::Client;
 use dunlin_http::{RequestBody, Transport};
 use dunlin_registry::store::{Answered, KeyRange, Operation, RangeAnswer};
@@ -480,6 +481,37 @@ async fn rooms_of_other_nodes_are_found_by_a_part_of_their_key() {
             let rooms: Vec<_> =
                 rooms.iter().map(|room| json!([room["service"], room["key"], room["members"]])).collect();
             if rooms == [json!(["Desk", "pond a", 1]), json!(["Desk", "pond b", 1])] {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, finding).await.unwrap();
+}
+
+#[tokio::test]
+async fn channels_are_found_with_their_node_and_an_exact_name_comes_before_larger_ones() {
+    let (port, other, registry) =
+        (Port::new(loopback()).await, Port::new(loopback()).await, MemoryRegistry::new());
+    let mut config = ClusterConfig::new("feeds", "127.0.0.1:0").registry(registry.clone());
+    config.labels.insert(dunlin_admin::LABEL.to_owned(), other.admin.url());
+    let app = App::new().channels("news", ChannelRules::anyone()).cluster(config).listen("127.0.0.1:0");
+    let feeds = Arc::new(app.start().await.unwrap());
+    other.admin.watch("feeds", &feeds);
+    let asking = clustered("asking", "127.0.0.1:0", &registry, false).await;
+    port.admin.watch("asking", &asking);
+    let (one, two) = (client(&feeds).await, client(&feeds).await);
+    for (client, key) in [(&one, "a&b"), (&one, "a&b 1"), (&one, "a&b 2"), (&two, "a&b 2"), (&two, "a")] {
+        client.request::<_, Value>("$channel:news.subscribe", &json!({ "key": key })).await.unwrap();
+    }
+    let expected = json!([["news:a&b", "feeds", 1], ["news:a&b 2", "feeds", 2], ["news:a&b 1", "feeds", 1]]);
+    let finding = async {
+        loop {
+            let found = port.get("/admin/api/channels?name=news:a%26b").await.1;
+            let found: Vec<Value> = serde_json::from_str(&found).unwrap();
+            let lines =
+                found.iter().map(|line| json!([line["channel"], line["node"], line["subscriptions"]]));
+            if lines.collect::<Value>() == expected {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

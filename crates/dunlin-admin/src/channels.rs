@@ -1,0 +1,81 @@
+//! Finds open channels on all nodes by a part of their name. Lists of rooms do not have them, so each process reads its own.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use axum::extract::{Query, State};
+use axum::response::Json;
+use dunlin::Node;
+use dunlin_channels::SERVICE_PREFIX;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use crate::PortState;
+use crate::limits::ROOMS_MAX;
+use crate::others::Answer;
+use crate::state::elsewhere;
+
+/// Parameters of a search.
+#[derive(Debug, Deserialize)]
+pub(crate) struct ChannelQuery {
+    /// Part of the name; an empty one matches all.
+    #[serde(default)]
+    name: String,
+    /// Whether to search only this process.
+    #[serde(default)]
+    here: bool,
+}
+
+/// A channel in the result.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ChannelLine {
+    channel: String,
+    node: String,
+    subscriptions: usize,
+    age_s: u64,
+}
+
+/// Returns the channel with exactly this name first, and then the matching ones with the most subscriptions.
+pub(crate) async fn list(
+    State(shared): State<Arc<PortState>>,
+    Query(query): Query<ChannelQuery>,
+) -> Json<Vec<ChannelLine>> {
+    let (here, part) = (shared.here(), query.name.clone());
+    let others = if query.here { Vec::new() } else { elsewhere(&here) };
+    // A node can have a million channels.
+    let own = spawn_blocking(move || here.iter().flat_map(|(name, node)| find(name, node, &part)).collect());
+    let path =
+        format!("/admin/api/channels?here=true&name={}", utf8_percent_encode(&query.name, NON_ALPHANUMERIC));
+    let answers = shared.others.request::<Vec<ChannelLine>>(others, &path).await;
+    let mut lines: Vec<ChannelLine> = own.await.unwrap_or_default();
+    for (_, answer) in answers {
+        if let Answer::Received(there) = answer {
+            lines.extend(there);
+        }
+    }
+    keep_first(&mut lines, &query.name);
+    Json(lines)
+}
+
+fn find(node_name: &str, node: &Node, part: &str) -> Vec<ChannelLine> {
+    let mut lines = Vec::new();
+    for room in node.open_rooms() {
+        let Some(namespace) = room.service().strip_prefix(SERVICE_PREFIX) else { continue };
+        let channel = [namespace, room.key()].join(":");
+        if channel.contains(part) {
+            let (subscriptions, age_s) = (room.count(), room.age().as_secs());
+            lines.push(ChannelLine { channel, node: node_name.to_owned(), subscriptions, age_s });
+        }
+        if lines.len() == 4 * ROOMS_MAX {
+            keep_first(&mut lines, part);
+        }
+    }
+    lines
+}
+
+fn keep_first(lines: &mut Vec<ChannelLine>, name: &str) {
+    let rank = |line: &ChannelLine| (line.channel != name, Reverse(line.subscriptions));
+    lines.sort_unstable_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| a.channel.cmp(&b.channel)));
+    lines.truncate(ROOMS_MAX);
+}
