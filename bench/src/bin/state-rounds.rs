@@ -2,6 +2,7 @@
 //!
 //! It prints a JSON line, and records the pushes of one member for the JavaScript client.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::hint::black_box;
@@ -19,7 +20,7 @@ const TICK_MS: NonZeroU64 = NonZeroU64::new(50).expect("50 is not 0");
 
 /// The file that `xtask/src/bench/state.rs` writes and documents.
 #[derive(Deserialize)]
-struct Scene<P> {
+struct Scene<P: Copy> {
     entities: Vec<(String, Entity<P>)>,
     ticks: Vec<Vec<usize>>,
     views: Vec<Vec<usize>>,
@@ -29,10 +30,10 @@ struct Scene<P> {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Entity<P> {
+struct Entity<P: Copy> {
     name: String,
-    x: P,
-    y: P,
+    x: Cell<P>,
+    y: Cell<P>,
     angle: f32,
     health: u8,
     team: u8,
@@ -55,53 +56,58 @@ impl Position for i16 {
 }
 
 impl<P: Position> Entity<P> {
-    fn step(&mut self) {
-        (self.x, self.y) = (self.x.moved(), self.y.moved());
+    fn step(&self) {
+        self.x.set(self.x.get().moved());
+        self.y.set(self.y.get().moved());
     }
 }
 
 /// The state of a room.
-enum World<P> {
+enum World<P: Copy> {
     /// One member stands for all. `scenery` is a part with a `version` that does not change, so only the snapshot serializes it.
     Shared { scenery: BTreeMap<String, Entity<P>>, entities: BTreeMap<String, Entity<P>> },
     /// Each member has a part of its own: a map that is collected in each round, from the indexes of the entities that it sees.
     Views { entities: Vec<(String, Entity<P>)>, views: Vec<Vec<usize>> },
 }
 
-struct Room<P> {
-    world: World<P>,
+impl<P: Position> World<P> {
+    fn new(scene: &Scene<P>) -> Self {
+        let (scenery, entities) = scene.entities.split_at(scene.scenery_count);
+        if scene.views.is_empty() {
+            Self::Shared {
+                scenery: scenery.iter().cloned().collect(),
+                entities: entities.iter().cloned().collect(),
+            }
+        } else {
+            Self::Views { entities: entities.to_vec(), views: scene.views.clone() }
+        }
+    }
+}
+
+struct Room<'a, P: Copy> {
+    world: &'a World<P>,
+    /// All entities by their indexes. As in `colyseus.mjs`, a tick does not search for those that move.
+    entities: Vec<&'a Entity<P>>,
     time: u64,
     /// For each member, the value that it got last and its last push.
     members: Vec<(Option<Encoded>, Vec<u8>)>,
 }
 
-impl<P: Position> Room<P> {
-    fn new(scene: &Scene<P>) -> Self {
-        let (scenery, entities) = scene.entities.split_at(scene.scenery_count);
-        let world = if scene.views.is_empty() {
-            World::Shared {
-                scenery: scenery.iter().cloned().collect(),
-                entities: entities.iter().cloned().collect(),
+impl<'a, P: Position> Room<'a, P> {
+    fn new(world: &'a World<P>) -> Self {
+        let (entities, member_count) = match world {
+            World::Shared { scenery, entities } => (scenery.values().chain(entities.values()).collect(), 1),
+            World::Views { entities, views } => {
+                (entities.iter().map(|(_, entity)| entity).collect(), views.len())
             }
-        } else {
-            World::Views { entities: entities.to_vec(), views: scene.views.clone() }
         };
         // A room of an hour's age, since the clock is part of each push.
-        Self { world, time: 3_600_000, members: vec![(None, Vec::new()); scene.views.len().max(1)] }
+        Self { world, entities, time: 3_600_000, members: vec![(None, Vec::new()); member_count] }
     }
 
-    /// Moves the entities with these ascending indexes.
-    fn tick(&mut self, moving: &[usize]) {
-        match &mut self.world {
-            World::Shared { scenery, entities } => {
-                let (mut next, mut entities) = (scenery.len(), entities.values_mut());
-                for index in moving {
-                    entities.nth(index - next).expect("the scene has the entity").step();
-                    next = index + 1;
-                }
-            }
-            World::Views { entities, .. } => moving.iter().for_each(|index| entities[*index].1.step()),
-        }
+    /// Moves the entities with these indexes.
+    fn tick(&self, moving: &[usize]) {
+        moving.iter().for_each(|index| self.entities[*index].step());
     }
 
     fn round(&mut self) -> Result<()> {
@@ -113,7 +119,7 @@ impl<P: Position> Room<P> {
             };
             push.clear();
             Head { stream: [1, 2, 3, 4], time: self.time, kind }.encode(push);
-            let current = match &self.world {
+            let current = match self.world {
                 World::Shared { scenery, entities } => {
                     if base.is_none() && !scenery.is_empty() {
                         encode_part("scenery", None, &Encoded::new(scenery, None)?, push);
@@ -142,7 +148,7 @@ impl<P: Position> Room<P> {
             pushes.push(hex(&self.members[0].1));
             patches_len += self.members.iter().map(|(_, push)| push.len()).sum::<usize>();
         }
-        let entities = match &self.world {
+        let entities = match self.world {
             World::Shared { entities, .. } => serde_json::to_string(entities)?,
             World::Views { entities, views } => serde_json::to_string(&seen(entities, &views[0]))?,
         };
@@ -151,7 +157,10 @@ impl<P: Position> Room<P> {
     }
 }
 
-fn seen<'a, P>(entities: &'a [(String, Entity<P>)], view: &[usize]) -> BTreeMap<&'a str, &'a Entity<P>> {
+fn seen<'a, P: Copy>(
+    entities: &'a [(String, Entity<P>)],
+    view: &[usize],
+) -> BTreeMap<&'a str, &'a Entity<P>> {
     view.iter().map(|index| (entities[*index].0.as_str(), &entities[*index].1)).collect()
 }
 
@@ -163,7 +172,8 @@ fn cpu_us() -> f64 {
 /// The time is the median of the second half of all passes over the ticks, as in `measure.mjs`.
 fn measure<P: Position>(json: &[u8]) -> Result<Value> {
     let scene: Scene<P> = serde_json::from_slice(json)?;
-    let mut room = Room::new(&scene);
+    let world = World::new(&scene);
+    let mut room = Room::new(&world);
     let bytes = room.record(&scene)?;
     let (mut passes, end) = (Vec::new(), cpu_us() + scene.duration_ms * 1e3);
     while passes.len() < 2 || cpu_us() < end {

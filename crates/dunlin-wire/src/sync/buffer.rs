@@ -16,13 +16,16 @@ const SLACK: usize = 32;
 /// Writes wrap around here. It is well above the limit, so that the compiler can omit the wrapping after a check of the limit.
 const WRAP_LEN: usize = 2 * ENCODED_LEN_MAX;
 
-type Bytes = [u8; WRAP_LEN + SLACK];
+/// Number of shapes of structs that a thread remembers, in eight bytes each behind the slack.
+const SHAPES_MAX: usize = 256;
+
+pub(super) type Bytes = [u8; WRAP_LEN + SLACK + SHAPES_MAX * size_of::<u64>()];
 
 thread_local! {
     static SPARE: Cell<Option<Box<Bytes>>> = const { Cell::new(None) };
 }
 
-/// Calls `work` with an empty buffer. The memory is only reused; no call can read what an earlier one wrote.
+/// Calls `work` with an empty buffer. No call can read a value that an earlier one wrote.
 pub(super) fn with_buffer<R>(work: impl FnOnce(Buffer<'_>) -> R) -> R {
     let mut bytes = SPARE.try_with(Cell::take).ok().flatten().unwrap_or_else(allocate);
     let result = work(Buffer { bytes: &mut bytes, len: 0 });
@@ -38,25 +41,23 @@ fn allocate() -> Box<Bytes> {
 /// Bytes that are appended without checks. Once the length is past [`ENCODED_LEN_MAX`] it stays there, and the content is lost.
 #[derive(Debug)]
 pub(super) struct Buffer<'a> {
-    bytes: &'a mut Bytes,
-    len: usize,
+    pub(super) bytes: &'a mut Bytes,
+    pub(super) len: usize,
 }
 
 impl Buffer<'_> {
-    #[inline(always)]
-    pub(super) fn len(&self) -> usize {
-        self.len
-    }
-
     /// The bytes from `start` on, unless the buffer has overflowed.
     #[inline(always)]
     pub(super) fn since(&self, start: usize) -> Option<&[u8]> {
         self.bytes.get(..ENCODED_LEN_MAX)?.get(start..self.len)
     }
 
+    /// The place at which this thread remembers a shape, or another one with the same low bits.
     #[inline(always)]
-    pub(super) fn truncate(&mut self, len: usize) {
-        self.len = len;
+    pub(super) fn shape_slot(&mut self, shape: u64) -> &mut [u8; 8] {
+        let slots = self.bytes.last_chunk_mut::<{ SHAPES_MAX * size_of::<u64>() }>();
+        let slot = slots.and_then(|slots| slots.as_chunks_mut().0.get_mut(shape as usize % SHAPES_MAX));
+        slot.expect("the shapes are the end of the array")
     }
 
     /// Calls `work` with a copy of this handle. A function that is not inlined must get such a copy: if it got the address of the handle, the
@@ -71,8 +72,17 @@ impl Buffer<'_> {
 
     /// Overwrites the bytes at `offset`.
     #[inline(always)]
-    pub(super) fn set<const N: usize>(&mut self, offset: usize, bytes: [u8; N]) {
+    fn set<const N: usize>(&mut self, offset: usize, bytes: [u8; N]) {
         put(self.window(offset), 0, bytes);
+    }
+
+    /// Ends the container whose content starts at `start`, and returns the offset behind it.
+    #[inline(always)]
+    pub(super) fn close(&mut self, start: usize) -> usize {
+        // A length beyond 32 bits is past the limit, and its value is dropped.
+        let len = (self.len - start) as u32;
+        self.set(start - size_of::<u32>(), len.to_le_bytes());
+        self.len
     }
 
     #[inline(always)]
@@ -108,6 +118,24 @@ impl Buffer<'_> {
         self.array([uint as u8]);
     }
 
+    /// Appends a text that is a constant where this is inlined, in one or two stores.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub(super) fn name(&mut self, name: &str) {
+        let len = name.len();
+        if len > size_of::<u128>() - 2 {
+            return self.text(name.as_bytes());
+        }
+        let mut bytes = u128::from(tag::TEXT) | (len as u128) << 8;
+        for (index, byte) in name.bytes().enumerate() {
+            bytes |= u128::from(byte) << (8 * (2 + index));
+        }
+        match u64::try_from(bytes) {
+            Ok(bytes) if len <= size_of::<u64>() - 2 => self.set(self.len, bytes.to_le_bytes()),
+            _ => self.set(self.len, bytes.to_le_bytes()),
+        }
+        self.len += 2 + len;
+    }
+
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn text(&mut self, text: &[u8]) {
         let len = text.len();
@@ -116,33 +144,37 @@ impl Buffer<'_> {
         match len {
             8..=16 => put_ends::<8>(window, text),
             4..8 => put_ends::<4>(window, text),
-            2..4 => put_ends::<2>(window, text),
-            1 => put_ends::<1>(window, text),
-            _ => return self.detached(|buffer| buffer.long_text(text)),
+            _ => {
+                self.len = other_text(self.bytes, self.len, text).min(ENCODED_LEN_MAX + 1);
+                return;
+            }
         }
         // The remainder changes nothing, but gives the compiler a bound.
         self.len += 2 + len % SLACK;
     }
 
-    #[inline(never)]
-    fn long_text(&mut self, text: &[u8]) {
-        self.uint(tag::TEXT, text.len() as u64);
-        self.append(text);
-    }
-
     pub(super) fn append(&mut self, bytes: &[u8]) {
         let start = self.len;
         self.len += bytes.len();
-        if let Some(space) = self.bytes.get_mut(start..self.len) {
+        if let Some(space) = self.bytes.get_mut(..WRAP_LEN).and_then(|bytes| bytes.get_mut(start..self.len)) {
             space.copy_from_slice(bytes);
         }
     }
 
     #[inline(always)]
-    fn window(&mut self, offset: usize) -> &mut [u8; SLACK] {
+    pub(super) fn window(&mut self, offset: usize) -> &mut [u8; SLACK] {
         let rest = self.bytes.get_mut(offset % WRAP_LEN..);
         rest.and_then(<[u8]>::first_chunk_mut).expect("the slack follows every offset")
     }
+}
+
+/// Writes a text of any length at `offset`, and returns its end.
+#[inline(never)]
+fn other_text(bytes: &mut Bytes, offset: usize, text: &[u8]) -> usize {
+    let mut buffer = Buffer { bytes, len: offset };
+    buffer.uint(tag::TEXT, text.len() as u64);
+    buffer.append(text);
+    buffer.len
 }
 
 #[inline(always)]
@@ -156,7 +188,8 @@ fn put<const N: usize>(window: &mut [u8; SLACK], offset: usize, bytes: [u8; N]) 
 #[inline(always)]
 fn put_ends<const N: usize>(window: &mut [u8; SLACK], text: &[u8]) {
     if let (Some(first), Some(last)) = (text.first_chunk::<N>(), text.last_chunk::<N>()) {
-        put(window, 2, *first);
         put(window, 2 + text.len() - N, *last);
+        // The start of a key is read again at once, which is fast only if it was the last store.
+        put(window, 2, *first);
     }
 }

@@ -2,8 +2,9 @@
 
 use serde::ser::{self, Error as _, Serialize};
 
+use super::buffer::Buffer;
 use super::encoded::SerializeError;
-use super::format::{RAW_VALUE, tag};
+use super::format::RAW_VALUE;
 use super::keys;
 use super::layout::{self, RECORD};
 use super::serialize::Slot;
@@ -12,44 +13,25 @@ use super::writer::{Failure, Writer, Written};
 /// Like [`RAW_VALUE`], for a `Number` if the program has the feature `arbitrary_precision`.
 const RAW_NUMBER: &str = "$serde_json::private::Number";
 
-/// Starts the object `{"variant": …}`.
-#[inline(always)]
-pub(super) fn open_variant(writer: &mut Writer<'_>, variant: &str) -> Result<usize, Failure> {
-    let start = writer.open(RECORD)?;
-    writer.buffer.text(variant.as_bytes());
-    Ok(start)
-}
-
 /// An open list.
 #[derive(Debug)]
-pub(super) struct List<'a, 'b> {
-    writer: &'a mut Writer<'b>,
-    start: usize,
-}
-
-impl<'a, 'b> List<'a, 'b> {
-    #[inline(always)]
-    pub(super) fn open(writer: &'a mut Writer<'b>) -> Result<Self, Failure> {
-        Ok(Self { start: writer.open(tag::LIST)?, writer })
-    }
-}
+pub(super) struct List<'a>(pub(super) Writer<'a>);
 
 macro_rules! lists {
     ($($kind:ident: $method:ident),*) => {$(
-        impl ser::$kind for List<'_, '_> {
-            type Ok = ();
+        impl ser::$kind for List<'_> {
+            type Ok = usize;
             type Error = Failure;
 
             #[inline(always)]
-            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
-                self.writer.check_len()?;
-                value.serialize(Slot::<false>(self.writer))
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failure> {
+                self.0.check_len()?;
+                self.0.child::<false>(value)
             }
 
             #[inline(always)]
-            fn end(self) -> Written {
-                self.writer.close(self.start);
-                Ok(())
+            fn end(mut self) -> Written {
+                Ok(self.0.close())
             }
         }
     )*};
@@ -59,9 +41,8 @@ lists!(SerializeSeq: serialize_element, SerializeTuple: serialize_element, Seria
 
 /// An open map.
 #[derive(Debug)]
-pub(super) struct Map<'a, 'b> {
-    writer: &'a mut Writer<'b>,
-    start: usize,
+pub(super) struct Map<'a> {
+    writer: Writer<'a>,
     /// Offset and rank of the last key.
     last_key: usize,
     last_rank: u64,
@@ -69,38 +50,38 @@ pub(super) struct Map<'a, 'b> {
     is_sorted: bool,
 }
 
-impl<'a, 'b> Map<'a, 'b> {
+impl<'a> Map<'a> {
     #[inline(always)]
-    pub(super) fn open(writer: &'a mut Writer<'b>) -> Result<Self, Failure> {
-        Ok(Self { start: writer.open(tag::OBJECT)?, writer, last_key: 0, last_rank: 0, is_sorted: true })
+    pub(super) const fn new(writer: Writer<'a>) -> Self {
+        Self { writer, last_key: 0, last_rank: 0, is_sorted: true }
     }
 }
 
-impl ser::SerializeMap for Map<'_, '_> {
-    type Ok = ();
+impl ser::SerializeMap for Map<'_> {
+    type Ok = usize;
     type Error = Failure;
 
     #[inline(always)]
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Written {
-        let start = self.writer.buffer.len();
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Failure> {
+        let start = self.writer.buffer.len;
         self.writer.check_len()?;
-        self.writer.key_rank = 0;
-        key.serialize(Slot::<true>(self.writer))?;
-        let rank = match self.writer.key_rank {
-            0 => self.writer.buffer.detached(|buffer| keys::normalize(buffer, start))?,
-            rank => rank,
+        self.writer.child::<true>(key)?;
+        let rank = match keys::rank_if_final(self.writer.buffer.window(start)) {
+            Some(rank) => rank,
+            None => self.writer.buffer.detached(|buffer| keys::normalize(buffer, start))?,
         };
         if rank <= self.last_rank && self.is_sorted {
+            let last_key = self.last_key;
             self.is_sorted =
-                self.writer.buffer.detached(|buffer| keys::is_ascending(buffer, self.last_key, start));
+                self.writer.buffer.detached(|buffer| keys::is_ascending(buffer, last_key, start));
         }
         (self.last_key, self.last_rank) = (start, rank);
         Ok(())
     }
 
     #[inline(always)]
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
-        value.serialize(Slot::<false>(self.writer))
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failure> {
+        self.writer.child::<false>(value)
     }
 
     #[inline(always)]
@@ -108,62 +89,62 @@ impl ser::SerializeMap for Map<'_, '_> {
         &mut self,
         key: &K,
         value: &V,
-    ) -> Written {
+    ) -> Result<(), Failure> {
         self.serialize_key(key)?;
         self.serialize_value(value)
     }
 
     #[inline(always)]
-    fn end(self) -> Written {
-        // This map may itself be a key, and must not pass for its own last key.
-        self.writer.key_rank = 0;
+    fn end(mut self) -> Written {
         if !self.is_sorted {
-            self.writer.buffer.detached(|buffer| keys::sort(buffer, self.start));
+            let start = self.writer.start;
+            self.writer.buffer.detached(|buffer| keys::sort(buffer, start));
         }
-        self.writer.close(self.start);
-        Ok(())
+        Ok(self.writer.close())
     }
 }
 
 /// An open struct.
 #[derive(Debug)]
-pub(super) struct Record<'a, 'b> {
-    writer: &'a mut Writer<'b>,
-    start: usize,
+pub(super) struct Record<'a> {
+    writer: Writer<'a>,
     /// Hash of the names so far. The compiler computes it.
     shape: u64,
     /// Whether this is one of the structs of `serde_json` that stand for JSON text.
     is_json: bool,
 }
 
-impl<'a, 'b> Record<'a, 'b> {
+impl<'a> Record<'a> {
     #[inline(always)]
-    pub(super) fn open(writer: &'a mut Writer<'b>, name: &str) -> Result<Self, Failure> {
+    pub(super) fn open(buffer: Buffer<'a>, depth: u8, name: &str) -> Result<Self, Failure> {
         let is_json = name == RAW_VALUE || name == RAW_NUMBER;
-        let start = if is_json { writer.buffer.len() } else { writer.open(RECORD)? };
-        Ok(Self { writer, start, shape: 0, is_json })
+        let writer = if is_json {
+            Writer { start: buffer.len, buffer, depth }
+        } else {
+            Writer::open(buffer, depth, RECORD)?
+        };
+        Ok(Self { writer, shape: 0, is_json })
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn close(&mut self) -> Written {
-        if self.is_json {
-            return replace_json(self.writer, self.start);
-        }
-        self.writer.remove_repeated_fields(self.start, self.shape);
-        self.writer.close(self.start);
-        Ok(())
+        if self.is_json { replace_json(&mut self.writer) } else { Ok(self.writer.close_record(self.shape)) }
     }
 }
 
-impl ser::SerializeStruct for Record<'_, '_> {
-    type Ok = ();
+impl ser::SerializeStruct for Record<'_> {
+    type Ok = usize;
     type Error = Failure;
 
     #[cfg_attr(not(debug_assertions), inline(always))]
-    fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Written {
+    fn serialize_field<T: Serialize + ?Sized>(
+        &mut self,
+        name: &'static str,
+        value: &T,
+    ) -> Result<(), Failure> {
         self.shape = hash(self.shape, name);
-        self.writer.buffer.text(name.as_bytes());
-        value.serialize(Slot::<false>(self.writer))
+        self.writer.buffer.name(name);
+        self.writer.child::<false>(value)
     }
 
     #[inline(always)]
@@ -182,20 +163,18 @@ fn hash(shape: u64, name: &str) -> u64 {
     shape.wrapping_mul(0x100_0000_01b3)
 }
 
-/// Replaces the entry at `start`, whose value is JSON text, with the value that the text stands for.
-fn replace_json(writer: &mut Writer<'_>, start: usize) -> Written {
-    let entry = writer.buffer.since(start).ok_or(SerializeError::TooLong)?.to_vec();
-    writer.buffer.truncate(start);
+/// Replaces the writer's one entry, whose value is JSON text, with the value that the text stands for.
+fn replace_json(writer: &mut Writer<'_>) -> Written {
+    let entry = writer.buffer.since(writer.start).ok_or(SerializeError::TooLong)?.to_vec();
+    let slot = Slot::<false>::new(writer.buffer.bytes, writer.start, writer.depth);
     let (name, json) = (layout::text(&entry), layout::text(layout::after(&entry, layout::value_len(&entry))));
     if name == RAW_VALUE.as_bytes() {
-        return serde_json::from_slice::<serde_json::Value>(json)
-            .map_err(Failure::custom)?
-            .serialize(Slot::<false>(writer));
+        return serde_json::from_slice::<serde_json::Value>(json).map_err(Failure::custom)?.serialize(slot);
     }
     let number = str::from_utf8(json).map_err(Failure::custom)?;
     match number.parse::<i128>() {
-        Ok(int) => int.serialize(Slot::<false>(writer)),
-        Err(_) => number.parse::<f64>().map_err(Failure::custom)?.serialize(Slot::<false>(writer)),
+        Ok(int) => int.serialize(slot),
+        Err(_) => number.parse::<f64>().map_err(Failure::custom)?.serialize(slot),
     }
 }
 
@@ -206,36 +185,38 @@ pub(super) struct Variant<Content> {
     pub(super) content: Content,
 }
 
-impl ser::SerializeTupleVariant for Variant<List<'_, '_>> {
-    type Ok = ();
+impl ser::SerializeTupleVariant for Variant<List<'_>> {
+    type Ok = usize;
     type Error = Failure;
 
     #[inline(always)]
-    fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+    fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failure> {
         ser::SerializeSeq::serialize_element(&mut self.content, value)
     }
 
     #[inline(always)]
-    fn end(self) -> Written {
-        self.content.writer.close(self.content.start);
-        self.content.writer.close(self.start);
-        Ok(())
+    fn end(mut self) -> Written {
+        self.content.0.close();
+        Ok(self.content.0.buffer.close(self.start))
     }
 }
 
-impl ser::SerializeStructVariant for Variant<Record<'_, '_>> {
-    type Ok = ();
+impl ser::SerializeStructVariant for Variant<Record<'_>> {
+    type Ok = usize;
     type Error = Failure;
 
     #[inline(always)]
-    fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Written {
+    fn serialize_field<T: Serialize + ?Sized>(
+        &mut self,
+        name: &'static str,
+        value: &T,
+    ) -> Result<(), Failure> {
         ser::SerializeStruct::serialize_field(&mut self.content, name, value)
     }
 
     #[inline(always)]
     fn end(mut self) -> Written {
-        self.content.close()?;
-        self.content.writer.close(self.start);
-        Ok(())
+        self.content.writer.buffer.len = self.content.close()?;
+        Ok(self.content.writer.buffer.close(self.start))
     }
 }

@@ -133,7 +133,9 @@ impl<'a> Walk<'a> {
     fn edit_object(&mut self, mut at: Position, (old_end, new_end): (usize, usize), kind: u8) -> Position {
         let (new, mut ops) = (self.new, Ops::default());
         while let Some(equal_end) = equal_end_within(at, old_end, new_end) {
-            let mut start = at.new;
+            let (mut start, count) =
+                if kind == RECORD { (at.new, 0) } else { layout::pass_records(new, at.new, equal_end) };
+            ops.skip += count;
             let key_end = loop {
                 let (key_end, entry_end) = layout::entry_ends(new, start);
                 if entry_end > equal_end {

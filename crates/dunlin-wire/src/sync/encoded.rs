@@ -8,7 +8,6 @@ use serde::Serialize;
 use super::buffer::with_buffer;
 use super::limits::{DEPTH_MAX, ENCODED_LEN_MAX};
 use super::serialize::Slot;
-use super::writer::Writer;
 
 /// Why a value cannot be synchronized.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -38,10 +37,10 @@ impl Encoded {
     /// # Errors
     /// The value is past a limit, has no form in JSON, or its `Serialize` failed. Serializing stops at that point.
     pub fn new<T: Serialize + ?Sized>(value: &T, previous: Option<&Self>) -> Result<Self, SerializeError> {
-        with_buffer(|buffer| {
-            let mut writer = Writer::new(buffer);
-            value.serialize(Slot::<false>(&mut writer)).map_err(|failure| *failure.0)?;
-            let bytes = writer.buffer.since(0).ok_or(SerializeError::TooLong)?;
+        with_buffer(|mut buffer| {
+            buffer.len =
+                value.serialize(Slot::<false>::new(buffer.bytes, 0, 0)).map_err(|failure| *failure.0)?;
+            let bytes = buffer.since(0).ok_or(SerializeError::TooLong)?;
             Ok(previous
                 .filter(|previous| previous.bytes() == bytes)
                 .cloned()

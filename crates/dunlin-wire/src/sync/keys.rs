@@ -7,10 +7,17 @@ use super::layout::{self, Key, SHORT_INT, after};
 use super::writer::Failure;
 
 /// Turns the value at `start` into a key. Keys with the same text in JSON get the same bytes. Returns its [`rank`].
+#[cold]
 pub(super) fn normalize(buffer: &mut Buffer<'_>, start: usize) -> Result<u64, Failure> {
     let value = buffer.since(start).ok_or(SerializeError::TooLong)?;
+    // Most keys that are not common are final all the same, and need no copy.
+    match (value, layout::int(value).map(i64::cast_unsigned)) {
+        (_, Some(integer @ ..SMALL_INT_END)) => return Ok(rank(Key::Integer(integer))),
+        ([tag::TEXT, ..], _) if integer_of(layout::text(value)).is_none() => return Ok(rank(Key::of(value))),
+        _ => {}
+    }
     let text = text_of(value).ok_or(SerializeError::InvalidKey)?;
-    buffer.truncate(start);
+    buffer.len = start;
     let key = integer_of(text.as_bytes()).map_or(Key::Name(text.as_bytes()), Key::Integer);
     match key {
         Key::Integer(integer) => buffer.int(integer.cast_signed()),
@@ -38,7 +45,6 @@ fn float_text(float: impl serde::Serialize) -> Option<String> {
 }
 
 /// The integer key that has exactly this decimal text.
-#[inline(never)]
 fn integer_of(text: &[u8]) -> Option<u64> {
     if !matches!(text, [b'0'] | [b'1'..=b'9', ..]) || text.len() > 16 {
         return None;
@@ -47,22 +53,41 @@ fn integer_of(text: &[u8]) -> Option<u64> {
     text.iter().try_fold(0, add).filter(|integer| *integer < SMALL_INT_END)
 }
 
-/// The [`rank`] of a text as a key, or 0 if it has to become an integer.
+/// The [`rank`] of the value at the start of `bytes`, if it is a common kind of key that needs no [`normalize`].
 #[inline(always)]
-pub(super) fn rank_of_text(text: &[u8]) -> u64 {
-    let is_integer = text.first().is_some_and(u8::is_ascii_digit) && integer_of(text).is_some();
-    if is_integer { 0 } else { rank(Key::Name(text)) }
+pub(super) fn rank_if_final(bytes: &[u8]) -> Option<u64> {
+    // The high halves of eight ASCII digits. A few other characters have them too.
+    const HIGH_HALVES: u64 = u64::from_ne_bytes([0xf0; 8]);
+    const DIGITS: u64 = u64::from_ne_bytes([b'0'; 8]);
+    let start = u64::from_be_bytes(*bytes.get(2..)?.first_chunk()?);
+    match *bytes {
+        [tag::TEXT, 8..0x80, ..] => (start & HIGH_HALVES != DIGITS).then(|| rank_of_name(start)),
+        [tag::TEXT, len @ 1..8, ..] => {
+            let used = !(u64::MAX >> (8 * len));
+            ((start ^ DIGITS) & HIGH_HALVES & used != 0).then(|| rank_of_name(start & used))
+        }
+        [SHORT_INT, a, b, c, d @ ..0x80, ..] => {
+            Some(rank(Key::Integer(u32::from_le_bytes([a, b, c, d]).into())))
+        }
+        _ => None,
+    }
 }
 
 /// A number above 0 that orders keys, except names that start with the same eight bytes.
 #[inline(always)]
-pub(super) fn rank(key: Key<'_>) -> u64 {
+fn rank(key: Key<'_>) -> u64 {
     match key {
         Key::Integer(integer) => integer + 1,
         Key::Name(name) => {
-            1 << 63 | name.first_chunk().map_or_else(|| padded(name), |start| u64::from_be_bytes(*start)) >> 1
+            rank_of_name(name.first_chunk().map_or_else(|| padded(name), |start| u64::from_be_bytes(*start)))
         }
     }
+}
+
+/// `start` is the first eight bytes of a name, padded with zeros.
+#[inline(always)]
+const fn rank_of_name(start: u64) -> u64 {
+    1 << 63 | start >> 1
 }
 
 #[inline(never)]
@@ -71,6 +96,7 @@ fn padded(name: &[u8]) -> u64 {
 }
 
 /// Whether the key at offset `a` comes before the key at the later offset `b`.
+#[cold]
 pub(super) fn is_ascending(buffer: &Buffer<'_>, a: usize, b: usize) -> bool {
     buffer.since(a).is_some_and(|bytes| Key::of(bytes) < Key::of(after(bytes, b - a)))
 }
@@ -82,14 +108,14 @@ pub(super) fn sort(buffer: &mut Buffer<'_>, start: usize) {
     let order =
         |a: &(u64, &[u8]), b: &(u64, &[u8])| a.0.cmp(&b.0).then_with(|| Key::of(a.1).cmp(&Key::of(b.1)));
     entries.sort_by(order);
-    buffer.truncate(start);
+    buffer.len = start;
     for (_, entry) in entries.chunk_by(|a, b| order(a, b).is_eq()).filter_map(<[_]>::last) {
         buffer.append(entry);
     }
 }
 
-/// Whether the struct whose fields start at `start` has a name twice, such as an enum's tag and a field of the same name.
-pub(super) fn has_repeated_field(buffer: &Buffer<'_>, start: usize) -> bool {
-    let names: Vec<_> = layout::entries(buffer.since(start).unwrap_or_default()).map(layout::first).collect();
+/// Whether the struct with these fields has a name twice, such as an enum's tag and a field of the same name.
+pub(super) fn has_repeated_field(fields: &[u8]) -> bool {
+    let names: Vec<_> = layout::entries(fields).map(layout::first).collect();
     names.iter().enumerate().any(|(index, name)| names.iter().take(index).any(|earlier| earlier == name))
 }

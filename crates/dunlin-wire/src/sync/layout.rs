@@ -55,20 +55,43 @@ pub(super) fn value_end(bytes: &[u8], offset: usize) -> usize {
 /// Ends of the key and of the value of the entry at `offset`.
 #[inline(always)]
 pub(super) fn entry_ends(bytes: &[u8], offset: usize) -> (usize, usize) {
-    // One check of the bounds covers a short key and the head of its value.
-    const NAME_LEN_MAX: u8 = 31;
-    const WINDOW: usize = 2 + NAME_LEN_MAX as usize + HEADER_LEN;
-    if let Some(window) = bytes.get(offset..).and_then(<[u8]>::first_chunk::<WINDOW>) {
-        let key_len = match *window {
-            [tag::TEXT, len @ ..=NAME_LEN_MAX, ..] => 2 + usize::from(len),
-            [SHORT_INT, ..] => HEADER_LEN,
-            _ => return other_entry_ends(bytes, offset),
-        };
-        if let Some(len) = head(window, key_len).and_then(common_value_len) {
-            return (offset + key_len, offset + key_len + len);
-        }
+    if let Some((key_len, head)) = common_entry(bytes, offset)
+        && let Some(len) = common_value_len(head)
+    {
+        return (offset + key_len, offset + key_len + len);
     }
     other_entry_ends(bytes, offset)
+}
+
+/// Length of the key and [`head`] of the value of the entry at `offset`, for the common kinds of keys.
+#[inline(always)]
+fn common_entry(bytes: &[u8], offset: usize) -> Option<(usize, (u8, u32))> {
+    // One check of the bounds covers a short key and the head of its value.
+    const NAME_LEN_MAX: u8 = 63;
+    const WINDOW: usize = 2 + NAME_LEN_MAX as usize + HEADER_LEN;
+    if offset > bytes.len().checked_sub(WINDOW)? {
+        return None;
+    }
+    let window = bytes.get(offset..)?.first_chunk::<WINDOW>()?;
+    let key_len = match *window {
+        [tag::TEXT, len @ ..=NAME_LEN_MAX, ..] => 2 + usize::from(len),
+        [SHORT_INT, ..] => HEADER_LEN,
+        _ => return None,
+    };
+    Some((key_len, head(window, key_len)?))
+}
+
+/// Passes the entries from `offset` on that end by `end`, while their values are structs. Returns the next offset, and their number.
+#[inline(always)]
+pub(super) fn pass_records(bytes: &[u8], mut offset: usize, end: usize) -> (usize, u64) {
+    let mut count = 0;
+    while let Some((key_len, (RECORD, len))) = common_entry(bytes, offset)
+        && let entry_end = offset + key_len + HEADER_LEN + len as usize
+        && entry_end <= end
+    {
+        (offset, count) = (entry_end, count + 1);
+    }
+    (offset, count)
 }
 
 #[inline(never)]
@@ -172,17 +195,30 @@ pub(super) fn common_len(a: &[u8], b: &[u8]) -> usize {
 #[inline(never)]
 fn long_common_len(a: &[u8], b: &[u8]) -> usize {
     // The compiler compares such blocks with vector instructions.
-    const BLOCK: usize = 32;
-    let blocks = a.as_chunks::<BLOCK>().0.iter().zip(b.as_chunks::<BLOCK>().0);
+    const BLOCK: usize = 64;
     let mut len = 0;
-    for (a, b) in blocks {
-        if a != b {
-            let words = a.as_chunks().0.iter().zip(b.as_chunks().0).map(|(a, b)| equal_bytes(*a, *b));
-            return len + words.rfold(0, |rest, word| if word < 8 { word } else { 8 + rest });
+    for (a, b) in a.as_chunks::<BLOCK>().0.iter().zip(b.as_chunks::<BLOCK>().0) {
+        if a.iter().zip(b).fold(0, |bits, (a, b)| bits | (a ^ b)) != 0 {
+            break;
         }
         len += BLOCK;
     }
-    len + after(a, len).iter().zip(after(b, len)).take_while(|(a, b)| a == b).count()
+    let (a, b) = (after(a, len), after(b, len));
+    if let (Some(a), Some(b)) = (a.first_chunk::<BLOCK>(), b.first_chunk::<BLOCK>()) {
+        // A search by halves without branches, which could not be predicted.
+        let start = pass_if_equal::<32>(a, b, 0);
+        let start = pass_if_equal::<16>(a, b, start);
+        let start = pass_if_equal::<8>(a, b, start);
+        let word = |bytes: &[u8]| after(bytes, start).first_chunk().copied().unwrap_or_default();
+        return len + start + equal_bytes(word(a), word(b));
+    }
+    let words = 8 * a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0).take_while(|(a, b)| a == b).count();
+    len + words + after(a, words).iter().zip(after(b, words)).take_while(|(a, b)| a == b).count()
+}
+
+#[inline(always)]
+fn pass_if_equal<const LEN: usize>(a: &[u8], b: &[u8], start: usize) -> usize {
+    start + LEN * usize::from(after(a, start).first_chunk::<LEN>() == after(b, start).first_chunk::<LEN>())
 }
 
 #[inline(always)]

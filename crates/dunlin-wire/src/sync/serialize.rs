@@ -2,10 +2,10 @@
 
 use serde::ser::{self, Serialize};
 
-use super::containers::{List, Map, Record, Variant, open_variant};
-use super::format::{SMALL_INT_END, tag};
-use super::keys;
-use super::layout::Key;
+use super::buffer::{Buffer, Bytes};
+use super::containers::{List, Map, Record, Variant};
+use super::format::tag;
+use super::layout::RECORD;
 use super::writer::{Failure, Writer, Written};
 
 macro_rules! narrow_ints {
@@ -17,31 +17,66 @@ macro_rules! narrow_ints {
     )*};
 }
 
-/// The place of one value, or of the key of a map. A key is written like a value; unless that sets its rank, `keys` then rewrites it.
+/// The place of one value, or of the key of a map. A key is written like a value, and `keys` then gives it its final form.
 #[derive(Debug)]
-pub(super) struct Slot<'a, 'b, const IS_KEY: bool>(pub(super) &'a mut Writer<'b>);
+pub(super) struct Slot<'a, const IS_KEY: bool> {
+    bytes: &'a mut Bytes,
+    /// The offset, and in the lowest byte the depth. With a third field a slot would be passed in memory.
+    position: usize,
+}
 
-impl<'a, 'b, const IS_KEY: bool> ser::Serializer for Slot<'a, 'b, IS_KEY> {
-    type Ok = ();
+impl<'a, const IS_KEY: bool> Slot<'a, IS_KEY> {
+    #[inline(always)]
+    pub(super) fn new(bytes: &'a mut Bytes, offset: usize, depth: u8) -> Self {
+        Self { bytes, position: offset << u8::BITS | usize::from(depth) }
+    }
+
+    #[inline(always)]
+    pub(super) fn into_parts(self) -> (Buffer<'a>, u8) {
+        (Buffer { bytes: self.bytes, len: self.position >> u8::BITS }, self.position as u8)
+    }
+
+    #[inline(always)]
+    fn scalar(self, write: impl FnOnce(&mut Buffer<'_>)) -> Written {
+        let (mut buffer, _) = self.into_parts();
+        write(&mut buffer);
+        Ok(buffer.len)
+    }
+
+    #[inline(always)]
+    fn open(self, tag: u8) -> Result<Writer<'a>, Failure> {
+        let (buffer, depth) = self.into_parts();
+        Writer::open(buffer, depth, tag)
+    }
+
+    /// Starts the object `{"variant": …}`. Returns the offset of its content, and the place of the value.
+    #[inline(always)]
+    fn open_variant(self, variant: &str) -> Result<(usize, Slot<'a, false>), Failure> {
+        let Writer { mut buffer, depth, start } = self.open(RECORD)?;
+        buffer.name(variant);
+        Ok((start, Slot::new(buffer.bytes, buffer.len, depth)))
+    }
+}
+
+impl<'a, const IS_KEY: bool> ser::Serializer for Slot<'a, IS_KEY> {
+    type Ok = usize;
     type Error = Failure;
-    type SerializeSeq = List<'a, 'b>;
-    type SerializeTuple = List<'a, 'b>;
-    type SerializeTupleStruct = List<'a, 'b>;
-    type SerializeTupleVariant = Variant<List<'a, 'b>>;
-    type SerializeMap = Map<'a, 'b>;
-    type SerializeStruct = Record<'a, 'b>;
-    type SerializeStructVariant = Variant<Record<'a, 'b>>;
+    type SerializeSeq = List<'a>;
+    type SerializeTuple = List<'a>;
+    type SerializeTupleStruct = List<'a>;
+    type SerializeTupleVariant = Variant<List<'a>>;
+    type SerializeMap = Map<'a>;
+    type SerializeStruct = Record<'a>;
+    type SerializeStructVariant = Variant<Record<'a>>;
 
     narrow_ints!(serialize_i8: i8, serialize_i16: i16, serialize_i32: i32);
     narrow_ints!(serialize_u8: u8, serialize_u16: u16, serialize_u32: u32);
 
     #[inline(always)]
     fn serialize_i64(self, int: i64) -> Written {
-        self.0.buffer.int(int);
-        if IS_KEY && int.cast_unsigned() < SMALL_INT_END {
-            self.0.key_rank = keys::rank(Key::Integer(int.cast_unsigned()));
-        }
-        Ok(())
+        let (mut buffer, _) = self.into_parts();
+        buffer.int(int);
+        Ok(buffer.len)
     }
 
     #[inline(always)]
@@ -49,8 +84,7 @@ impl<'a, 'b, const IS_KEY: bool> ser::Serializer for Slot<'a, 'b, IS_KEY> {
         if let Ok(int) = i64::try_from(uint) {
             return self.serialize_i64(int);
         }
-        self.0.buffer.detached(|buffer| buffer.uint(tag::UINT, uint));
-        Ok(())
+        self.scalar(|buffer| buffer.detached(|buffer| buffer.uint(tag::UINT, uint)))
     }
 
     /// Beyond 64 bits a value becomes the float that a JSON parser reads, while a key keeps its digits.
@@ -73,21 +107,20 @@ impl<'a, 'b, const IS_KEY: bool> ser::Serializer for Slot<'a, 'b, IS_KEY> {
 
     #[inline(always)]
     fn serialize_bool(self, is_true: bool) -> Written {
-        self.0.buffer.array([if is_true { tag::TRUE } else { tag::FALSE }]);
-        Ok(())
+        self.scalar(|buffer| buffer.array([if is_true { tag::TRUE } else { tag::FALSE }]))
     }
 
     #[inline(always)]
     fn serialize_f32(self, float: f32) -> Written {
-        self.0.buffer.word(tag::F32, float.to_bits());
-        Ok(())
+        self.scalar(|buffer| buffer.word(tag::F32, float.to_bits()))
     }
 
     #[inline(always)]
     fn serialize_f64(self, float: f64) -> Written {
-        self.0.buffer.array([tag::F64]);
-        self.0.buffer.array(float.to_le_bytes());
-        Ok(())
+        self.scalar(|buffer| {
+            buffer.array([tag::F64]);
+            buffer.array(float.to_le_bytes());
+        })
     }
 
     fn serialize_char(self, character: char) -> Written {
@@ -96,11 +129,9 @@ impl<'a, 'b, const IS_KEY: bool> ser::Serializer for Slot<'a, 'b, IS_KEY> {
 
     #[inline(always)]
     fn serialize_str(self, text: &str) -> Written {
-        self.0.buffer.text(text.as_bytes());
-        if IS_KEY {
-            self.0.key_rank = keys::rank_of_text(text.as_bytes());
-        }
-        Ok(())
+        let (mut buffer, _) = self.into_parts();
+        buffer.text(text.as_bytes());
+        Ok(buffer.len)
     }
 
     fn serialize_bytes(self, bytes: &[u8]) -> Written {
@@ -119,8 +150,7 @@ impl<'a, 'b, const IS_KEY: bool> ser::Serializer for Slot<'a, 'b, IS_KEY> {
 
     #[inline(always)]
     fn serialize_unit(self) -> Written {
-        self.0.buffer.array([tag::NULL]);
-        Ok(())
+        self.scalar(|buffer| buffer.array([tag::NULL]))
     }
 
     #[inline(always)]
@@ -146,24 +176,24 @@ impl<'a, 'b, const IS_KEY: bool> ser::Serializer for Slot<'a, 'b, IS_KEY> {
         variant: &'static str,
         value: &T,
     ) -> Written {
-        let start = open_variant(self.0, variant)?;
-        value.serialize(Slot::<false>(self.0))?;
-        self.0.close(start);
-        Ok(())
+        let mut writer = self.open(RECORD)?;
+        writer.buffer.name(variant);
+        writer.child::<false>(value)?;
+        Ok(writer.close())
     }
 
     #[inline(always)]
-    fn serialize_seq(self, _: Option<usize>) -> Result<List<'a, 'b>, Failure> {
-        List::open(self.0)
+    fn serialize_seq(self, _: Option<usize>) -> Result<List<'a>, Failure> {
+        self.open(tag::LIST).map(List)
     }
 
     #[inline(always)]
-    fn serialize_tuple(self, _: usize) -> Result<List<'a, 'b>, Failure> {
+    fn serialize_tuple(self, _: usize) -> Result<List<'a>, Failure> {
         self.serialize_seq(None)
     }
 
     #[inline(always)]
-    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<List<'a, 'b>, Failure> {
+    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<List<'a>, Failure> {
         self.serialize_seq(None)
     }
 
@@ -174,18 +204,20 @@ impl<'a, 'b, const IS_KEY: bool> ser::Serializer for Slot<'a, 'b, IS_KEY> {
         _: u32,
         variant: &'static str,
         _: usize,
-    ) -> Result<Variant<List<'a, 'b>>, Failure> {
-        Ok(Variant { start: open_variant(self.0, variant)?, content: self.serialize_seq(None)? })
+    ) -> Result<Variant<List<'a>>, Failure> {
+        let (start, slot) = self.open_variant(variant)?;
+        Ok(Variant { start, content: slot.serialize_seq(None)? })
     }
 
     #[inline(always)]
-    fn serialize_map(self, _: Option<usize>) -> Result<Map<'a, 'b>, Failure> {
-        Map::open(self.0)
+    fn serialize_map(self, _: Option<usize>) -> Result<Map<'a>, Failure> {
+        self.open(tag::OBJECT).map(Map::new)
     }
 
     #[inline(always)]
-    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Record<'a, 'b>, Failure> {
-        Record::open(self.0, name)
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Record<'a>, Failure> {
+        let (buffer, depth) = self.into_parts();
+        Record::open(buffer, depth, name)
     }
 
     #[inline(always)]
@@ -195,7 +227,8 @@ impl<'a, 'b, const IS_KEY: bool> ser::Serializer for Slot<'a, 'b, IS_KEY> {
         _: u32,
         variant: &'static str,
         len: usize,
-    ) -> Result<Variant<Record<'a, 'b>>, Failure> {
-        Ok(Variant { start: open_variant(self.0, variant)?, content: self.serialize_struct(name, len)? })
+    ) -> Result<Variant<Record<'a>>, Failure> {
+        let (start, slot) = self.open_variant(variant)?;
+        Ok(Variant { start, content: slot.serialize_struct(name, len)? })
     }
 }

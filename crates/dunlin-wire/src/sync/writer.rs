@@ -1,13 +1,17 @@
-//! The state of one serialization: open containers, and the limits of depth and length. `serialize` and `containers` drive it.
+//! An open container, and the limits of depth and length. `containers` drives it.
 
 use std::fmt::Display;
+
+use serde::Serialize;
 
 use super::buffer::Buffer;
 use super::encoded::SerializeError;
 use super::keys;
 use super::limits::{DEPTH_MAX, ENCODED_LEN_MAX};
+use super::serialize::Slot;
 
-pub(super) type Written = Result<(), Failure>;
+/// The offset behind a value.
+pub(super) type Written = Result<usize, Failure>;
 
 /// A boxed error, so that the result of each field fits in a register.
 #[derive(Debug, thiserror::Error)]
@@ -27,61 +31,76 @@ impl serde::ser::Error for Failure {
     }
 }
 
-/// A value while it is serialized.
+/// A container while it is serialized. Children get their position by value and return their end, so that it stays in a register.
 #[derive(Debug)]
 pub(super) struct Writer<'a> {
     pub(super) buffer: Buffer<'a>,
-    /// Number of open containers.
-    depth: usize,
-    /// Rank of the last key of a map if it was written in its final form, else 0.
-    pub(super) key_rank: u64,
-    /// Hashes of lists of fields that have no name twice, so that each kind of struct is checked once.
-    checked_shapes: [u64; 32],
+    /// Number of open containers, with this one.
+    pub(super) depth: u8,
+    /// Offset of the content.
+    pub(super) start: usize,
 }
 
 impl<'a> Writer<'a> {
-    pub(super) const fn new(buffer: Buffer<'a>) -> Self {
-        Self { buffer, depth: 0, key_rank: 0, checked_shapes: [0; 32] }
+    /// Starts a container inside `depth` others.
+    #[inline(always)]
+    pub(super) fn open(mut buffer: Buffer<'a>, depth: u8, tag: u8) -> Result<Self, Failure> {
+        if usize::from(depth) >= DEPTH_MAX || buffer.len > ENCODED_LEN_MAX {
+            return Err(past_limit(buffer.len));
+        }
+        buffer.array([tag]);
+        buffer.len += size_of::<u32>();
+        Ok(Self { start: buffer.len, buffer, depth: depth + 1 })
     }
 
-    /// Fails if the value is past its limit. Every loop and recursion calls it.
+    /// Fails if the value is past its limit. Every loop calls it.
     #[inline(always)]
     pub(super) fn check_len(&self) -> Result<(), Failure> {
-        if self.buffer.len() > ENCODED_LEN_MAX { Err(SerializeError::TooLong.into()) } else { Ok(()) }
+        if self.buffer.len > ENCODED_LEN_MAX { Err(past_limit(self.buffer.len)) } else { Ok(()) }
     }
 
-    /// Starts a container, and returns the offset of its content.
+    /// Appends a key or a value.
     #[inline(always)]
-    pub(super) fn open(&mut self, tag: u8) -> Result<usize, Failure> {
-        if self.depth == DEPTH_MAX {
-            return Err(SerializeError::TooDeep.into());
-        }
-        self.buffer.word(tag, 0);
-        self.check_len()?;
-        self.depth += 1;
-        Ok(self.buffer.len())
+    pub(super) fn child<const IS_KEY: bool>(
+        &mut self,
+        child: &(impl Serialize + ?Sized),
+    ) -> Result<(), Failure> {
+        self.buffer.len =
+            child.serialize(Slot::<IS_KEY>::new(self.buffer.bytes, self.buffer.len, self.depth))?;
+        Ok(())
     }
 
-    /// Ends the container whose content starts at `start`.
+    /// Ends the container, and returns the offset behind it.
     #[inline(always)]
-    pub(super) fn close(&mut self, start: usize) {
-        self.depth -= 1;
-        // A length beyond 32 bits is past the limit, and its value is dropped.
-        let len = (self.buffer.len() - start) as u32;
-        self.buffer.set(start - size_of::<u32>(), len.to_le_bytes());
+    pub(super) fn close(&mut self) -> usize {
+        self.buffer.close(self.start)
     }
 
-    /// Removes repeated fields of the struct at `start`. `shape` is a hash of its names.
+    /// Ends a struct, without the fields that a later one repeats. `shape` is a hash of its names, so that each kind of struct is checked once.
     #[inline(always)]
-    pub(super) fn remove_repeated_fields(&mut self, start: usize, shape: u64) {
-        let slot = shape as usize % self.checked_shapes.len();
-        let Some(checked) = self.checked_shapes.get_mut(slot).filter(|checked| **checked != shape) else {
-            return;
-        };
-        if self.buffer.detached(|buffer| keys::has_repeated_field(buffer, start)) {
-            self.buffer.detached(|buffer| keys::sort(buffer, start));
+    pub(super) fn close_record(&mut self, shape: u64) -> usize {
+        if *self.buffer.shape_slot(shape) == shape.to_le_bytes() {
+            self.close()
         } else {
-            *checked = shape;
+            close_unchecked(Buffer { bytes: self.buffer.bytes, len: self.buffer.len }, self.start, shape)
         }
     }
+}
+
+#[cold]
+#[inline(never)]
+fn past_limit(len: usize) -> Failure {
+    if len > ENCODED_LEN_MAX { SerializeError::TooLong } else { SerializeError::TooDeep }.into()
+}
+
+#[cold]
+#[inline(never)]
+fn close_unchecked(mut buffer: Buffer<'_>, start: usize, shape: u64) -> usize {
+    match buffer.since(start).map(keys::has_repeated_field) {
+        Some(true) => keys::sort(&mut buffer, start),
+        Some(false) => *buffer.shape_slot(shape) = shape.to_le_bytes(),
+        // The value is too long, and its fields are lost.
+        None => {}
+    }
+    buffer.close(start)
 }
