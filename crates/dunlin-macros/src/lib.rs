@@ -66,6 +66,8 @@ use proc_macro::TokenStream;
 /// | `(join = field)`, `(to = field)` | the same for a room that exists; with `to` the session does not enter it |
 /// | `(create)` | a new room with a random key; the session enters it |
 /// | `(internal, open)` | the room that another service calls is opened if there is none |
+/// | `(admit = Self::check)` on either, in rooms | an async function with extractors runs first, on the room's node but outside of its turn; its value is the handler's last argument |
+/// | `(deferred)` on a request, in rooms | the handler returns `Result<Deferred<T>>`, whose future runs after the turn |
 /// | `#[left]` | in rooms: runs when a member has left, and takes `Session` and `Left` as well |
 /// | `#[every("50ms")]` | runs periodically (`ms`, `s`, `m`, `h`) while the application runs |
 /// | `#[init]`, `#[after_init]` | run when the application starts, in the order of its services |

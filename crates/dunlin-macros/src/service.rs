@@ -5,6 +5,7 @@
 mod expand;
 mod method;
 mod options;
+mod outside;
 mod room;
 mod stubs;
 mod synced;

@@ -121,8 +121,8 @@ mod timer;
 pub use bytes;
 
 pub use app::{
-    App, CallError, ConnectError, ExpectError, LocalClient, LocalEnd, Node, NotReady, Push, ServeError,
-    StartError, StopSignals, Stopped,
+    App, CallError, ConnectError, ExpectError, Extension, LocalClient, LocalEnd, Node, NotReady, Push,
+    ServeError, StartError, StopSignals, Stopped,
 };
 #[cfg(feature = "cluster")]
 pub use app::{LinkState, TestCluster};
@@ -132,7 +132,10 @@ pub use context::{
     Admission, Admitted, CallOptions, Cluster, GateConfig, GateStats, NodeAnswer, Refusal, Resume, Resumed,
     UpgradeHeaders,
 };
-pub use dunlin_client::{StayEnd, SyncError, Synced};
+pub use dunlin_client::{
+    ChannelItem, ChannelPosition, ItemPage, Members, Received, StayEnd, SubscribeOptions, Subscription,
+    SubscriptionError, SyncError, Synced,
+};
 #[cfg(feature = "cluster")]
 #[expect(deprecated, reason = "programs may use it here")]
 pub use dunlin_cluster::OutsiderError;
@@ -158,8 +161,8 @@ pub use event::{Event, SessionGap};
 pub use group::{BroadcastError, Delivery, Group, GroupError, Groups};
 pub use login::{LoginStats, Logins};
 pub use room::{
-    EarlierRoom, FileStore, FileStoreError, Left, ListedRoom, Room, RoomEnded, RoomLeft, RoomList, RoomLost,
-    RoomRef, RoomStore, RoomStoreError, Rooms, SaveId,
+    Deferred, EarlierRoom, FileStore, FileStoreError, Left, ListedRoom, Room, RoomEnded, RoomLeft, RoomList,
+    RoomLost, RoomRef, RoomStore, RoomStoreError, Rooms, SaveId,
 };
 pub use serializer::{Json, Protobuf, Serializer};
 #[cfg(feature = "protobuf")]

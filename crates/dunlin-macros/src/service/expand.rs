@@ -145,7 +145,7 @@ fn route_statement(
     let needs = route_needs(method, role, options);
     let body = call_body(method, role, options, is_generic);
     let names_room = role.room.is_in_call();
-    let call = if method.arguments.is_empty() { quote!(call) } else { quote!(mut call) };
+    let call = if role.outside.extracted(method).is_empty() { quote!(call) } else { quote!(mut call) };
     // A block, so that `cfg` applies to all of it.
     quote! {{
         let mut route = __dunlin::service::RouteSpec::new(
@@ -182,17 +182,19 @@ fn hook_statement(method: &Method, options: &ServiceOptions) -> TokenStream {
 
 fn route_needs(method: &Method, role: &CallRole, options: &ServiceOptions) -> TokenStream {
     let argument = argument_trait(options);
-    let arguments = method.arguments.iter();
+    let arguments = role.outside.extracted(method).iter();
     let arguments = arguments.map(|ty| quote_spanned!(at(ty.span())=> <#ty as #argument>::needs(needs);));
     let output = method.output_type();
     // A type that cannot be named has no known requirements.
-    let is_told = role.is_request && output.to_string() != "_";
+    let is_told = role.is_request && !role.outside.is_deferred() && output.to_string() != "_";
     let output = is_told.then(
         || quote_spanned!(at(method.span())=> <#output as __dunlin::service::RequestOutput>::needs(needs);),
     );
+    let admit = role.outside.needs();
     quote! {
         |needs: &mut __dunlin::service::Needs| {
             let _ = &needs;
+            #admit
             #(#arguments)*
             #output
         }
@@ -201,8 +203,7 @@ fn route_needs(method: &Method, role: &CallRole, options: &ServiceOptions) -> To
 
 /// Generates the check that at most one argument reads the payload. It runs when the types are known; for a
 /// generic service, when that is used.
-fn one_reader(method: &Method, options: &ServiceOptions, is_generic: bool) -> TokenStream {
-    let types = &method.arguments;
+fn one_reader(method: &Method, types: &[Type], options: &ServiceOptions, is_generic: bool) -> TokenStream {
     if types.len() < 2 {
         return TokenStream::new();
     }
@@ -216,12 +217,12 @@ fn one_reader(method: &Method, options: &ServiceOptions, is_generic: bool) -> To
 
 fn call_body(method: &Method, role: &CallRole, options: &ServiceOptions, is_generic: bool) -> TokenStream {
     let names = argument_names(method);
-    let types = &method.arguments;
+    let types = role.outside.extracted(method);
     let argument = argument_trait(options);
     let extracted = names.iter().zip(types).map(
         |(name, ty)| quote_spanned!(at(ty.span())=> let #name = <#ty as #argument>::extract(&mut call)?;),
     );
-    let one_reader = one_reader(method, options, is_generic);
+    let one_reader = one_reader(method, types, options, is_generic);
     let ident = &method.ident;
     let ty = method.output_type();
     let finish = finish(method, role);
@@ -230,19 +231,25 @@ fn call_body(method: &Method, role: &CallRole, options: &ServiceOptions, is_gene
         let completed = names.iter().zip(types).map(|(name, ty)| {
             quote_spanned!(at(ty.span())=> let #name = <#ty as #argument>::complete(#name, room);)
         });
+        let (first, before_turn) = (role.outside.first(), role.outside.before_turn(names.last()));
+        let answer = role.outside.after_turn(quote_spanned! {at(method.span())=>
+            __dunlin::service::codegen::in_room::<Self, _>(call, target, move |service, room, call| {
+                ::std::boxed::Box::pin(async move {
+                    let _ = room;
+                    #(#completed)*
+                    let output = Self::#ident(service, #(#names),*).await;
+                    #finish
+                })
+            }).await
+        });
         return quote_spanned! {at(method.span())=>
             async move {
                 #one_reader
+                #first
                 #(#extracted)*
                 let target = #target;
-                __dunlin::service::codegen::in_room::<Self, _>(call, target, move |service, room, call| {
-                    ::std::boxed::Box::pin(async move {
-                        let _ = room;
-                        #(#completed)*
-                        let output = Self::#ident(service, #(#names),*).await;
-                        #finish
-                    })
-                }).await
+                #before_turn
+                #answer
             }
         };
     }
@@ -270,7 +277,9 @@ fn call_body(method: &Method, role: &CallRole, options: &ServiceOptions, is_gene
 /// Generates the conversion of a handler's output to an answer.
 fn finish(method: &Method, role: &CallRole) -> TokenStream {
     let ty = method.output_type();
-    if role.is_request {
+    if role.outside.is_deferred() {
+        quote_spanned!(at(method.span())=> defer(output, call))
+    } else if role.is_request {
         quote_spanned!(at(method.span())=> <#ty as __dunlin::service::RequestOutput>::finish(output, &call))
     } else {
         quote_spanned!(at(method.span())=>

@@ -13,6 +13,7 @@ use syn::{
 
 use super::Mistakes;
 use super::options::{ServiceOptions, value};
+use super::outside::Outside;
 use super::room::RoomOf;
 use super::synced::Part;
 
@@ -30,7 +31,7 @@ pub(super) struct Method {
 
 /// Purpose of a method.
 pub(super) enum Role {
-    Call(CallRole),
+    Call(Box<CallRole>),
     /// Runs periodically; the period is in milliseconds.
     Tick(u64),
     /// Runs in a stage of the lifecycle, which is a variant of `Stage`.
@@ -49,6 +50,7 @@ pub(super) struct CallRole {
     pub(super) name: Option<LitStr>,
     /// How the call names its room, in a service with rooms.
     pub(super) room: RoomOf,
+    pub(super) outside: Outside,
 }
 
 /// Attributes of hooks, with their variants of `Stage`.
@@ -136,9 +138,17 @@ fn role(mark: &Attribute) -> Result<Role> {
         Meta::Path(_) => CallOptions::default(),
         _ => mark.parse_args()?,
     };
-    let CallOptions { is_concurrent, is_idempotent, is_internal, name, room } = options;
+    let CallOptions { is_concurrent, is_idempotent, is_internal, name, room, outside } = options;
     let is_request = mark.path().is_ident("request");
-    Ok(Role::Call(CallRole { is_request, is_concurrent, is_idempotent, is_internal, name, room }))
+    Ok(Role::Call(Box::new(CallRole {
+        is_request,
+        is_concurrent,
+        is_idempotent,
+        is_internal,
+        name,
+        room,
+        outside,
+    })))
 }
 
 /// Arguments of `#[request(..)]` and `#[notify(..)]`.
@@ -149,6 +159,7 @@ struct CallOptions {
     is_internal: bool,
     name: Option<LitStr>,
     room: RoomOf,
+    outside: Outside,
 }
 
 impl Parse for CallOptions {
@@ -164,7 +175,9 @@ impl Parse for CallOptions {
                 options.is_internal = true;
             } else if option == "name" {
                 options.name = Some(method_name(value(input, &option)?)?);
-            } else if !options.room.parse_option(&option, input)? {
+            } else if !options.room.parse_option(&option, input)?
+                && !options.outside.parse_option(&option, input)?
+            {
                 let message = format!(
                     "unknown option `{option}`; a handler has `name`, `concurrent`, `idempotent` and `internal`"
                 );
@@ -242,6 +255,7 @@ fn check_role(role: &Role, sig: &Signature, options: &ServiceOptions, mistakes: 
         Role::Left | Role::Tick(_) | Role::Hook(_) | Role::Synced(_) => return,
     };
     call.room.check(call.is_internal, sig, options, mistakes);
+    call.outside.check(call, sig, options, mistakes);
     if call.is_request && matches!(sig.output, ReturnType::Default) {
         let message = "a request must return `Result<T>`, where `T: serde::Serialize`: the client waits for exactly one answer; nothing to say is `Result<()>`";
         mistakes.add(sig.ident.span(), message);

@@ -193,6 +193,11 @@ impl RoomOf {
         !matches!(self, Self::Session | Self::Opened(_))
     }
 
+    /// Whether the session enters the room.
+    pub(super) fn enters(&self) -> bool {
+        matches!(self, Self::Created(_)) || matches!(self, Self::Payload(named) if named.option != "to")
+    }
+
     /// Checks whether a handler of this service can name its room in this way.
     pub(super) fn check(
         &self,

@@ -56,6 +56,7 @@ fn stub(method: &Method, role: &CallRole, name: &LitStr, options: &ServiceOption
         None => quote!(()),
         Some(output) => {
             let answer = parameter_of(output, "Result")?;
+            let answer = if role.outside.is_deferred() { parameter_of(answer, "Deferred")? } else { answer };
             quote!(#answer)
         }
     };

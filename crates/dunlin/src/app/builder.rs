@@ -9,6 +9,7 @@ use tokio::sync::OnceCell;
 
 #[cfg(feature = "cluster")]
 use super::cluster::ClusterSettings;
+use super::extension::Extensions;
 use super::node::Node;
 use super::{ConnectError, LocalClient, ServeError, StartError, start};
 use crate::context::{Admission, GateConfig, Hooks, Pages, Resumed, Validate};
@@ -16,7 +17,7 @@ use crate::edge::Listen;
 use crate::error::Error;
 use crate::group::Group;
 use crate::login::Logins;
-use crate::room::{RoomService, RoomStore};
+use crate::room::{RoomMount, RoomService, RoomStore};
 use crate::serializer::SerializerKind;
 use crate::service::{
     Call, CallService, Handler, HandlerFn, NotifyFn, PushFilter, Reply, RouteInfo, RouteOptions, Service,
@@ -58,6 +59,7 @@ pub(crate) struct Parts {
     pub(super) first_checks: Vec<Arc<dyn Validate>>,
     pub(super) validators: Vec<Arc<dyn Validate>>,
     pub(super) logins: Option<Logins>,
+    pub(super) extensions: Extensions,
     #[cfg(feature = "cluster")]
     pub(crate) cluster: ClusterSettings,
 }
@@ -83,10 +85,15 @@ impl App {
             first_checks: Vec::new(),
             validators: Vec::new(),
             logins: None,
+            extensions: Extensions::default(),
             #[cfg(feature = "cluster")]
             cluster: ClusterSettings::default(),
         };
-        Self { parts: Mutex::new(Some(Box::new(parts))), local: OnceCell::new() }
+        Self::of(Box::new(parts))
+    }
+
+    fn of(parts: Box<Parts>) -> Self {
+        Self { parts: Mutex::new(Some(parts)), local: OnceCell::new() }
     }
 
     pub(crate) fn with(mut self, change: impl FnOnce(&mut Parts)) -> Self {
@@ -118,6 +125,29 @@ impl App {
     #[must_use]
     pub fn rooms_with<S: RoomService>(self, make: impl Fn() -> S + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.services.rooms(make))
+    }
+
+    /// Like [`rooms_with`](Self::rooms_with), with a name and options that are known only at run time. So one type can be several services.
+    ///
+    /// ```
+    /// # #[derive(Default)]
+    /// # struct Table;
+    /// # #[dunlin::service(room)]
+    /// # impl Table {
+    /// #     #[request(enter)]
+    /// #     async fn join(&mut self, dunlin::Msg(_table): dunlin::Msg<String>) -> dunlin::Result<()> { Ok(()) }
+    /// # }
+    /// let app = dunlin::App::new().rooms_as("Duel", Table::default, |rooms| rooms.members_max(2).rooms_max(500));
+    /// # drop(app);
+    /// ```
+    #[must_use]
+    pub fn rooms_as<S: RoomService>(
+        self,
+        name: &str,
+        make: impl Fn() -> S + Send + Sync + 'static,
+        options: impl FnOnce(RoomMount<'_, S>) -> RoomMount<'_, S> + 'static,
+    ) -> Self {
+        self.with(|parts| parts.services.rooms_as(name, make, options))
     }
 
     /// Sets the store for services with `#[service(room, saved = "..")]`. Their rooms outlive a stop of the node, and a crash except for the last changes.
@@ -445,7 +475,11 @@ impl App {
 
     pub(super) fn take_parts(&self) -> Result<Parts, StartError> {
         let parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner).take();
-        parts.map(|parts| *parts).ok_or(StartError::Again)
+        let mut parts = parts.ok_or(StartError::Again)?;
+        match parts.extensions.take_first() {
+            Some(extension) => extension.install(Self::of(parts))?.take_parts(),
+            None => Ok(*parts),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The application: [`App`] builds it, and [`Node`] is a running one. The top layer: no other module imports it.
 //!
-//! - `builder.rs`: [`App`]. `start.rs`: how an application starts. `node.rs`: a running application. `health.rs`: its health checks.
+//! - `builder.rs`: [`App`]. `extension.rs`: parts that other crates add. `start.rs`: how an application starts. `node.rs`: a running application. `health.rs`: its health checks.
 //! - `stop.rs`: how it stops. `signals.rs`: the signals that stop it.
 //! - `cluster/`: the application as one node of a cluster.
 //! - `local/`: clients inside the process, for tests.
@@ -8,6 +8,7 @@
 mod builder;
 #[cfg(feature = "cluster")]
 mod cluster;
+mod extension;
 mod health;
 mod local;
 mod node;
@@ -18,6 +19,7 @@ mod stop;
 pub use builder::App;
 #[cfg(feature = "cluster")]
 pub use cluster::{LinkState, TestCluster};
+pub use extension::Extension;
 pub use health::NotReady;
 pub use local::{CallError, ConnectError, ExpectError, LocalClient, LocalEnd, Push};
 pub use node::{Node, ServeError};

@@ -19,7 +19,7 @@ use crate::context::{AppContext, Cluster, GateStats};
 use crate::edge::{ConnectionLimiter, MemoryConnector, ServerTls, TlsError};
 use crate::group::Groups;
 use crate::login::LoginStats;
-use crate::room::Rooms;
+use crate::room::{Room, Rooms};
 use crate::service::{AppParts, FromApp, Lifecycle, RouteInfo};
 use crate::session::{Sessions, Users};
 
@@ -142,6 +142,12 @@ impl Node {
     #[must_use]
     pub fn rooms(&self) -> Rooms {
         Rooms::new(self.cluster())
+    }
+
+    /// The rooms that are open on this node, also unlisted ones, in no order. For operators: the time grows with their number.
+    #[must_use]
+    pub fn open_rooms(&self) -> Vec<Room> {
+        self.services.rooms.rooms()
     }
 
     /// Something that belongs to the application, such as `State<T>`, see [`Session::extract`](crate::Session::extract).

@@ -39,6 +39,9 @@ pub enum StartError {
     /// The route dictionary is invalid.
     #[error("invalid route dictionary")]
     Dictionary(#[from] dunlin_wire::DictionaryError),
+    /// The settings of an [`Extension`](crate::Extension) are invalid.
+    #[error(transparent)]
+    Extension(Arc<dyn std::error::Error + Send + Sync>),
     /// A service has failed to start.
     #[error("a service failed to start")]
     Service(#[from] Arc<ServiceError>),

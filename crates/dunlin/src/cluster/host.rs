@@ -249,7 +249,7 @@ impl ClusterHost {
         for peer in copies.peers() {
             self.copied.remove(session.id(), peer.node_id());
             // A node that is not reached gets the list of existing sessions on its next link.
-            peer.send(ended(session.id(), reason)).ok();
+            peer.send(ended(session.id(), reason, session.has_client_left())).ok();
         }
         self.copied.end(session.id());
     }

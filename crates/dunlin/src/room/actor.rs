@@ -4,14 +4,14 @@
 mod saving;
 mod syncing;
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_files::chain;
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use futures_util::future::OptionFuture;
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use self::saving::{NotLoaded, Saver};
 use super::handle::Room;
@@ -32,7 +32,7 @@ use crate::session::Session;
 /// Cause of a loss in the log.
 const SUPERSEDED: &str = "a later room with the same key has superseded it";
 
-type Jobs<S> = mpsc::Receiver<Box<dyn Job<Instance<S>>>>;
+type Jobs<S> = crate::service::Jobs<Instance<S>>;
 
 /// See the module.
 struct Actor<S> {
@@ -44,8 +44,8 @@ struct Actor<S> {
     /// Time until each tick, for a room that has run before.
     tick_waits: Vec<Duration>,
     /// Set if the room is saved.
-    saver: Option<Saver>,
-    /// Set if the room has synchronized state.
+    saver: Option<Box<Saver>>,
+    /// Set since a member has asked for the synchronized state.
     syncer: Option<Box<Syncer<S>>>,
     /// Whether the room was called. Ticks and scheduled calls begin then, so a room that was opened too late does nothing.
     has_begun: bool,
@@ -78,14 +78,45 @@ impl Drop for KeyGuard {
 }
 
 /// Runs a room from its first call, or from its arrival on this node, to its end here.
-pub(super) async fn run<S: Send + 'static>(
+///
+/// A waiting room keeps the memory of this future, so each step that has large values is boxed.
+pub(super) fn run<S: Send + 'static>(
+    host: Arc<RoomHost<S>>,
+    parts: Arc<AppParts>,
+    room: Room,
+    jobs: Jobs<S>,
+    moved: Option<PackedRoom<S>>,
+) -> impl Future<Output = ()> + Send {
+    let key = room.clone();
+    let opening = Box::pin(open(host, parts, room, jobs, moved));
+    async move {
+        let _key = KeyGuard(key);
+        let Some((mut actor, begun)) = opening.await else { return };
+        match begun {
+            Ok(()) => match actor.work().await {
+                Exit::End(why) => Box::pin(actor.end(why)).await,
+                Exit::Moved(next) => {
+                    actor.instance.room.hand_over(&next);
+                    return_calls(&mut actor.jobs);
+                }
+            },
+            // A room whose `init` has failed needs no shutdown.
+            Err(Stage::Init) => {}
+            Err(_) => Box::pin(actor.end(EndReason::Refused)).await,
+        }
+        // Dropping the value runs code of the application.
+        contain("dropping a room", async { drop(actor) }).await;
+    }
+}
+
+/// Makes or loads the value of a room, and runs its first hooks. Returns it with the stage that has failed, if one has.
+async fn open<S: Send + 'static>(
     host: Arc<RoomHost<S>>,
     parts: Arc<AppParts>,
     room: Room,
     mut jobs: Jobs<S>,
     moved: Option<PackedRoom<S>>,
-) {
-    let _key = KeyGuard(room.clone());
+) -> Option<(Box<Actor<S>>, Result<(), Stage>)> {
     let (beginning, packed) = match moved {
         Some(moved) => (Beginning::Moved, Some(moved)),
         None => match host.load(&parts, &room).await {
@@ -94,8 +125,13 @@ pub(super) async fn run<S: Send + 'static>(
                 (Beginning::Loaded, Some(loaded))
             }
             Ok(None) => (Beginning::New, None),
-            Err(NotLoaded::Refused(error)) => return refuse(&room, &mut jobs, &error),
-            Err(NotLoaded::Outdated) => return give_way(&room, &mut jobs),
+            Err(why) => {
+                match why {
+                    NotLoaded::Refused(error) => refuse(&room, &mut jobs, &error),
+                    NotLoaded::Outdated => give_way(&room, &mut jobs),
+                }
+                return None;
+            }
         },
     };
     let (value, tick_waits, save_wait, sync) = match packed {
@@ -105,12 +141,14 @@ pub(super) async fn run<S: Send + 'static>(
         None => (contain("creating a room", async { (host.make)() }).await, Vec::new(), None, None),
     };
     let Some(value) = value else {
-        return refuse(&room, &mut jobs, &Error::internal("internal error"));
+        refuse(&room, &mut jobs, &Error::internal("internal error"));
+        return None;
     };
-    let saver = host.saver(&parts, beginning, save_wait);
-    let syncer = host.syncer(&room, sync.as_ref());
+    let saver = host.saver(&parts, beginning, save_wait).map(Box::new);
+    let syncer = sync.as_ref().and_then(|moved| host.syncer(&room, Some(moved)));
     let (instance, ticks) = (Instance { value, room }, Ticks::none());
-    let mut actor = Actor { host, parts, instance, jobs, ticks, tick_waits, saver, syncer, has_begun: false };
+    let mut actor =
+        Box::new(Actor { host, parts, instance, jobs, ticks, tick_waits, saver, syncer, has_begun: false });
     let begun = match beginning {
         Beginning::New => actor.open(&[Stage::Init, Stage::AfterInit]).await,
         Beginning::Loaded => actor.open(&[Stage::AfterInit]).await,
@@ -120,20 +158,7 @@ pub(super) async fn run<S: Send + 'static>(
             Ok(())
         }
     };
-    match begun {
-        Ok(()) => match actor.work().await {
-            Exit::End(why) => actor.end(why).await,
-            Exit::Moved(next) => {
-                actor.instance.room.hand_over(&next);
-                return_calls(&mut actor.jobs);
-            }
-        },
-        // A room whose `init` has failed needs no shutdown.
-        Err(Stage::Init) => {}
-        Err(_) => actor.end(EndReason::Refused).await,
-    }
-    // Dropping the value runs code of the application.
-    contain("dropping a room", async { drop(actor) }).await;
+    Some((actor, begun))
 }
 
 /// Answers all waiting calls of a room that could not be opened.
@@ -141,8 +166,7 @@ fn refuse<S>(room: &Room, jobs: &mut Jobs<S>, error: &Error) {
     room.table().count(|meter| meter.opened(false));
     room.opened(Err(refusal::copied(error)));
     room.end_because(EndReason::Refused);
-    jobs.close();
-    while let Ok(job) = jobs.try_recv() {
+    for job in jobs.close() {
         job.refuse(Some(error));
     }
 }
@@ -156,8 +180,7 @@ fn give_way<S>(room: &Room, jobs: &mut Jobs<S>) {
 
 /// Returns all waiting calls to their callers, which look for the next room.
 fn return_calls<S>(jobs: &mut Jobs<S>) {
-    jobs.close();
-    while let Ok(job) = jobs.try_recv() {
+    for job in jobs.close() {
         job.refuse(None);
     }
 }
@@ -201,12 +224,15 @@ impl<S: Send + 'static> Actor<S> {
     /// Runs calls and ticks until the room ends or moves. Members that have left come first, so that their places are
     /// free for the next call.
     async fn work(&mut self) -> Exit {
-        let mut alarm = pin!(sleep_until(Instant::now()));
+        // Many rooms never need one.
+        let mut alarm = None;
         loop {
             if self.instance.room.is_paused() {
-                self.pause().await;
+                Box::pin(self.pause()).await;
             }
-            self.check_store().await;
+            if self.instance.room.take_resumed() {
+                Box::pin(self.check_store()).await;
+            }
             if !self.may_be_replaced() {
                 self.run_left_hooks().await;
             }
@@ -222,24 +248,22 @@ impl<S: Send + 'static> Actor<S> {
                 }
             };
             if let Some(on_stopped) = self.instance.room.take_stop_request() {
-                match self.stop(on_stopped).await {
+                match Box::pin(self.stop(on_stopped)).await {
                     Some(next) => return Exit::Moved(next),
                     None => continue,
                 }
             }
-            if let Some(due) = due.filter(|due| *due != alarm.deadline()) {
-                alarm.as_mut().reset(due);
-            }
+            set_alarm(&mut alarm, due);
             tokio::select! {
                 biased;
                 () = self.instance.room.changed() => {}
-                () = alarm.as_mut(), if due.is_some() => self.tick().await,
+                Some(()) = OptionFuture::from(alarm.as_mut()) => Box::pin(self.tick()).await,
                 Some(job) = self.jobs.recv() => {
                     if self.instance.room.is_cut_off() {
                         job.refuse(Some(&refusal::cut_off()));
                     } else if !job.is_abandoned() {
                         if !self.has_begun {
-                            self.begin().await;
+                            Box::pin(self.begin()).await;
                         }
                         self.run_job(job).await;
                     }
@@ -321,7 +345,7 @@ impl<S: Send + 'static> Actor<S> {
     /// Notifies the application of members that have left.
     async fn run_left_hooks(&mut self) {
         while let Some((session, why)) = self.instance.room.next_left() {
-            self.run_left_hook(session, why).await;
+            Box::pin(self.run_left_hook(session, why)).await;
         }
     }
 
@@ -404,6 +428,14 @@ impl<S: Send + 'static> Actor<S> {
             self.parts.losses.count(|losses| losses.hooks += 1);
         }
         log_hook(&self.host.table.name, outcome);
+    }
+}
+
+fn set_alarm(alarm: &mut Option<Pin<Box<Sleep>>>, due: Option<Instant>) {
+    match (alarm.as_mut(), due) {
+        (Some(alarm), Some(due)) if alarm.deadline() != due => alarm.as_mut().reset(due),
+        (Some(_), Some(_)) => {}
+        _ => *alarm = due.map(|due| Box::pin(sleep_until(due))),
     }
 }
 

@@ -9,15 +9,16 @@ use super::RoomCluster;
 use super::handle::{DueCall, Room, is_of_node, with_session_rooms};
 use super::host::OnOpened;
 use super::job::{Access, CallOutcome, Instance, RoomCall};
-use super::limits::{ATTEMPTS_MAX, KEY_LEN_MAX, ROOMS_MAX};
+use super::limits::{ATTEMPTS_MAX, KEY_LEN_MAX};
 use super::meter::RoomMeter;
 use super::mount::RoomHost;
 use super::packed::PackedRoom;
+use super::session_rooms::OpensLimit;
 use super::stay::Stay;
 use super::table::Rooms;
 use super::{actor, refusal};
 use crate::error::{Error, Result};
-use crate::service::{BoxFuture, Call, Mailbox, Reply};
+use crate::service::{BoxFuture, Call, Mailbox, Reply, RouteEntry};
 use crate::session::Session;
 
 tokio::task_local! {
@@ -89,9 +90,7 @@ where
     F: for<'a> FnOnce(&'a mut S, &'a Room, &'a Call) -> BoxFuture<'a, Result<Reply>> + Send + 'static,
 {
     let (entry, session) = (call.entry().clone(), call.session().clone());
-    let host: &Arc<RoomHost<S>> = entry
-        .service()
-        .ok_or_else(|| Error::internal("internal error").with_cause("a route of another service"))?;
+    let host = host_of::<S>(&entry)?;
     let access = match target {
         RoomTarget::OfSession if is_of_node(&session) => Access::All,
         RoomTarget::OfSession => Access::Members,
@@ -124,6 +123,11 @@ where
             CallOutcome::NotRun(again) => room_call = again,
         }
     }
+}
+
+/// The service of a route.
+pub(super) fn host_of<S: 'static>(entry: &RouteEntry) -> Result<&Arc<RoomHost<S>>> {
+    entry.service().ok_or_else(|| Error::internal("internal error").with_cause("a route of another service"))
 }
 
 impl RoomTarget {
@@ -170,7 +174,8 @@ pub(super) enum Located {
 }
 
 impl<S: Send + 'static> RoomHost<S> {
-    async fn find(self: &Arc<Self>, target: &RoomTarget, session: &Session) -> Result<Located> {
+    pub(super) async fn find(self: &Arc<Self>, target: &RoomTarget, session: &Session) -> Result<Located> {
+        self.check_entered(target, session)?;
         match target {
             RoomTarget::OfSession if is_of_node(session) => match session.get::<RoomAddress>() {
                 Some(RoomAddress::Key(key)) => self.locate(&key, session, FindMode::Look).await,
@@ -193,6 +198,21 @@ impl<S: Send + 'static> RoomHost<S> {
             RoomTarget::Enter(key) => self.locate(key, session, FindMode::Enter).await,
             RoomTarget::New => self.locate(&self.new_key(session)?, session, FindMode::Create).await,
         }
+    }
+
+    /// Returns an error if the session would be in too many rooms. Its gate knows all of them, another node only its own.
+    fn check_entered(&self, target: &RoomTarget, session: &Session) -> Result<()> {
+        let Some(rooms_max) = self.table.options.rooms_per_session_max else { return Ok(()) };
+        let key = match target {
+            RoomTarget::Enter(key) | RoomTarget::Join(key) => key,
+            RoomTarget::New => "",
+            RoomTarget::OfSession | RoomTarget::To(_) | RoomTarget::Open => return Ok(()),
+        };
+        let service = &*self.table.name;
+        let is_full = with_session_rooms(session, |rooms| {
+            rooms.count_of(service) >= rooms_max && rooms.find(service, Some(key)).is_none()
+        });
+        if is_full == Some(true) { Err(refusal::too_many_entered(rooms_max)) } else { Ok(()) }
     }
 
     fn key_of(&self, key: &str) -> RoomKey {
@@ -256,15 +276,29 @@ impl<S: Send + 'static> RoomHost<S> {
     /// Returns an error if a call of the session may not open a room. Without a room in the store, only calls that create one may.
     async fn check_opening(&self, key: &str, session: &Session, mode: FindMode) -> Result<()> {
         if mode != FindMode::Look {
-            return count_opened(session, self.key_of(key));
+            return self.count_opened(session, key);
         }
         let storage = self.table.started()?.parts.rooms.storage.as_ref().filter(|_| self.table.is_saved());
         let storage = storage.ok_or_else(refusal::no_room)?;
-        count_opened(session, self.key_of(key))?;
+        self.count_opened(session, key)?;
         match storage.contains(&self.table.name, key).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(refusal::no_room()),
             Err(error) => Err(refusal::not_loaded(error)),
+        }
+    }
+
+    /// Counts a room that a session is about to open.
+    fn count_opened(&self, session: &Session, key: &str) -> Result<()> {
+        let (key, now) = (self.key_of(key), tokio::time::Instant::now());
+        let own_max = self.table.options.rooms_per_minute_max;
+        let limit = OpensLimit {
+            max: own_max.unwrap_or(session.app().gate.rooms_per_minute_max),
+            is_own: own_max.is_some(),
+        };
+        match with_session_rooms(session, |rooms| rooms.open(key, limit, now)) {
+            Some(false) => Err(refusal::too_many_opened(limit.max)),
+            _ => Ok(()),
         }
     }
 
@@ -285,7 +319,7 @@ impl<S: Send + 'static> RoomHost<S> {
         token: RoomToken,
         origin: Origin<S>,
     ) -> Result<Room> {
-        rooms.check_space()?;
+        rooms.check_space(self.table.options.rooms_max)?;
         if rooms.by_key.contains_key(&key) {
             return Err(refusal::no_host("an earlier room with this key has not ended"));
         }
@@ -310,23 +344,13 @@ impl<S: Send + 'static> RoomHost<S> {
 
 impl Rooms {
     /// Whether another room may be opened.
-    fn check_space(&self) -> Result<()> {
+    fn check_space(&self, rooms_max: usize) -> Result<()> {
         if self.is_stopping {
             return Err(refusal::no_host("the node is stopping"));
         }
-        if self.by_key.len() >= ROOMS_MAX {
+        if self.by_key.len() >= rooms_max {
             return Err(refusal::no_host("the node has too many rooms"));
         }
         Ok(())
-    }
-}
-
-/// Counts a room that a session is about to open.
-fn count_opened(session: &Session, key: RoomKey) -> Result<()> {
-    let now = tokio::time::Instant::now();
-    let opens_max = session.app().gate.rooms_per_minute_max;
-    match with_session_rooms(session, |rooms| rooms.open(key, opens_max, now)) {
-        Some(false) => Err(refusal::too_many_opened(opens_max)),
-        _ => Ok(()),
     }
 }

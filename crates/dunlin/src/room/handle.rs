@@ -11,7 +11,8 @@ mod syncing;
 
 use std::any::Any;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use dunlin_directory::{RoomId, RoomKey, RoomToken};
 use tokio::sync::Notify;
@@ -56,8 +57,8 @@ struct Inner {
     over: Notify,
     /// The mailbox of the room, with its type erased. Callers know the type.
     mailbox: Box<dyn Any + Send + Sync>,
-    /// Set if the room has synchronized state.
-    sync: Option<Box<Mutex<Inbox>>>,
+    /// Set since the room has needed a round of its synchronized state.
+    sync: OnceLock<Box<Mutex<Inbox>>>,
 }
 
 struct Locked {
@@ -101,7 +102,7 @@ impl Room {
             changes: Notify::new(),
             over: Notify::new(),
             mailbox,
-            sync: options.has_parts.then(Box::default),
+            sync: OnceLock::new(),
         })))
     }
 
@@ -124,7 +125,8 @@ impl Room {
     }
 
     /// Name of the service.
-    pub(crate) fn service(&self) -> &Arc<str> {
+    #[must_use]
+    pub fn service(&self) -> &Arc<str> {
         &self.0.table.name
     }
 
@@ -192,6 +194,12 @@ impl Room {
     pub fn set_members_max(&self, members_max: usize) {
         self.lock().state.set_members_max(members_max);
         self.0.table.mark_changed(&self.0.key);
+    }
+
+    /// Changes the time after which the room ends without members and calls. It lasts until the room moves or ends, so set it in `#[after_init]` too.
+    pub fn set_idle(&self, time: Duration) {
+        self.lock().state.set_idle(time);
+        self.wake();
     }
 }
 

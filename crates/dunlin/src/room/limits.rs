@@ -4,12 +4,14 @@ use std::time::Duration;
 
 /// Length of a room's key in bytes. A key is a name that clients choose, not a document.
 pub(super) const KEY_LEN_MAX: usize = 128;
-/// Rooms of one service on a node: about 300 MB without the data of the application.
-pub(super) const ROOMS_MAX: usize = 100_000;
+/// Default limit on the rooms of one service on a node: about 300 MB without the data of the application.
+pub(super) const ROOMS_MAX_DEFAULT: usize = 100_000;
 /// Default limit on the members of a room.
 pub(super) const MEMBERS_MAX_DEFAULT: usize = 1_000;
 /// Default time after which an unused room ends: a player who has lost the connection can return to it.
 pub(super) const IDLE_DEFAULT: Duration = Duration::from_secs(30);
+/// Longest such time, which every clock can add.
+pub(super) const IDLE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 /// Time after which a room ends that was never called: the node that wanted it has the address within milliseconds.
 pub(super) const FIRST_CALL_TIME: Duration = Duration::from_secs(10);
 /// Length of a room that moves or is saved, as JSON. A link holds 16 MiB.
@@ -43,6 +45,8 @@ pub(super) const SHUTDOWN_TIME: Duration = Duration::from_secs(5);
 pub(super) const LOAD_TIME: Duration = Duration::from_secs(3);
 /// Time limit on one save of a room, which runs beside its calls.
 pub(super) const SAVE_TIME: Duration = Duration::from_secs(10);
+/// Time between two searches for expired rooms in a store. Each one may list a whole directory.
+pub(super) const EXPIRE_EVERY: Duration = Duration::from_secs(5 * 60);
 /// Rooms that are saved at the same time: enough for a disk or a database, and few enough for its other users.
 pub(super) const SAVES_MAX: usize = 64;
 /// Shortest and longest pause after a failed save; in between it is the time between two saves.

@@ -5,7 +5,7 @@
 //!   the lifecycle of a room, the rooms of a session, and scheduled calls. `limits.rs` has all limits.
 //! - `reservations.rs`: the reserved seats of a room. `succession.rs`: which member a later session of its user replaces.
 //! - `call.rs`: finds the room of a call. `job.rs`: the call in the mailbox of the room. `refusal.rs`:
-//!   errors for refused calls.
+//!   errors for refused calls. `outside.rs`: the parts of a call that run before and after its turn.
 //! - `actor.rs`: the task of a room. `table.rs`: the rooms of a service. `meter.rs`: metrics.
 //! - `handle.rs`: [`Room`]. `arguments.rs`: arguments of handlers and hooks. `event.rs`: events for
 //!   clients.
@@ -32,6 +32,7 @@ mod limits;
 mod lobby;
 mod meter;
 mod mount;
+mod outside;
 mod packed;
 pub(crate) mod refusal;
 mod reservations;
@@ -65,6 +66,7 @@ pub(crate) use host::{HostsRooms, OnStopped};
 pub(crate) use job::EnteredRoom;
 pub use lobby::{ListedRoom, RoomList};
 pub use mount::{Leaver, LeftHook, RoomHook, RoomMount, RoomService};
+pub use outside::{AdmitFn, Deferred, admit, copy_call, deferral};
 pub use rooms::{RoomRef, Rooms};
 pub use state::Left;
 pub(crate) use stay::RemoteRoom;

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::codec::{Codec, EarlierRoom, Version};
 use super::handle::Room;
+use super::limits::EXPIRE_EVERY;
 use super::lobby::seats;
 use super::packed::PackedRoom;
 use super::state::Left;
@@ -82,10 +83,18 @@ pub struct RoomMount<'a, S> {
     routes: Vec<(RouteSpec, Option<SerializerKind>)>,
     serializer: Option<SerializerKind>,
     needs: Needs,
+    /// Changes the options of the macro.
+    changes: Option<Changes<S>>,
 }
 
+type Changes<S> = Box<dyn FnOnce(RoomMount<'_, S>) -> RoomMount<'_, S>>;
+
 impl<'a, S: RoomService> RoomMount<'a, S> {
-    pub(crate) fn new(mount: Mount<'a>, make: impl Fn() -> S + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(
+        mount: Mount<'a>,
+        make: impl Fn() -> S + Send + Sync + 'static,
+        changes: impl FnOnce(RoomMount<'_, S>) -> RoomMount<'_, S> + 'static,
+    ) -> Self {
         Self {
             mount,
             make: Box::new(make),
@@ -98,6 +107,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
             routes: Vec::new(),
             serializer: None,
             needs: Needs::default(),
+            changes: Some(Box::new(changes)),
         }
     }
 
@@ -119,6 +129,35 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     #[must_use]
     pub fn many(mut self) -> Self {
         self.options.has_many = true;
+        self
+    }
+
+    /// Sets the maximum number of rooms on one node. Default 100,000.
+    #[must_use]
+    pub fn rooms_max(mut self, count: usize) -> Self {
+        self.options.rooms_max = count;
+        self
+    }
+
+    /// Sets how many rooms a session may be in with [`many`](Self::many). If its gate does not have the service, the limit is for each node.
+    #[must_use]
+    pub fn rooms_per_session_max(mut self, count: usize) -> Self {
+        self.options.rooms_per_session_max = Some(count);
+        self
+    }
+
+    /// Sets how many rooms a session may open in a minute. They do not count toward
+    /// [`GateConfig::rooms_per_minute_max`](crate::GateConfig::rooms_per_minute_max) then.
+    #[must_use]
+    pub fn rooms_per_minute_max(mut self, count: usize) -> Self {
+        self.options.rooms_per_minute_max = Some(count);
+        self
+    }
+
+    /// Keeps the earlier sessions of a user when a later one enters.
+    #[must_use]
+    pub fn keeps_sessions(mut self) -> Self {
+        self.options.replaces_sessions = false;
         self
     }
 
@@ -156,6 +195,14 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self.options.saved = Some(time);
         self.needs.room_store = true;
         self.codec = Some(Codec::JSON);
+        self
+    }
+
+    /// Drops a [saved](Self::saved) room from the store this long after its last save. Each room is saved when it ends; one that stays open
+    /// without a change for so long does not outlive a crash.
+    #[must_use]
+    pub fn expires(mut self, time: Duration) -> Self {
+        self.options.expires = Some(time);
         self
     }
 
@@ -221,7 +268,10 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     }
 
     /// Adds the service.
-    pub fn done(self) {
+    pub fn done(mut self) {
+        if let Some(changes) = self.changes.take() {
+            return changes(self).done();
+        }
         let Self { mut mount, make, options, hooks, left, synced, mut codec, version, routes, needs, .. } =
             self;
         if let Some(codec) = &mut codec {
@@ -253,6 +303,10 @@ impl<S: Send + 'static> Component for RoomComponent<S> {
         self.0.table.start(parts);
         let host: Weak<RoomHost<S>> = Arc::downgrade(&self.0);
         parts.rooms.add(self.0.table.name.clone(), host);
+        if let Some((storage, time)) = parts.rooms.storage.clone().zip(self.0.table.options.expires) {
+            let service = self.0.table.name.clone();
+            parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;
+        }
         Ok(())
     }
 

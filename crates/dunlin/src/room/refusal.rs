@@ -27,6 +27,11 @@ pub(super) fn too_many_opened(opens_max: usize) -> Error {
     refused(Error::RATE_LIMITED, message, "rooms")
 }
 
+pub(super) fn too_many_entered(rooms_max: usize) -> Error {
+    let message = format!("a session may be in {rooms_max} rooms of this service");
+    refused(Error::CONFLICT, message, "too_many_rooms")
+}
+
 pub(crate) fn no_host(message: &'static str) -> Error {
     refused(Error::UNAVAILABLE, message, "no_host")
 }

@@ -13,8 +13,16 @@ use super::limits::OPENS_PERIOD;
 #[derive(Debug)]
 pub(crate) struct SessionRooms<R> {
     rooms: Vec<(Arc<str>, R)>,
-    /// The last rooms that the session has opened, each with the time.
-    opened: VecDeque<(RoomKey, Instant)>,
+    /// The last rooms that the session has opened, each with the time and [`OpensLimit::is_own`].
+    opened: VecDeque<(RoomKey, Instant, bool)>,
+}
+
+/// How many rooms a session may open in [`OPENS_PERIOD`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OpensLimit {
+    pub(super) max: usize,
+    /// Whether the limit is for one service. All services without such a limit share one.
+    pub(super) is_own: bool,
 }
 
 impl<R> Default for SessionRooms<R> {
@@ -32,6 +40,11 @@ impl<R: PartialEq> SessionRooms<R> {
     /// The session's room of a service; the last one it has entered, if it may be in several.
     pub(crate) fn room_of(&self, service: &str) -> Option<&R> {
         self.rooms.iter().rev().find(|(of, _)| **of == *service).map(|(_, room)| room)
+    }
+
+    /// Number of the session's rooms of a service.
+    pub(super) fn count_of(&self, service: &str) -> usize {
+        self.rooms.iter().filter(|(of, _)| **of == *service).count()
     }
 
     /// The session's rooms of all services.
@@ -68,15 +81,18 @@ impl<R: PartialEq> SessionRooms<R> {
 
     /// Counts a room that the session is about to open. `false`: it has opened too many. Attempts with the same key count once, so a client may
     /// repeat its call while a store or a node is down.
-    pub(super) fn open(&mut self, key: RoomKey, opens_max: usize, now: Instant) -> bool {
-        self.opened.retain(|(_, at)| now.saturating_duration_since(*at) < OPENS_PERIOD);
-        if self.opened.iter().any(|(opened, _)| *opened == key) {
+    pub(super) fn open(&mut self, key: RoomKey, limit: OpensLimit, now: Instant) -> bool {
+        self.opened.retain(|(_, at, _)| now.saturating_duration_since(*at) < OPENS_PERIOD);
+        if self.opened.iter().any(|(opened, ..)| *opened == key) {
             return true;
         }
-        if self.opened.len() >= opens_max {
+        let counts = |(opened, _, is_own): &&(RoomKey, _, bool)| {
+            if limit.is_own { opened.service == key.service } else { !is_own }
+        };
+        if self.opened.iter().filter(counts).count() >= limit.max {
             return false;
         }
-        self.opened.push_back((key, now));
+        self.opened.push_back((key, now, limit.is_own));
         true
     }
 }
@@ -113,11 +129,21 @@ mod tests {
     fn a_session_opens_ten_rooms_a_minute() {
         let (mut rooms, start) = (SessionRooms::<u8>::default(), Instant::now());
         let after = |seconds| start + Duration::from_secs(seconds);
+        let limit = OpensLimit { max: 10, is_own: false };
         let mut open =
-            |key: u64, second| rooms.open(RoomKey::new("Table", key.to_string()), 10, after(second));
+            |key: u64, second| rooms.open(RoomKey::new("Table", key.to_string()), limit, after(second));
         assert!((0..10).all(|second| open(second, second)));
         assert!(!open(10, 59));
         assert!(open(9, 59), "another attempt with the same key");
         assert!(open(10, 60) && !open(11, 60), "the first one was a minute ago");
+    }
+
+    #[test]
+    fn a_service_with_its_own_limit_counts_only_its_rooms() {
+        let (mut rooms, now) = (SessionRooms::<u8>::default(), Instant::now());
+        let mut open =
+            |service, key, is_own| rooms.open(RoomKey::new(service, key), OpensLimit { max: 1, is_own }, now);
+        assert!(open("Feed", "a", true) && open("Table", "a", false) && open("News", "a", true));
+        assert!(!open("Feed", "b", true) && !open("Shop", "a", false));
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::limits::FIRST_CALL_TIME;
+use super::limits::{FIRST_CALL_TIME, IDLE_MAX};
 use super::reservations::Reservations;
 
 /// Why a member has left its room.
@@ -127,7 +127,7 @@ impl<M: Member> RoomState<M> {
             successor: None,
             entering: None,
             is_used: None,
-            idle,
+            idle: idle.min(IDLE_MAX),
             idle_since: now,
             is_unsaved: false,
             end: None,
@@ -136,6 +136,10 @@ impl<M: Member> RoomState<M> {
 
     pub(super) fn set_members_max(&mut self, members_max: usize) {
         self.members_max = members_max;
+    }
+
+    pub(super) fn set_idle(&mut self, idle: Duration) {
+        self.idle = idle.min(IDLE_MAX);
     }
 
     pub(super) const fn members_max(&self) -> usize {

@@ -6,6 +6,7 @@ pub(super) mod storage;
 
 use std::error::Error;
 use std::future::Future;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use dunlin_directory::RoomToken;
@@ -18,7 +19,7 @@ use crate::service::BoxFuture;
 ///
 /// Calls can arrive late: one that takes too long is dropped and may still have its effect, and after a network split two nodes can have a room with the same
 /// key for a moment. So a store keeps a [`SaveId`] with each room, also after the room was closed, and refuses what is older with
-/// [`RoomStoreError::Superseded`]. The check and the change are one step. `docs/rooms.md` has the SQL statements of a store in PostgreSQL.
+/// [`RoomStoreError::Superseded`]. The check and the change are one step. The crate `dunlin-postgres` is such a store, and `dunlin-store-suite` checks others.
 ///
 /// Implement [`load`](Self::load), [`save_in_order`](Self::save_in_order), [`contains`](Self::contains) and [`stored_token`](Self::stored_token). A store
 /// in which no call can arrive late may implement [`save`](Self::save) and [`remove`](Self::remove) instead of `save_in_order`.
@@ -110,6 +111,21 @@ pub trait RoomStore: Send + Sync + 'static {
         self.save_in_order(service, key, SaveId { token, number: 0 }, None)
     }
 
+    /// Drops the rooms of a service that were last saved before this time. Each node calls it every few minutes, for services with
+    /// [`expires`](crate::service::RoomMount::expires). Without this method such rooms stay.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`].
+    fn expire(
+        &self,
+        service: &str,
+        before: SystemTime,
+    ) -> impl Future<Output = Result<(), RoomStoreError>> + Send {
+        let _ = (service, before);
+        std::future::ready(Ok(()))
+    }
+
     /// Whether all nodes of a cluster find the same rooms in the store. A node whose store is not shared joins no cluster.
     fn is_shared(&self) -> bool {
         true
@@ -159,6 +175,7 @@ pub(super) trait AnyStore: Send + Sync {
     ) -> StoreFuture<'a, ()>;
     fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>>;
     fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool>;
+    fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()>;
 }
 
 impl<T: RoomStore> AnyStore for T {
@@ -187,5 +204,9 @@ impl<T: RoomStore> AnyStore for T {
 
     fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool> {
         Box::pin(RoomStore::contains(self, service, key))
+    }
+
+    fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()> {
+        Box::pin(RoomStore::expire(self, service, before))
     }
 }

@@ -13,7 +13,7 @@ use hashbrown::{HashMap, HashSet};
 use tokio::sync::Notify;
 
 use super::handle::Room;
-use super::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, SYNC_EVERY_DEFAULT};
+use super::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, ROOMS_MAX_DEFAULT, SYNC_EVERY_DEFAULT};
 use super::meter::RoomMeter;
 use super::refusal;
 use super::state::EndReason;
@@ -27,6 +27,14 @@ use crate::service::AppParts;
 pub(super) struct Options {
     pub(super) members_max: usize,
     pub(super) idle: Duration,
+    /// Rooms on this node.
+    pub(super) rooms_max: usize,
+    /// Rooms that a session may be in.
+    pub(super) rooms_per_session_max: Option<usize>,
+    /// Replaces the limit of the gate for this service.
+    pub(super) rooms_per_minute_max: Option<usize>,
+    /// Whether a session may take the place of an earlier one of its user.
+    pub(super) replaces_sessions: bool,
     /// Whether a session may be in several rooms.
     pub(super) has_many: bool,
     /// Whether a new room is in lists.
@@ -37,6 +45,8 @@ pub(super) struct Options {
     pub(super) may_move: bool,
     /// Time between two saves of a room. `None`: rooms are not saved.
     pub(super) saved: Option<Duration>,
+    /// Time after which the store drops a room that has ended.
+    pub(super) expires: Option<Duration>,
     /// Capacity of a room's mailbox.
     pub(super) mailbox: usize,
     /// Whether the service has synchronized state.
@@ -49,11 +59,16 @@ impl Options {
     pub(super) const DEFAULT: Self = Self {
         members_max: MEMBERS_MAX_DEFAULT,
         idle: IDLE_DEFAULT,
+        rooms_max: ROOMS_MAX_DEFAULT,
+        rooms_per_session_max: None,
+        rooms_per_minute_max: None,
+        replaces_sessions: true,
         has_many: false,
         is_listed: true,
         is_strict: false,
         may_move: false,
         saved: None,
+        expires: None,
         mailbox: 1024,
         has_parts: false,
         sync_every: SYNC_EVERY_DEFAULT,

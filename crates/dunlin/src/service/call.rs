@@ -59,7 +59,6 @@ impl Call {
     }
 
     /// The same call once more.
-    #[cfg(feature = "cluster")]
     pub(crate) fn again(&self) -> Self {
         Self {
             session: self.session.clone(),

@@ -12,7 +12,8 @@ pub use super::mount::{ask, service_of};
 pub use super::output::finish_notify;
 pub use super::start::{RouteFn, route_fn};
 pub use crate::room::{
-    EncodeFn, PartKey, PartValue, RoomTarget, VersionFn, encode_value, hash_version, in_room, room_key,
+    EncodeFn, PartKey, PartValue, RoomTarget, VersionFn, admit, copy_call, deferral, encode_value,
+    hash_version, in_room, room_key,
 };
 
 /// The payload of a typed call. With a re-export of serde's trait instead, the compiler would name this module in each message about that trait.

@@ -179,6 +179,11 @@ impl RouteEntry {
         self.is_ack
     }
 
+    /// Whether calls pass no layers. Those of nodes to built-in rooms have no client, so a layer that demands a login would refuse them.
+    pub(crate) fn skips_layers(&self) -> bool {
+        self.is_ack || (self.info.is_internal && self.info.is_room && self.info.name.starts_with('$'))
+    }
+
     /// Whether the route does not exist for clients.
     pub(crate) fn is_internal(&self) -> bool {
         self.info.is_internal

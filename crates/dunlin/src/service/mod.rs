@@ -61,6 +61,7 @@ pub(crate) use losses::Losses;
 pub use meter::{MeterLayer, Metered};
 pub(crate) use mount::RouteOwner;
 pub use mount::{Mount, RouteSpec, Service};
+pub(crate) use output::logged;
 pub use output::{NotifyOutput, RequestOutput};
 pub use parts::{AppParts, Needs};
 pub use payload::{IntoReply, Msg, Raw};
@@ -70,7 +71,7 @@ pub use push_filter::PushFilter;
 pub(crate) use push_filter::PushFilters;
 pub use rate_limit::{RateLimit, RateLimited};
 pub(crate) use router::{Router, RoutesByCode};
-pub(crate) use serial::{Job, Mailbox, run_limited};
+pub(crate) use serial::{Job, Jobs, Mailbox, run_limited};
 pub use serial::{SerialHook, SerialMount};
 pub use set::{BuildError, ServiceSet};
 pub use shared::{SharedHook, SharedMount};
@@ -82,9 +83,9 @@ pub(crate) use trace::carried_span;
 pub use trace::{TraceLayer, Traced, traceparent};
 
 pub use crate::room::{
-    EarlierRoom, FileStore, FileStoreError, FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, Room,
-    RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomRef, RoomService,
-    RoomStore, RoomStoreError, Rooms, SaveId,
+    AdmitFn, Deferred, EarlierRoom, FileStore, FileStoreError, FromLeaver, FromRoom, Leaver, Left, LeftHook,
+    ListedRoom, Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomRef,
+    RoomService, RoomStore, RoomStoreError, Rooms, SaveId,
 };
 
 /// A boxed future.

@@ -84,7 +84,7 @@ pub fn finish_notify<R: NotifyOutput>(output: R, call: &Call) -> Result<Reply> {
 }
 
 /// Logs the cause of an error, which is not sent to the client.
-fn logged(call: &Call, error: Error) -> Error {
+pub(crate) fn logged(call: &Call, error: Error) -> Error {
     if error.cause().is_some() {
         call.session().app().call_log.failed_handler(call.route(), &error, call.session());
     }

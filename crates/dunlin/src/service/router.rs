@@ -203,7 +203,7 @@ impl Router {
 
     /// The future of a whole call, for callers outside of a shard.
     pub(crate) fn run(&self, call: Call) -> CallFuture {
-        if call.entry().is_ack() { RouteEntry::handle(call) } else { self.layers.dispatch(call) }
+        if call.entry().skips_layers() { RouteEntry::handle(call) } else { self.layers.dispatch(call) }
     }
 
     /// The routes of services, sorted by name.

@@ -5,6 +5,7 @@
 //! before it starts is skipped; a handler that panics or exceeds its time affects only its own call.
 
 mod actor;
+mod mailbox;
 
 use std::future::Future;
 use std::marker::PhantomData;
@@ -15,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use self::actor::{Actor, Control};
+pub(crate) use self::mailbox::{Jobs, Mailbox};
 use super::hooks::Hooks;
 use super::lifecycle::{Component, Stage};
 use super::mount::{Mount, RouteOwner, RouteSpec, Service};
@@ -37,14 +39,10 @@ pub struct SerialMount<'a, S> {
     needs: Needs,
 }
 
-/// Queue of the calls of a serial service.
-#[derive(Debug)]
-pub(crate) struct Mailbox<S>(mpsc::Sender<Box<dyn Job<S>>>);
-
 /// A serial service before its task is started.
 struct Unstarted<S> {
     service: S,
-    jobs: mpsc::Receiver<Box<dyn Job<S>>>,
+    jobs: Jobs<S>,
     hooks: Hooks<SerialHook<S>>,
 }
 
@@ -160,26 +158,6 @@ pub(crate) async fn run_limited<R>(what: &str, limit: Duration, work: impl Futur
 }
 
 impl<S: Send + 'static> Mailbox<S> {
-    /// A mailbox for `len` calls, and the receiver for the service's task.
-    pub(crate) fn new(len: usize) -> (Self, mpsc::Receiver<Box<dyn Job<S>>>) {
-        let (sender, jobs) = mpsc::channel(len.max(1));
-        (Self(sender), jobs)
-    }
-
-    /// Adds a job to the mailbox. After the end of the task, the job is refused like those that waited then.
-    pub(crate) fn send(&self, job: Box<dyn Job<S>>) -> Result<()> {
-        match self.0.try_send(job) {
-            Ok(()) => Ok(()),
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                Err(Error::overloaded("the mailbox of the service is full"))
-            }
-            Err(mpsc::error::TrySendError::Closed(job)) => {
-                job.refuse(None);
-                Ok(())
-            }
-        }
-    }
-
     /// Adds a job to the mailbox and waits for its outcome.
     pub(crate) async fn ask<R, F>(&self, work: F) -> Result<R>
     where

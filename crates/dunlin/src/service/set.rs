@@ -136,7 +136,17 @@ impl ServiceSet {
 
     /// Adds a service with rooms. `make` makes the value of a new room.
     pub fn rooms<S: RoomService>(&mut self, make: impl Fn() -> S + Send + Sync + 'static) {
-        S::mount(RoomMount::new(Mount::new(self, S::NAME.into()), make));
+        self.rooms_as(S::NAME, make, |rooms| rooms);
+    }
+
+    /// Like [`rooms`](Self::rooms), under another name. `options` changes the options of `#[service(room, ..)]`.
+    pub fn rooms_as<S: RoomService>(
+        &mut self,
+        name: &str,
+        make: impl Fn() -> S + Send + Sync + 'static,
+        options: impl FnOnce(RoomMount<'_, S>) -> RoomMount<'_, S> + 'static,
+    ) {
+        S::mount(RoomMount::new(Mount::new(self, name.into()), make, options));
     }
 
     /// Sets the store for rooms that are saved.
@@ -234,7 +244,12 @@ impl ServiceSet {
     /// [`BuildError`] with the first problem.
     pub(crate) fn build(self, groups: Groups) -> Result<Services, BuildError> {
         self.check()?;
-        let saves_rooms = self.components.iter().any(|pending| pending.needs.room_store);
+        // Not part of `check`: tools list the routes before the settings add a store.
+        let saved = self.components.iter().find(|pending| pending.needs.room_store);
+        if let Some(pending) = saved.filter(|_| self.storage.is_none()) {
+            return Err(BuildError::MissingRoomStore { service: pending.component.name().to_string() });
+        }
+        let saves_rooms = saved.is_some();
         let rooms = RoomHosts::new(self.storage.filter(|_| saves_rooms));
         let parts = Arc::new(AppParts::new(self.states, groups, self.call_timeout, rooms));
         let entries = self.routes.into_iter().enumerate();
@@ -281,9 +296,6 @@ impl ServiceSet {
     fn check(&self) -> Result<(), BuildError> {
         for PendingComponent { component, needs } in &self.components {
             self.check_states(needs, component.name())?;
-            if needs.room_store && self.storage.is_none() {
-                return Err(BuildError::MissingRoomStore { service: component.name().to_string() });
-            }
         }
         let mut names = HashSet::with_hasher(foldhash::fast::RandomState::default());
         for route in &self.routes {

@@ -59,10 +59,8 @@ impl Tasks {
         };
         let entry = Entry { tasks: self.clone(), id: self.enter()? };
         let id = entry.id;
-        let handle = runtime.spawn(async move {
-            let _entry = entry;
-            task.await;
-        });
+        // An async block would have the size of the task twice.
+        let handle = runtime.spawn(task.map(move |()| drop(entry)));
         let mut set = self.lock();
         if set.is_over {
             handle.abort();

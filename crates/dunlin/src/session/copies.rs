@@ -275,7 +275,7 @@ impl Session {
 
     /// Applies the whole state of the session, which its gate sends. Changes of this node that the gate has missed are sent again.
     pub(crate) fn refresh(&self, client: &Client) {
-        if let (Some(reason), Home::Gate(gate)) = (self.closing(), &*self.home()) {
+        if let (Some(reason), Home::Gate(gate)) = (self.close_reason(), &*self.home()) {
             gate.request_end(self.id(), &reason);
         }
         self.set_shared_values(&client.attributes);

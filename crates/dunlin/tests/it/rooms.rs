@@ -3,6 +3,7 @@
 mod ending;
 mod lobby;
 pub(crate) mod order;
+mod outside;
 mod seats;
 pub(crate) mod stored;
 

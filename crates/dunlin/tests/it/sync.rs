@@ -278,7 +278,11 @@ async fn a_client_that_does_not_ask_gets_the_same_bytes_as_from_a_room_without_p
             let reading = async { while stream.read_buf(&mut bytes).await.unwrap() > 0 {} };
             tokio::time::timeout(Duration::from_secs(2), reading).await.unwrap_err();
         }
-        received.push(bytes.escape_ascii().to_string());
+        let mut text = bytes.escape_ascii().to_string();
+        // The second of the handshake can differ.
+        let time = text.find("servertime").unwrap();
+        text.replace_range(time..time + text[time..].find(',').unwrap(), "");
+        received.push(text);
         assert!(node.routes().iter().all(|route| !route.name.contains('$')));
     }
     assert!(received[0].contains("onAtOnce"), "{}", received[0]);

@@ -65,15 +65,19 @@ pub(in crate::cluster) fn result(outcome: Outcome) -> Result<Reply> {
     }
 }
 
+/// Detail of the causes that have no other one, if [`Session::has_client_left`](crate::Session::has_client_left).
+const CLIENT_LEFT: &str = "left";
+
 /// The end of a session, for the nodes with a copy.
-pub(in crate::cluster) fn ended(session: SessionId, reason: &CloseReason) -> Ended {
+pub(in crate::cluster) fn ended(session: SessionId, reason: &CloseReason, has_client_left: bool) -> Ended {
     let code;
+    let left = if has_client_left { CLIENT_LEFT } else { "" };
     let (cause, detail) = match reason {
-        CloseReason::ByClient => (BY_CLIENT, ""),
+        CloseReason::ByClient => (BY_CLIENT, left),
         CloseReason::Kicked { reason } => (KICKED, &**reason),
         CloseReason::ByServer => (BY_SERVER, ""),
-        CloseReason::TooSlow => (TOO_SLOW, ""),
-        CloseReason::Silent => (SILENT, ""),
+        CloseReason::TooSlow => (TOO_SLOW, left),
+        CloseReason::Silent => (SILENT, left),
         CloseReason::Flooding => (FLOODING, ""),
         CloseReason::Refused { code: refusal } => {
             code = refusal.to_string();
@@ -88,6 +92,11 @@ pub(in crate::cluster) fn ended(session: SessionId, reason: &CloseReason) -> End
         CloseReason::Expired => (EXPIRED, ""),
     };
     Ended { session: session.get(), cause, detail: detail.to_owned() }
+}
+
+/// Whether the client of another gate has ended its session, or has not returned in time.
+pub(in crate::cluster) fn has_client_left(ended: &Ended) -> bool {
+    matches!(ended.cause, BY_CLIENT | TOO_SLOW | SILENT) && ended.detail == CLIENT_LEFT
 }
 
 /// Why a session of another gate ended.
@@ -165,7 +174,7 @@ mod tests {
             CloseReason::Expired,
         ];
         for sent in reasons {
-            assert_eq!(reason(ended(SessionId::of(7), &sent)), sent);
+            assert_eq!(reason(ended(SessionId::of(7), &sent, true)), sent);
         }
     }
 

@@ -388,6 +388,10 @@ impl LinkHandler for Handler {
             Some(Said::Call(call)) => self.handle_call(call),
             Some(Said::Ended(ended)) => {
                 let session = SessionId::of(ended.session);
+                if convert::has_client_left(&ended) {
+                    let copy = self.gate.sessions().get(&session).map(|known| known.session.clone());
+                    copy.iter().for_each(Session::set_client_left);
+                }
                 self.gate.end_session(session, &convert::reason(ended), true);
             }
             Some(Said::Altered(change)) => {

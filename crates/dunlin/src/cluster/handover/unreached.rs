@@ -37,7 +37,7 @@ impl ClusterHost {
                 session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
             if let Some(peer) = holder.flatten() {
                 // A node that is not reached gets the list of existing sessions on its next link.
-                peer.send(convert::ended(id, &CloseReason::GateLost)).ok();
+                peer.send(convert::ended(id, &CloseReason::GateLost, false)).ok();
             }
             session.forget_node(node);
             self.copied.remove(id, node);

@@ -53,7 +53,7 @@ impl Agent {
     /// Ends a session that was closed while its client accepts no output. A client that reads too slowly is
     /// disconnected at once, others after the queued output or the write timeout.
     pub(super) fn close_when_written(&mut self, ctx: &mut AgentContext<'_>) {
-        let Some(reason) = self.session.as_ref().and_then(Session::closing) else { return };
+        let Some(reason) = self.session.as_ref().and_then(Session::close_reason) else { return };
         if reason == CloseReason::TooSlow || !self.is_opened {
             return self.close(&reason, ctx);
         }
@@ -82,6 +82,9 @@ impl Agent {
         // Browsers send other codes when a page is closed or loses its network. A program that is done sends
         // 1000.
         let is_final = frame.is_some_and(|frame| frame.code == 1000);
+        if is_final {
+            self.note_client_left();
+        }
         let is_detached = !is_final && self.detach(&reason, ctx);
         if reason == CloseReason::Shutdown {
             ws::encode_close(&mut ctx.out.bytes, reason.websocket_code(), &reason.to_string(), None);
@@ -92,6 +95,15 @@ impl Agent {
             self.end_session(&reason, ctx);
             self.linger(ctx);
         }
+    }
+
+    /// The client has ended its session, or has not returned in time.
+    pub(super) fn note_client_left(&self) {
+        #[cfg(feature = "cluster")]
+        if self.has_left() {
+            return;
+        }
+        self.session.iter().for_each(Session::set_client_left);
     }
 
     /// Closes the connection when the client closes its side, or after the linger time.
@@ -124,7 +136,7 @@ impl Agent {
         }
         if self.resume_state.is_some() {
             // A kick counts also if the connection was lost before it was written.
-            let requested = self.session.as_ref().and_then(Session::closing);
+            let requested = self.session.as_ref().and_then(Session::close_reason);
             let ending = requested.as_ref().and_then(Ending::of).or_else(|| Ending::of(reason));
             let tombstone =
                 ending.zip(self.resumable()).map(|(ending, resumable)| resumable.tombstone(ending, false));

@@ -66,7 +66,7 @@ impl Agent {
         let Some(session) = self.session.clone() else { return };
         session.clear_dirty();
         session.take_output(|_| true);
-        let closing = session.closing();
+        let closing = session.close_reason();
         if closing == Some(CloseReason::Replaced) && !std::mem::replace(&mut self.is_replaced, true) {
             self.start_calls_within(REPLACED_MS, ctx);
         }

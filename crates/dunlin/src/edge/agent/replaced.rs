@@ -11,7 +11,7 @@ impl Agent {
     pub(super) fn yield_to_new_login(&mut self, ctx: &mut AgentContext<'_>) -> bool {
         let Some(session) = self.session.clone() else { return false };
         if !self.is_replaced {
-            if session.closing() != Some(CloseReason::Replaced) {
+            if session.close_reason() != Some(CloseReason::Replaced) {
                 return false;
             }
             self.is_replaced = true;

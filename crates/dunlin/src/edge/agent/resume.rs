@@ -128,7 +128,7 @@ impl Agent {
     /// The kick with which the session is about to end, for a client with this secret.
     pub(crate) fn pending_kick(&mut self, secret: &Secret) -> Option<Ending> {
         self.resumable().filter(|resumable| resumable.opens_with(secret))?;
-        let ending = Ending::of(&self.session.as_ref()?.closing()?)?;
+        let ending = Ending::of(&self.session.as_ref()?.close_reason()?)?;
         matches!(ending.reason, ResumeReason::Kicked | ResumeReason::Replaced).then_some(ending)
     }
 
@@ -298,6 +298,7 @@ impl Agent {
             return Millis::MAX;
         };
         if ctx.now >= until {
+            self.note_client_left();
             self.end_detached(ResumeReason::Expired, false, ctx);
         }
         until
@@ -354,7 +355,7 @@ impl Agent {
     pub(super) fn hold_output(&mut self, ctx: &mut AgentContext<'_>) -> bool {
         let Some(session) = &self.session else { return false };
         if self.is_output_held() {
-            if let Some(reason) = session.closing() {
+            if let Some(reason) = session.close_reason() {
                 self.close(&reason, ctx);
             }
             return true;
@@ -371,6 +372,7 @@ impl Agent {
 
     /// The client ends its session. Over WebSocket, close code 1000 means the same.
     pub(super) fn handle_end_packet(&mut self, ctx: &mut AgentContext<'_>) {
+        self.note_client_left();
         if !self.keep_for_calls(ctx) {
             self.end_session(&self.session_end_reason(&CloseReason::ByClient), ctx);
             self.linger(ctx);

@@ -44,7 +44,8 @@ impl Agent {
             return self.deadline;
         }
         if self.is_close_pending && ctx.now >= self.deadline {
-            let reason = self.session.as_ref().and_then(Session::closing).unwrap_or(CloseReason::TooSlow);
+            let reason =
+                self.session.as_ref().and_then(Session::close_reason).unwrap_or(CloseReason::TooSlow);
             self.abort(&reason, ctx);
             return self.deadline;
         }

@@ -135,7 +135,6 @@ impl<S: Send + 'static> Actor<S> {
     pub(super) async fn check_store(&mut self) {
         let room = &self.instance.room;
         if let Some(saver) = &mut self.saver
-            && room.take_resumed()
             && saver.storage.token(room).await.is_ok_and(|stored| stored > Some(room.token()))
         {
             saver.saves.handle_result(Saved::Refused, Instant::now());
@@ -203,7 +202,9 @@ impl<S: Send + 'static> Actor<S> {
             return false;
         }
         saver.settle().await;
-        if saver.saves.is_stored() || !self.instance.room.is_used() {
+        // The time of a room that expires counts from its end.
+        let is_current = saver.saves.is_stored() && self.host.table.options.expires.is_none();
+        if is_current || !self.instance.room.is_used() {
             return saver.saves.is_stored();
         }
         let storage = saver.storage.clone();

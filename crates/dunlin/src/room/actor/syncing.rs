@@ -16,8 +16,11 @@ impl<S: Send + 'static> RoomHost<S> {
 }
 
 impl<S: Send + 'static> Actor<S> {
-    /// Runs `work` with the value, if the room has parts. A strict room sends nothing while another one with its key may run.
+    /// Runs `work` with the value, if the room has needed rounds. A strict room sends nothing while another one with its key may run.
     pub(super) fn with_syncer<T>(&mut self, work: impl FnOnce(&mut Syncer<S>, &S) -> T) -> Option<T> {
+        if self.syncer.is_none() && self.instance.room.needs_rounds() {
+            self.syncer = self.host.syncer(&self.instance.room, None);
+        }
         if self.syncer.is_none() || self.may_be_replaced() {
             return None;
         }

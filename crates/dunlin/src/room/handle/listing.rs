@@ -1,7 +1,6 @@
 //! The entry of a room in lists.
 
-use std::sync::{Arc, MutexGuard};
-#[cfg(feature = "cluster")]
+use std::sync::{Arc, LazyLock, MutexGuard};
 use std::time::Duration;
 
 use dunlin_directory::ListedRoom;
@@ -14,7 +13,10 @@ use crate::room::limits::INFO_LEN_MAX;
 use crate::room::packed::PackedEntry;
 use crate::serializer::exact;
 
-/// See the module.
+/// Shared by all rooms that have set none.
+static NO_INFO: LazyLock<Arc<str>> = LazyLock::new(|| "null".into());
+
+/// What lists show of a room.
 pub(super) struct Listing {
     /// Information about the room, as JSON.
     info: Arc<str>,
@@ -26,7 +28,7 @@ pub(super) struct Listing {
 
 impl Listing {
     pub(super) fn new(is_listed: bool) -> Self {
-        Self { info: "null".into(), is_listed, opened_at: Instant::now(), members: None }
+        Self { info: NO_INFO.clone(), is_listed, opened_at: Instant::now(), members: None }
     }
 
     /// The listing of a room that has moved here.
@@ -69,8 +71,8 @@ impl Room {
     }
 
     /// Time since the room was opened, on any node.
-    #[cfg(feature = "cluster")]
-    pub(crate) fn age(&self) -> Duration {
+    #[must_use]
+    pub fn age(&self) -> Duration {
         self.lock().listing.opened_at.elapsed()
     }
 

@@ -29,7 +29,8 @@ impl Room {
 
     /// Removes the members whose place a session takes that is about to enter. Their `#[left]` has to run before its call.
     pub(in crate::room) fn make_place(&self, session: &Session) -> Result<()> {
-        let Some(user) = session.uid().filter(|_| !session.is_closed() && !self.contains(session)) else {
+        let may_replace = self.table().options.replaces_sessions && !session.is_closed();
+        let Some(user) = session.uid().filter(|_| may_replace && !self.contains(session)) else {
             return Ok(());
         };
         let members = session.app().sessions.of_uid(&user).into_iter().filter(|other| self.contains(other));

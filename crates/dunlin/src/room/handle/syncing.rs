@@ -40,12 +40,12 @@ impl Room {
     ///
     /// [`BroadcastError`] when the room has ended, the event cannot be encoded, or 1,024 events wait for the round.
     pub fn broadcast_after_sync<E: Event>(&self, event: &E) -> Result<(), BroadcastError> {
-        if self.0.sync.is_none() || self.lock().is_over {
+        if !self.table().options.has_parts || self.lock().is_over {
             return self.broadcast(event).map(drop);
         }
         let app = self.app().map_err(|_| BroadcastError::Closed)?;
         let content = Outgoing::event(&app, event)?.content().to_owned();
-        let inbox = self.inbox().filter(|inbox| inbox.events.len() < SYNC_EVENTS_MAX);
+        let inbox = self.open_inbox().filter(|inbox| inbox.events.len() < SYNC_EVENTS_MAX);
         let mut inbox = inbox.ok_or(PushError::QueueFull { disconnecting: false })?;
         inbox.events.push(content);
         inbox.calls.has_events = true;
@@ -53,14 +53,20 @@ impl Room {
         Ok(())
     }
 
-    /// `None` in a room without parts.
+    /// `None` until the room needs a round.
     fn inbox(&self) -> Option<MutexGuard<'_, Inbox>> {
-        Some(self.0.sync.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(self.0.sync.get()?.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// `None` in a room without parts.
+    fn open_inbox(&self) -> Option<MutexGuard<'_, Inbox>> {
+        self.table().options.has_parts.then(|| self.0.sync.get_or_init(Box::default))?;
+        self.inbox()
     }
 
     /// Gives a member a snapshot in the next round, and patches after that. Only the task of the room calls it.
     pub(in crate::room) fn request_snapshot(&self, session: &Session) -> Result<()> {
-        let inbox = self.contains(session).then(|| self.inbox()).flatten();
+        let inbox = self.contains(session).then(|| self.open_inbox()).flatten();
         inbox.ok_or_else(refusal::not_in_room)?.calls.requests.push(session.clone());
         Ok(())
     }
@@ -71,6 +77,11 @@ impl Room {
             inbox.calls.acks.insert(member.id(), time);
         }
         self.wake();
+    }
+
+    /// Whether a member has ever asked for a snapshot, or an event has waited for a round.
+    pub(in crate::room) fn needs_rounds(&self) -> bool {
+        self.0.sync.get().is_some()
     }
 
     pub(in crate::room) fn take_sync_calls(&self) -> SyncCalls {

@@ -9,6 +9,7 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use dunlin_directory::RoomToken;
@@ -138,6 +139,47 @@ impl FileStore {
         Ok(Self { dir: Arc::new(Dir { path, handle }), turns: [(); TURNS].map(|()| Arc::default()) })
     }
 
+    /// Service and key of each stored room, in no order.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`] with the name of a file that cannot be read.
+    ///
+    /// # Cancel safety
+    ///
+    /// It changes nothing.
+    pub async fn rooms(&self) -> Result<Vec<(String, String)>, RoomStoreError> {
+        self.list(None, None).await
+    }
+
+    /// The rooms of one service or of all, that were saved before a time or at any.
+    async fn list(
+        &self,
+        service: Option<&str>,
+        before: Option<SystemTime>,
+    ) -> Result<Vec<(String, String)>, RoomStoreError> {
+        let (dir, service) = (self.dir.clone(), service.map(str::to_owned));
+        let listing = spawn_blocking(move || {
+            let (prefix, mut rooms) = (service.as_deref().map(readable).unwrap_or_default(), Vec::new());
+            for entry in fs::read_dir(&dir.path).map_err(cannot("list", &dir.path))? {
+                let entry = entry.map_err(cannot("list", &dir.path))?;
+                let is_meant = entry
+                    .file_name()
+                    .to_str()
+                    .is_some_and(|name| name.starts_with(&prefix) && name.ends_with(".room"));
+                if is_meant
+                    && before.is_none_or(|before| is_older(&entry.path(), before))
+                    && let Some((header, _)) = open_file(&entry.path())?
+                    && service.as_ref().is_none_or(|service| *service == header.service)
+                {
+                    rooms.push((header.service, header.key));
+                }
+            }
+            Ok(rooms)
+        });
+        listing.await.unwrap_or_else(|error| Err(RoomStoreError::failed(error)))
+    }
+
     /// Runs `work` on the file of a room, after all earlier calls for the room.
     async fn run<T: Send + 'static>(
         &self,
@@ -215,6 +257,20 @@ impl RoomStore for FileStore {
         self.run(service, key, move |file| Ok(file.open(greatest)?.map(|(stored, _)| stored))).await
     }
 
+    async fn expire(&self, service: &str, before: SystemTime) -> Result<(), RoomStoreError> {
+        for (_, key) in self.list(Some(service), Some(before)).await? {
+            self.run(service, &key, move |file| {
+                // It may have been saved since it was listed.
+                if is_older(&file.path, before) {
+                    fs::remove_file(&file.path).map_err(cannot("remove", &file.path))?;
+                }
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
     fn is_shared(&self) -> bool {
         false
     }
@@ -225,6 +281,35 @@ impl Dir {
     fn sync(&self) -> Result<(), FileStoreError> {
         self.handle.sync_all().map_err(cannot("sync", &self.path))
     }
+}
+
+/// A service or a key as a part of a file's name.
+fn readable(name: &str) -> String {
+    name.chars()
+        .take(NAME_LEN)
+        .map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' })
+        .collect()
+}
+
+fn is_older(path: &Path, time: SystemTime) -> bool {
+    fs::metadata(path).and_then(|file| file.modified()).is_ok_and(|saved| saved < time)
+}
+
+/// Opens a file, and returns its first line with the value behind it. `None`: there is no file.
+fn open_file(path: &Path) -> Result<Option<(Header, BufReader<File>)>, FileStoreError> {
+    let mut reader = match File::open(path) {
+        Ok(file) => BufReader::new(file),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(cannot("open", path)(error)),
+    };
+    let mut line = Vec::new();
+    reader.read_until(b'\n', &mut line).map_err(cannot("read", path))?;
+    let invalid = |source| FileStoreError::Header { path: path.to_owned(), source };
+    let AnyHeader { format } = serde_json::from_slice(&line).map_err(invalid)?;
+    if format > FORMAT {
+        return Err(FileStoreError::Format { path: path.to_owned(), format });
+    }
+    Ok(Some((serde_json::from_slice(&line).map_err(invalid)?, reader)))
 }
 
 /// The file of one room, which may not exist.
@@ -243,8 +328,6 @@ impl RoomFile {
         [service, "\0", key].iter().for_each(|part| hash.update(part.as_bytes()));
         let [first, ..] = hash.digest().bytes();
         // Readable for people, and unique by the hash: keys can have any characters.
-        let letter = |letter: char| if letter.is_ascii_alphanumeric() { letter } else { '_' };
-        let readable = |name: &str| name.chars().take(NAME_LEN).map(letter).collect::<String>();
         let name = format!("{}-{}-{}.room", readable(service), readable(key), hash.digest());
         let (service, key, path) = (service.to_owned(), key.to_owned(), dir.path.join(name));
         Self { dir: dir.clone(), service, key, path, hash: first }
@@ -252,31 +335,20 @@ impl RoomFile {
 
     /// Opens the file for a room with this token, and returns the token in the file with the value behind it. `None`: there is no file.
     fn open(&self, token: RoomToken) -> Result<Option<(RoomToken, BufReader<File>)>, RoomStoreError> {
-        let mut reader = match File::open(&self.path) {
-            Ok(file) => BufReader::new(file),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(cannot("open", &self.path)(error).into()),
-        };
-        let mut line = Vec::new();
-        reader.read_until(b'\n', &mut line).map_err(cannot("read", &self.path))?;
-        let stored = self.token(&line)?;
+        let Some((header, reader)) = open_file(&self.path)? else { return Ok(None) };
+        let stored = self.token(header)?;
         if stored > token { Err(RoomStoreError::Superseded) } else { Ok(Some((stored, reader))) }
     }
 
     /// The token in the first line of the file.
-    fn token(&self, line: &[u8]) -> Result<RoomToken, FileStoreError> {
-        let path = || self.path.clone();
-        let invalid = |source| FileStoreError::Header { path: path(), source };
-        let AnyHeader { format } = serde_json::from_slice(line).map_err(invalid)?;
-        if format > FORMAT {
-            return Err(FileStoreError::Format { path: path(), format });
-        }
-        let Header { service, key, token, .. } = serde_json::from_slice(line).map_err(invalid)?;
+    fn token(&self, Header { service, key, token, .. }: Header) -> Result<RoomToken, FileStoreError> {
+        let path = self.path.clone();
         if (&service, &key) != (&self.service, &self.key) {
-            return Err(FileStoreError::OtherRoom { path: path(), service, key });
+            return Err(FileStoreError::OtherRoom { path, service, key });
         }
         let number = u128::from_str_radix(&token, 16);
-        let number = number.map_err(|error| invalid(serde::de::Error::custom(error)))?;
+        let number = number
+            .map_err(|error| FileStoreError::Header { path, source: serde::de::Error::custom(error) })?;
         Ok(RoomToken::from_bytes(number.to_be_bytes()))
     }
 
@@ -302,113 +374,4 @@ impl RoomFile {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn token(counter: u64) -> RoomToken {
-        RoomToken::new(7, counter)
-    }
-
-    fn file_of(store: &FileStore, key: &str) -> PathBuf {
-        RoomFile::new(&store.dir, "Table", key).path
-    }
-
-    #[tokio::test]
-    async fn every_key_has_a_file_of_its_own_with_a_safe_name() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = FileStore::open(dir.path().join("new/rooms")).unwrap();
-        let long = "é".repeat(64);
-        let keys = ["pond", "Pond", "../pond", "/etc/passwd", ".", "CON", "a\nb\0c", "a b", "a_b", &long];
-        for key in keys {
-            assert!(!store.contains("Table", key).await.unwrap());
-            store.save("Table", key, token(1), Bytes::from(key.to_owned())).await.unwrap();
-        }
-        store.save("Shop", "pond", token(1), Bytes::from_static(b"shop")).await.unwrap();
-        for key in keys {
-            assert_eq!(store.load("Table", key, token(1)).await.unwrap().unwrap(), key);
-        }
-        let files = fs::read_dir(&store.dir.path).unwrap().map(|file| file.unwrap().file_name());
-        let files: Vec<String> = files.map(|name| name.into_string().unwrap()).collect();
-        assert_eq!(files.len(), keys.len() + 1);
-        assert!(files.iter().all(|name| name.is_ascii() && name.len() < 140), "{files:?}");
-        store.remove("Table", "pond", token(1)).await.unwrap();
-        store.remove("Table", "pond", token(1)).await.unwrap();
-        assert_eq!(store.load("Table", "pond", token(1)).await.unwrap(), None);
-        assert!(store.contains("Table", "Pond").await.unwrap());
-    }
-
-    #[tokio::test]
-    async fn calls_with_a_smaller_token_than_the_last_are_refused() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = FileStore::open(dir.path()).unwrap();
-        let value = || Bytes::from_static(b"{}");
-        store.save("Table", "pond", token(1), value()).await.unwrap();
-        assert_eq!(store.load("Table", "pond", token(3)).await.unwrap(), Some(value()));
-        let refused = [
-            store.save("Table", "pond", token(2), value()).await,
-            store.remove("Table", "pond", token(2)).await,
-            store.load("Table", "pond", token(2)).await.map(drop),
-        ];
-        assert!(
-            refused.iter().all(|result| matches!(result, Err(RoomStoreError::Superseded))),
-            "{refused:?}"
-        );
-        store.save("Table", "pond", token(3), value()).await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_file_of_format_1_can_be_read() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = FileStore::open(dir.path()).unwrap();
-        let path = file_of(&store, "pond");
-        assert!(path.ends_with("Table-pond-98579000aab8bc1e180019948b6aa95555f21fd3.room"), "{path:?}");
-        let header =
-            r#"{"format":1,"service":"Table","key":"pond","token":"00000000000000070000000000000001"}"#;
-        fs::write(&path, format!("{header}\n{{\"coins\":7}}\n")).unwrap();
-        fs::write(path.with_extension("new"), "half of a").unwrap();
-        assert_eq!(store.load("Table", "pond", token(1)).await.unwrap().unwrap(), "{\"coins\":7}\n");
-        store.save("Table", "pond", token(1), Bytes::from_static(b"{}")).await.unwrap();
-        assert_eq!(fs::read_to_string(&path).unwrap(), format!("{header}\n{{}}"));
-        assert!(!path.with_extension("new").exists());
-    }
-
-    #[tokio::test]
-    async fn a_room_is_loaded_while_no_file_can_be_written_and_a_failed_write_leaves_nothing() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = FileStore::open(dir.path()).unwrap();
-        store.save("Table", "pond", token(1), Bytes::from_static(b"7")).await.unwrap();
-        let new = file_of(&store, "pond").with_extension(NEW);
-        let break_next_write = || std::os::unix::fs::symlink(dir.path().join("missing/file"), &new).unwrap();
-        break_next_write();
-        assert_eq!(store.load("Table", "pond", token(2)).await.unwrap().unwrap(), "7");
-        break_next_write();
-        store.save("Table", "pond", token(2), Bytes::from_static(b"8")).await.unwrap_err();
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-        assert_eq!(store.load("Table", "pond", token(3)).await.unwrap().unwrap(), "7");
-        assert_eq!(store.stored_token("Table", "pond").await.unwrap(), Some(token(3)));
-    }
-
-    #[tokio::test]
-    async fn errors_name_the_file() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = FileStore::open(dir.path()).unwrap();
-        let path = file_of(&store, "pond");
-        let shown = path.display().to_string();
-        for (content, expected) in [
-            ("", "is invalid"),
-            (r#"{"format":2}"#, "has format 2, and this version reads formats up to 1"),
-            (r#"{"format":1,"service":"Table","key":"lake","token":"1"}"#, "but of `lake` of `Table`"),
-            (r#"{"format":1,"service":"Table","key":"pond","token":"x"}"#, "invalid digit"),
-        ] {
-            fs::write(&path, content).unwrap();
-            let error = chain(&store.load("Table", "pond", token(1)).await.unwrap_err());
-            assert!(error.contains(&shown) && error.contains(expected), "{error}");
-        }
-        let error = chain(&FileStore::open(dir.path()).unwrap_err());
-        assert!(error.ends_with("is used by another store"), "{error}");
-        let error = chain(&FileStore::open(&path).unwrap_err());
-        assert!(error.contains("cannot create") && error.contains(&shown), "{error}");
-        drop(store);
-        FileStore::open(dir.path()).unwrap();
-    }
-}
+mod tests;

@@ -1,8 +1,8 @@
 //! The store of an application as its rooms use it: with time limits, a limited number of saves at a time, and a log of failures.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use dunlin_directory::RoomToken;
@@ -17,8 +17,8 @@ use super::saves::Saved;
 use super::{AnyStore, RoomStore, RoomStoreError, SaveId};
 use crate::room::handle::Room;
 use crate::room::limits::{
-    LAST_SAVE_ATTEMPTS_MAX, LAST_SAVE_PATIENCE, LAST_SAVE_TIME, LOAD_TIME, RETRY_PAUSE_MIN, SAVE_TIME,
-    SAVES_MAX,
+    EXPIRE_EVERY, LAST_SAVE_ATTEMPTS_MAX, LAST_SAVE_PATIENCE, LAST_SAVE_TIME, LOAD_TIME, RETRY_PAUSE_MIN,
+    SAVE_TIME, SAVES_MAX,
 };
 use crate::service::contain;
 
@@ -73,6 +73,18 @@ impl Storage {
     /// The token with which the store has a room, if it reports that.
     pub(in crate::room) async fn token(&self, room: &Room) -> Result<Option<RoomToken>, RoomStoreError> {
         self.limited(LOAD_TIME, self.store.token(room.service(), room.key())).await
+    }
+
+    /// Drops the rooms of a service that were last saved longer ago than `time`.
+    pub(in crate::room) async fn expire(self: Arc<Self>, service: Arc<str>, time: Duration) {
+        let Some(before) = SystemTime::now().checked_sub(time) else { return };
+        if let Err(error) = self.limited(EXPIRE_EVERY, self.store.expire(&service, before)).await {
+            tracing::warn!(
+                service = &*service,
+                error = chain(&error),
+                "cannot drop expired rooms from their store"
+            );
+        }
     }
 
     /// A change that follows all earlier ones, in whichever order they reach the store.

@@ -40,7 +40,7 @@ pub(in crate::room) struct Syncer<S> {
     parts: Vec<Box<dyn Part<S>>>,
     /// Number of times that code of the application has run in the room.
     changes: u64,
-    /// When the room began on this node, and its clock at that time.
+    /// When the rounds began on this node, and the room's clock at that time.
     began: (Instant, u64),
     /// Whether a tick has the period of the rounds. Each round then follows that tick; rounds between ticks would delay its changes.
     follows_tick: bool,
@@ -57,7 +57,10 @@ impl<S> Syncer<S> {
         follows_tick: bool,
         moved: Option<&PackedSync>,
     ) -> Self {
-        let (id, time) = moved.map_or_else(|| (fastrand::u32(..), 0), |moved| (moved.stream, moved.time_ms));
+        let (id, time) = moved.map_or_else(
+            || (fastrand::u32(..), milliseconds(room.age())),
+            |moved| (moved.stream, moved.time_ms),
+        );
         let time = time.min(MOVED_TIME_MAX);
         let (names, parts) = spec.0.iter().map(|(name, part)| (*name, part.open())).unzip();
         let (service, key) = (room.service().clone(), Arc::from(room.key()));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::{Job, SerialHook, Unstarted, run_limited};
+use super::{Job, Jobs, SerialHook, Unstarted, run_limited};
 use crate::error::{Error, Result};
 use crate::service::contain;
 use crate::service::hooks::{Hooks, log_tick};
@@ -25,7 +25,7 @@ pub(super) struct Control {
 pub(super) struct Actor<S> {
     name: Arc<str>,
     service: S,
-    jobs: mpsc::Receiver<Box<dyn Job<S>>>,
+    jobs: Jobs<S>,
     controls: mpsc::Receiver<Control>,
     hooks: Hooks<SerialHook<S>>,
     parts: Arc<AppParts>,
@@ -108,9 +108,8 @@ impl<S: Send + 'static> Actor<S> {
         if stage == Stage::Shutdown {
             self.ticks = Ticks::none();
             self.is_open = false;
-            self.jobs.close();
             // Dropping a job notifies its caller that the service has stopped.
-            while self.jobs.try_recv().is_ok() {}
+            drop(self.jobs.close());
         }
         for hook in self.hooks.of(stage) {
             // The application's deadline applies to the hook: it aborts this task.

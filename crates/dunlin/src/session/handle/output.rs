@@ -29,6 +29,8 @@ struct Rare {
     held: Option<Held>,
     /// Why the session ends. Set once: no push is taken any more, and the shard ends the connection when the queue is empty.
     closing: Option<CloseReason>,
+    /// The client has ended the session, or has not returned within the grace period.
+    has_client_left: bool,
     /// The previous gate of a session that has just moved here, while the pushes of this node go through it.
     detour: Option<Arc<dyn RemoteGate>>,
 }
@@ -360,9 +362,21 @@ impl Session {
         if out.outbox.is_empty() && !out.has_held() { out.closing().cloned() } else { None }
     }
 
-    /// Why the session ends as soon as its queue is empty; `None` if no end was requested.
-    pub(crate) fn closing(&self) -> Option<CloseReason> {
+    /// Why the session has ended, or is about to. `None` before that, and for a member of a room that has ended before the room came to this node.
+    #[must_use]
+    pub fn close_reason(&self) -> Option<CloseReason> {
         self.out().closing().cloned()
+    }
+
+    /// Whether the client has ended the session on purpose, or has not resumed it within the grace period. After a lost connection or a reload of
+    /// its page, which have the same [`close_reason`](Self::close_reason), it may be back in a moment with a new session.
+    #[must_use]
+    pub fn has_client_left(&self) -> bool {
+        self.out().rare.as_ref().is_some_and(|rare| rare.has_client_left)
+    }
+
+    pub(crate) fn set_client_left(&self) {
+        self.out().rare.get_or_insert_default().has_client_left = true;
     }
 
     /// Sets how many bytes the shard took from the queue that the socket has not accepted yet.

@@ -1,0 +1,95 @@
+//! The options `admit` and `deferred` of a room's handler: work before and after its turn.
+
+use proc_macro2::{Span, TokenStream};
+use quote::{quote, quote_spanned};
+use syn::parse::ParseStream;
+use syn::spanned::Spanned as _;
+use syn::{ExprPath, Ident, Result, Signature};
+
+use super::Mistakes;
+use super::expand::at;
+use super::method::{CallRole, Method, typed};
+use super::options::{ServiceOptions, value};
+
+/// What runs outside of the room's turn.
+#[derive(Default)]
+pub(super) struct Outside {
+    /// Function that makes the last argument of the handler.
+    admit: Option<ExprPath>,
+    /// Span of `deferred`.
+    deferred: Option<Span>,
+}
+
+impl Outside {
+    /// Parses one option of a handler. `false`: it is another one.
+    pub(super) fn parse_option(&mut self, option: &Ident, input: ParseStream<'_>) -> Result<bool> {
+        if option == "admit" {
+            self.admit = Some(value(input, option)?);
+        } else if option == "deferred" {
+            self.deferred = Some(option.span());
+        }
+        Ok(option == "admit" || option == "deferred")
+    }
+
+    pub(super) const fn is_deferred(&self) -> bool {
+        self.deferred.is_some()
+    }
+
+    pub(super) fn check(
+        &self,
+        call: &CallRole,
+        sig: &Signature,
+        options: &ServiceOptions,
+        mistakes: &mut Mistakes,
+    ) {
+        let Some(span) = self.admit.as_ref().map(ExprPath::span).or(self.deferred) else { return };
+        if options.room.is_none() {
+            mistakes
+                .add(span, "only handlers of rooms have `admit` and `deferred`: write `#[service(room)]`");
+        } else if self.admit.is_some() && sig.inputs.iter().find_map(typed).is_none() {
+            mistakes.add(span, "the handler takes the value of this function as its last argument: add it");
+        } else if let Some(span) =
+            self.deferred.filter(|_| !call.is_request || (call.room.enters() && !call.is_internal))
+        {
+            mistakes.add(span, "only a request that enters no room can be `deferred`: members get no push before the answer to their entering call");
+        }
+    }
+
+    /// The arguments of a handler that come from the call.
+    pub(super) fn extracted<'a>(&self, method: &'a Method) -> &'a [syn::Type] {
+        let count = method.arguments.len().saturating_sub(usize::from(self.admit.is_some()));
+        method.arguments.get(..count).unwrap_or_default()
+    }
+
+    /// Generates the requirements of `admit`.
+    pub(super) fn needs(&self) -> Option<TokenStream> {
+        let function = self.admit.as_ref()?;
+        Some(quote_spanned!(at(function.span())=> __dunlin::service::AdmitFn::needs(&#function, needs);))
+    }
+
+    /// Generates the code before the arguments are made, which may take the payload.
+    pub(super) fn first(&self) -> Option<TokenStream> {
+        self.admit.as_ref().map(|_| quote!(let copy = __dunlin::service::codegen::copy_call(&call);))
+    }
+
+    /// Generates the code between finding the target and the turn. `last` is the name of the handler's last argument.
+    pub(super) fn before_turn(&self, last: Option<&Ident>) -> TokenStream {
+        let admitted = self.admit.as_ref().map(|function| {
+            quote_spanned! {at(function.span())=>
+                let #last = match __dunlin::service::codegen::admit::<Self, _, _>(copy, &target, #function).await? {
+                    ::core::ops::ControlFlow::Continue(value) => value,
+                    ::core::ops::ControlFlow::Break(address) => return ::core::result::Result::Ok(address),
+                };
+            }
+        });
+        let deferral = self.deferred.map(|_| {
+            quote!(let (defer, finish) = __dunlin::service::codegen::deferral(__dunlin::service::codegen::copy_call(&call));)
+        });
+        quote!(#admitted #deferral)
+    }
+
+    /// Generates the answer from `turn`, the result of the handler's turn.
+    pub(super) fn after_turn(&self, turn: TokenStream) -> TokenStream {
+        if self.is_deferred() { quote!(finish(#turn?).await) } else { turn }
+    }
+}
