@@ -1,0 +1,34 @@
+//! A channel on its way to another node, or in a store of rooms. Later versions have to read this form.
+
+use std::sync::{Arc, Mutex};
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::Channel;
+use crate::history::History;
+use crate::members::Members;
+use crate::open::lock;
+
+#[derive(Serialize, Deserialize)]
+struct Packed<H, M> {
+    history: H,
+    /// Only of a channel that moves: presence is not stored.
+    members: Option<M>,
+}
+
+impl Serialize for Channel {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let is_saved = self.place.as_ref().is_some_and(|place| place.namespace.is_saved());
+        Packed { history: &*lock(&self.history), members: (!is_saved).then_some(&self.members) }
+            .serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Channel {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let Packed::<History, Members> { history, members } = Packed::deserialize(deserializer)?;
+        let mut channel = Self::default();
+        (channel.history, channel.members) = (Arc::new(Mutex::new(history)), members.unwrap_or_default());
+        Ok(channel)
+    }
+}

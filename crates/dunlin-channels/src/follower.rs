@@ -1,0 +1,102 @@
+//! Polls the store for new items, and lets the channels of this node read those that they lack. It also deletes expired items.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use dunlin::{CallOptions, Cluster, State, service};
+use dunlin_files::chain;
+use dunlin_net::LogLimit;
+use futures_util::{StreamExt as _, stream};
+use tokio::time::Instant;
+
+use crate::host::{Host, Namespaces, call, limited};
+use crate::limits::{CATCH_UP_TIME, CATCH_UPS_MAX};
+use crate::open::lock;
+use crate::payloads::Key;
+use crate::refusal;
+use crate::store::{Changes, HistoryStore};
+
+pub(crate) struct Follower {
+    host: Arc<Host>,
+    store: Arc<dyn HistoryStore>,
+    /// Whether the last poll has failed.
+    is_down: AtomicBool,
+    failures: LogLimit<60>,
+}
+
+#[service(name = "$channels")]
+impl Follower {
+    pub(crate) fn new(host: Arc<Host>, store: Arc<dyn HistoryStore>) -> Self {
+        Self { host, store, is_down: AtomicBool::new(false), failures: LogLimit::default() }
+    }
+
+    #[every("50ms")]
+    async fn poll(&self, cluster: Cluster, State(namespaces): State<Namespaces>) {
+        let changes = limited(self.store.poll()).await;
+        metrics::gauge!("dunlin_channel_store_up").set(f64::from(u8::from(changes.is_ok())));
+        match (&changes, self.is_down.swap(changes.is_err(), Ordering::Relaxed)) {
+            (Ok(_), true) => tracing::info!("the store of channels is available again"),
+            (Err(error), was_down) if self.failures.admit().is_some() || !was_down => {
+                tracing::error!(
+                    error = chain(error),
+                    "cannot poll the store of channels; open channels get no new items"
+                );
+            }
+            _ => {}
+        }
+        let open = &self.host.open;
+        let is_stored = |name: &str| {
+            name.split_once(':')
+                .and_then(|(name, _)| namespaces.0.get(name))
+                .is_some_and(|namespace| namespace.store.is_some())
+        };
+        let behind = match changes {
+            Ok(Changes::Known(channels)) => {
+                let stored = channels.iter().filter(|(name, _)| is_stored(name));
+                stored
+                    .filter_map(|(name, newest)| open.find(name, |history| !history.has_passed(*newest)))
+                    .collect()
+            }
+            Ok(Changes::Unknown) => open.names(is_stored),
+            Err(_) => return,
+        };
+        let mut due = std::mem::take(&mut *lock(&open.behind));
+        due.extend(behind);
+        let remaining = catch_up(&cluster, due).await;
+        lock(&open.behind).extend(remaining);
+    }
+
+    #[every("10s")]
+    async fn expire(&self, State(namespaces): State<Namespaces>) {
+        for namespace in namespaces.0.values().filter(|namespace| namespace.store.is_some()) {
+            if self.is_down.load(Ordering::Relaxed) {
+                return;
+            }
+            if let Err(error) = limited(self.store.expire(&namespace.name, namespace.rules.history_age)).await
+            {
+                tracing::warn!(
+                    namespace = namespace.name,
+                    error = chain(&error),
+                    "cannot delete expired items of channels"
+                );
+            }
+        }
+    }
+}
+
+/// Lets channels read one page each, for a limited time. Returns those that are still behind.
+async fn catch_up(cluster: &Cluster, due: HashSet<Arc<str>>) -> Vec<Arc<str>> {
+    let until = Instant::now() + CATCH_UP_TIME;
+    let read = async |name: Arc<str>| {
+        let (namespace, key) = name.split_once(':')?;
+        if Instant::now() >= until {
+            return Some(name);
+        }
+        let has_more =
+            call(cluster, namespace, "catch_up", &Key { key: key.to_owned() }, &CallOptions::default()).await;
+        has_more.unwrap_or_else(|error| !refusal::is(&error, "no_room")).then_some(name)
+    };
+    let reads: Vec<_> = stream::iter(due).map(read).buffer_unordered(CATCH_UPS_MAX).collect().await;
+    reads.into_iter().flatten().collect()
+}

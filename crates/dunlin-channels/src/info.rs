@@ -1,0 +1,64 @@
+//! [`Info`]: what presence shows of a user. It is checked here, because one invalid value would keep the list from all members.
+
+use dunlin::{Error, Result};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::limits::{INFO_DEPTH_MAX, INFO_LEN_MAX};
+use crate::refusal;
+
+/// JSON text within the limits, in one form for equal values.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Info(Box<str>);
+
+impl Info {
+    pub(crate) fn empty() -> Self {
+        Self("{}".into())
+    }
+
+    pub(crate) fn new(value: &Value) -> Result<Self> {
+        let text = value.to_string();
+        if text.len() > INFO_LEN_MAX {
+            return Err(refusal::too_large("info", text.len(), INFO_LEN_MAX));
+        }
+        if depth(value) > INFO_DEPTH_MAX {
+            return Err(Error::bad_request(format!("the info may have {INFO_DEPTH_MAX} levels")));
+        }
+        // `serde_json` gives keys with this prefix a meaning of their own.
+        if text.contains("\"$serde_json::") {
+            return Err(Error::bad_request("the info has a reserved key"));
+        }
+        Ok(Self(text.into()))
+    }
+
+    /// A client's own value with the fields that the application has granted, which the client cannot change.
+    pub(crate) fn merged(own: Value, granted: Option<&Self>) -> Result<Self> {
+        let Some(granted) = granted else { return Self::new(&own) };
+        match (own, serde_json::from_str(&granted.0).map_err(refusal::internal)?) {
+            (Value::Object(mut own), Value::Object(granted)) => {
+                own.extend(granted);
+                Self::new(&own.into())
+            }
+            _ => Err(Error::forbidden(
+                "the application has set the info; a client can only add fields to an object",
+            )),
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn json(&self) -> &RawValue {
+        serde_json::from_str(&self.0).unwrap_or(RawValue::NULL)
+    }
+}
+
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Array(values) => 1 + values.iter().map(depth).max().unwrap_or(0),
+        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+        _ => 0,
+    }
+}

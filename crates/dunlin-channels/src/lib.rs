@@ -1,0 +1,61 @@
+//! Channels: clients subscribe by name, get every item or a notice that they have missed some, and see who else is there.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use dunlin::{App, Event, Msg};
+//! use dunlin_channels::{ChannelRules, Channels, WithChannels as _};
+//!
+//! #[derive(serde::Serialize, Event)]
+//! #[event("onLine")]
+//! struct Line(String);
+//!
+//! let app = App::new()
+//!     .channels("chat", ChannelRules::users().history(100, Duration::from_secs(3_600)).presence())
+//!     .route("Chat.say", |channels: Channels, Msg(text): Msg<String>| async move { channels.publish("chat:pond", &Line(text)).await });
+//! # drop(app);
+//! ```
+//!
+//! The channel `chat:pond` is the room `pond` of the service `$channel:chat`, and presence is its synchronized state. This crate uses only the
+//! public interface of `dunlin`. The guide is `docs/channels.md` in the repository, the protocol `docs/protocol/channels.md`.
+//!
+//! - For programs: `rules.rs`, `setup.rs`, `channels.rs`, `event.rs`; their values are in `item.rs`, `position.rs` and `name.rs`.
+//! - State machines without IO or clock: `history.rs`, `members.rs`, `info.rs`. `limits.rs` has all limits.
+//! - `channel.rs`: the room. `payloads.rs`: its calls and pushes. `host.rs`: what the channels of a node share. `open.rs`: their histories.
+//! - `store.rs`: the interface of a database. `follower.rs`: brings its items to the channels of this node.
+
+/// The guide, whose example is compiled as a test.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/channels.md")]
+mod guide {}
+
+mod channel;
+mod channels;
+mod event;
+mod follower;
+mod history;
+mod host;
+mod info;
+mod item;
+mod limits;
+mod members;
+mod name;
+mod open;
+mod payloads;
+mod position;
+mod refusal;
+mod rules;
+mod setup;
+mod store;
+
+pub use self::channels::{Channels, HistoryPage, MembersPage};
+pub use self::event::ChannelEvent;
+pub use self::item::{Body, Item, Published};
+pub use self::limits::{
+    ITEM_LEN_MAX, KEY_LEN_MAX, LABEL_LEN_MAX, PAGE_COUNT_MAX, PAGE_LEN_MAX, STORE_TIMEOUT,
+};
+pub use self::name::{NamespaceError, SERVICE_PREFIX, check_namespace, split_name};
+pub use self::position::{Position, PositionError};
+pub use self::rules::{ChannelRules, Grant};
+pub use self::setup::WithChannels;
+pub use self::store::{Appended, Changes, HistoryStore, StoreError, StoreFuture, StoredPage};

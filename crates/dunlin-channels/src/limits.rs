@@ -1,0 +1,67 @@
+//! All limits and times of channels, each with its reason.
+
+use std::time::Duration;
+
+/// Maximum length of an item's body in bytes: four fit in a history.
+pub const ITEM_LEN_MAX: usize = 64 << 10;
+/// Maximum length of an item's event and of its ID, in bytes.
+pub const LABEL_LEN_MAX: usize = 128;
+/// Maximum length of a channel's key in bytes, as for all rooms.
+pub const KEY_LEN_MAX: usize = 128;
+/// Maximum number of items or users in one page.
+pub const PAGE_COUNT_MAX: usize = 1_000;
+/// Maximum length of a page, and of the history that a channel keeps in memory: a quarter of a default send queue.
+pub const PAGE_LEN_MAX: usize = 256 << 10;
+/// Time limit on a call of the store, so that callers get their 503 within 3 s.
+pub const STORE_TIMEOUT: Duration = Duration::from_millis(2_500);
+
+/// Length of a namespace, which is a label of metrics.
+pub(crate) const NAMESPACE_LEN_MAX: usize = 32;
+/// Entries of a page for which a client names no limit.
+pub(crate) const PAGE_COUNT_DEFAULT: usize = 100;
+/// Length of a user's information as JSON.
+pub(crate) const INFO_LEN_MAX: usize = 1_024;
+/// Its levels: half of what synchronized state allows.
+pub(crate) const INFO_DEPTH_MAX: usize = 32;
+/// Users above which the part `members` is empty, because each client would get each change.
+pub(crate) const LISTED_USERS_MAX: usize = 1_000;
+/// The same for the length of their IDs and information. A snapshot has at most 512 KiB, and a number can grow from four bytes to nine in it.
+pub(crate) const LISTED_LEN_MAX: usize = 200 << 10;
+/// Time between two rounds of presence.
+pub(crate) const PRESENCE_EVERY: Duration = Duration::from_millis(250);
+/// Default time for which a user stays listed after a lost connection: enough for a reload, or a new session after a gate has died.
+pub(crate) const LINGER_DEFAULT: Duration = Duration::from_secs(10);
+/// Longest such time.
+pub(crate) const LINGER_MAX: Duration = Duration::from_secs(60 * 60);
+/// Default age at which items expire.
+pub(crate) const HISTORY_AGE_DEFAULT: Duration = Duration::from_secs(60 * 60);
+/// Default limit on the sessions in one channel.
+pub(crate) const MEMBERS_MAX_DEFAULT: usize = 100_000;
+/// Default limit on the channels of one namespace on a node.
+pub(crate) const CHANNELS_MAX_DEFAULT: usize = 1_000_000;
+/// Default limit on the subscriptions of a session in one namespace.
+pub(crate) const SUBSCRIPTIONS_MAX_DEFAULT: usize = 128;
+/// How often a session may replace all its subscriptions by unopened channels in a minute.
+pub(crate) const OPENS_PER_SUBSCRIPTION: usize = 4;
+/// Default limit on the memory of all histories of a node.
+pub(crate) const HISTORIES_LEN_MAX_DEFAULT: usize = 256 << 20;
+/// Calls that may wait for one channel: after the death of a gate its clients subscribe at the same time.
+pub(crate) const MAILBOX_LEN: usize = 16_384;
+/// Time after which a channel without members ends, if it has no items that only it keeps.
+pub(crate) const IDLE: Duration = Duration::from_secs(30);
+/// Time between two saves of a channel in a store of rooms.
+pub(crate) const SAVE_EVERY: Duration = Duration::from_secs(5);
+/// Time after the last item of a burst at which members get the position, and notice if that item was dropped.
+pub(crate) const POSITION_DELAY: Duration = Duration::from_secs(5);
+/// Time for which a channel remembers a removed user, whose permission may have been checked just before: more than a call may take by default.
+pub(crate) const REMOVAL_TIME: Duration = Duration::from_secs(60);
+/// Time after a failed read in which a channel does not ask the store again, so that its waiting calls fail together.
+pub(crate) const STORE_PAUSE: Duration = Duration::from_secs(1);
+/// How long a publisher waits for the channel to take a stored item. After that the next poll brings it.
+pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_millis(250);
+/// Pages that a channel reads from the store for one subscriber who is ahead of it.
+pub(crate) const CATCH_UP_PAGES_MAX: usize = 8;
+/// Channels of a node that catch up with the store at the same time: as many as it has connections.
+pub(crate) const CATCH_UPS_MAX: usize = 8;
+/// Time after which no further channel begins to catch up before the next poll.
+pub(crate) const CATCH_UP_TIME: Duration = Duration::from_millis(100);

@@ -1,0 +1,201 @@
+//! The subscriptions of one channel, and the users that presence lists. It knows neither sessions nor clocks: both are arguments.
+//!
+//! Invariants: a user is listed while it has a listed session, and until its time to linger has passed; its joins and leaves alternate.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::Bound;
+
+use dunlin::{Result, SessionId};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::info::Info;
+use crate::limits::{LISTED_LEN_MAX, LISTED_USERS_MAX};
+use crate::refusal;
+
+/// What a session was permitted when it subscribed.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Subscription {
+    pub(crate) uid: Option<Box<str>>,
+    /// Whether presence lists the user for this session.
+    pub(crate) is_listed: bool,
+    pub(crate) may_send: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct User {
+    /// Number of listed sessions.
+    sessions: u32,
+    /// What the application has set.
+    granted: Option<Info>,
+    /// What members see.
+    info: Info,
+    /// Set while it has no session.
+    #[serde(skip)]
+    leaves_at: Option<Instant>,
+}
+
+/// A change that the application is notified of.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    Occupied,
+    Empty,
+    Joined(Box<str>, Info),
+    Left(Box<str>),
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Members {
+    subscriptions: HashMap<SessionId, Subscription>,
+    /// Boxed, because the first node of a map has space for eleven.
+    users: BTreeMap<Box<str>, Box<User>>,
+    /// Length of the IDs and information of all users.
+    len: usize,
+    /// Grows with each change of the users.
+    version: u64,
+    /// Users without a session, in the order in which they leave. An entry is outdated if its time is not that of the user.
+    #[serde(skip)]
+    lingering: VecDeque<(Instant, Box<str>)>,
+    #[serde(skip)]
+    changes: Vec<Change>,
+}
+
+impl Members {
+    /// To be called after deserializing: users without a session leave at this time.
+    pub(crate) fn resume(&mut self, leaves_at: Instant) {
+        for (uid, user) in self.users.iter_mut().filter(|(_, user)| user.sessions == 0) {
+            user.leaves_at = Some(leaves_at);
+            self.lingering.push_back((leaves_at, uid.clone()));
+        }
+    }
+
+    /// Adds a subscription, or replaces that of the session.
+    pub(crate) fn handle_subscribe(&mut self, session: SessionId, new: Subscription, granted: Option<Info>) {
+        if self.subscriptions.is_empty() {
+            self.changes.push(Change::Occupied);
+        }
+        if let Some(uid) = new.uid.as_deref().filter(|_| new.is_listed) {
+            self.add_session(uid, granted);
+        }
+        if let Some(old) = self.subscriptions.insert(session, new) {
+            self.remove_session(old, None);
+        }
+    }
+
+    /// Ends a subscription. If it was the last one of its user, the user leaves at `leaves_at`, or at once. These times must not decrease.
+    pub(crate) fn handle_left(&mut self, session: SessionId, leaves_at: Option<Instant>) {
+        let Some(old) = self.subscriptions.remove(&session) else { return };
+        self.remove_session(old, leaves_at);
+        if self.subscriptions.len() <= self.subscriptions.capacity() / 8 {
+            self.subscriptions.shrink_to_fit();
+        }
+        if self.subscriptions.is_empty() {
+            self.changes.push(Change::Empty);
+        }
+    }
+
+    /// Changes the information of the session's user, if it is listed.
+    pub(crate) fn handle_info(&mut self, session: SessionId, own: Value) -> Result<()> {
+        let subscription = self.subscriptions.get(&session).ok_or_else(refusal::not_subscribed)?;
+        let uid = subscription.uid.as_deref().filter(|_| subscription.is_listed);
+        let Some(user) = uid.and_then(|uid| self.users.get_mut(uid)) else {
+            return Info::new(&own).map(drop);
+        };
+        let info = Info::merged(own, user.granted.as_ref())?;
+        self.len = self.len + info.len() - user.info.len();
+        self.version += u64::from(user.info != info);
+        user.info = info;
+        Ok(())
+    }
+
+    /// Lets the users leave whose time to linger has passed; without a time, all that linger.
+    pub(crate) fn handle_time(&mut self, now: Option<Instant>) {
+        while self.due().is_some_and(|due| now.is_none_or(|now| due <= now))
+            && let Some((at, uid)) = self.lingering.pop_front()
+        {
+            if self.users.get(&uid).is_some_and(|user| user.leaves_at == Some(at)) {
+                self.drop_lingering(&uid);
+            }
+        }
+    }
+
+    /// Lets a user leave at once if it has no session.
+    pub(crate) fn drop_lingering(&mut self, uid: &str) {
+        if self.users.get(uid).is_some_and(|user| user.sessions == 0)
+            && let Some((uid, user)) = self.users.remove_entry(uid)
+        {
+            (self.len, self.version) = (self.len - uid.len() - user.info.len(), self.version + 1);
+            self.changes.push(Change::Left(uid));
+        }
+    }
+
+    fn add_session(&mut self, uid: &str, granted: Option<Info>) {
+        let info = granted.clone().unwrap_or_else(Info::empty);
+        let Some(user) = self.users.get_mut(uid) else {
+            (self.len, self.version) = (self.len + uid.len() + info.len(), self.version + 1);
+            self.changes.push(Change::Joined(uid.into(), info.clone()));
+            self.users.insert(uid.into(), Box::new(User { sessions: 1, granted, info, leaves_at: None }));
+            return;
+        };
+        (user.sessions, user.leaves_at) = (user.sessions + 1, None);
+        // Otherwise the fields stay that its clients have added.
+        if user.granted != granted {
+            (self.len, self.version) = (self.len + info.len() - user.info.len(), self.version + 1);
+            (user.granted, user.info) = (granted, info);
+        }
+    }
+
+    fn remove_session(&mut self, old: Subscription, leaves_at: Option<Instant>) {
+        let Some(uid) = old.uid.filter(|_| old.is_listed) else { return };
+        let user = self.users.get_mut(&uid).expect("the user of a listed session is listed");
+        user.sessions -= 1;
+        match leaves_at {
+            Some(at) if user.sessions == 0 => {
+                user.leaves_at = leaves_at;
+                self.lingering.push_back((at, uid));
+            }
+            _ => self.drop_lingering(&uid),
+        }
+    }
+
+    pub(crate) fn take_changes(&mut self) -> Vec<Change> {
+        std::mem::take(&mut self.changes)
+    }
+
+    /// When [`handle_time`](Self::handle_time) is due.
+    pub(crate) fn due(&self) -> Option<Instant> {
+        self.lingering.front().map(|(at, _)| *at)
+    }
+
+    pub(crate) fn subscription(&self, session: SessionId) -> Option<&Subscription> {
+        self.subscriptions.get(&session)
+    }
+
+    pub(crate) fn session_count(&self) -> usize {
+        self.subscriptions.len()
+    }
+
+    pub(crate) fn user_count(&self) -> usize {
+        self.users.len()
+    }
+
+    pub(crate) const fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Whether the users fit in the part `members`.
+    pub(crate) fn are_listed(&self) -> bool {
+        self.users.len() <= LISTED_USERS_MAX && self.len <= LISTED_LEN_MAX
+    }
+
+    /// The users in the order of their IDs.
+    pub(crate) fn users_after(&self, uid: Option<&str>) -> impl Iterator<Item = (&str, &Info)> {
+        let users =
+            self.users.range::<str, _>((uid.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        users.map(|(uid, user)| (&**uid, &user.info))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,60 @@
+//! Errors for refused calls. Programs distinguish them by `details.reason`.
+
+use std::borrow::Cow;
+
+use dunlin::Error;
+use serde_json::json;
+
+use crate::store::StoreError;
+
+const TOO_LARGE: u32 = 413;
+
+fn refused(code: u32, message: impl Into<Cow<'static, str>>, reason: &str) -> Error {
+    Error::new(code, message).with_details(json!({ "reason": reason }))
+}
+
+/// Whether an error has this reason.
+pub(crate) fn is(error: &Error, reason: &str) -> bool {
+    error.details().is_some_and(|details| details["reason"] == reason)
+}
+
+pub(crate) fn bad_name() -> Error {
+    Error::bad_request("the name of a channel is a namespace, a colon and a key, such as `chat:pond`")
+}
+
+pub(crate) fn bad_label(what: &str, len_max: usize) -> Error {
+    Error::bad_request(format!("the {what} has 1 to {len_max} bytes, and no control characters"))
+}
+
+pub(crate) fn too_large(what: &str, len: usize, len_max: usize) -> Error {
+    refused(TOO_LARGE, format!("the {what} has {len} bytes, and may have {len_max}"), "too_large")
+}
+
+pub(crate) fn no_namespace(namespace: &str) -> Error {
+    refused(Error::NOT_FOUND, format!("no node has channels in the namespace `{namespace}`"), "no_namespace")
+}
+
+pub(crate) fn no_user() -> Error {
+    Error::unauthenticated("log in first")
+}
+
+pub(crate) fn not_subscribed() -> Error {
+    refused(Error::CONFLICT, "subscribe to the channel first", "not_in_room")
+}
+
+pub(crate) fn no_presence() -> Error {
+    refused(Error::CONFLICT, "the namespace of this channel has no presence", "no_presence")
+}
+
+pub(crate) fn no_store(cause: impl Into<StoreError>) -> Error {
+    refused(Error::UNAVAILABLE, "the store of channels is not available", "no_store").with_cause(cause)
+}
+
+/// The call has a chance when it is repeated.
+pub(crate) fn again(message: &'static str) -> Error {
+    refused(Error::UNAVAILABLE, message, "again")
+}
+
+pub(crate) fn internal(cause: impl Into<StoreError>) -> Error {
+    Error::internal("internal error").with_cause(cause)
+}

@@ -1,0 +1,187 @@
+//! [`ChannelRules`]: who may subscribe to the channels of a namespace, and what they keep.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin::service::BoxFuture;
+use dunlin::{Error, Result, Session};
+use serde_json::Value;
+
+use crate::limits::{
+    CHANNELS_MAX_DEFAULT, HISTORY_AGE_DEFAULT, LINGER_DEFAULT, LINGER_MAX, MEMBERS_MAX_DEFAULT,
+    SUBSCRIPTIONS_MAX_DEFAULT,
+};
+use crate::refusal;
+
+type Check = Arc<dyn Fn(Session, String, Value) -> BoxFuture<'static, Result<Grant>> + Send + Sync>;
+
+/// The rules of a namespace, for [`WithChannels::channels`](crate::WithChannels::channels). They begin with who may subscribe.
+#[derive(Clone)]
+#[must_use]
+pub struct ChannelRules {
+    pub(crate) check: Check,
+    pub(crate) history_count: usize,
+    pub(crate) history_age: Duration,
+    pub(crate) has_presence: bool,
+    pub(crate) linger: Duration,
+    pub(crate) is_stored: bool,
+    pub(crate) may_send: bool,
+    pub(crate) members_max: usize,
+    pub(crate) channels_max: usize,
+    pub(crate) subscriptions_max: usize,
+}
+
+/// The permission for one subscription.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[must_use]
+pub struct Grant {
+    pub(crate) info: Option<Value>,
+    pub(crate) is_hidden: bool,
+    pub(crate) may_send: Option<bool>,
+}
+
+impl ChannelRules {
+    /// `check` decides each subscription, on the channel's node. It gets the session, the key of the channel and the client's `data`. Its error is
+    /// the client's answer. It delays no other client.
+    ///
+    /// ```
+    /// use dunlin::{Error, Result, Session};
+    /// use dunlin_channels::{ChannelRules, Grant};
+    /// use serde_json::{Value, json};
+    ///
+    /// async fn may_read(session: Session, key: String, _data: Value) -> Result<Grant> {
+    ///     let uid = session.uid().ok_or_else(|| Error::unauthenticated("log in first"))?;
+    ///     if key.starts_with("staff") && &*uid != "ann" {
+    ///         return Err(Error::forbidden("for the staff only"));
+    ///     }
+    ///     Ok(Grant::new().info(json!({"name": uid.to_uppercase()})))
+    /// }
+    ///
+    /// let rules = ChannelRules::allow(may_read).presence();
+    /// # drop(rules);
+    /// ```
+    pub fn allow<F, Fut>(check: F) -> Self
+    where
+        F: Fn(Session, String, Value) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Grant>> + Send + 'static,
+    {
+        Self {
+            check: Arc::new(move |session, key, data| Box::pin(check(session, key, data))),
+            history_count: 0,
+            history_age: HISTORY_AGE_DEFAULT,
+            has_presence: false,
+            linger: LINGER_DEFAULT,
+            is_stored: false,
+            may_send: false,
+            members_max: MEMBERS_MAX_DEFAULT,
+            channels_max: CHANNELS_MAX_DEFAULT,
+            subscriptions_max: SUBSCRIPTIONS_MAX_DEFAULT,
+        }
+    }
+
+    /// Every client may subscribe.
+    pub fn anyone() -> Self {
+        Self::allow(async |_, _, _| Ok(Grant::new()))
+    }
+
+    /// Clients that are logged in may subscribe.
+    pub fn users() -> Self {
+        Self::allow(async |session: Session, _, _| {
+            session.uid().map(|_| Grant::new()).ok_or_else(refusal::no_user)
+        })
+    }
+
+    /// The key of a channel is the ID of the only user who may subscribe.
+    pub fn owner() -> Self {
+        Self::allow(async |session: Session, key: String, _| match session.uid() {
+            Some(uid) if *uid == *key => Ok(Grant::new()),
+            Some(_) => Err(Error::forbidden("the channel belongs to another user")),
+            None => Err(refusal::no_user()),
+        })
+    }
+
+    /// Keeps the newest `count` items of a channel for recovery, 256 KiB at most, until they have this age. Default: none.
+    pub const fn history(mut self, count: usize, age: Duration) -> Self {
+        (self.history_count, self.history_age) = (count, age);
+        self
+    }
+
+    /// Lets members see the users of their channel.
+    pub const fn presence(mut self) -> Self {
+        self.has_presence = true;
+        self
+    }
+
+    /// Sets how long presence lists a user who has lost the last connection. Default 10 s, at most an hour.
+    pub fn linger(mut self, time: Duration) -> Self {
+        self.linger = time.min(LINGER_MAX);
+        self
+    }
+
+    /// Keeps items beyond their node: in the [store of histories](crate::WithChannels::history_store), or without one in the
+    /// [store of rooms](dunlin::App::room_store).
+    pub const fn stored(mut self) -> Self {
+        self.is_stored = true;
+        self
+    }
+
+    /// Lets users publish with the route `send`, unless their [`Grant`] says otherwise.
+    pub const fn may_send(mut self) -> Self {
+        self.may_send = true;
+        self
+    }
+
+    /// Sets the maximum number of sessions in a channel. Default 100,000.
+    pub const fn members_max(mut self, count: usize) -> Self {
+        self.members_max = count;
+        self
+    }
+
+    /// Sets the maximum number of the namespace's channels on one node. Default 1,000,000.
+    pub const fn channels_max(mut self, count: usize) -> Self {
+        self.channels_max = count;
+        self
+    }
+
+    /// Sets the maximum number of a session's subscriptions in the namespace. Default 128.
+    pub const fn subscriptions_max(mut self, count: usize) -> Self {
+        self.subscriptions_max = count;
+        self
+    }
+}
+
+impl Grant {
+    /// The permission to read.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets what presence shows of the user: 1 KiB of JSON at most. Clients can add fields to an object, but not change these.
+    pub fn info(mut self, info: Value) -> Self {
+        self.info = Some(info);
+        self
+    }
+
+    /// Presence does not list the user for this subscription.
+    pub const fn hidden(mut self) -> Self {
+        self.is_hidden = true;
+        self
+    }
+
+    /// Sets whether the user may publish with the route `send`. Default: as the rules of the namespace say.
+    pub const fn may_send(mut self, may_send: bool) -> Self {
+        self.may_send = Some(may_send);
+        self
+    }
+}
+
+impl fmt::Debug for ChannelRules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ChannelRules")
+            .field("history_count", &self.history_count)
+            .field("has_presence", &self.has_presence)
+            .field("is_stored", &self.is_stored)
+            .finish_non_exhaustive()
+    }
+}

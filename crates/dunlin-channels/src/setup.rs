@@ -1,0 +1,101 @@
+//! [`WithChannels`]: how channels are added to an application. The services are made at its start, when rules and store are both known.
+
+use std::collections::{BTreeMap, HashMap};
+use std::error::Error;
+use std::sync::Arc;
+
+use dunlin::service::RoomMount;
+use dunlin::{App, Extension};
+
+use crate::channel::Channel;
+use crate::event::ChannelEvent;
+use crate::follower::Follower;
+use crate::host::{Hook, Host, Namespace, Namespaces};
+use crate::limits::{
+    HISTORIES_LEN_MAX_DEFAULT, MAILBOX_LEN, OPENS_PER_SUBSCRIPTION, PRESENCE_EVERY, SAVE_EVERY,
+};
+use crate::name::{SERVICE_PREFIX, check_namespace};
+use crate::open::OpenChannels;
+use crate::rules::ChannelRules;
+use crate::store::HistoryStore;
+
+/// The methods of [`App`] for channels, which can be called in any order.
+pub trait WithChannels {
+    /// Adds a namespace, or replaces its rules. Its channels are named `namespace:key`, and are spread over the nodes that have it.
+    #[must_use]
+    fn channels(self, namespace: &str, rules: ChannelRules) -> Self;
+
+    /// Sets the database for [stored](ChannelRules::stored) namespaces.
+    #[must_use]
+    fn history_store(self, store: impl HistoryStore) -> Self;
+
+    /// Sets the memory for the histories of all channels on this node, in bytes. Beyond it the longest ones are shortened. Default 256 MiB.
+    #[must_use]
+    fn history_memory_max(self, len: usize) -> Self;
+
+    /// Runs `hook` with the name of a channel of this node for each change of its members, in the channel's turn: do not block there.
+    #[must_use]
+    fn on_channel_event(self, hook: impl Fn(&str, ChannelEvent<'_>) + Send + Sync + 'static) -> Self;
+}
+
+impl WithChannels for App {
+    fn channels(self, namespace: &str, rules: ChannelRules) -> Self {
+        self.extend(|setup: &mut Setup| drop(setup.rules.insert(namespace.to_owned(), rules)))
+    }
+
+    fn history_store(self, store: impl HistoryStore) -> Self {
+        self.extend(|setup: &mut Setup| setup.store = Some(Arc::new(store)))
+    }
+
+    fn history_memory_max(self, len: usize) -> Self {
+        self.extend(|setup: &mut Setup| setup.memory_max = Some(len))
+    }
+
+    fn on_channel_event(self, hook: impl Fn(&str, ChannelEvent<'_>) + Send + Sync + 'static) -> Self {
+        self.extend(|setup: &mut Setup| setup.hooks.push(Box::new(hook)))
+    }
+}
+
+#[derive(Default)]
+struct Setup {
+    rules: BTreeMap<String, ChannelRules>,
+    store: Option<Arc<dyn HistoryStore>>,
+    memory_max: Option<usize>,
+    hooks: Vec<Hook>,
+}
+
+impl Extension for Setup {
+    fn install(self, mut app: App) -> Result<App, Box<dyn Error + Send + Sync>> {
+        if self.rules.is_empty() {
+            return Ok(app);
+        }
+        let open = OpenChannels::new(self.memory_max.unwrap_or(HISTORIES_LEN_MAX_DEFAULT));
+        let (host, mut namespaces) = (Arc::new(Host::new(open, self.hooks)), HashMap::new());
+        for (name, rules) in self.rules {
+            check_namespace(&name)?;
+            let namespace = Arc::new(Namespace::new(name.clone(), rules, host.clone(), self.store.clone()));
+            namespaces.insert(name.clone(), namespace.clone());
+            app = app.rooms_as(&format!("{SERVICE_PREFIX}{name}"), Channel::default, move |rooms| {
+                options(rooms, &namespace)
+            });
+        }
+        if let Some(store) = namespaces.values().find_map(|namespace| namespace.store.clone()) {
+            app = app.service(Follower::new(host, store));
+        }
+        Ok(app.state(Namespaces(namespaces)))
+    }
+}
+
+fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Namespace) -> RoomMount<'a, Channel> {
+    let rules = &namespace.rules;
+    let rooms = rooms
+        .members_max(rules.members_max)
+        .rooms_max(rules.channels_max)
+        .rooms_per_session_max(rules.subscriptions_max)
+        .rooms_per_minute_max(rules.subscriptions_max.saturating_mul(OPENS_PER_SUBSCRIPTION))
+        .keeps_sessions()
+        .mailbox(MAILBOX_LEN)
+        .idle(namespace.idle())
+        .sync_every(PRESENCE_EVERY);
+    if namespace.is_saved() { rooms.saved(SAVE_EVERY).expires(rules.history_age) } else { rooms.moves() }
+}

@@ -1,0 +1,145 @@
+//! Channels on three equal nodes, which stop and die.
+
+use std::sync::Arc;
+
+use dunlin::{App, Node, TestCluster};
+use dunlin_channels::{Body, ChannelRules, Item};
+use futures_util::future::join_all;
+use serde_json::json;
+
+use crate::support::{Events, HOUR, Line, Member, channels, chat, pause, publish};
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+pub(crate) async fn three(app: impl Fn() -> App) -> (TestCluster, Vec<Arc<Node>>) {
+    let mut cluster = TestCluster::new();
+    for name in NAMES {
+        cluster.start(name, app()).await.unwrap();
+    }
+    cluster.settle().await;
+    let nodes = NAMES.map(|name| cluster.node(name).clone()).to_vec();
+    (cluster, nodes)
+}
+
+fn app(events: &Events) -> App {
+    events.of(chat(ChannelRules::users().history(1_000, HOUR).presence()))
+}
+
+/// A resuming subscriber on each node.
+async fn subscribers(nodes: &[Arc<Node>]) -> Vec<Member> {
+    let mut members = Vec::new();
+    for (name, node) in NAMES.into_iter().zip(nodes) {
+        let member = Member::connect(node, name, true).await;
+        member.call("subscribe", json!({})).await.unwrap();
+        members.push(member);
+    }
+    members
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rolling_restart_keeps_sessions_and_items_and_causes_no_event() {
+    let events = Events::default();
+    let (mut cluster, mut nodes) = three(|| app(&events)).await;
+    let mut members = subscribers(&nodes).await;
+    let start = channels(&nodes[0]).position("chat:pond").await.unwrap();
+    events.take();
+    for (index, name) in (0..).zip(NAMES) {
+        let next = nodes[(index as usize + 1) % 3].clone();
+        members.iter().for_each(|member| member.dial(&next));
+        let publishing = async {
+            for number in index * 40..(index + 1) * 40 {
+                publish(&next, [number]).await;
+                pause(0.01 * (number % 40) as f64).await;
+            }
+        };
+        tokio::join!(cluster.stop(name), publishing);
+        let renamed = format!("{name}2");
+        cluster.start(&renamed, app(&events)).await.unwrap();
+        cluster.settle().await;
+        nodes[index as usize] = cluster.node(&renamed).clone();
+    }
+    pause(15.0).await;
+    for member in &mut members {
+        assert_eq!(member.items().await, Vec::from_iter(0..120));
+    }
+    assert_eq!(events.take(), [""; 0]);
+    assert_eq!(members[0].recover(start).await, (true, Vec::from_iter(0..120)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_death_no_client_is_wrongly_recovered_and_presence_becomes_right() {
+    let mut resets = 0;
+    let (mut cluster, nodes) = three(|| app(&Events::default())).await;
+    let members = subscribers(&nodes).await;
+    let mut positions = Vec::new();
+    for key in 0..20 {
+        for member in &members {
+            member.call("subscribe", json!({"key": key.to_string()})).await.unwrap();
+        }
+        positions.push(channels(&nodes[0]).publish(&format!("chat:{key}"), &Line(0)).await.unwrap());
+    }
+    members[2].cut();
+    cluster.kill("c");
+    pause(6.0).await;
+    for (key, since) in positions.iter().enumerate() {
+        let name = format!("chat:{key}");
+        // The numbers of a new channel pass that of the client.
+        let mut last = *since;
+        for number in 1..=2 {
+            last = channels(&nodes[1]).publish(&name, &Line(number)).await.unwrap();
+        }
+        for member in &members[..2] {
+            let answer =
+                member.call("subscribe", json!({"key": key.to_string(), "since": since})).await.unwrap();
+            let expected = if last.number == 3 { (true, vec![1, 2]) } else { (false, vec![]) };
+            assert_eq!((answer["recovered"] == true, crate::support::bodies(&answer)), expected);
+        }
+        resets += usize::from(last.number != 3);
+    }
+    assert!((1..20).contains(&resets), "{resets}");
+    pause(10.0).await;
+    for key in 0..20 {
+        let page = channels(&nodes[0]).members(&format!("chat:{key}"), None).await.unwrap();
+        assert_eq!(Vec::from_iter(page.members.keys()), ["a", "b"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_of_any_gate_leaves_at_once_after_a_goodbye_a_kick_or_the_grace_period() {
+    let events = Events::default();
+    let (_cluster, nodes) = three(|| app(&events)).await;
+    let _keeper = Member::subscribed(&nodes[0], "keeper").await;
+    for way in ["goodbye", "kick", "grace"] {
+        let members = subscribers(&nodes).await;
+        events.take();
+        for ((member, node), name) in members.iter().zip(&nodes).zip(NAMES) {
+            match way {
+                "goodbye" => member.client.close().await,
+                "kick" => assert_eq!(node.users().kick(name, "out").await.unwrap(), 1),
+                _ => member.cut(),
+            }
+        }
+        if way == "grace" {
+            pause(59.0).await;
+            assert_eq!(events.take(), [""; 0]);
+        }
+        pause(3.0).await;
+        let mut left = events.take();
+        left.sort();
+        assert_eq!(left, ["-a", "-b", "-c"], "{way}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_same_id_from_all_nodes_at_once_is_one_item() {
+    let (_cluster, nodes) = three(|| app(&Events::default())).await;
+    let item = Item::new("onLine", Body::Bytes("x".into())).id("order-7");
+    let positions = join_all(
+        nodes.iter().map(async |node| channels(node).publish_item("chat:pond", item.clone()).await.unwrap()),
+    )
+    .await;
+    assert!(
+        positions.iter().all(|position| *position == positions[0] && position.number == 1),
+        "{positions:?}"
+    );
+}

@@ -1,0 +1,187 @@
+//! Channels as caches of a store of histories, which is in memory here. `dunlin-postgres` tests them with a real database.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use dunlin::App;
+use dunlin_channels::{
+    Appended, Changes, ChannelRules, HistoryStore, Item, Position, Published, StoreFuture, StoredPage,
+    WithChannels as _,
+};
+use futures_util::future::join_all;
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::cluster::three;
+use crate::support::{HOUR, Line, Member, bodies, channels, chat, pause, publish};
+
+/// The items of each channel, with item 0.
+#[derive(Default)]
+struct Database {
+    channels: BTreeMap<String, Vec<Published>>,
+    is_paused: bool,
+    last_us: u64,
+}
+
+impl Database {
+    fn add(&mut self, channel: &str, item: Item) -> Position {
+        let now_us = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64;
+        self.last_us = now_us.max(self.last_us + 1);
+        let items = self.channels.entry(channel.to_owned()).or_default();
+        items.push(Published {
+            position: Position { number: items.len() as u64, time_us: self.last_us },
+            item,
+        });
+        items[items.len() - 1].position
+    }
+
+    fn items(&mut self, channel: &str) -> &mut Vec<Published> {
+        if !self.channels.contains_key(channel) {
+            self.add(channel, Item::of(&Line(0)).unwrap());
+        }
+        self.channels.get_mut(channel).unwrap()
+    }
+
+    /// Publishes as another program does.
+    fn publish(&mut self, number: u64) -> Position {
+        self.items("chat:pond");
+        self.add("chat:pond", Item::of(&Line(number)).unwrap())
+    }
+}
+
+#[derive(Clone, Default)]
+struct Store(Arc<Mutex<Database>>);
+
+impl Store {
+    fn lock(&self) -> MutexGuard<'_, Database> {
+        self.0.lock().unwrap()
+    }
+
+    fn run<'a, T>(&'a self, work: impl FnOnce(&mut Database) -> T + Send + 'a) -> StoreFuture<'a, T> {
+        Box::pin(async move {
+            while self.lock().is_paused {
+                pause(1.0).await;
+            }
+            Ok(work(&mut self.lock()))
+        })
+    }
+
+    fn app(&self) -> App {
+        chat(ChannelRules::anyone().history(3, HOUR).stored().may_send()).history_store(self.clone())
+    }
+}
+
+impl HistoryStore for Store {
+    fn append<'a>(&'a self, channel: &'a str, item: &'a Item) -> StoreFuture<'a, Appended> {
+        self.run(|database| {
+            let previous = database.items(channel).last().map(|last| last.position);
+            Appended { position: database.add(channel, item.clone()), previous }
+        })
+    }
+
+    fn read_before<'a>(
+        &'a self,
+        channel: &'a str,
+        number: u64,
+        count_max: usize,
+    ) -> StoreFuture<'a, StoredPage> {
+        self.run(move |database| {
+            let items = database.items(channel);
+            let end = items.len().min(number as usize).max(1);
+            let start = end.saturating_sub(count_max).max(1);
+            StoredPage { before: items[start - 1].position, items: items[start..end].to_vec() }
+        })
+    }
+
+    fn read_after<'a>(
+        &'a self,
+        channel: &'a str,
+        position: Position,
+    ) -> StoreFuture<'a, Option<Vec<Published>>> {
+        self.run(move |database| {
+            let mut items = database.items(channel).iter().skip_while(|item| item.position != position);
+            items.next().map(|_| items.take(2).cloned().collect())
+        })
+    }
+
+    fn poll(&self) -> StoreFuture<'_, Changes> {
+        self.run(|database| {
+            Changes::Known(
+                database
+                    .channels
+                    .iter()
+                    .map(|(name, items)| (name.clone(), items[items.len() - 1].position))
+                    .collect(),
+            )
+        })
+    }
+
+    fn expire<'a>(&'a self, _: &'a str, _: Duration) -> StoreFuture<'a, ()> {
+        self.run(|_| ())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn items_of_nodes_clients_and_other_programs_arrive_once_in_the_order_of_the_store() {
+    let store = Store::default();
+    let (_cluster, nodes) = three(|| store.app()).await;
+    publish(&nodes[0], [1]).await;
+    let mut ann = Member::subscribed(&nodes[1], "ann").await;
+    for number in 2..=4 {
+        store.lock().publish(number);
+    }
+    publish(&nodes[2], [5]).await;
+    ann.call("send", json!({"event": "onLine", "body": 6})).await.unwrap();
+    store.lock().publish(7);
+    pause(0.2).await;
+    assert_eq!(ann.items().await, [2, 3, 4, 5, 6, 7]);
+    let newest = ann.call("history", json!({"limit": 5})).await.unwrap();
+    let older = ann.call("history", json!({"before": newest["next"]})).await.unwrap();
+    assert_eq!((bodies(&newest), bodies(&older), older.get("next")), (vec![3, 4, 5, 6, 7], vec![1, 2], None));
+    // The page of an application has a position that no poll has brought yet.
+    let since = store.lock().publish(8);
+    assert_eq!(Member::connect(&nodes[0], "", false).await.recover(since).await, (true, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_went_back_ends_the_channel_also_when_its_numbers_fit() {
+    for again in 1..=3 {
+        let store = Store::default();
+        let node = store.app().local().await.unwrap();
+        let kept = publish(&node, [1]).await;
+        let lost = publish(&node, [2, 3]).await;
+        let mut ann = Member::subscribed(&node, "").await;
+        store.lock().items("chat:pond").truncate(2);
+        for number in 1..again {
+            store.lock().publish(10 + number);
+        }
+        publish(&node, [10 + again]).await;
+        assert_eq!(ann.pushed("$room.ended").await.len(), 1, "{again}");
+        assert_eq!(
+            (ann.recover(lost).await, ann.recover(kept).await),
+            ((false, vec![]), (true, Vec::from_iter(11..=10 + again)))
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_the_store_calls_get_503_within_three_seconds_and_open_channels_catch_up() {
+    let store = Store::default();
+    let node = store.app().local().await.unwrap();
+    let mut ann = Member::subscribed(&node, "").await;
+    let others = join_all((0..3).map(|_| Member::connect(&node, "", false))).await;
+    store.lock().is_paused = true;
+    let began = Instant::now();
+    let (channels, subscribes) =
+        (channels(&node), others.iter().map(|other| other.call("subscribe", json!({"key": "lake"}))));
+    let (published, subscribed) = tokio::join!(channels.publish("chat:pond", &Line(1)), join_all(subscribes));
+    assert_eq!((published.unwrap_err().code(), subscribed), (503, vec![Err(503); 3]));
+    assert!(began.elapsed() < Duration::from_secs(3));
+    others[0].call("subscribe", json!({})).await.unwrap();
+    store.lock().publish(2);
+    store.lock().is_paused = false;
+    pause(2.0).await;
+    assert_eq!(ann.items().await, [2]);
+    others[0].call("subscribe", json!({"key": "lake"})).await.unwrap();
+}

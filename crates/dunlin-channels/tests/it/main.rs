@@ -1,0 +1,9 @@
+//! Channels as clients and applications use them, on paused time. The clients use only requests and pushes, as those of nano do.
+
+mod cluster;
+mod database;
+mod items;
+mod permission;
+mod presence;
+mod saved;
+mod support;
