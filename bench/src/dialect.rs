@@ -1,4 +1,4 @@
-//! Encoding of the load: nano packets over TCP, or each in one masked binary WebSocket frame.
+//! Encoding of the load: nano packets over TCP, or each in one masked binary WebSocket frame; for Centrifugo, JSON in text frames.
 //!
 //! Decoding is in `inbound.rs`.
 
@@ -28,7 +28,8 @@ pub mod kind {
     pub const RAW_BURST: u8 = 0x11;
 }
 const HANDSHAKE_BODY: &[u8] = br#"{"sys":{"type":"bench","version":"0.0.1"},"user":{}}"#;
-const OPCODE_BINARY_FIN: u8 = 0x82;
+pub(crate) const OPCODE_TEXT_FIN: u8 = 0x81;
+pub(crate) const OPCODE_BINARY_FIN: u8 = 0x82;
 const MASK_BIT: u8 = 0x80;
 /// Mask of every frame. With a mask of zeros a server could skip unmasking.
 const MASK_KEY: [u8; 4] = [0x37, 0xfa, 0x21, 0x3d];
@@ -43,6 +44,8 @@ pub enum Transport {
     Tcp,
     /// One packet in each binary WebSocket message.
     Ws,
+    /// The JSON protocol of Centrifugo in WebSocket text messages, instead of packets.
+    Centrifugo,
 }
 
 /// Protocol of a server.
@@ -71,22 +74,31 @@ impl Outbox<'_> {
         let header = [kind, len_high, len_mid, len_low];
         let is_framed = self.dialect.transport == Transport::Ws;
         if is_framed {
-            put_frame_header(header.len() + body_len, self.bytes);
+            put_frame_header(OPCODE_BINARY_FIN, header.len() + body_len, self.bytes);
         }
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&header);
         self.bytes.extend_from_slice(head);
         self.bytes.extend_from_slice(body);
         if is_framed {
-            for (byte, key) in self.bytes[start..].iter_mut().zip(MASK_KEY.iter().cycle()) {
-                *byte ^= key;
-            }
+            mask(&mut self.bytes[start..]);
         }
+    }
+
+    /// Adds a WebSocket text message.
+    pub fn put_text(&mut self, text: &str) {
+        put_frame_header(OPCODE_TEXT_FIN, text.len(), self.bytes);
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(text.as_bytes());
+        mask(&mut self.bytes[start..]);
     }
 
     /// Adds the client's handshake.
     pub fn put_handshake(&mut self) {
-        self.put_packet(kind::HANDSHAKE, HANDSHAKE_BODY, &[]);
+        match self.dialect.transport {
+            Transport::Tcp | Transport::Ws => self.put_packet(kind::HANDSHAKE, HANDSHAKE_BODY, &[]),
+            Transport::Centrifugo => self.put_text(r#"{"id":1,"connect":{}}"#),
+        }
     }
 
     /// Adds the handshake of a client that can resume its session.
@@ -108,8 +120,14 @@ impl Outbox<'_> {
     }
 }
 
-fn put_frame_header(payload_len: usize, out: &mut Vec<u8>) {
-    out.push(OPCODE_BINARY_FIN);
+fn mask(payload: &mut [u8]) {
+    for (byte, key) in payload.iter_mut().zip(MASK_KEY.iter().cycle()) {
+        *byte ^= key;
+    }
+}
+
+fn put_frame_header(opcode: u8, payload_len: usize, out: &mut Vec<u8>) {
+    out.push(opcode);
     match (u8::try_from(payload_len), u16::try_from(payload_len)) {
         (Ok(len @ 0..=125), _) => out.push(MASK_BIT | len),
         (_, Ok(len)) => {
@@ -135,12 +153,14 @@ pub fn request_id(sequence: u64) -> u64 {
 /// # Errors
 ///
 /// Never, if `host` is an address.
-pub fn put_upgrade_request(target: SocketAddr, out: &mut Vec<u8>) -> Result<(), UpgradeRequestError> {
+pub fn put_upgrade_request(
+    target: SocketAddr,
+    transport: Transport,
+    out: &mut Vec<u8>,
+) -> Result<(), UpgradeRequestError> {
     let host = target.to_string();
-    encode_request(
-        &UpgradeRequest { host: &host, path: "/", key: UPGRADE_KEY, origin: None, headers: &[] },
-        out,
-    )
+    let path = if transport == Transport::Centrifugo { "/connection/websocket" } else { "/" };
+    encode_request(&UpgradeRequest { host: &host, path, key: UPGRADE_KEY, origin: None, headers: &[] }, out)
 }
 
 /// A text in JSON with the number of its connection and its own number, by which a response for another client is recognized.

@@ -274,10 +274,10 @@ impl Engine {
             Some(Ok(Some(error)) | Err(error)) => return Err(error),
             None => return Ok(()),
         }
-        if dialect.transport == Transport::Ws {
+        if dialect.transport != Transport::Tcp {
             conn.stage = Stage::Upgrading;
             let mut bytes = Vec::new();
-            put_upgrade_request(target, &mut bytes).map_err(io::Error::other)?;
+            put_upgrade_request(target, dialect.transport, &mut bytes).map_err(io::Error::other)?;
             return conn.write(&bytes);
         }
         self.begin_handshake(index)
@@ -361,10 +361,12 @@ impl Engine {
                     }
                 }
                 Inbound::Handshake(body) if self.conns[index].stage == Stage::Handshaking => {
-                    if !body.windows(10).any(|window| window == b"\"code\":200") {
-                        return Err(io::Error::other("the handshake was refused"));
+                    if dialect.transport != Transport::Centrifugo {
+                        if !body.windows(10).any(|window| window == b"\"code\":200") {
+                            return Err(io::Error::other("the handshake was refused"));
+                        }
+                        out.put_packet(kind::ACK, &[], &[]);
                     }
-                    out.put_packet(kind::ACK, &[], &[]);
                     self.opened(index);
                 }
                 Inbound::Received => {}

@@ -2,7 +2,7 @@
 //!
 //! The functions keep no state: the caller keeps incomplete input.
 
-use crate::dialect::{Dialect, Transport, kind};
+use crate::dialect::{Dialect, OPCODE_BINARY_FIN, OPCODE_TEXT_FIN, Transport, kind};
 
 /// A packet from the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,8 +38,13 @@ pub struct Broken(pub &'static str);
 pub fn next_packet<'a>(dialect: Dialect, input: &mut &'a [u8]) -> Result<Option<Inbound<'a>>, Broken> {
     let packet = match dialect.transport {
         Transport::Tcp => next_on_stream(input),
-        Transport::Ws => next_frame(input)?,
+        Transport::Ws => next_frame(input, OPCODE_BINARY_FIN)?,
+        Transport::Centrifugo => return Ok(next_frame(input, OPCODE_TEXT_FIN)?.map(understand_text)),
     };
+    // Old clients require this.
+    if packet.is_some_and(|packet| packet_len(packet) != Some(packet.len())) {
+        return Err(Broken("a frame that does not hold exactly one packet"));
+    }
     packet.map(understand).transpose()
 }
 
@@ -55,8 +60,8 @@ fn packet_len(bytes: &[u8]) -> Option<usize> {
     Some(4 + ((usize::from(high) << 16) | (usize::from(mid) << 8) | usize::from(low)))
 }
 
-/// Parses an unmasked frame. It must contain exactly one packet, as old clients require.
-fn next_frame<'a>(input: &mut &'a [u8]) -> Result<Option<&'a [u8]>, Broken> {
+/// Parses an unmasked frame, whose first byte must be `expected`.
+fn next_frame<'a>(input: &mut &'a [u8], expected: u8) -> Result<Option<&'a [u8]>, Broken> {
     let [opcode, short_len, ..] = **input else { return Ok(None) };
     let (header_len, payload_len): (usize, usize) = match short_len {
         126 => match **input {
@@ -75,14 +80,21 @@ fn next_frame<'a>(input: &mut &'a [u8]) -> Result<Option<&'a [u8]>, Broken> {
     };
     *input = input.get(header_len + payload_len..).unwrap_or_default();
     match opcode {
-        0x82 => {}
-        0x88 => return Err(Broken("a close frame")),
-        _ => return Err(Broken("a frame other than a whole binary message")),
+        0x88 => Err(Broken("a close frame")),
+        _ if opcode == expected => Ok(Some(payload)),
+        _ => Err(Broken("a frame other than a whole message of the expected type")),
     }
-    if packet_len(payload) != Some(payload.len()) {
-        return Err(Broken("a frame that does not hold exactly one packet"));
+}
+
+/// Reads a message of Centrifugo. One push may have several lines. The load sends the commands 1 and 2, and gets nothing else meanwhile.
+fn understand_text(text: &[u8]) -> Inbound<'_> {
+    if text.starts_with(br#"{"id":1,"connect":"#) {
+        Inbound::Handshake(text)
+    } else if text.starts_with(br#"{"id":2,"#) {
+        Inbound::Reply { id: 2, body: text }
+    } else {
+        Inbound::Push(text)
     }
-    Ok(Some(payload))
 }
 
 fn understand(packet: &[u8]) -> Result<Inbound<'_>, Broken> {

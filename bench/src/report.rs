@@ -75,6 +75,9 @@ pub struct Report {
     /// Resident bytes that remain for each closed connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_per_closed: Option<f64>,
+    /// Resident bytes of a channel with one member, without the connection and the session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes_per_channel: Option<f64>,
     /// Resident KiB after each round of churn, to distinguish a leak from a heap that reaches its size.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rss_kib_by_round: Vec<u64>,

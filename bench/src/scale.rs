@@ -3,8 +3,9 @@
 //! - `scale/server.rs`: the gate under test, a process of its own. `scale/gate.rs` starts it and sends requests to it.
 //! - `scale/others.rs`: a few other clients that send requests continuously and measure their delays.
 //! - `scale/crowd.rs`: many sessions. `scale/groups.rs`: groups and their members. `scale/single.rs`: routes and timers.
-//! - `scale/keys.rs`: the registry. `scale/nodes.rs`: a cluster.
+//! - `scale/channels.rs`: many channels. `scale/keys.rs`: the registry. `scale/nodes.rs`: a cluster.
 
+mod channels;
 mod crowd;
 mod gate;
 mod groups;
@@ -43,6 +44,12 @@ pub enum Case {
     Members,
     /// Members that never read, among a hundred that do: processor time of the gate for each delivery to the others.
     SlowReaders,
+    /// Channels with one member: processor time of the gate to open one, and its memory.
+    Channels,
+    /// Stop of a node whose channels move to another one: its duration, divided by their number.
+    ChannelsMove,
+    /// Channels whose members have left: processor time of the gate to end one, and its memory that later channels do not reuse.
+    ChannelsEnd,
     /// Routes in the dictionary: processor time of the gate for a handshake.
     Routes,
     /// Timers of the application: time to start one, and its memory.
@@ -70,6 +77,9 @@ pub struct Cost {
     /// The longest time that another client waited for a response meanwhile, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub others_max_ms: Option<f64>,
+    /// Number of channels that did not move in time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost: Option<usize>,
 }
 
 impl Cost {
@@ -102,6 +112,9 @@ pub fn run(case: Case, size: usize) -> Result<()> {
         Case::Memberships => groups::of_one_session(size),
         Case::Members => groups::broadcast(size),
         Case::SlowReaders => groups::broadcast_beside_slow_readers(size),
+        Case::Channels => channels::open(size),
+        Case::ChannelsMove => channels::hand_over(size),
+        Case::ChannelsEnd => channels::end(size),
         Case::Routes => single::routes(size),
         Case::Timers => single::timers(size),
         Case::Keys => keys::run(keys::put_all(size)),

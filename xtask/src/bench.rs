@@ -1,14 +1,16 @@
 //! `cargo xtask bench AREA`: measures dunlin and its peers in turn, as separate processes, and writes a table and JSON lines with the medians.
 //!
-//! `edge.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs` and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts
+//! `edge.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs` and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts
 //! the processes, `results.rs` has the medians, and `bars.rs` compares them with the goals. `scale.rs` compares sizes instead of programs. A missed
 //! goal is printed and is no failure: figures depend on the machine.
 
 mod bars;
+mod channels;
 mod cluster;
 mod edge;
 mod http;
 mod nginx;
+mod postgres;
 mod programs;
 mod proxy;
 mod raft;
@@ -52,6 +54,8 @@ enum AreaName {
     Registry(AreaArguments),
     /// Synchronized state of rooms beside Colyseus: bytes, and processor time of server and JavaScript client.
     State(AreaArguments),
+    /// Channels compared with Centrifugo: publishes with history, recovery, memory, PostgreSQL.
+    Channels(AreaArguments),
     /// Costs at 1, 10 and 100 times a common size.
     Scale(scale::ScaleArguments),
 }
@@ -107,6 +111,7 @@ pub(crate) fn run(arguments: &BenchArguments) -> Result<()> {
         AreaName::Rafthttp(arguments) => run_area::<raft::Raft>(arguments),
         AreaName::Registry(arguments) => run_area::<registry::Registry>(arguments),
         AreaName::State(arguments) => run_area::<state::State>(arguments),
+        AreaName::Channels(arguments) => run_area::<channels::Channels>(arguments),
         AreaName::Scale(arguments) => scale::run(arguments),
     }
 }

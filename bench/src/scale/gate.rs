@@ -1,7 +1,7 @@
 //! The gate under test: its process, its processor time and memory, and its clients.
 
-use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -9,13 +9,14 @@ use anyhow::{Context, Result, ensure};
 
 use super::others::Line;
 use super::server::ServerPlan;
+use crate::channels::item;
 use crate::dialect::{Dialect, Outbox, Transport};
 use crate::engine::{Engine, Job};
 use crate::inbound::Inbound;
 use crate::kernel::{CpuSample, Meter};
 
 /// Time limit of a run.
-const LIMIT: Duration = Duration::from_secs(120);
+pub(super) const LIMIT: Duration = Duration::from_secs(300);
 /// Connections that stay open from the beginning, so that memory that a gate allocates only once is not counted.
 const FIRST_CLIENTS: usize = 200;
 
@@ -26,7 +27,7 @@ pub(super) struct Gate {
     /// Address for clients.
     pub(super) addr: SocketAddr,
     /// Address of the metrics.
-    pub(super) admin: SocketAddr,
+    admin: SocketAddr,
     /// Its processor time and memory.
     pub(super) meter: Meter,
     /// Client of the requests that control the gate.
@@ -47,6 +48,9 @@ impl Gate {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["scale-gate", "--routes", &plan.routes.to_string()]);
         command.args(plan.resume.then_some("--resume"));
+        command.args(plan.channels_max.map(|count| format!("--channels-max={count}")));
+        command.args(plan.node.map(|addr| format!("--node={addr}")));
+        command.args(plan.voter.map(|addr| format!("--voter={addr}")));
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let mut first = String::new();
         BufReader::new(child.stdout.take().context("no output")?).read_line(&mut first)?;
@@ -66,6 +70,25 @@ impl Gate {
         Ok(clients)
     }
 
+    /// Stops the node, and returns the time until its process has ended.
+    pub(super) fn stop(mut self) -> Result<Duration> {
+        self.line.close()?;
+        let begin = Instant::now();
+        // `wait` closes standard input. The stop has its own time limit.
+        ensure!(self.child.wait()?.success(), "the node has failed");
+        Ok(begin.elapsed())
+    }
+
+    /// The response of the admin port, with its head.
+    pub(super) fn get(&self, path: &str) -> Result<String> {
+        let mut stream = TcpStream::connect(self.admin)?;
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.admin)?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        ensure!(answer.starts_with("HTTP/1.1 200"), "{path} was not answered");
+        Ok(answer)
+    }
+
     /// Processor time since an earlier sample.
     pub(super) fn cpu_since(&self, earlier: &CpuSample) -> Result<Duration> {
         Ok(Duration::from_nanos(self.meter.cpu()?.since(earlier)))
@@ -82,13 +105,13 @@ impl Gate {
     }
 }
 
-/// Sends a request on each of these connections and waits for all responses. `body` returns the body for a connection.
+/// Sends a request on each of these connections and waits for all responses. `body` returns the body for a connection. Returns the number of errors.
 pub(super) fn ask_all(
     clients: &mut Engine,
     conns: std::ops::Range<usize>,
     route: &str,
     body: impl Fn(usize) -> String,
-) -> Result<()> {
+) -> Result<usize> {
     /// Requests without a response at most, so that no socket buffer fills up.
     const AT_ONCE: usize = 256;
     let mut answers = Counted::default();
@@ -102,7 +125,7 @@ pub(super) fn ask_all(
             clients.turn(&mut answers, Duration::from_millis(100))?;
         }
     }
-    Ok(())
+    Ok(answers.errors)
 }
 
 /// Counts received packets.
@@ -110,15 +133,27 @@ pub(super) fn ask_all(
 pub(super) struct Counted {
     /// Number of responses.
     pub(super) replies: usize,
+    /// Number of responses that are errors.
+    errors: usize,
     /// Number of pushes.
     pub(super) pushes: usize,
+    /// Number of pushes with an item of a channel.
+    pub(super) items: usize,
 }
 
 impl Job for Counted {
     fn packet(&mut self, _conn: usize, packet: Inbound<'_>, _now: Instant, _out: &mut Outbox<'_>) {
         match packet {
-            Inbound::Reply { .. } => self.replies += 1,
-            Inbound::Push(_) => self.pushes += 1,
+            Inbound::Reply { body, .. } => {
+                self.replies += 1;
+                self.errors += usize::from(body.starts_with(br#"{"code":"#));
+            }
+            Inbound::Push(body) => {
+                self.pushes += 1;
+                if body.starts_with(br#"{"channel":"#) {
+                    self.items += item::stamps(body).flatten().count();
+                }
+            }
             Inbound::Handshake(_) | Inbound::Heartbeat | Inbound::Received | Inbound::Steered => {}
         }
     }

@@ -1,7 +1,5 @@
 //! Groups: many groups, many groups of one session, and groups with many members.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -31,20 +29,11 @@ pub(super) fn exist(size: usize) -> Result<Cost> {
     let begin = Instant::now();
     while begin.elapsed() < OBSERVED {
         for path in ["/metrics", "/admin/api/state"] {
-            get(gate.admin, path)?;
+            gate.get(path)?;
         }
         std::thread::sleep(Duration::from_millis(200));
     }
     Ok(cost.with_others(others.finish()?))
-}
-
-fn get(target: SocketAddr, path: &str) -> Result<()> {
-    let mut stream = TcpStream::connect(target)?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {target}\r\nConnection: close\r\n\r\n")?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer)?;
-    ensure!(answer.starts_with(b"HTTP/1.1 200"), "{path} was not answered");
-    Ok(())
 }
 
 /// One session in many groups: it leaves each of them, joins them again, and ends.

@@ -4,7 +4,7 @@
 
 use std::fs::File;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,6 +51,11 @@ impl Line {
         })?;
         let answer = String::from_utf8(answer)?;
         answer.parse().with_context(|| format!("{route} was answered with {answer:?}"))
+    }
+
+    /// Closes the connection.
+    pub(super) fn close(&self) -> Result<()> {
+        Ok(self.stream.shutdown(Shutdown::Both)?)
     }
 
     fn send(&mut self, fill: impl FnOnce(&mut Outbox<'_>)) -> Result<()> {

@@ -8,9 +8,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use dunlin::{App, Error, GateConfig, Group, Groups, Raw, Resume, Session, Timers};
+use dunlin::{
+    App, ClusterConfig, Error, GateConfig, Group, Groups, Raw, Resume, Session, Timers, VoterConfig,
+};
 use dunlin_admin::{Admin, AdminConfig};
+use dunlin_channels::{Body, ChannelRules, Channels, Item, WithChannels as _};
+use futures_util::{StreamExt as _, stream};
+use serde_json::value::RawValue;
 
+use crate::channels::{HISTORY_AGE, HISTORY_COUNT, NAMESPACE, item};
 use crate::serve;
 
 /// The group that all members of a broadcast are in.
@@ -20,6 +26,8 @@ const TIMER_DELAY: Duration = Duration::from_secs(3600);
 
 /// Number of timers that are started before other calls may run.
 const TIMERS_AT_ONCE: u64 = 100;
+/// Number of publishes that wait for their answers.
+const PUBLISHES_AT_ONCE: usize = 64;
 
 /// Configuration of the gate.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
@@ -30,9 +38,18 @@ pub struct ServerPlan {
     /// Keep sessions without a connection for their clients.
     #[arg(long)]
     pub resume: bool,
+    /// Have channels, at most this many.
+    #[arg(long)]
+    pub channels_max: Option<usize>,
+    /// Address for other nodes of a cluster.
+    #[arg(long, requires = "voter")]
+    pub node: Option<SocketAddr>,
+    /// Address of the cluster's only voter, which may be this node.
+    #[arg(long)]
+    pub voter: Option<SocketAddr>,
 }
 
-/// Serves until standard input ends. The first line of its output has the addresses for clients and of the admin port.
+/// Serves until standard input ends, and then stops the node. The first line of its output has the addresses for clients and of the admin port.
 ///
 /// # Errors
 ///
@@ -50,13 +67,30 @@ pub async fn serve(plan: ServerPlan) -> Result<()> {
     if plan.routes > 0 {
         app = app.dictionary((1..=plan.routes).map(|code| (format!("Scale.route{code}"), code)));
     }
-    let node = Arc::new(app.listen(addr).start().await.context("cannot start")?);
+    if let Some(count) = plan.channels_max {
+        app = app.channels(
+            NAMESPACE,
+            ChannelRules::anyone().history(HISTORY_COUNT, HISTORY_AGE).channels_max(count),
+        );
+    }
+    let mut voter_dir = None;
+    if let Some((node, voter)) = plan.node.zip(plan.voter) {
+        let url = format!("http://{voter}");
+        let mut config = ClusterConfig::new(node.to_string(), node.to_string()).voters([(1, url.as_str())]);
+        if node == voter {
+            config = config.voter(VoterConfig::new(1, voter_dir.insert(tempfile::tempdir()?).path()));
+        }
+        app = app.cluster(config);
+    }
+    // Rooms record their metrics only if the recorder exists when the node starts.
     let admin = Admin::start(AdminConfig::new(addr.to_string())).await?;
+    let node = Arc::new(app.listen(addr).start().await.context("cannot start")?);
     admin.watch("scale", &node);
     let clients = node.addrs().first().context("no address")?;
     writeln!(io::stdout(), "{clients} {}", admin.addr())?;
     io::stdout().flush()?;
     tokio::task::spawn_blocking(serve::wait_for_end).await?;
+    node.stop().await;
     Ok(())
 }
 
@@ -104,6 +138,7 @@ fn with_handlers(app: App) -> App {
             let count = number(&count)?;
             timed(|| (0..count).try_for_each(|number| all.group(&room(number)).remove(&session)))
         })
+        .route("Scale.publish", publish)
         .route("Scale.timers", |timers: Timers, Raw(count): Raw| async move {
             let (mut left, mut taken) = (number(&count)?, Duration::ZERO);
             while left > 0 {
@@ -117,6 +152,19 @@ fn with_handlers(app: App) -> App {
             }
             Ok::<_, Error>(answer_time(taken))
         })
+}
+
+/// Publishes an item to each channel from the first number up to the second. The load counts the items that arrive, so errors are ignored.
+async fn publish(channels: Channels, Raw(range): Raw) -> Result<Raw, Error> {
+    let (first, end): (usize, usize) =
+        serde_json::from_slice(&range).map_err(|_| Error::bad_request("two numbers are needed"))?;
+    let channels = &channels;
+    let publish = |key: usize| async move {
+        let body = RawValue::from_string(item::body(key, 1, Duration::ZERO)).ok()?;
+        channels.publish_item(&format!("{NAMESPACE}:{key}"), Item::new("onLine", Body::Json(body))).await.ok()
+    };
+    stream::iter(first..end).map(publish).buffer_unordered(PUBLISHES_AT_ONCE).count().await;
+    Ok(answer(0))
 }
 
 fn room(number: u64) -> String {

@@ -102,6 +102,7 @@ impl Bar {
 mod tests {
     use super::*;
     use crate::bench::Area;
+    use crate::bench::channels::Channels;
     use crate::bench::cluster::Cluster;
     use crate::bench::edge::Edge;
     use crate::bench::http::Http;
@@ -141,6 +142,9 @@ mod tests {
         assert_eq!(about::<Http>("http/h1/1", "client_cpu_us_per_op", Side::Hyper), 0);
         assert_eq!(about::<Http>("http/tls/wave", "connections", Side::Go), 1);
         assert_eq!(about::<Raft>("rafthttp/app-64x256", "rate", Side::Go), 1);
+        assert_eq!(about::<Channels>("channels/publish/16x100", cost, Side::Centrifugo), 1);
+        assert_eq!(about::<Channels>("channels/postgres/16", cost, Side::Centrifugo), 0);
+        assert_eq!(about::<Channels>("channels/postgres/16", "rate", Side::Pgbench), 1);
         for trial in State::trials(false) {
             assert_eq!(about::<State>(&trial.name, cost, Side::Colyseus), 1, "{}", trial.name);
         }

@@ -42,7 +42,13 @@ impl Reading {
             "lost",
             "wrong",
         ];
-        let memory = ["bytes_per_conn_fresh", "bytes_per_conn_after16k", "bytes_per_closed", "peak_bytes"];
+        let memory = [
+            "bytes_per_conn_fresh",
+            "bytes_per_conn_after16k",
+            "bytes_per_closed",
+            "bytes_per_channel",
+            "peak_bytes",
+        ];
         let part = |field: &&str| self.number(field).map(|value| format!("{field} {}", compact(value)));
         shown.iter().chain(&memory).filter_map(part).collect::<Vec<_>>().join(", ")
     }

@@ -10,7 +10,7 @@ use super::programs::{Programs, run_load};
 use super::results::compact;
 
 /// Time limit of a run with its preparation.
-const LIMIT: Duration = Duration::from_secs(150);
+const LIMIT: Duration = Duration::from_secs(400);
 /// A cost grows if it is more than this many times as high at a hundred times the size.
 const GROWTH_MAX: f64 = 3.0;
 /// Longest delay of other clients in milliseconds.
@@ -20,41 +20,56 @@ const OTHERS_MAX_MS: f64 = 10.0;
 struct Row {
     name: &'static str,
     case: &'static str,
-    sizes: [usize; 3],
+    sizes: &'static [usize],
     /// Limit of the memory of one at the greatest size.
     bytes_max: f64,
+    /// Limit of the runs for each size.
+    runs_max: usize,
+    /// Whether it runs only if `--only` is its whole name.
+    is_optional: bool,
 }
 
-const fn row(name: &'static str, case: &'static str, sizes: [usize; 3]) -> Row {
-    Row { name, case, sizes, bytes_max: f64::INFINITY }
+const fn row(name: &'static str, case: &'static str, sizes: &'static [usize]) -> Row {
+    Row { name, case, sizes, bytes_max: f64::INFINITY, runs_max: usize::MAX, is_optional: false }
 }
 
-const ROWS: [Row; 16] = [
-    row("sessions open", "sessions", [100, 1_000, 10_000]),
-    row("sessions are cut at once", "cut", [100, 1_000, 10_000]),
-    row("the same, all of one user", "cut-of-one-user", [100, 1_000, 10_000]),
-    row("clients are cut at once and return", "return", [100, 1_000, 10_000]),
+const ROWS: [Row; 19] = [
+    row("sessions open", "sessions", &[100, 1_000, 10_000]),
+    row("sessions are cut at once", "cut", &[100, 1_000, 10_000]),
+    row("the same, all of one user", "cut-of-one-user", &[100, 1_000, 10_000]),
+    row("clients are cut at once and return", "return", &[100, 1_000, 10_000]),
     Row {
         bytes_max: 700.0,
-        ..row("sessions are cut at once and wait for their clients", "detached", [100, 1_000, 10_000])
+        ..row("sessions are cut at once and wait for their clients", "detached", &[100, 1_000, 10_000])
     },
-    row("groups, beside metrics and the cluster page", "groups", [1_000, 10_000, 100_000]),
-    row("groups of one session: leaving one", "memberships", [100, 1_000, 10_000]),
-    row("members of a group: a delivery", "members", [100, 1_000, 10_000]),
-    row("members that never read: a delivery to others", "slow-readers", [1, 10, 100]),
-    row("routes in the dictionary: a handshake", "routes", [100, 1_000, 10_000]),
-    row("timers", "timers", [600, 6_000, 60_000]),
-    row("keys of the registry: a put", "keys", [1_000, 10_000, 100_000]),
-    row("keys of the registry: a restart, for each", "restart", [1_000, 10_000, 100_000]),
-    row("watches of other keys: a put", "watches", [100, 1_000, 10_000]),
-    row("leases", "leases", [100, 1_000, 10_000]),
-    row("nodes: one more joins", "nodes", [3, 10, 30]),
+    row("groups, beside metrics and the cluster page", "groups", &[1_000, 10_000, 100_000]),
+    row("groups of one session: leaving one", "memberships", &[100, 1_000, 10_000]),
+    row("members of a group: a delivery", "members", &[100, 1_000, 10_000]),
+    row("members that never read: a delivery to others", "slow-readers", &[1, 10, 100]),
+    Row { bytes_max: 3_000.0, ..row("channels with one member open", "channels", &[1_000, 10_000, 100_000]) },
+    Row {
+        runs_max: 1,
+        ..row("a node stops and hands its channels over", "channels-move", &[1_000, 10_000, 100_000])
+    },
+    Row {
+        bytes_max: 100.0,
+        runs_max: 1,
+        is_optional: true,
+        ..row("channels at the limit end; memory that is not reused", "channels-end", &[1_000_000])
+    },
+    row("routes in the dictionary: a handshake", "routes", &[100, 1_000, 10_000]),
+    row("timers", "timers", &[600, 6_000, 60_000]),
+    row("keys of the registry: a put", "keys", &[1_000, 10_000, 100_000]),
+    row("keys of the registry: a restart, for each", "restart", &[1_000, 10_000, 100_000]),
+    row("watches of other keys: a put", "watches", &[100, 1_000, 10_000]),
+    row("leases", "leases", &[100, 1_000, 10_000]),
+    row("nodes: one more joins", "nodes", &[3, 10, 30]),
 ];
 
 /// Arguments of `cargo xtask bench scale`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ScaleArguments {
-    /// Measure only cases whose name contains this.
+    /// Measure only cases whose name contains this. `channels-end` takes minutes and gigabytes, and runs only with its whole name.
     #[arg(long)]
     only: Option<String>,
     /// Number of runs for each size, of which the median counts.
@@ -63,11 +78,13 @@ pub(super) struct ScaleArguments {
 }
 
 /// Output of the binary.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 struct Cost {
     us_each: f64,
     bytes_each: Option<f64>,
     others_max_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost: Option<usize>,
 }
 
 /// A line of the results.
@@ -84,7 +101,10 @@ struct Line {
 pub(super) fn run(arguments: &ScaleArguments) -> Result<()> {
     let begin = Instant::now();
     ensure!(arguments.runs > 0, "no runs");
-    let is_wanted = |row: &&Row| arguments.only.as_ref().is_none_or(|part| row.case.contains(&**part));
+    let is_wanted = |row: &&Row| match arguments.only.as_deref() {
+        Some(part) => part == row.case || (row.case.contains(part) && !row.is_optional),
+        None => !row.is_optional,
+    };
     let rows: Vec<&Row> = ROWS.iter().filter(is_wanted).collect();
     ensure!(!rows.is_empty(), "no case has such a name");
     let programs = Programs::build(&["edge"])?;
@@ -92,10 +112,10 @@ pub(super) fn run(arguments: &ScaleArguments) -> Result<()> {
     let mut lines = BufWriter::new(std::fs::File::create(&path).context("cannot write the results")?);
     let mut table = Vec::new();
     for row in rows {
-        let mut costs = Vec::new();
-        for size in row.sizes {
-            let cost = measure(&programs, row.case, size, arguments.runs)?;
-            let line = Line { name: format!("scale/{}", row.case), size, runs: arguments.runs, cost };
+        let (mut costs, runs) = (Vec::new(), arguments.runs.min(row.runs_max));
+        for &size in row.sizes {
+            let cost = measure(&programs, row.case, size, runs)?;
+            let line = Line { name: format!("scale/{}", row.case), size, runs, cost };
             writeln!(lines, "{}", serde_json::to_string(&line)?)?;
             costs.push(cost);
         }
@@ -124,6 +144,7 @@ fn measure(programs: &Programs, case: &str, size: usize, runs: usize) -> Result<
         us_each: median(|cost| Some(cost.us_each)).context("no run")?,
         bytes_each: median(|cost| cost.bytes_each),
         others_max_ms: median(|cost| cost.others_max_ms),
+        lost: costs.iter().filter_map(|cost| cost.lost).max(),
     })
 }
 
@@ -136,11 +157,15 @@ fn cells(row: &Row, costs: &[Cost]) -> [String; 6] {
     };
     [
         row.name.to_owned(),
-        row.sizes.map(|size| compact(size as f64)).join(" / "),
+        row.sizes.iter().map(|size| compact(*size as f64)).collect::<Vec<_>>().join(" / "),
         each(|cost| Some(cost.us_each)),
         each(|cost| cost.bytes_each),
         each(|cost| cost.others_max_ms),
-        verdict(costs, row.bytes_max).to_owned(),
+        if costs.iter().any(|cost| cost.lost > Some(0)) {
+            format!("**loses {}**", each(|cost| cost.lost.map(|lost| lost as f64)))
+        } else {
+            verdict(costs, row.bytes_max).to_owned()
+        },
     ]
 }
 
@@ -176,7 +201,7 @@ mod tests {
 
     #[test]
     fn growing_cost_and_long_delay_are_reported() {
-        let cost = |us_each, waited| Cost { us_each, bytes_each: None, others_max_ms: Some(waited) };
+        let cost = |us_each, waited| Cost { us_each, others_max_ms: Some(waited), ..Cost::default() };
         let verdict = |costs: &[Cost]| verdict(costs, 700.0);
         assert_eq!(verdict(&[cost(1.0, 2.0), cost(1.5, 2.0), cost(2.0, 9.0)]), "flat");
         assert_eq!(verdict(&[cost(1.0, 2.0), cost(5.0, 2.0), cost(50.0, 2.0)]), "**grows**");

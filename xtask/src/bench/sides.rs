@@ -29,6 +29,10 @@ pub(crate) enum Side {
     Etcd,
     /// `state`: the npm package @colyseus/schema.
     Colyseus,
+    /// `channels`: Centrifugo.
+    Centrifugo,
+    /// `channels`: pgbench, which calls the SQL function for publishing without a node.
+    Pgbench,
 }
 
 impl Side {
@@ -48,6 +52,8 @@ impl Side {
             Self::Go => "go",
             Self::Etcd => "etcd",
             Self::Colyseus => "colyseus",
+            Self::Centrifugo => "centrifugo",
+            Self::Pgbench => "pgbench",
         }
     }
 }

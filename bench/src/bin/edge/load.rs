@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Subcommand;
+use dunlin_bench::channels::{self, ClientsPlan, publish};
 use dunlin_bench::dialect::{Dialect, Transport};
 use dunlin_bench::engine::Engine;
 use dunlin_bench::kernel::Meters;
@@ -50,6 +51,12 @@ enum Work {
     Churn(churn::ChurnPlan),
     /// A backend behind the gate that is killed or paused.
     Detect(detect::DetectPlan),
+    /// Publishes to channels by the server API.
+    Publish(publish::PublishPlan),
+    /// Subscribers that have missed items.
+    Recover(ClientsPlan),
+    /// Memory of channels with one member.
+    Channels(ClientsPlan),
 }
 
 /// Runs the load and prints its results.
@@ -66,6 +73,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
         Work::Broadcast(plan) => broadcast::run(&mut engine, &meters, plan),
         Work::Churn(plan) => churn::run(&mut engine, &meters, plan),
         Work::Detect(plan) => detect::run(&mut engine, backends, plan),
+        Work::Publish(ref plan) => publish::run(&mut engine, &meters, plan),
+        Work::Recover(ref plan) => channels::recover(&mut engine, &meters, plan),
+        Work::Channels(ref plan) => channels::memory(&mut engine, &meters, plan),
     }?;
     report.print()
 }

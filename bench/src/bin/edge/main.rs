@@ -1,8 +1,9 @@
-//! The program of `cargo xtask bench edge` and `scale`: dunlin's server, a server without the protocol, the load, and the costs at growing sizes. It is one
+//! The program of `cargo xtask bench edge`, `channels` and `scale`: dunlin's servers, a server without the protocol, the load, and the costs at growing sizes. It is one
 //! binary, because optimizing each takes minutes.
 
 mod application;
 mod bare;
+mod channels;
 mod load;
 mod server;
 
@@ -21,6 +22,8 @@ struct Arguments {
 enum Part {
     /// Run dunlin's server.
     Server(server::Arguments),
+    /// Run dunlin's server with channels and the server API.
+    ChannelServer(channels::Arguments),
     /// Run a server that returns TCP bytes or WebSocket frames.
     Bare(bare::Arguments),
     /// Run a web application that answers calls of the server.
@@ -42,6 +45,7 @@ enum Part {
 fn main() -> Result<()> {
     match Arguments::parse().part {
         Part::Server(arguments) => server::run(&arguments),
+        Part::ChannelServer(arguments) => channels::run(&arguments),
         Part::Bare(arguments) => bare::run(&arguments),
         Part::Application => application::run(),
         Part::Load(arguments) => load::run(&arguments),

@@ -1,0 +1,114 @@
+//! Publishes by the server API. Each channel has a publisher with a thread and a connection of its own.
+
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::thread::{self, ScopedJoinHandle};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+
+use super::api::{Api, ApiPlan};
+use super::item;
+use super::subscribers::{Subscribers, TURN_TIME};
+use crate::engine::Engine;
+use crate::kernel::Meters;
+use crate::report::Report;
+
+/// Time after which an item is lost.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Options of the load.
+#[derive(Debug, Clone, clap::Args)]
+pub struct PublishPlan {
+    #[command(flatten)]
+    api: ApiPlan,
+    /// Number of channels.
+    #[arg(long)]
+    channels: usize,
+    /// Subscribers of each channel.
+    #[arg(long)]
+    subscribers: usize,
+    /// A publisher waits until all subscribers have its item, so that no server can write several items at once.
+    #[arg(long)]
+    paced: bool,
+    /// Duration of the measurement. A quarter of it is spent before, to warm up.
+    #[arg(long)]
+    duration_ms: u64,
+}
+
+#[derive(Debug)]
+struct Publisher {
+    api: Api,
+    channel: usize,
+    published: u64,
+    /// Reports each item that all subscribers have.
+    deliveries: Option<Receiver<()>>,
+}
+
+/// Runs the load and returns the report, in which an operation is a publish with all its deliveries.
+///
+/// # Errors
+///
+/// When a connection cannot be opened, a subscription or a publish fails, or processor time cannot be read.
+pub fn run(engine: &mut Engine, meters: &Meters, plan: &PublishPlan) -> Result<Report> {
+    let count = plan.channels * plan.subscribers;
+    let mut subscribers = Subscribers::new(plan.channels, plan.subscribers)?;
+    engine.open(count)?;
+    subscribers.subscribe(engine, 0..count, None)?;
+    let mut publishers = Vec::new();
+    for channel in 0..plan.channels {
+        let (sender, deliveries) = plan.paced.then(|| sync_channel(1)).unzip();
+        subscribers.waiting.extend(sender);
+        let api = Api::open(&plan.api, engine.dialect.transport)?;
+        publishers.push(Publisher { api, channel, published: 0, deliveries });
+    }
+    let duration = Duration::from_millis(plan.duration_ms);
+    let (before, _) = play(engine, &mut subscribers, &mut publishers, duration / 4)?;
+    subscribers.delays_ns.reset();
+    let cpu = meters.cpu()?;
+    let (published, elapsed) = play(engine, &mut subscribers, &mut publishers, duration)?;
+    let mut report = subscribers.report(engine, published);
+    report.set_server_costs(published - before, elapsed, &meters.cpu_since(&cpu)?);
+    report.set_times(&subscribers.delays_ns);
+    Ok(report)
+}
+
+/// Publishes for this duration, and waits for the deliveries. Returns the number of all publishes so far, and the time until the last answer.
+fn play(
+    engine: &mut Engine,
+    subscribers: &mut Subscribers,
+    publishers: &mut [Publisher],
+    duration: Duration,
+) -> Result<(u64, Duration)> {
+    let (origin, begin) = (subscribers.begin, Instant::now());
+    let end = thread::scope(|scope| {
+        let threads: Vec<_> = publishers
+            .iter_mut()
+            .map(|publisher| scope.spawn(move || publisher.run(origin, begin + duration)))
+            .collect();
+        while !threads.iter().all(ScopedJoinHandle::is_finished) {
+            engine.turn(subscribers, TURN_TIME)?;
+        }
+        threads.into_iter().try_fold(begin, |end, thread| {
+            anyhow::Ok(end.max(thread.join().map_err(|_| anyhow!("a publisher panicked"))??))
+        })
+    })?;
+    let published = publishers.iter().map(|publisher| publisher.published).sum();
+    while subscribers.missing(published) > 0 && end.elapsed() < PATIENCE {
+        engine.turn(subscribers, TURN_TIME)?;
+    }
+    Ok((published, end - begin))
+}
+
+impl Publisher {
+    /// Publishes until `end`, or until an item is lost. Returns the time at which it has finished.
+    fn run(&mut self, origin: Instant, end: Instant) -> Result<Instant> {
+        while Instant::now() < end {
+            self.published += 1;
+            self.api.publish(self.channel, &item::body(self.channel, self.published, origin.elapsed()))?;
+            if self.deliveries.as_ref().is_some_and(|deliveries| deliveries.recv_timeout(PATIENCE).is_err()) {
+                break;
+            }
+        }
+        Ok(Instant::now())
+    }
+}

@@ -1,0 +1,115 @@
+//! Many channels, each with one member: they open, they end, and a node that stops hands them over.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use super::Cost;
+use super::gate::{Counted, Gate, LIMIT, ask_all};
+use super::others::Others;
+use super::server::ServerPlan;
+use crate::channels::NAMESPACE;
+use crate::engine::Engine;
+
+/// Subscriptions of a client.
+const PER_CLIENT: usize = 100;
+/// Channels that one request publishes to.
+const PUBLISHES_AT_ONCE: usize = 1_000;
+/// Time in which nodes learn of a new node, and items that are on their way arrive.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+
+/// Channels that open on one node.
+pub(super) fn open(size: usize) -> Result<Cost> {
+    let gate = Gate::start(ServerPlan { channels_max: Some(size), ..ServerPlan::default() })?;
+    let mut clients = connect(&gate, size)?;
+    let others = Others::start(gate.addr)?;
+    let (rss, cpu) = (gate.meter.rss()?, gate.meter.cpu()?);
+    subscribe(&mut clients, 0, size)?;
+    let cpu = gate.cpu_since(&cpu)?;
+    Ok(Cost::new(cpu, size).with_others(others.finish()?).with_bytes(rss, gate.meter.rss()?, size))
+}
+
+/// A node with as many channels as it may have, whose clients leave. The allocator keeps freed memory, so it is freed if other channels reuse it.
+pub(super) fn end(size: usize) -> Result<Cost> {
+    let gate = Gate::start(ServerPlan { channels_max: Some(size), ..ServerPlan::default() })?;
+    let mut clients = connect(&gate, size)?;
+    subscribe(&mut clients, 0, size)?;
+    let refused = ask_all(&mut clients, 0..1, &subscribe_route(), |_| key(size))?;
+    ensure!(refused == 1, "a channel beyond the limit was opened");
+    let (rss, cpu, begin) = (gate.meter.rss()?, gate.meter.cpu()?, Instant::now());
+    drop(clients);
+    let is_open = |line: &str| line.starts_with("dunlin_rooms{") && !line.ends_with(" 0");
+    while gate.get("/metrics")?.lines().any(is_open) {
+        ensure!(begin.elapsed() < LIMIT, "channels without members do not end");
+        std::thread::sleep(SETTLE_TIME);
+    }
+    let cpu = gate.cpu_since(&cpu)?;
+    let mut clients = connect(&gate, size)?;
+    subscribe(&mut clients, size, size)?;
+    Ok(Cost::new(cpu, size).with_bytes(rss, gate.meter.rss()?, size))
+}
+
+/// A gate with the clients, a node with all channels that stops, and a node that takes them. A channel is lost unless its member gets the next item.
+pub(super) fn hand_over(size: usize) -> Result<Cost> {
+    let voter = Some(free_addr()?);
+    let mut gate = Gate::start(ServerPlan { node: voter, voter, ..ServerPlan::default() })?;
+    let start_host = || {
+        let host = Gate::start(ServerPlan {
+            channels_max: Some(size),
+            node: Some(free_addr()?),
+            voter,
+            ..ServerPlan::default()
+        })?;
+        std::thread::sleep(SETTLE_TIME);
+        anyhow::Ok(host)
+    };
+    let first = start_host()?;
+    let mut clients = connect(&gate, size)?;
+    subscribe(&mut clients, 0, size)?;
+    let next = start_host()?;
+    let others = Others::start(gate.addr)?;
+    let taken = first.stop()?;
+    let cost = Cost::new(taken, size).with_others(others.finish()?);
+    let mut received = Counted::default();
+    for first in (0..size).step_by(PUBLISHES_AT_ONCE) {
+        gate.line.ask("Scale.publish", &format!("[{first},{}]", size.min(first + PUBLISHES_AT_ONCE)))?;
+        clients.turn(&mut received, Duration::ZERO)?;
+    }
+    clients.run_for(&mut received, SETTLE_TIME)?;
+    // The gate removes the directory of its voter when it stops.
+    drop((clients, next));
+    gate.stop()?;
+    Ok(Cost { lost: Some(size.saturating_sub(received.items)), ..cost })
+}
+
+/// Connects enough clients for `size` channels.
+fn connect(gate: &Gate, size: usize) -> Result<Engine> {
+    ensure!(size.is_multiple_of(PER_CLIENT), "the size is not a multiple of {PER_CLIENT}");
+    let mut clients = gate.clients()?;
+    clients.open((size / PER_CLIENT).saturating_sub(clients.open_count()))?;
+    Ok(clients)
+}
+
+/// Opens `size` channels, with keys from `first` on.
+fn subscribe(clients: &mut Engine, first: usize, size: usize) -> Result<()> {
+    let count = size / PER_CLIENT;
+    for round in 0..PER_CLIENT {
+        let refused =
+            ask_all(clients, 0..count, &subscribe_route(), |conn| key(first + round * count + conn))?;
+        ensure!(refused == 0, "{refused} subscriptions were refused after {} channels", round * count);
+    }
+    Ok(())
+}
+
+fn subscribe_route() -> String {
+    format!("$channel:{NAMESPACE}.subscribe")
+}
+
+fn key(number: usize) -> String {
+    format!(r#"{{"key":"{number}"}}"#)
+}
+
+fn free_addr() -> Result<SocketAddr> {
+    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?)
+}
