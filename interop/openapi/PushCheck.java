@@ -7,6 +7,8 @@ import org.openapitools.client.model.Batch;
 import org.openapitools.client.model.Call;
 import org.openapitools.client.model.Command;
 import org.openapitools.client.model.CommandOneOf;
+import org.openapitools.client.model.History;
+import org.openapitools.client.model.Publish;
 import org.openapitools.client.model.Push;
 import org.openapitools.client.model.Sessions;
 
@@ -27,6 +29,10 @@ final class PushCheck {
     expect(1, api.push(gift, null).getQueued());
     expect("ann", api.sessions(new Sessions(), null).getSessions().get(0).getUid());
     expect(Map.of("coins", 5.0), api.call(new Call().route("Shop.price"), null));
+
+    var published = api.publish(new Publish().channel("chat:pond").event("onLine"), null);
+    var items = api.history(new History().channel("chat:pond").limit(1), null).getItems();
+    expect(published.getPosition(), items.get(0).getPosition());
 
     var toBob = new Command(new CommandOneOf().push(new Push().user("bob").event("onGift")));
     var invalid = new Command(new CommandOneOf().push(new Push().event("onGift")));

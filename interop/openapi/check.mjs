@@ -26,9 +26,14 @@ const PROGRAMS = {
 };
 
 /** @type {Required<Schemas["ReplyPush"]>} */
-const WELCOME = { event: "onWelcome", body: 1, body_base64: "", group: "", user: "", users: ["ann"], session: "", except_caller: false };
+const WELCOME = { event: "onWelcome", body: 1, body_base64: "", group: "", user: "", users: ["ann"], session: "", except_caller: false, channel: "", id: "" };
 /** @type {Required<Schemas["ServiceReply"]>} A reply with all described fields. The node refuses unknown ones. */
-const LOGIN = { logout: false, uid: "ann", expires_in: 0, set: { role: 1 }, leave: [], join: ["pond"], push: [WELCOME], body: 1, body_base64: "", kick: "" };
+const LOGIN = {
+  logout: false, uid: "ann", expires_in: 0, set: { role: 1 }, leave: [], join: ["pond"], push: [WELCOME], body: 1, body_base64: "", kick: "",
+  info: null, hidden: false, may_send: false,
+};
+/** @type {Record<string, Schemas["ServiceReply"]>} Replies by path. */
+const REPLIES = { "/shop/login": LOGIN, "/subscribe": { info: { name: "Ann" }, may_send: true } };
 
 const description = JSON.parse(await readFile("../../docs/openapi.json", "utf8"));
 /** @type {{call: Schemas["ServiceCall"][], events: Schemas["WebhookEvents"][]}} */
@@ -74,6 +79,8 @@ function checkSelection() {
     ["Push", { event: "e" }, false],
     ["Kick", { session: "7" }, true],
     ["Membership", { group: "pond", user: "ann", session: "7" }, false],
+    ["Members", { channel: "chat:pond", group: "" }, true],
+    ["Members", { channel: "chat:pond", group: "pond" }, false],
   ];
   for (const [name, value, isValid] of cases) assert.equal(faults(name, value) === "", isValid, JSON.stringify(value));
 }
@@ -90,6 +97,7 @@ async function checkClients(gate, api, key) {
   client.on("onGift", (gift) => gifts.push(gift));
   await client.ready();
   await client.request("Shop.login");
+  await client.request("$channel:chat.subscribe", { key: "pond" });
   for (const [from, command] of Object.entries(PROGRAMS)) {
     await run([...command, `http://${api}`], { env: { ...process.env, DUNLIN_KEY: key, PYTHONPATH: "target/python" } });
     await until(`the push of ${from}`, () => gifts.length);
@@ -100,7 +108,9 @@ async function checkClients(gate, api, key) {
 }
 
 async function checkWebhooks() {
-  await until("session.closed", () => received.events.some(({ events }) => events.some(({ type }) => type === "session.closed")));
+  for (const awaited of ["presence.joined", "session.closed"]) {
+    await until(awaited, () => received.events.some(({ events }) => events.some(({ type }) => type === awaited)));
+  }
   for (const call of received.call) assert.equal(faults("ServiceCall", call), "");
   for (const events of received.events) assert.equal(faults("WebhookEvents", events), "");
   console.log("ok  calls, replies and events of a web application fit the description");
@@ -108,7 +118,7 @@ async function checkWebhooks() {
 
 const application = createServer(async (request, response) => {
   received[request.url === "/events" ? "events" : "call"].push(/** @type {never} */ (await json(request)));
-  response.setHeader("content-type", "application/json").end(JSON.stringify(request.url === "/shop/login" ? LOGIN : { body: { coins: 5 } }));
+  response.setHeader("content-type", "application/json").end(JSON.stringify(REPLIES[request.url ?? ""] ?? { body: { coins: 5 } }));
 });
 const reserved = [createServer(), createServer()];
 const [own, gate, api] = await Promise.all([application, ...reserved].map(listen));
@@ -118,6 +128,8 @@ await run([dunlin, "secret", "dunlin.secret"], { cwd });
 const settings = [
   `clients.listen=${gate}`, "admin.listen=off", `api.listen=${api}`, "api.keys_file=api-keys.toml", "log.level=warn,dunlin::audit=off",
   `http_services.Shop.url=http://${own}/shop`, "http_services.Shop.secret_file=dunlin.secret",
+  "channels.chat.allow=application", `channels.chat.url=http://${own}/subscribe`, "channels.chat.secret_file=dunlin.secret",
+  "channels.chat.history=10", "channels.chat.presence=true",
   `webhooks.app.url=http://${own}/events`, "webhooks.app.secret_file=dunlin.secret",
 ];
 await Promise.all(reserved.map((server) => once(server.close(), "close")));

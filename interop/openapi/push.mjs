@@ -18,5 +18,11 @@ assert.equal((await api.POST("/v1/kick", { body: {} })).error?.code, 400);
 const batch = await api.POST("/v1/batch", { body: { commands: [{ groups: {} }, { call: { route: "Shop.price" } }] } });
 assert.deepEqual(batch.data?.results, [{ groups: { pond: 1 } }, { coins: 5 }]);
 
+const channel = "chat:pond";
+const published = await api.POST("/v1/publish", { body: { channel, event: "onLine", body: "hi" } });
+const history = await api.POST("/v1/history", { body: { channel, limit: 1 } });
+assert.deepEqual(history.data?.items, [{ position: published.data?.position, event: "onLine", body: "hi" }]);
+assert.deepEqual((await api.POST("/v1/members", { body: { channel } })).data?.info, { ann: { name: "Ann" } });
+
 // @ts-expect-error The types refuse an unknown field.
 assert.equal((await api.POST("/v1/online", { body: { user: "ann" } })).response.status, 400);

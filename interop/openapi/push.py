@@ -25,15 +25,20 @@ def main() -> None:
         {"members": {"group": "pond"}},
         {"kick": {}},
         {"call": {"route": "Shop.price"}},
+        {"publish": {"channel": "chat:pond", "event": "onLine"}},
+        {"history": {"channel": "chat:pond"}},
     ]
     body = models.Batch.from_dict({"commands": commands})
     done = batch.sync(client=client, body=body)
     assert isinstance(done, models.Results), done
-    online, members, failed, price = done.results
+    online, members, failed, price, published, history = done.results
     assert isinstance(online, models.Presence) and online.users["ann"] == 1, online
     assert isinstance(members, models.UserPage) and members.users == ["ann"], members
     assert isinstance(failed, models.Failed) and failed.error.code == 400, failed
     assert price == {"coins": 5}, price
+    assert isinstance(published, models.ChannelPosition), published
+    assert isinstance(history, models.ItemPage), history
+    assert history.items[-1].position == published.position, history
 
 
 if __name__ == "__main__":
