@@ -201,8 +201,9 @@ pub(crate) struct DrainArgs {
 /// Flags of `rooms`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:
-  dunlin rooms                  list the rooms of all services
-  dunlin rooms Table            list those of one service
+  dunlin rooms                  list all rooms and channels
+  dunlin rooms Table            list those of one service or namespace
+  dunlin rooms chat:pond        find the node of a channel
   dunlin rooms move backend-1   move the rooms of a node to other nodes
   dunlin rooms end Table pond   end a room
 
@@ -211,7 +212,7 @@ with rooms at its cluster port.")]
 pub(crate) struct RoomsArgs {
     #[command(flatten)]
     pub(crate) at: RegistryArgs,
-    /// List only the rooms of this service
+    /// List only this service, namespace or channel
     pub(crate) service: Option<String>,
     #[command(subcommand)]
     pub(crate) command: Option<RoomsCommand>,
@@ -227,7 +228,7 @@ pub(crate) enum RoomsCommand {
     },
     /// End a room; its members are notified
     End {
-        /// Name of the service
+        /// Name of the service, or the namespace of a channel
         service: String,
         /// Key of the room
         key: String,

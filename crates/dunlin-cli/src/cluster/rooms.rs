@@ -1,4 +1,4 @@
-//! `dunlin rooms`: lists, moves and ends rooms on the nodes that have them.
+//! `dunlin rooms`: lists, moves and ends rooms and channels on the nodes that have them.
 
 use std::io::{Write, stderr};
 use std::process::ExitCode;
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use dunlin::{NodeRecord, NodeTable, Operator, RunningRoom};
+use dunlin_channels::SERVICE_PREFIX;
 use dunlin_files::chain;
 use dunlin_node::cli::escaped;
 use dunlin_registry::Registry;
@@ -69,35 +70,76 @@ async fn ask_all<'a, T>(
     answered.collect()
 }
 
+/// The service that an operator means by a name: that of a namespace, unless a service has the name itself. The name of a channel also has a key.
+fn meant<'a>(nodes: &'a NodeTable, name: &'a str) -> (&'a str, Option<&'a str>) {
+    let mut services = nodes.iter().flat_map(|node| &node.rooms).map(|service| &*service.name);
+    if services.any(|service| service == name) {
+        return (name, None);
+    }
+    let (namespace, key) = name.split_once(':').unwrap_or((name, ""));
+    let mut services = nodes.iter().flat_map(|node| &node.rooms).map(|service| &*service.name);
+    let service = services.find(|service| service.strip_prefix(SERVICE_PREFIX) == Some(namespace));
+    service.map_or((name, None), |service| (service, Some(key).filter(|key| !key.is_empty())))
+}
+
+/// The name of the channel that a room is.
+fn channel(room: &RunningRoom) -> Option<String> {
+    Some(format!("{}:{}", room.service.strip_prefix(SERVICE_PREFIX)?, room.key))
+}
+
 async fn list(
     operator: &Operator,
     nodes: &NodeTable,
-    service: Option<&str>,
+    name: Option<&str>,
     is_json: bool,
     out: &mut impl Write,
 ) -> Result<()> {
+    let (service, key) = name.map(|name| meant(nodes, name)).unzip();
     let answers = ask_all(nodes, async |url| operator.rooms(url, service).await).await;
     let rooms = answers.into_iter().flat_map(|(node, rooms)| rooms.into_iter().map(move |room| (room, node)));
     let mut rooms: Vec<(RunningRoom, &NodeRecord)> = rooms.collect();
+    rooms.retain(|(room, _)| key.flatten().is_none_or(|key| room.key == key));
     rooms.sort_by(|(one, _), (other, _)| (&one.service, &one.key).cmp(&(&other.service, &other.key)));
     if is_json {
         return rooms.iter().try_for_each(|(room, node)| {
             let RunningRoom { service, key, members, age_s, .. } = room;
-            let room = json!({ "service": service, "key": key, "node": node.name, "members": members, "age_s": age_s });
-            print_line(out, format_args!("{room}"))
+            let mut line = json!({ "service": service, "key": key, "node": node.name, "members": members, "age_s": age_s });
+            if let (Some(line), Some(channel)) = (line.as_object_mut(), channel(room)) {
+                line.insert("channel".to_owned(), channel.into());
+            }
+            print_line(out, format_args!("{line}"))
         });
     }
+    print_line(out, format_args!("{}", tables(rooms)))
+}
+
+/// The table of rooms and that of channels, as far as they have rows.
+fn tables(rooms: Vec<(RunningRoom, &NodeRecord)>) -> String {
+    let channel_count = rooms.iter().filter(|(room, _)| room.service.starts_with(SERVICE_PREFIX)).count();
+    let has_only_channels = channel_count == rooms.len();
+    let mut channels = Columns::new(["CHANNEL", "NODE", "SUBSCRIPTIONS", "AGE"]);
     let mut columns = Columns::new(["SERVICE", "KEY", "NODE", "MEMBERS", "AGE"]);
     for (room, node) in rooms {
-        let (key, age) =
-            (escaped(format_args!("{}", room.key)), format_duration(Duration::from_secs(room.age_s)));
-        columns.add([room.service, key, node.name.clone(), room.members.to_string(), age.to_string()]);
+        let (node, members) = (node.name.clone(), room.members.to_string());
+        let age = format_duration(Duration::from_secs(room.age_s)).to_string();
+        match channel(&room) {
+            Some(name) => channels.add([escaped(format_args!("{name}")), node, members, age]),
+            None => columns.add([room.service, escaped(format_args!("{}", room.key)), node, members, age]),
+        }
     }
-    print_line(out, format_args!("{columns}"))
+    match channel_count {
+        0 => columns.to_string(),
+        _ if has_only_channels => channels.to_string(),
+        _ => format!("{columns}\n\n{channels}"),
+    }
 }
 
 async fn end(operator: &Operator, nodes: &NodeTable, service: &str, key: &str) -> Result<()> {
-    let answers = ask_all(nodes, async |url| operator.end_room(url, service, key).await).await;
+    let meant = match meant(nodes, service) {
+        (meant, None) => meant,
+        (_, Some(_)) => service,
+    };
+    let answers = ask_all(nodes, async |url| operator.end_room(url, meant, key).await).await;
     if !answers.iter().any(|(_, has_ended)| *has_ended) {
         bail!("{service} has no room `{key}`; `dunlin rooms {service}` lists all rooms");
     }
@@ -108,6 +150,7 @@ async fn end(operator: &Operator, nodes: &NodeTable, service: &str, key: &str) -
 mod tests {
     use clap::{Args as _, FromArgMatches as _};
     use dunlin::{App, ClusterConfig, Msg, Node};
+    use dunlin_channels::{ChannelRules, WithChannels as _};
     use dunlin_registry::MemoryRegistry;
     use serde::{Deserialize, Serialize};
     use serde_json::Value;
@@ -127,7 +170,8 @@ mod tests {
 
     async fn node(name: &str, registry: &MemoryRegistry) -> Node {
         let config = ClusterConfig::new(name, "127.0.0.1:0").registry(registry.clone());
-        App::new().rooms::<Table>().cluster(config).listen("127.0.0.1:0").start().await.unwrap()
+        let app = App::new().rooms::<Table>().channels("chat", ChannelRules::anyone());
+        app.cluster(config).listen("127.0.0.1:0").start().await.unwrap()
     }
 
     async fn output(registry: &MemoryRegistry, line: &str) -> Result<String> {
@@ -136,6 +180,27 @@ mod tests {
         let mut out = Vec::new();
         run(registry, &args, &mut out).await?;
         Ok(String::from_utf8(out)?)
+    }
+
+    #[tokio::test]
+    async fn channels_are_found_and_ended_by_their_own_names() {
+        let registry = MemoryRegistry::new();
+        let one = node("one", &registry).await;
+        let client = dunlin_client::Client::connect(&format!("ws://{}", one.addrs()[0])).await.unwrap();
+        client.request::<_, Value>("Table.join", &"lake").await.unwrap();
+        for key in ["pond", "pond:2"] {
+            client.request::<_, Value>("$channel:chat.subscribe", &json!({ "key": key })).await.unwrap();
+        }
+        let first_words = async |line| {
+            let table = output(&registry, line).await.unwrap();
+            table.lines().map(|line| line.split(' ').next().unwrap()).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(first_words("rooms").await, "SERVICE Table  CHANNEL chat:pond chat:pond:2");
+        assert_eq!(first_words("rooms chat").await, "CHANNEL chat:pond chat:pond:2");
+        let found = output(&registry, "rooms chat:pond:2 --json").await.unwrap();
+        let found: Value = serde_json::from_str(&found).unwrap();
+        assert_eq!((&found["channel"], &found["node"]), (&json!("chat:pond:2"), &json!("one")));
+        output(&registry, "rooms end chat pond").await.unwrap();
     }
 
     #[tokio::test]
