@@ -171,7 +171,7 @@ impl Command {
         }
     }
 
-    /// The id that makes a repetition harmless. That of `publish` is not one: its channel recognizes it.
+    /// The id that makes a repetition harmless. The id of `publish` belongs to its channel instead.
     pub(crate) fn id(&self) -> Option<&str> {
         match self {
             Self::Push(push) => push.id.as_deref(),
