@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use dunlin_client::ChannelPosition;
+use serde_json::Value;
 
 use crate::target::Target;
 
@@ -14,6 +16,7 @@ use crate::target::Target;
   dunlin client ws://127.0.0.1:3250/ request Chat.join - < body.json
   dunlin client wss://chat.example/ watch onLine --count 3 --token T
   dunlin client ws://127.0.0.1:3250/ sync Table.join '\"pond\"'
+  dunlin client ws://127.0.0.1:3250/ subscribe chat:pond --last 20 --presence
   dunlin client ws://127.0.0.1:3250/ < commands.txt
 
 Exit codes: 0 success, 1 failure, 2 invalid command line, 4 error response from
@@ -67,6 +70,33 @@ pub(crate) enum ClientCommand {
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
     },
+    /// Subscribe to a channel, and print its items as they arrive
+    ///
+    /// Each line has the position, the event, the user if a client has sent the item, and the body. After a lost connection the command gets the missed
+    /// items, or prints `reset`. It ends after --timeout, or when the application removes the user.
+    Subscribe(Subscribe),
+}
+
+/// Flags of `subscribe`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Subscribe {
+    /// Name of the channel, such as chat:pond
+    pub(crate) channel: String,
+    /// Begin with this number of items from the history, also after a reset
+    #[arg(long, value_name = "N")]
+    pub(crate) last: Option<usize>,
+    /// Begin with the items after this position
+    #[arg(long, value_name = "POSITION")]
+    pub(crate) since: Option<ChannelPosition>,
+    /// Data for the application's check of the permission
+    #[arg(long, value_name = "JSON", value_parser = |text: &str| text.parse::<Value>())]
+    pub(crate) data: Option<Value>,
+    /// Also print the users of the channel whenever they change
+    #[arg(long)]
+    pub(crate) presence: bool,
+    /// Stop after this number of items; fewer within --timeout are a failure
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) count: Option<u64>,
 }
 
 /// A message to send.

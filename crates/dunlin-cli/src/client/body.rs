@@ -63,17 +63,23 @@ pub(crate) fn as_value(body: &[u8]) -> Value {
     }
 }
 
-/// Escapes control characters as in JSON strings, so that JSON keeps its meaning.
+/// Escapes control characters as in JSON strings, so that JSON keeps its meaning. They include those of Unicode that reorder text or end a line.
 pub(crate) fn printable(text: &str) -> String {
     let mut printable = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
             '\n' | '\t' => printable.push(c),
-            c if c.is_control() => write!(printable, "\\u{:04x}", u32::from(c)).unwrap_or_default(),
+            c if c.is_control() || is_layout_control(c) => {
+                write!(printable, "\\u{:04x}", u32::from(c)).unwrap_or_default()
+            }
             c => printable.push(c),
         }
     }
     printable
+}
+
+const fn is_layout_control(c: char) -> bool {
+    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -113,6 +119,7 @@ mod tests {
             (serde_json::from_str(hostile).unwrap(), serde_json::from_str(&shown).unwrap());
         assert_eq!(as_sent, as_shown, "and is the same JSON");
         assert_eq!(as_text(b"\x1b[2J"), "\\u001b[2J");
+        assert_eq!(printable("a\u{202e}b\u{2067}\u{200f}א"), "a\\u202eb\\u2067\\u200fא");
     }
 
     #[test]

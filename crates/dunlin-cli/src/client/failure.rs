@@ -3,9 +3,13 @@
 use std::error::Error;
 use std::io::Write;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dunlin_client::{Client, CloseReason, ConnectError, NotifyError, RequestError, State, SyncError, Synced};
+use dunlin_client::{
+    Client, CloseReason, ConnectError, NotifyError, RequestError, State, Subscription, SubscriptionError,
+    SyncError, Synced,
+};
 use dunlin_files::chain;
 use serde_json::{Value, json};
 
@@ -98,6 +102,27 @@ impl Failure {
         }
     }
 
+    pub(super) fn subscription(error: &SubscriptionError, client: &Client) -> Self {
+        match (error, client.state()) {
+            (SubscriptionError::Name, _) => Self::new(Kind::Input, error, ""),
+            (SubscriptionError::Request(source), _) => {
+                let mut failure = Self::request(source);
+                if source.server().is_some_and(|error| error.code == 404 && error.details.is_none()) {
+                    failure.message += "; does the server have channels in this namespace?";
+                }
+                failure
+            }
+            (_, State::Closed { reason }) => Self::closed(&reason),
+            (error, _) => Self::new(Kind::Server, error, ""),
+        }
+    }
+
+    /// The first answer of a channel has not arrived in time.
+    pub(super) fn not_subscribed(channel: &Subscription, client: &Client, timeout: Duration) -> Self {
+        let timed_out = || Self::request(&RequestError::TimedOut { timeout });
+        channel.error().map_or_else(timed_out, |error| Self::subscription(&error, client))
+    }
+
     /// The first value of a room has not arrived in time.
     pub(super) fn no_state(room: &Synced<Value>) -> Self {
         match room.error() {
@@ -142,7 +167,7 @@ impl Failure {
                 Kind::Connection => "connection",
             };
             let error = json!({ "kind": kind, "code": code, "message": message, "details": details });
-            return json!({ "error": error }).to_string();
+            return printable(&json!({ "error": error }).to_string());
         }
         let code = match code {
             Some(Value::String(word)) => format!("error {word}"),

@@ -9,12 +9,12 @@ use dunlin_node::cli::OutputClosed;
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
-use super::RECONNECT;
 use super::args::{ClientArgs, ClientCommand};
-use super::body::{self, as_text, as_value};
+use super::body::{self, as_text, as_value, printable};
 use super::failure::Failure;
 use super::live::{Limits, View};
 use super::outline::Size;
+use super::{RECONNECT, channel};
 use crate::target::TIMEOUT_DEFAULT;
 
 /// Runs the action. The outer error is one of this process, such as a closed output; the inner one is the result of the action. `size` is set if `out` is
@@ -35,17 +35,17 @@ pub(super) async fn run(
                 Err(error) => return Ok(Err(Failure::body(&error))),
             }
         }
-        ClientCommand::Watch { .. } => bytes::Bytes::new(),
+        ClientCommand::Watch { .. } | ClientCommand::Subscribe(_) => bytes::Bytes::new(),
     };
     let mut builder = match args.target.prepared() {
         Ok(target) => target.builder(),
         Err(failure) => return Ok(Err(failure)),
     };
-    if matches!(command, ClientCommand::Watch { .. } | ClientCommand::Sync { .. }) {
+    if !matches!(command, ClientCommand::Request(_) | ClientCommand::Notify(_)) {
         // `--timeout` limits the subscription, not the connection.
         builder = builder.connect_timeout(TIMEOUT_DEFAULT);
     }
-    if matches!(command, ClientCommand::Sync { .. }) && size.is_some() {
+    if matches!((command, size), (ClientCommand::Sync { .. }, Some(_)) | (ClientCommand::Subscribe(_), _)) {
         builder = builder.reconnect(RECONNECT).resume();
     }
     let pushes = match command {
@@ -66,6 +66,7 @@ pub(super) async fn run(
             let limits = Limits { count: *count, time: args.target.timeout };
             View::new(out, size).run(&client, room, limits).await?
         }
+        (ClientCommand::Subscribe(flags), _) => channel::run(&client, flags, &args.target, out).await?,
         (ClientCommand::Notify(message), _) => {
             client.notify_raw(&message.route, body).await.map_err(|error| Failure::notify(&error))
         }
@@ -86,7 +87,7 @@ pub(super) async fn run(
 fn show(args: &ClientArgs, answer: &[u8], out: &mut impl Write) -> Result<()> {
     let written = match (args.raw, args.target.json) {
         (true, _) => out.write_all(answer),
-        (false, true) => writeln!(out, "{}", as_value(answer)),
+        (false, true) => writeln!(out, "{}", printable(&as_value(answer).to_string())),
         (false, false) => writeln!(out, "{}", as_text(answer)),
     };
     written.and_then(|()| out.flush()).context(OutputClosed)
@@ -131,8 +132,8 @@ async fn watch(
 pub(super) fn format_push(push: &Push, is_json: bool) -> String {
     let Push { route, payload } = push;
     match is_json {
-        true => json!({ "push": route.as_ref(), "body": as_value(payload) }).to_string(),
-        false => format!("{} {}", body::printable(route), as_text(payload)),
+        true => printable(&json!({ "push": route.as_ref(), "body": as_value(payload) }).to_string()),
+        false => format!("{} {}", printable(route), as_text(payload)),
     }
 }
 

@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use dunlin_client::Client;
 
+use super::body::printable;
 use super::line::COMMANDS;
 
 /// Maximum number of routes, which is the number of codes of a dictionary.
@@ -56,7 +57,7 @@ impl Routes {
     pub(super) fn add<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
         for name in names {
             let name = name.trim();
-            let is_word = !name.is_empty() && !name.chars().any(|c| c.is_whitespace() || c.is_control());
+            let is_word = !name.is_empty() && !name.contains(char::is_whitespace) && printable(name) == name;
             if is_word && name.len() <= ROUTE_LEN_MAX && self.names.len() < ROUTES_MAX {
                 self.names.insert(name.to_owned());
             }

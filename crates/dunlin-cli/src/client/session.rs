@@ -181,7 +181,7 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
         self.room.take_if(|_| changed.is_err());
         match changed {
             Ok(value) if self.output.is_json => self.show(&json!({ "state": value }).to_string()),
-            Ok(value) => self.show(&format!("state {}", body::printable(&value.to_string()))),
+            Ok(value) => self.show(&format!("state {value}")),
             // The push `$room.ended` and the state of the client report these.
             Err(SyncError::Ended(StayEnd::Closed | StayEnd::ClientClosed)) => Ok(()),
             Err(error) => self.fail(Failure::sync(&error, &self.client)),
@@ -259,7 +259,7 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
     }
 
     fn show(&mut self, line: &str) -> Result<()> {
-        writeln!(self.out, "{line}").and_then(|()| self.out.flush()).context(OutputClosed)
+        writeln!(self.out, "{}", body::printable(line)).and_then(|()| self.out.flush()).context(OutputClosed)
     }
 
     /// Prints a failure and continues. A lost connection replaces an earlier failure as the result.

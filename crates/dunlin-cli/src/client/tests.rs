@@ -4,7 +4,8 @@ use std::sync::{Arc, Mutex};
 
 use clap::Parser as _;
 use dunlin::{App, Error, Msg, Node, Raw, Room, Session as Peer, service};
-use dunlin_client::Client;
+use dunlin_channels::{ChannelRules, Channels, WithChannels as _};
+use dunlin_client::{Client, SubscribeOptions};
 use tokio::sync::{mpsc, oneshot};
 
 use super::args::ClientCommand;
@@ -231,5 +232,86 @@ async fn sync_reports_a_refusal_and_works_at_the_prompt() {
     let (out, err, _) = run_lines(&url, &lines).await;
     assert_eq!(out, "state {\"count\":0}\n");
     assert!(err.starts_with("error 404"), "{err}");
+    node.stop().await;
+}
+
+/// A node on which each client is the user `ann`.
+async fn chat() -> (Node, String) {
+    let rules = ChannelRules::users().history(10, Duration::from_secs(3_600)).presence().may_send();
+    let app = App::new().channels("chat", rules).channels("news", ChannelRules::anyone());
+    let app = app.channels("inbox", ChannelRules::owner());
+    let app = app.validate(|session, _| async move {
+        session.bind("ann").await.unwrap();
+        Ok(dunlin::Admitted::new())
+    });
+    let node = app.listen("127.0.0.1:0").start().await.unwrap();
+    let url = format!("ws://{}/", node.addrs()[0]);
+    (node, url)
+}
+
+#[tokio::test]
+async fn subscribe_prints_each_item_of_another_client_as_one_harmless_line() {
+    let (node, url) = chat().await;
+    let client = Client::connect(&url).await.unwrap();
+    let pond = client.channel("chat:pond", SubscribeOptions::new());
+    let first = pond.send("onLine", "hi").await.unwrap();
+    let hostile = "{\"key\":\"pond\",\"event\":\"a from bob\u{202e}\",\"body\":[\n\"\u{9b}2J\"]}";
+    client.request_raw("$channel:chat.send", hostile).await.unwrap();
+    let second = pond.history(None, 1).await.unwrap().items[0].position;
+
+    let (done, out) = once(&args(&url, &["subscribe", "chat:pond", "--last", "5", "--count", "2"])).await;
+    let expected =
+        format!("{first} onLine from ann \"hi\"\n{second} \"a from bob\\u202e\" from ann [\"\\u009b2J\"]\n");
+    assert_eq!((done, out), (Ok(()), expected));
+    let since = first.to_string();
+    let (_, out) =
+        once(&args(&url, &["subscribe", "chat:pond", "--since", &since, "--count", "1", "--json"])).await;
+    assert!(out.is_ascii() && body::as_value(out.as_bytes())["event"] == "a from bob\u{202e}", "{out}");
+    let (_, out) =
+        once(&args(&url, &["subscribe", "chat:pond", "--since", "1-1", "--last", "1", "--count", "1"])).await;
+    assert!(out.starts_with(&format!("reset: items are missing\n{second} ")), "{out}");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn subscribe_reports_why_it_was_refused() {
+    let (node, url) = chat().await;
+    for (flags, exit_code, text) in [
+        (&["subscribe", "pond"][..], 2, "such as `chat:pond`"),
+        (&["subscribe", "none:pond"], 4, "namespace"),
+        (&["subscribe", "inbox:bob"], 4, "error 403"),
+        (&["subscribe", "news:all", "--presence"], 4, "no presence"),
+    ] {
+        let failure = once(&args(&url, flags)).await.0.unwrap_err();
+        assert!(failure.exit_code() == exit_code && failure.line(false).contains(text), "{failure:?}");
+    }
+    node.stop().await;
+}
+
+/// An output that the test reads while the command runs.
+struct Pipe(mpsc::UnboundedSender<Vec<u8>>);
+
+impl Write for Pipe {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        self.0.send(bytes.to_vec()).map(|()| bytes.len()).map_err(std::io::Error::other)
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn subscribe_shows_presence_and_ends_when_the_user_is_removed() {
+    let (node, url) = chat().await;
+    let (args, (sender, mut written)) =
+        (args(&url, &["subscribe", "chat:pond", "--presence"]), mpsc::unbounded_channel());
+    let mut out = Pipe(sender);
+    let (done, ()) = tokio::join!(once::run(&args, args.command.as_ref().unwrap(), &mut out, None), async {
+        assert_eq!(written.recv().await.unwrap(), br#"presence {"count":1,"members":{"ann":{}}}"#);
+        node.extract::<Channels>().unwrap().remove("chat:pond", "ann").await.unwrap();
+    });
+    let failure = done.unwrap().unwrap_err();
+    assert!(failure.exit_code() == 4 && failure.line(false).contains("removed"), "{failure:?}");
     node.stop().await;
 }
