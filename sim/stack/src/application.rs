@@ -1,8 +1,9 @@
-//! The application of the simulated nodes, written as the guides teach it: rooms of each kind, tokens, logins and resume.
+//! The application of the simulated nodes, written as the guides teach it: rooms of each kind, a channel, tokens, logins and resume.
 //!
 //! Each call increments the count of its room and broadcasts it, so a client can tell from the counts whether it has missed a push. Each room also
 //! has synchronized parts: one for all members, one for each member, and one for each squad.
 
+pub(crate) mod chat;
 mod feed;
 mod rooms;
 pub(crate) mod secrets;
@@ -155,7 +156,7 @@ pub(crate) fn life_in(stored: &[u8]) -> String {
 }
 
 /// The application of a node.
-pub(crate) fn app(plan: &Plan, role: Role, store: &Store) -> App {
+pub(crate) fn app(plan: &Plan, role: Role, store: &Store, bans: &chat::Bans) -> App {
     let mut app = App::new().validate(tokens::auth().validator()).configure(|gate| {
         gate.resume = Some(Resume::default().grace(GRACE));
         gate.drain_window = plan.drain_window;
@@ -167,6 +168,7 @@ pub(crate) fn app(plan: &Plan, role: Role, store: &Store) -> App {
     };
     if role.is_backend {
         app = rooms::add_to(app).service(feed::Feed).service(feed::Work).room_store(store.clone());
+        app = chat::add_to(app, plan, bans);
     }
     if role.is_gate && role.is_backend {
         app = app.route("Account.show", |session: Session| async move {

@@ -14,7 +14,7 @@ use crate::observation::{Observation, Seen};
 use crate::trace;
 
 /// Time for which a gate considers a connection open that its client knows to be dead.
-const HALF_OPEN: Duration = Duration::from_secs(4);
+pub(crate) const HALF_OPEN: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Default)]
 pub(crate) struct Balancer(Arc<Mutex<Vec<Weak<Node>>>>);

@@ -7,10 +7,14 @@
 //! - A stored room opens again with all its values and scheduled calls. A room that was removed from the store does not come back.
 //! - After the faults the synchronized value of each client equals the room's. No client ever receives a secret of another user or side.
 //! - No call reaches a strict room after a later room with its key has answered.
+//! - No item of the channel is repeated, reordered or missing without a reset. A removed user gets no later item. After the faults presence equals the
+//!   subscribed users within 6 s plus `linger`.
 //!
 //! Without crashes and network faults, a stored room loses no answered call. In a deployment, in addition, each client keeps its session, and a room that
-//! moves fails no call, keeps their order and loses no member. With `App::logins`, a push to a user who is online arrives once.
+//! moves fails no call, keeps their order and loses no member. With `App::logins`, a push to a user who is online arrives once. The channel fails no
+//! publish, loses no item, causes no reset, and has no event of presence for a user who stays.
 
+mod channel;
 mod room;
 #[cfg(test)]
 mod tests;
@@ -21,10 +25,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use self::channel::ChannelHistory;
 use self::room::{Known, RoomHistory};
 use crate::application::secrets::{hand_of, side_of};
 use crate::application::{Cause, Receipt, RoomId, Snapshot};
-use crate::observation::{Observation, Seen};
+use crate::observation::{InChannel, Observation, Seen};
 use crate::plan::{LoginRule, Plan, Scenario};
 use crate::player::Phase;
 use crate::tokens::uid;
@@ -57,6 +62,10 @@ pub struct Totals {
     pub values: u64,
     /// Secrets in the bytes for clients; one for each owner and connection.
     pub secrets: u64,
+    /// Items of the channel that clients have received.
+    pub items: u64,
+    /// Times that a client was notified of missing items.
+    pub resets: u64,
 }
 
 impl AddAssign for Totals {
@@ -68,6 +77,8 @@ impl AddAssign for Totals {
         self.saves += other.saves;
         self.values += other.values;
         self.secrets += other.secrets;
+        self.items += other.items;
+        self.resets += other.resets;
     }
 }
 
@@ -114,6 +125,7 @@ pub(crate) struct Checker {
     /// Pushes to users that have to arrive, each with its user.
     mails_sent: BTreeMap<u64, usize>,
     mails_received: BTreeSet<(usize, u64)>,
+    channel: ChannelHistory,
     totals: Totals,
 }
 
@@ -135,6 +147,7 @@ impl Checker {
             feeds: BTreeMap::new(),
             mails_sent: BTreeMap::new(),
             mails_received: BTreeSet::new(),
+            channel: ChannelHistory::new(plan),
             totals: Totals::default(),
         }
     }
@@ -161,9 +174,10 @@ impl Checker {
     /// The promise that the observation breaks.
     pub(crate) fn handle(&mut self, now: Duration, observation: &Observation) -> Result<(), String> {
         match observation {
-            Observation::Client(user, seen) => {
-                self.handle_client(now, *user, seen).map_err(|error| format!("user {user}: {error}"))
-            }
+            Observation::Client(user, seen) => self
+                .handle_channel(now, *user, seen)
+                .and_then(|()| self.handle_client(now, *user, seen))
+                .map_err(|error| format!("user {user}: {error}")),
             Observation::Saved { room, life } => {
                 self.totals.saves += 1;
                 self.rooms.entry(*room).or_default().handle_save(*room, life)
@@ -171,6 +185,11 @@ impl Checker {
             Observation::Removed { room, life } => {
                 self.rooms.entry(*room).or_default().removed.insert(life.clone());
                 Ok(())
+            }
+            // All clients close at the end.
+            Observation::Presence { .. } if matches!(self.phase, Phase::Away | Phase::Return) => Ok(()),
+            Observation::Presence { user, is_listed } => {
+                self.channel.handle_event(*user, *is_listed).map_err(|error| format!("user {user}: {error}"))
             }
             Observation::Stopped(stopped) => {
                 ensure!(
@@ -232,7 +251,7 @@ impl Checker {
                 ensure!(*sessions == 1, "the push {mail} to the user has reached {sessions} sessions");
                 self.mails_sent.insert(*mail, user);
             }
-            Seen::Mailed { .. } => {}
+            Seen::Mailed { .. } | Seen::InChannel(_) => {}
             Seen::Mail(mail) => ensure!(
                 self.mails_received.insert((user, *mail)) || !self.has_logins,
                 "has the push {mail} twice"
@@ -248,6 +267,21 @@ impl Checker {
                     "the session has the login {account:?}"
                 );
             }
+        }
+        Ok(())
+    }
+
+    fn handle_channel(&mut self, now: Duration, user: usize, seen: &Seen) -> Result<(), String> {
+        match seen {
+            Seen::NewDevice | Seen::Returned { is_same_session: false, .. } => {
+                self.channel.handle_new_session(now, user)
+            }
+            Seen::InChannel(seen) => {
+                self.totals.items += u64::from(matches!(seen, InChannel::Item { .. }));
+                self.totals.resets += u64::from(matches!(seen, InChannel::Reset));
+                self.channel.handle(now, self.recovery_at, user, seen)?;
+            }
+            _ => {}
         }
         Ok(())
     }
@@ -394,6 +428,16 @@ impl Checker {
             ensure!(view.latest.is_some(), "user {user} is not in {room:?}");
         }
         Ok(())
+    }
+
+    /// Whether each user is in the channel.
+    pub(crate) fn all_have_subscribed(&self) -> Result<(), String> {
+        self.channel.all_have_subscribed()
+    }
+
+    /// Whether each subscriber has the items and the presence of the channel.
+    pub(crate) fn all_are_current(&self) -> Result<(), String> {
+        self.channel.all_agree()
     }
 
     /// Whether calls and scheduled calls work again for each user.

@@ -7,7 +7,7 @@ use std::time::Instant;
 use clap::Parser;
 use dunlin_sim_stack::{Totals, run};
 
-/// Simulate clusters with sessions, logins and rooms.
+/// Simulate clusters with sessions, logins, rooms and channels.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// Number of seeds to run.
@@ -73,11 +73,11 @@ fn run_seeds(arguments: &Arguments) -> bool {
             totals += done.1;
         }
     });
-    let (errors, Totals { answers, pushes, resumes, notices, saves, values, .. }) =
+    let (errors, Totals { answers, pushes, resumes, notices, saves, values, items, resets, .. }) =
         (errors.into_inner(), totals);
     println!(
         "{count} seeds in {:.1} s, {errors} with an error; {answers} answers, {pushes} pushes, {resumes} resumes, {notices} notices of a \
-         loss, {saves} saves and {values} synchronized values checked",
+         loss, {saves} saves, {values} synchronized values, {items} items and {resets} resets checked",
         begin.elapsed().as_secs_f64()
     );
     errors == 0

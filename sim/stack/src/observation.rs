@@ -1,6 +1,9 @@
 //! What clients, the store and an operator can observe. The checker gets nothing else.
 
+use std::collections::BTreeSet;
+
 use dunlin::Stopped;
+use dunlin_client::ChannelPosition;
 use serde_json::Value;
 
 use crate::application::{Account, Receipt, RoomId, Snapshot};
@@ -16,6 +19,8 @@ pub(crate) enum Observation {
     Removed { room: RoomId, life: String },
     /// A node has ended after it was asked to stop.
     Stopped(Stopped),
+    /// The node of the channel reports that a user has joined or left.
+    Presence { user: usize, is_listed: bool },
 }
 
 /// An observation of a client.
@@ -72,5 +77,41 @@ pub(crate) enum Seen {
         value: Option<Value>,
         is_live: bool,
         expected: Value,
+    },
+    InChannel(InChannel),
+}
+
+/// An observation of a client about the channel.
+#[derive(Debug, Clone)]
+pub(crate) enum InChannel {
+    Subscribing,
+    /// The first answer of a subscription, with the position before its items.
+    Subscribed(Option<ChannelPosition>),
+    Unsubscribed,
+    /// The subscription was removed, or refused with 403.
+    Excluded,
+    /// The subscription has ended for another reason.
+    Failed(String),
+    /// The application has answered that it has removed this user.
+    Banned,
+    Item {
+        position: ChannelPosition,
+        line: u64,
+    },
+    Reset,
+    Publishing(u64),
+    Published {
+        line: u64,
+        answer: Result<ChannelPosition, String>,
+    },
+    /// The position that the application reads from the channel.
+    Newest(ChannelPosition),
+    /// A change of presence.
+    Presence(BTreeSet<usize>),
+    /// The state of a subscription, about once a second after the faults.
+    Status {
+        is_live: bool,
+        position: Option<ChannelPosition>,
+        present: BTreeSet<usize>,
     },
 }

@@ -68,6 +68,34 @@ pub(crate) struct Habits {
     pub(crate) has_slow_calls: bool,
 }
 
+/// The channel of a run, to which all users subscribe. User 0 stays in it, and makes the call for the ban.
+#[derive(Debug, Clone)]
+pub(crate) struct Chat {
+    /// Number of items in the history.
+    pub(crate) history: usize,
+    /// Users who unsubscribe and subscribe during the faults.
+    pub(crate) visitors: Vec<usize>,
+    /// The user who is removed, and the number of actions of user 0 before that.
+    pub(crate) ban: Option<(usize, u32)>,
+}
+
+impl Chat {
+    /// More items than a run has.
+    const ALL: usize = 1_000;
+
+    fn new(rng: &mut Rng, scenario: Scenario, user_count: usize) -> Self {
+        Self {
+            history: if scenario == Scenario::Deployment { Self::ALL } else { pick(rng, [0, 3, Self::ALL]) },
+            visitors: (1..user_count).filter(|_| rng.u8(..3) == 0).collect(),
+            ban: rng.bool().then(|| (rng.usize(1..user_count), rng.u32(..16))),
+        }
+    }
+
+    pub(crate) const fn keeps_all(&self) -> bool {
+        self.history == Self::ALL
+    }
+}
+
 /// One run.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
@@ -82,6 +110,7 @@ pub(crate) struct Plan {
     /// Duration of each call of the store.
     pub(crate) store_latency: Duration,
     pub(crate) drain_window: Duration,
+    pub(crate) chat: Chat,
 }
 
 impl Plan {
@@ -109,18 +138,19 @@ impl Plan {
                 (0..rng.u8(1..=4)).map(|_| (ms(rng, 0..4_000), fault(rng, nodes.len()))).collect()
             }
         };
+        let logins =
+            pick(rng, [LoginRule::Any, LoginRule::NewestWins, LoginRule::NewestWins, LoginRule::Strict]);
+        let users = users(rng, has_equal_nodes);
         Self {
             scenario,
-            logins: pick(
-                rng,
-                [LoginRule::Any, LoginRule::NewestWins, LoginRule::NewestWins, LoginRule::Strict],
-            ),
-            users: users(rng, has_equal_nodes),
+            logins,
             nodes,
             faults,
             latency_ms: pick(rng, [1, 2, 8]),
             store_latency: Duration::from_millis(pick(rng, [2, 50, 300])),
             drain_window: Duration::from_millis(pick(rng, [0, 500, 2_000])),
+            chat: Chat::new(rng, scenario, users.len()),
+            users,
         }
     }
 

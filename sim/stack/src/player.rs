@@ -19,6 +19,7 @@ use crate::balancer::{Balancer, Loss, Uplink, lock};
 use crate::observation::{Observation, Seen};
 use crate::plan::{Habits, Plan, Scenario, ms};
 use crate::seat::{Seat, compare};
+use crate::subscriber::Subscriber;
 use crate::{tokens, trace};
 
 /// Calls that a user makes without waiting for an answer.
@@ -94,10 +95,18 @@ impl Player {
     }
 
     pub(crate) async fn run(mut self) {
+        let mut subscriber = Subscriber::new(self.user, &self.plan, self.rng.fork(), self.phase.clone());
         while self.phase.wait_for(|phase| *phase != Phase::Away).await.is_ok() {
             report(self.user, Seen::NewDevice);
             match self.connect().await {
-                Some((device, pushes)) => self.play(device, pushes).await,
+                Some((device, pushes)) => {
+                    let client = device.client.clone();
+                    tokio::select! {
+                        biased;
+                        () = self.play(device, pushes) => {}
+                        () = subscriber.run(client) => {}
+                    }
+                }
                 None => sleep(ms(&mut self.rng, 200..1_000)).await,
             }
         }

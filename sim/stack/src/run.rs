@@ -69,6 +69,7 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     world.run_until(PATIENCE, is_calm)?;
     begin(Phase::Arrival, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_entered))?;
+    world.run_until(PATIENCE, |_| check(Checker::all_have_subscribed))?;
     begin(Phase::Faults, world);
     apply_faults(world, plan)?;
     begin(Phase::Recovery, world);
@@ -77,6 +78,7 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     world.run_until(PATIENCE, |_| check(Checker::all_agree))?;
     begin(Phase::Comparison, world);
     world.run_until(SYNC_PATIENCE, |_| check(Checker::all_are_synchronized))?;
+    world.run_until(PATIENCE, |_| check(Checker::all_are_current))?;
     begin(Phase::Away, world);
     world.run_until(PATIENCE, |world| world.serving().try_for_each(|(name, node)| is_empty(name, node)))?;
     await_end_of_rooms(world, plan)?;

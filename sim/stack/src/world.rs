@@ -11,6 +11,7 @@ use dunlin_registry::MemoryRegistry;
 use fastrand::Rng;
 
 use crate::application::app;
+use crate::application::chat::Bans;
 use crate::balancer::Balancer;
 use crate::machine::{Machine, STEP};
 use crate::node::SimulatedNode;
@@ -41,6 +42,7 @@ pub(crate) struct World<'a> {
     pub(crate) balancer: Balancer,
     pub(crate) registry: MemoryRegistry,
     store: Store,
+    bans: Bans,
     network: MemoryNetwork,
     /// Outages with their ends.
     outages: Vec<(Duration, Outage)>,
@@ -65,6 +67,7 @@ impl<'a> World<'a> {
             balancer: Balancer::default(),
             registry,
             store,
+            bans: Bans::default(),
             network,
             outages: Vec::new(),
             calm_at: Duration::ZERO,
@@ -144,7 +147,11 @@ impl<'a> World<'a> {
             let config = ClusterConfig::new(node.role.name, &node.addr)
                 .registry(registry)
                 .network(self.network.clone());
-            node.start(self.now, app(self.plan, node.role, &self.store).cluster(config), &self.balancer);
+            node.start(
+                self.now,
+                app(self.plan, node.role, &self.store, &self.bans).cluster(config),
+                &self.balancer,
+            );
         }
     }
 

@@ -15,6 +15,7 @@ fn assert_clean(seeds: std::ops::Range<u64>) {
         totals.saves,
         totals.values,
         totals.secrets,
+        totals.items,
     ];
     assert!(!counts.contains(&0), "a kind of event has never occurred: {totals:?}");
 }

@@ -140,6 +140,7 @@ const ARROWS: [Arrows; 38] = [
             "dunlin-jwt",
             "dunlin-net",
             "dunlin-node",
+            "dunlin-postgres",
             "dunlin-rafthttp",
             "dunlin-registry",
         ],

@@ -1,5 +1,7 @@
 //! The checker refuses histories that break a promise.
 
+use dunlin_client::ChannelPosition;
+
 use super::*;
 use crate::application::KINDS;
 use crate::plan::Habits;
@@ -84,4 +86,25 @@ fn a_secret_of_another_user_or_side_is_an_error() {
     for owner in [hand_of(2), side_of(1)] {
         assert!(check(Scenario::Faults, [Seen::Secret(owner)]).unwrap_err().contains("a secret of"));
     }
+}
+
+fn line(number: u64) -> Seen {
+    Seen::InChannel(InChannel::Item { position: ChannelPosition { number, time_us: number }, line: number })
+}
+
+#[test]
+fn a_missing_or_repeated_item_is_an_error_unless_a_reset_comes_before() {
+    let reset = || Seen::InChannel(InChannel::Reset);
+    assert!(check(Scenario::Faults, [line(1), line(3)]).unwrap_err().contains("without a reset"));
+    assert!(check(Scenario::Faults, [line(1), line(1)]).is_err());
+    assert_eq!(check(Scenario::Faults, [line(1), line(2), reset(), line(2), reset(), line(9)]), Ok(()));
+    assert!(check(Scenario::Deployment, [reset()]).unwrap_err().contains("in a deployment"));
+}
+
+#[test]
+fn a_removed_user_gets_only_items_from_before_the_removal() {
+    let [one, banned, two] =
+        [InChannel::Publishing(1), InChannel::Banned, InChannel::Publishing(2)].map(Seen::InChannel);
+    let error = check(Scenario::Faults, [one, banned, two, line(1), line(2)]).unwrap_err();
+    assert!(error.contains("line 2 after the removal"), "{error}");
 }

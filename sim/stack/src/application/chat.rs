@@ -1,0 +1,69 @@
+//! A channel with history and presence, and the service that publishes to it and removes a user.
+
+use std::collections::BTreeSet;
+use std::future::ready;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use dunlin::{App, Error, Event, Msg, Result, Session, service};
+use dunlin_channels::{ChannelEvent, ChannelRules, Channels, Grant, Item, Position, WithChannels as _};
+use serde::{Deserialize, Serialize};
+
+use crate::balancer::lock;
+use crate::observation::Observation;
+use crate::plan::Plan;
+use crate::{tokens, trace};
+
+pub(crate) const CHANNEL: &str = "chat:pond";
+
+/// Time for which presence lists a user without a session. It is short, so that it hides no absence during a deployment.
+pub(crate) const LINGER: Duration = Duration::from_secs(1);
+
+/// The users without permission, as in a database that all nodes read.
+pub(crate) type Bans = Arc<Mutex<BTreeSet<String>>>;
+
+/// The body of an item. Its number is unique in a run.
+#[derive(Serialize, Deserialize, Event)]
+#[event("onLine")]
+pub(crate) struct Line(pub(crate) u64);
+
+struct Chat(Bans);
+
+#[service]
+impl Chat {
+    #[request]
+    async fn say(&self, channels: Channels, Msg(line): Msg<Line>) -> Result<Position> {
+        channels.publish_item(CHANNEL, Item::of(&line)?.id(line.0.to_string())).await
+    }
+
+    #[request]
+    async fn position(&self, channels: Channels) -> Result<Position> {
+        channels.position(CHANNEL).await
+    }
+
+    #[request]
+    async fn ban(&self, channels: Channels, Msg(uid): Msg<String>) -> Result<usize> {
+        lock(&self.0).insert(uid.clone());
+        channels.remove(CHANNEL, &uid).await
+    }
+}
+
+pub(super) fn add_to(app: App, plan: &Plan, bans: &Bans) -> App {
+    let banned = bans.clone();
+    let rules = ChannelRules::allow(move |session: Session, _, _| {
+        ready(match session.uid() {
+            None => Err(Error::unauthenticated("log in first")),
+            Some(uid) if lock(&banned).contains(&*uid) => Err(Error::forbidden("the user is banned")),
+            Some(_) => Ok(Grant::new()),
+        })
+    });
+    let rules = rules.history(plan.chat.history, Duration::from_secs(3_600)).presence().linger(LINGER);
+    app.channels("chat", rules).service(Chat(bans.clone())).on_channel_event(|_, event| {
+        let (uid, is_listed) = match event {
+            ChannelEvent::Joined { uid, .. } => (uid, true),
+            ChannelEvent::Left { uid } => (uid, false),
+            _ => return,
+        };
+        trace::observe(Observation::Presence { user: tokens::user_of(uid), is_listed });
+    })
+}
