@@ -1,0 +1,143 @@
+//! Copies the rooms of a directory into the database. Files of stored channels become histories with the same positions.
+//!
+//! Invariants: the directory is only read; a room or channel is copied in one statement, and never replaces what the database has.
+
+use dunlin::{FileStore, RoomStore as _, RoomStoreError};
+use dunlin_channels::{Position, Published, SERVICE_PREFIX};
+use serde::Deserialize;
+use tokio_postgres::types::Type;
+
+use crate::history::Columns;
+use crate::limits::SAVE_TIME;
+use crate::pool::{Parameters, bigint};
+use crate::store::Postgres;
+
+const ADD_ROOM: &str =
+    "INSERT INTO dunlin.rooms (service, key, token, number, value) VALUES ($1, $2, $3, 0, $4)
+    ON CONFLICT DO NOTHING RETURNING true";
+
+/// `$8` has the time of the position before the items, and then theirs. A channel that has never had an item is replaced.
+const ADD_CHANNEL: &str = "WITH channel AS (
+    INSERT INTO dunlin.channels AS c (name, last, time_us) VALUES ($6, $7 + cardinality($1), $8[cardinality($8)])
+    ON CONFLICT (name) DO UPDATE SET last = excluded.last, time_us = excluded.time_us WHERE c.last = 0 AND excluded.last > 0
+    RETURNING name
+), items AS (
+    INSERT INTO dunlin.items (channel, number, time_us, previous_us, event, body, is_json, uid, id)
+    SELECT name, $7 + n, $8[n + 1], $8[n], event, body, is_json, uid, id
+    FROM channel, unnest($1, $2, $3, $4, $5) WITH ORDINALITY AS i (event, body, is_json, uid, id, n)
+) SELECT true FROM channel";
+
+/// The result of [`Postgres::copy_from`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Copied {
+    /// Number of copied rooms, without channels.
+    pub rooms: usize,
+    /// Number of copied channels.
+    pub channels: usize,
+    /// Number of rooms and channels that the database had already, and keeps as they are.
+    pub skipped: usize,
+}
+
+/// Why [`Postgres::copy_from`] has stopped. What it has copied before stays in the database.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CopyError {
+    /// The directory cannot be read.
+    #[error("cannot list the rooms of the directory")]
+    List(#[source] RoomStoreError),
+    /// A room cannot be read or written.
+    #[error("cannot copy the room {key:?} of `{service}`")]
+    Room {
+        /// Service of the room.
+        service: String,
+        /// Key of the room.
+        key: String,
+        /// The error of either store.
+        source: RoomStoreError,
+    },
+}
+
+/// A channel as a store of rooms has it, see `channel/packed.rs` in `dunlin-channels`.
+#[derive(Deserialize)]
+struct SavedRoom {
+    value: SavedChannel,
+}
+
+#[derive(Deserialize)]
+struct SavedChannel {
+    history: SavedHistory,
+}
+
+#[derive(Deserialize)]
+struct SavedHistory {
+    before: Position,
+    items: Vec<SavedItem>,
+}
+
+#[derive(Deserialize)]
+struct SavedItem {
+    id: Option<String>,
+    json: String,
+}
+
+impl Postgres {
+    /// Copies the rooms and stored channels of a directory that the database does not have yet. Clients of those channels recover as after a restart.
+    ///
+    /// # Errors
+    ///
+    /// [`CopyError`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Another call copies the rest.
+    pub async fn copy_from(&self, files: &FileStore) -> Result<Copied, CopyError> {
+        let mut copied = Copied::default();
+        for (service, key) in files.rooms().await.map_err(CopyError::List)? {
+            let count = match self.copy_room(files, &service, &key).await {
+                Ok(false) => &mut copied.skipped,
+                Ok(true) if service.starts_with(SERVICE_PREFIX) => &mut copied.channels,
+                Ok(true) => &mut copied.rooms,
+                Err(source) => return Err(CopyError::Room { service, key, source }),
+            };
+            *count += 1;
+        }
+        Ok(copied)
+    }
+
+    /// Returns whether the room was added.
+    async fn copy_room(&self, files: &FileStore, service: &str, key: &str) -> Result<bool, RoomStoreError> {
+        let missing = || RoomStoreError::failed("its file was removed or renamed");
+        let token = files.stored_token(service, key).await?.ok_or_else(missing)?;
+        // With its own token, loading does not change the file.
+        let value = files.load(service, key, token).await?.ok_or_else(missing)?;
+        if let Some(namespace) = service.strip_prefix(SERVICE_PREFIX) {
+            return self.copy_channel(&format!("{namespace}:{key}"), &value).await;
+        }
+        let (key, token, value) = (key.as_bytes(), token.to_bytes(), &*value);
+        let parameters: &Parameters<'_> = &[
+            (&service, Type::TEXT),
+            (&key, Type::BYTEA),
+            (&token.as_slice(), Type::BYTEA),
+            (&value, Type::BYTEA),
+        ];
+        Ok(!self.pool.query(SAVE_TIME, ADD_ROOM, parameters).await?.is_empty())
+    }
+
+    async fn copy_channel(&self, name: &str, value: &[u8]) -> Result<bool, RoomStoreError> {
+        let saved: SavedRoom = serde_json::from_slice(value).map_err(RoomStoreError::failed)?;
+        let SavedHistory { before, items: saved } = saved.value.history;
+        let (mut items, mut times) = (Vec::new(), vec![bigint(before.time_us)]);
+        for SavedItem { id, json } in saved {
+            let Published { position, mut item } =
+                serde_json::from_str(&json).map_err(RoomStoreError::failed)?;
+            item.id = id;
+            items.push(item);
+            times.push(bigint(position.time_us));
+        }
+        let (columns, number) = (Columns::of(items.iter()), bigint(before.number));
+        let parameters =
+            columns.and(&[(&name, Type::TEXT), (&number, Type::INT8), (&times, Type::INT8_ARRAY)]);
+        Ok(!self.pool.query(SAVE_TIME, ADD_CHANNEL, &parameters).await?.is_empty())
+    }
+}

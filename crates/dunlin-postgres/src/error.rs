@@ -1,0 +1,121 @@
+//! Why a URL cannot be used, and why a call of the database has failed.
+
+use std::error::Error;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin::RoomStoreError;
+use dunlin_files::FileError;
+use tokio_postgres::error::SqlState;
+
+/// Why [`Postgres::new`](crate::Postgres::new) has failed. It contains nothing of the URL but the paths of files.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum UrlError {
+    /// The text has another scheme, or no host.
+    #[error("the URL of a database has the form postgres://USER:PASSWORD@HOST:PORT/DATABASE")]
+    Form,
+    /// A part is malformed.
+    #[error("invalid URL of the database; special characters of a password have to be percent-encoded")]
+    Part(#[source] Box<dyn Error + Send + Sync>),
+    /// A parameter for TLS is unknown or invalid.
+    #[error("invalid URL of the database: {0}")]
+    Tls(&'static str),
+    /// A file with certificates or a key cannot be used.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The system has refused a thread.
+    #[error("cannot start the thread for connections to the database")]
+    Thread(#[source] io::Error),
+}
+
+/// Why a call of the database has failed.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error(transparent)]
+pub struct PostgresError(pub(crate) Failure);
+
+/// It is cloned for all callers of a batch.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error("cannot connect to the database {server}")]
+    Connect { server: Arc<str>, source: Arc<tokio_postgres::Error> },
+    #[error("the database {server} has not answered within {time:?}")]
+    Timeout { server: Arc<str>, time: Duration },
+    #[error("the database has not answered in time, or another transaction keeps the channel locked")]
+    Locked,
+    #[error("a statement of the store has failed")]
+    Statement(#[source] Arc<tokio_postgres::Error>),
+    #[error(
+        "the database has version {found} of the schema, and this program needs {needed}: apply the output of `dunlin store sql`"
+    )]
+    Schema { found: i32, needed: i32 },
+    #[error("cannot migrate the schema `dunlin`")]
+    Migration(#[source] Box<Failure>),
+    #[error("the database has returned an invalid {0}")]
+    Invalid(&'static str),
+    #[error("a task of the store has ended")]
+    Ended,
+}
+
+impl PostgresError {
+    /// Whether the database is unreachable, starting or overloaded. Other errors need a change of the settings or of the database.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        self.0.is_retryable()
+    }
+}
+
+impl Failure {
+    /// The code with which the server has refused a statement, which then has no effect.
+    pub(crate) fn code(&self) -> Option<&SqlState> {
+        if let Self::Statement(error) = self { error.code() } else { None }
+    }
+
+    /// Whether a statement was refused for its values: a data exception, a violated constraint, a limit, or an error of a trigger.
+    pub(crate) fn is_about_values(&self) -> bool {
+        self.code().is_some_and(|code| is_of_class(code, &["22", "23", "54", "P0"]))
+    }
+
+    /// Whether a statement was rolled back because of another transaction.
+    pub(crate) fn is_conflict(&self) -> bool {
+        let conflicts = [
+            SqlState::T_R_SERIALIZATION_FAILURE,
+            SqlState::T_R_DEADLOCK_DETECTED,
+            SqlState::LOCK_NOT_AVAILABLE,
+        ];
+        self.code().is_some_and(|code| conflicts.contains(code))
+    }
+
+    pub(crate) fn is_retryable(&self) -> bool {
+        match self {
+            Self::Connect { source, .. } | Self::Statement(source) => {
+                // TLS reports a refused certificate as invalid data.
+                let is_network = |cause: &io::Error| cause.kind() != io::ErrorKind::InvalidData;
+                source.is_closed()
+                    || source.source().and_then(|cause| cause.downcast_ref()).is_some_and(is_network)
+                    // Connections, read-only standbys, conflicts, resources, locks, and stops or starts of the server.
+                    || source.code().is_some_and(|code| is_of_class(code, &["08", "25", "40", "53", "55", "57"]))
+            }
+            Self::Migration(cause) => cause.is_retryable(),
+            Self::Timeout { .. } | Self::Locked => true,
+            Self::Schema { .. } | Self::Invalid(_) | Self::Ended => false,
+        }
+    }
+}
+
+fn is_of_class(code: &SqlState, classes: &[&str]) -> bool {
+    classes.iter().any(|class| code.code().starts_with(class))
+}
+
+impl From<tokio_postgres::Error> for Failure {
+    fn from(error: tokio_postgres::Error) -> Self {
+        Self::Statement(Arc::new(error))
+    }
+}
+
+impl From<Failure> for RoomStoreError {
+    fn from(failure: Failure) -> Self {
+        Self::failed(failure)
+    }
+}

@@ -1,0 +1,40 @@
+//! PostgreSQL 14 and later as the store of rooms and of the histories of channels.
+//!
+//! ```no_run
+//! use dunlin::App;
+//! use dunlin_channels::{ChannelRules, WithChannels as _};
+//! use dunlin_postgres::Postgres;
+//!
+//! # async fn app() -> Result<App, Box<dyn std::error::Error>> {
+//! let postgres = Postgres::new(&std::env::var("DATABASE_URL")?)?;
+//! postgres.prepare_or_retry(true).await?;
+//! let app = App::new().room_store(postgres.clone()).history_store(postgres);
+//! Ok(app.channels("chat", ChannelRules::users().stored()))
+//! # }
+//! ```
+//!
+//! The manual is `docs/operating/postgres.md` in the repository.
+//!
+//! - `store.rs`: the value that programs use. `schema.rs` applies `migrations/`, which have the tables and the functions.
+//! - `rooms.rs`, `history.rs`: the two interfaces of a store. `batches.rs`: items that share a transaction. `copy.rs`: from a directory.
+//! - `pool.rs`: connections. `url.rs`, `tls.rs`: how they are made. `limits.rs`, `error.rs`.
+//!
+//! Invariants: each statement is a transaction of its own and leaves nothing in its session, so a pooler can be in between; names and payloads are
+//! only parameters; no connection waits long for the lock of a channel; no error or `Debug` output contains the password.
+
+mod batches;
+mod copy;
+mod error;
+mod history;
+mod limits;
+mod pool;
+mod rooms;
+mod schema;
+mod store;
+mod tls;
+mod url;
+
+pub use self::copy::{Copied, CopyError};
+pub use self::error::{PostgresError, UrlError};
+pub use self::schema::migrations_sql;
+pub use self::store::Postgres;

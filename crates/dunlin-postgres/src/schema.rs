@@ -1,0 +1,64 @@
+//! The numbered migrations, and how they are applied.
+//!
+//! A migration is a sequence of PL/pgSQL statements in `migrations/NUMBER.sql`. It only adds, so nodes of the previous version keep running, and it
+//! never changes once it is released.
+
+use tokio_postgres::error::SqlState;
+
+use crate::error::Failure;
+use crate::limits::{CONNECT_TIME, SCAN_TIME};
+use crate::pool::Pool;
+
+const MIGRATIONS: [(i32, &str); 1] = [(1, include_str!("migrations/1.sql"))];
+
+/// An administrator may have created the schema for a role that cannot create one; `IF NOT EXISTS` would fail for that role.
+const BEGINNING: &str = "-- The schema of dunlin. This is one statement, which applies the migrations that the database lacks.
+DO $dunlin$ BEGIN
+
+PERFORM pg_advisory_xact_lock(hashtext('dunlin.migrations'), 0);
+IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'dunlin') THEN
+    CREATE SCHEMA dunlin;
+END IF;
+CREATE TABLE IF NOT EXISTS dunlin.migrations (number integer PRIMARY KEY, applied timestamptz NOT NULL DEFAULT now());
+";
+
+/// One SQL statement that applies the migrations which a database lacks. It can be run any number of times.
+#[must_use]
+pub fn migrations_sql() -> String {
+    let migrations = MIGRATIONS.map(|(number, statements)| {
+        format!(
+            "\nIF NOT EXISTS (SELECT FROM dunlin.migrations WHERE number = {number}) THEN\n\n{statements}\n\
+             INSERT INTO dunlin.migrations (number) VALUES ({number});\nEND IF;\n"
+        )
+    });
+    format!("{BEGINNING}{}\nEND $dunlin$;\n", migrations.concat())
+}
+
+pub(crate) async fn prepare(pool: &Pool, migrate: bool) -> Result<(), Failure> {
+    let [.., (needed, _)] = MIGRATIONS;
+    let found = version(pool).await?;
+    if found >= needed {
+        return Ok(());
+    }
+    if !migrate {
+        return Err(Failure::Schema { found, needed });
+    }
+    match pool.query(SCAN_TIME, &migrations_sql(), &[]).await {
+        Ok(_) => tracing::info!(
+            database = &*pool.server,
+            version = needed,
+            "the schema of the store is up to date"
+        ),
+        // With a stricter isolation level the statement does not see what another node has applied during its wait.
+        Err(_) if version(pool).await.is_ok_and(|found| found >= needed) => {}
+        Err(failure) => return Err(Failure::Migration(Box::new(failure))),
+    }
+    Ok(())
+}
+
+async fn version(pool: &Pool) -> Result<i32, Failure> {
+    match pool.query_one(CONNECT_TIME, "SELECT coalesce(max(number), 0) FROM dunlin.migrations", &[]).await {
+        Err(failure) if failure.code() == Some(&SqlState::UNDEFINED_TABLE) => Ok(0),
+        row => Ok(row?.try_get(0)?),
+    }
+}

@@ -1,0 +1,213 @@
+//! TLS for the driver by rustls, with the checks of libpq's `sslmode` and with channel binding.
+
+use std::io;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::SystemTime;
+
+use dunlin_files::{Credentials, trust};
+use futures_util::future::BoxFuture;
+use ring::digest::{self, Algorithm, SHA256, SHA384, SHA512};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_postgres::Socket;
+use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
+use tokio_rustls::TlsConnector;
+
+use crate::error::UrlError;
+
+/// Algorithms that sign certificates, by their identifiers in DER, each with its hash for channel binding (RFC 5929): RSA, then ECDSA.
+static BINDING_HASHES: [(&[u8], &Algorithm); 6] = [
+    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0b", &SHA256),
+    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0c", &SHA384),
+    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0d", &SHA512),
+    (b"\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02", &SHA256),
+    (b"\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x03", &SHA384),
+    (b"\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x04", &SHA512),
+];
+
+/// What is checked of the server's certificate. Each level includes those before it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Check {
+    #[default]
+    Nothing,
+    Authority,
+    Name,
+}
+
+#[derive(Default)]
+pub(crate) struct TlsSettings {
+    pub(crate) check: Check,
+    /// `None`: those of the machine, and the public ones.
+    pub(crate) authorities: Option<PathBuf>,
+    pub(crate) certificate: Option<PathBuf>,
+    /// `None`: it is in the file of the certificate.
+    pub(crate) key: Option<PathBuf>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Tls {
+    connector: TlsConnector,
+    /// Set for each connection. Empty for a Unix socket, whose server declines TLS.
+    host: String,
+}
+
+impl Tls {
+    pub(crate) fn new(settings: &TlsSettings) -> Result<Self, UrlError> {
+        let mut roots = RootCertStore::empty();
+        match &settings.authorities {
+            _ if settings.check == Check::Nothing => {}
+            Some(path) => drop(trust(&mut roots, path)?),
+            None => {
+                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+                roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+            }
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let verifier =
+            Verifier { check: settings.check, roots, algorithms: provider.signature_verification_algorithms };
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default versions")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let mut config = match (&settings.certificate, &settings.key) {
+            (None, None) => builder.with_no_client_auth(),
+            (None, Some(_)) => return Err(UrlError::Tls("sslkey needs sslcert")),
+            (Some(certificate), key) => {
+                let own =
+                    Credentials::read(certificate, key.as_ref().unwrap_or(certificate), SystemTime::now())?;
+                builder
+                    .with_client_auth_cert(own.chain, own.key)
+                    .map_err(|error| UrlError::Part(error.into()))?
+            }
+        };
+        // Servers require it for `sslnegotiation=direct`.
+        config.alpn_protocols = vec![b"postgresql".to_vec()];
+        Ok(Self { connector: Arc::new(config).into(), host: String::new() })
+    }
+}
+
+impl MakeTlsConnect<Socket> for Tls {
+    type Stream = Stream;
+    type TlsConnect = Self;
+    type Error = io::Error;
+
+    fn make_tls_connect(&mut self, host: &str) -> io::Result<Self> {
+        Ok(Self { connector: self.connector.clone(), host: host.to_owned() })
+    }
+}
+
+impl TlsConnect<Socket> for Tls {
+    type Stream = Stream;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Stream>>;
+
+    fn connect(self, socket: Socket) -> Self::Future {
+        Box::pin(async move {
+            let name = ServerName::try_from(self.host)
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+            Ok(Stream(Box::new(self.connector.connect(name, socket).await?)))
+        })
+    }
+}
+
+pub(crate) struct Stream(Box<tokio_rustls::client::TlsStream<Socket>>);
+
+impl TlsStream for Stream {
+    fn channel_binding(&self) -> ChannelBinding {
+        let certificate = self.0.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let hash = certificate.and_then(|certificate| {
+            let has = |id: &[u8]| certificate.windows(id.len()).any(|bytes| bytes == id);
+            let (_, algorithm) = BINDING_HASHES.iter().find(|(id, _)| has(id))?;
+            Some(digest::digest(algorithm, certificate).as_ref().to_vec())
+        });
+        hash.map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+#[derive(Debug)]
+struct Verifier {
+    check: Check,
+    roots: RootCertStore,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let certificate = ParsedCertificate::try_from(certificate)?;
+        if self.check >= Check::Authority {
+            verify_server_cert_signed_by_trust_anchor(
+                &certificate,
+                &self.roots,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )?;
+        }
+        if self.check >= Check::Name {
+            verify_server_name(&certificate, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

@@ -1,0 +1,63 @@
+//! From one node with a directory to a database.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use dunlin::{App, ClientConfig, FileStore, RoomStore as _, RoomToken};
+use dunlin_channels::{HistoryStore as _, WithChannels as _};
+
+use super::server::{Server, Way};
+use super::support::{HOUR, chat, publish, recovery, rules, subscribe};
+
+fn files_of(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths
+        .map(|path| (path.clone(), (fs::read(&path).unwrap(), path.metadata().unwrap().modified().unwrap())))
+        .collect()
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs in CI"]
+async fn clients_recover_after_a_copy_which_can_be_repeated_and_replaces_nothing() {
+    let [written, dir] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let app = App::new()
+        .channels("chat", rules().history(3, HOUR))
+        .room_store(FileStore::open(written.path()).unwrap());
+    let (node, mut positions) = (app.local().await.unwrap(), Vec::new());
+    for number in 1..=5 {
+        positions.push(publish(&node, number).await.unwrap());
+    }
+    node.stop().await;
+    for (path, (bytes, _)) in files_of(written.path()) {
+        fs::write(dir.path().join(path.file_name().unwrap()), bytes).unwrap();
+    }
+    let files = FileStore::open(dir.path()).unwrap();
+    for key in ["po\0nd", "lake"] {
+        files.save("Table", key, RoomToken::new(7, 1), "1".into()).await.unwrap();
+    }
+    let before = files_of(dir.path());
+
+    let server = Server::new(Way::Direct);
+    let store = server.store().await;
+    store.save("Table", "lake", RoomToken::new(1, 1), "2".into()).await.unwrap();
+    store.read_before("chat:pond", 1, 1).await.unwrap();
+    let copied = store.copy_from(&files).await.unwrap();
+    assert_eq!((copied.rooms, copied.channels, copied.skipped), (1, 1, 1));
+    let node = chat(store.clone()).local().await.unwrap();
+    assert_eq!(publish(&node, 4).await.unwrap(), positions[3], "IDs are copied");
+    publish(&node, 6).await.unwrap();
+    assert_eq!(store.load("Table", "po\0nd", RoomToken::new(7, 2)).await.unwrap().unwrap(), "1");
+    store.remove("Table", "po\0nd", RoomToken::new(7, 2)).await.unwrap();
+
+    let copied = store.copy_from(&files).await.unwrap();
+    assert_eq!((copied.rooms, copied.channels, copied.skipped), (0, 0, 3));
+    assert!(!store.contains("Table", "po\0nd").await.unwrap());
+    assert_eq!(store.load("Table", "lake", RoomToken::new(1, 1)).await.unwrap().unwrap(), "2");
+    let client = node.connect_with(ClientConfig::default()).await.unwrap();
+    for (index, expected) in [(0, (false, vec![])), (1, (true, vec![3, 4, 5, 6])), (4, (true, vec![6]))] {
+        assert_eq!(recovery(&subscribe(&client, "pond", Some(positions[index])).await.unwrap()), expected);
+    }
+    assert_eq!(files_of(dir.path()), before);
+}

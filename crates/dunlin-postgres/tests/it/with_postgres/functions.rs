@@ -1,0 +1,126 @@
+//! `dunlin.publish` and `dunlin.position` as applications call them.
+
+use dunlin::{App, ClientConfig};
+use dunlin_channels::{
+    Body, ChannelRules, Channels, HistoryStore as _, ITEM_LEN_MAX, Item, WithChannels as _,
+};
+use dunlin_files::chain;
+use serde_json::value::RawValue;
+use tokio_postgres::error::SqlState;
+
+use super::server::{Server, Way};
+use super::support::{chat, recovery, subscribe};
+
+/// The statements of the manual that name this role.
+pub(crate) fn grants(role: &str) -> String {
+    let manual = include_str!("../../../../../docs/operating/postgres.md");
+    manual
+        .lines()
+        .filter(|line| line.starts_with("GRANT ") && line.ends_with(&format!(" TO {role};")))
+        .collect()
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs in CI"]
+async fn a_role_with_the_documented_grants_publishes_text_json_and_jsonb_and_can_do_nothing_else() {
+    let server = Server::new(Way::Direct);
+    let node = chat(server.store().await).local().await.unwrap();
+    server.sql(&format!(
+        "CREATE ROLE web LOGIN; CREATE ROLE analyst LOGIN IN ROLE pg_read_all_data; {}",
+        grants("web")
+    ));
+    let web = server.connect("web").await;
+    let since: String = web.query_one("SELECT dunlin.position($1)", &[&"chat:pond"]).await.unwrap().get(0);
+    web.query_one("SELECT dunlin.publish($1, $2, $3)", &[&"chat:pond", &"onLine", &" 1\n"]).await.unwrap();
+    for (number, kind) in (2..).zip(["text", "varchar", "json", "jsonb"]) {
+        let call = format!("EXECUTE by_{kind}('chat:pond', 'onLine', '{number}', '{kind}');");
+        let prepare = format!(
+            "PREPARE by_{kind} (varchar, varchar, {kind}, varchar) AS SELECT dunlin.publish($1, $2, $3, $4);"
+        );
+        web.batch_execute(&[&*prepare, &call, &call].concat()).await.unwrap();
+    }
+    let named = "SELECT dunlin.publish(channel => 'chat:pond' COLLATE \"POSIX\", event => 'onLine', body => to_jsonb(6))";
+    let last: String = web.query_one(named, &[]).await.unwrap().get(0);
+    let answer = subscribe(
+        &node.connect_with(ClientConfig::default()).await.unwrap(),
+        "pond",
+        Some(since.parse().unwrap()),
+    )
+    .await
+    .unwrap();
+    assert_eq!((recovery(&answer), answer["position"].as_str()), ((true, (1..=6).collect()), Some(&*last)));
+
+    let analyst = server.connect("analyst").await;
+    for (client, statement) in [
+        (&analyst, "SELECT dunlin.publish('chat:pond', 'onLine', '1')"),
+        (&web, "SELECT FROM dunlin.items"),
+        (&web, "SELECT dunlin.read_before('chat:pond', 9, 9, 9)"),
+        (&web, "SELECT dunlin.add_item('chat:pond', 'onLine', '1', true, 'ann', NULL)"),
+        (&web, "SELECT dunlin.expire('chat', 0, 9)"),
+    ] {
+        let error = client.batch_execute(statement).await.unwrap_err();
+        assert_eq!(error.code(), Some(&SqlState::INSUFFICIENT_PRIVILEGE), "{statement}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs in CI"]
+async fn the_function_refuses_the_same_names_and_sizes_as_a_node_with_the_same_words() {
+    let server = Server::new(Way::Direct);
+    let (store, client) = (server.store().await, server.connect("dunlin").await);
+    let longest_namespace = "N_-9".repeat(8);
+    let node = App::new()
+        .channels("chat", ChannelRules::anyone())
+        .channels(&longest_namespace, ChannelRules::anyone())
+        .local()
+        .await
+        .unwrap();
+    let channels: Channels = node.extract().unwrap();
+    let labels =
+        ["", "a:b '\"\\", "a\nb", "\u{1f}", "\u{7f}", "\u{85}🐸", &"é".repeat(64), &("é".repeat(64) + "x")]
+            .map(str::to_owned);
+    let names = [
+        "chat",
+        ":pond",
+        "ch at:pond",
+        "chät:pond",
+        "x\nchat:pond",
+        &format!("{longest_namespace}:a"),
+        &format!("{longest_namespace}x:a"),
+    ];
+    let body = |len: usize| format!("\"{}\"", "é".repeat(len / 2 - 1));
+    let usual = || ["chat:pond", "onLine", "1", "id"].map(str::to_owned);
+    let with = |index: usize, value: String| {
+        let mut arguments = usual();
+        arguments[index] = value;
+        arguments
+    };
+    let mut cases: Vec<_> = names.iter().map(|name| with(0, (*name).to_owned())).collect();
+    cases.extend(labels.iter().flat_map(|label| {
+        [with(0, format!("chat:{label}")), with(1, label.clone()), with(3, label.clone())]
+    }));
+    cases.extend([with(2, body(ITEM_LEN_MAX) + " "), with(2, body(ITEM_LEN_MAX + 2))]);
+    for [channel, event, body, id] in &cases {
+        let item = Item::new(event, Body::Json(RawValue::from_string(body.clone()).unwrap())).id(id);
+        let by_node =
+            channels.publish_item(channel, item).await.err().map(|error| error.message().to_owned());
+        let by_sql = client.query("SELECT dunlin.publish($1, $2, $3, $4)", &[channel, event, body, id]).await;
+        let by_sql = by_sql.err().map(|error| error.as_db_error().unwrap().message().to_owned());
+        assert_eq!(by_sql, by_node, "{channel:?} {event:?} {id:?} {}", body.len());
+    }
+    for (call, expected) in [
+        ("publish('chat:a', 'e', 'hi')", "invalid input syntax for type json"),
+        ("publish('chat:a', NULL, '1')", "the event of an item has"),
+        ("publish(NULL, 'e', '1')", "the name of a channel is"),
+        ("position('pond')", "the name of a channel is"),
+    ] {
+        let error = chain(&client.batch_execute(&format!("SELECT dunlin.{call}")).await.unwrap_err());
+        assert!(error.contains(expected), "{call}: {error}");
+    }
+    server.sql(r#"SELECT dunlin.publish('chat:odd', 'e', b) FROM unnest(ARRAY[NULL, '"\u0000"', '1e999', repeat('[', 200) || repeat(']', 200)]) b"#);
+    let odd = store.read_before("chat:odd", 9, 9).await.unwrap().items;
+    assert!(
+        odd.len() == 4 && odd.iter().all(|published| matches!(published.item.body, Body::Json(_))),
+        "{odd:?}"
+    );
+}

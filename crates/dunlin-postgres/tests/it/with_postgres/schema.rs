@@ -1,0 +1,97 @@
+//! Migrations, and data of earlier versions.
+
+use dunlin::{RoomStore as _, RoomToken};
+use dunlin_channels::{HistoryStore as _, Position};
+use dunlin_files::chain;
+use dunlin_postgres::{Postgres, migrations_sql};
+use dunlin_store_suite::{check_histories, check_late_saves};
+use futures_util::future::join_all;
+
+use super::functions::grants;
+use super::server::{Server, Way};
+use super::support::{eventually, line};
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs in CI"]
+async fn three_nodes_that_start_at_once_migrate_once() {
+    let server = Server::new(Way::Pooled);
+    for isolation in ["read committed", "serializable"] {
+        server.sql(&format!(
+            "DROP SCHEMA IF EXISTS dunlin CASCADE; ALTER ROLE dunlin SET default_transaction_isolation = '{isolation}';
+             SELECT pg_terminate_backend(pid, 9000) FROM pg_stat_activity WHERE usename = 'dunlin'"
+        ));
+        let stores = [(); 3].map(|()| Postgres::new(&server.url()).unwrap());
+        // All three are known to migrate once they wait for this lock.
+        let gate = server.connect("postgres").await;
+        gate.batch_execute("SELECT pg_advisory_lock(hashtext('dunlin.migrations'), 0)").await.unwrap();
+        let release = async {
+            let waiting =
+                "SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted HAVING count(*) = 3";
+            eventually(async || gate.query_one(waiting, &[]).await).await;
+            gate.batch_execute("SELECT pg_advisory_unlock_all()").await.unwrap();
+        };
+        let (results, ()) = tokio::join!(join_all(stores.iter().map(|store| store.prepare(true))), release);
+        assert!(results.iter().all(Result::is_ok), "{isolation}: {results:?}");
+        assert_eq!(server.sql("SELECT number FROM dunlin.migrations"), "1");
+        let item = line(1).id("once");
+        let appended = join_all(stores.iter().map(|store| store.append("chat:pond", &item))).await;
+        assert!(appended.into_iter().all(|appended| appended.unwrap().position.number == 1));
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs in CI"]
+async fn a_node_that_may_not_migrate_runs_on_the_printed_schema_and_on_a_later_one() {
+    let server = Server::new(Way::Direct);
+    server.sql("CREATE ROLE node LOGIN PASSWORD 'hunter2'");
+    let store = Postgres::new(&server.url().replace("dunlin:", "node:")).unwrap();
+    let error = store.prepare(false).await.unwrap_err();
+    assert!(!error.is_retryable() && error.to_string().contains("`dunlin store sql`"), "{error}");
+    let error = store.prepare(true).await.unwrap_err();
+    assert!(!error.is_retryable() && chain(&error).contains("permission denied"), "{error:?}");
+    server.sql(&(migrations_sql().repeat(2) + &grants("node")));
+    store.prepare(false).await.unwrap();
+    store.append("chat:pond", &line(1)).await.unwrap();
+
+    server.sql(
+        "INSERT INTO dunlin.migrations VALUES (1000); CREATE TABLE dunlin.later (); ALTER TABLE dunlin.items ADD tag text;
+         ALTER TABLE dunlin.channels ADD size int NOT NULL DEFAULT 0; ALTER TABLE dunlin.rooms ADD tag text;
+         ALTER TABLE dunlin.migrations ADD note text",
+    );
+    store.prepare(true).await.unwrap();
+    check_late_saves(&store).await;
+    check_histories(&store, &store.clone()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs in CI"]
+async fn a_node_that_has_started_without_its_database_migrates_later() {
+    let mut server = Server::new(Way::Direct);
+    server.crash();
+    let store = Postgres::new(&server.url()).unwrap();
+    store.prepare_or_retry(true).await.unwrap();
+    server.start(&[]);
+    eventually(async || store.contains("Table", "pond").await).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs in CI"]
+async fn a_database_of_schema_1_can_be_opened_and_written() {
+    let server = Server::new(Way::Direct);
+    server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-1.sql")));
+    let store = server.store().await;
+    assert_eq!(store.load("Table", "pond", RoomToken::new(2, 1)).await.unwrap().unwrap(), r#"{"coins":7}"#);
+    assert_eq!(store.stored_token("Table", "closed").await.unwrap(), Some(RoomToken::new(1, 2)));
+    let zero = store.read_before("chat:pond", 1, 0).await.unwrap().before;
+    let items = store.read_after("chat:pond", zero).await.unwrap().unwrap();
+    let contents: Vec<_> =
+        items.iter().map(|published| serde_json::to_string(&published.item).unwrap()).collect();
+    let expected = [
+        r#"{"event":"onLine","body":{"text":"hi"},"id":"first"}"#,
+        r#"{"event":"onBytes","body_base64":"AP8=","from":"ann"}"#,
+    ];
+    assert_eq!(contents, expected);
+    assert_eq!(store.append("chat:pond", &line(1).id("first")).await.unwrap().position, items[0].position);
+    let Position { number, .. } = store.append("chat:pond", &line(3)).await.unwrap().position;
+    assert_eq!(number, 3);
+}

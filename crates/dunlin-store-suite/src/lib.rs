@@ -1,0 +1,23 @@
+//! Tests for implementations of [`RoomStore`](dunlin::RoomStore) and [`HistoryStore`](dunlin_channels::HistoryStore). Add this crate as a development
+//! dependency, and call its functions from a test of your own. They panic with the claim that is false.
+//!
+//! ```no_run
+//! # async fn test(store: impl dunlin::RoomStore) {
+//! dunlin_store_suite::check_rooms(&store).await;
+//! dunlin_store_suite::check_late_saves(&store).await;
+//! dunlin_store_suite::check_expiry(&store).await;
+//! # }
+//! ```
+//!
+//! They use only services and namespaces with random names that begin with `suite-`, and leave their rooms and items in the store.
+
+mod histories;
+mod rooms;
+
+pub use self::histories::check_histories;
+pub use self::rooms::{check_expiry, check_late_saves, check_rooms};
+
+/// A name for a service or a namespace that no earlier run has used.
+fn new_name() -> String {
+    format!("suite-{:016x}", fastrand::u64(..))
+}

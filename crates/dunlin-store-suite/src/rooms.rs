@@ -1,0 +1,173 @@
+//! The claims about a [`RoomStore`].
+
+use std::time::{Duration, SystemTime};
+
+use dunlin::bytes::Bytes;
+use dunlin::{RoomStore, RoomStoreError, RoomToken, SaveId};
+use futures_util::future::join_all;
+
+use crate::new_name;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// Checks what every store of rooms has to do: keep values apart, and refuse smaller tokens.
+///
+/// # Panics
+///
+/// When a claim is false, or the store fails.
+pub async fn check_rooms(store: &impl RoomStore) {
+    values(store).await;
+    keys(store).await;
+    tokens(store).await;
+}
+
+/// Checks a store in which calls can arrive late or twice, as in every database: one that implements [`RoomStore::save_in_order`].
+///
+/// # Panics
+///
+/// When a claim is false, or the store fails.
+pub async fn check_late_saves(store: &impl RoomStore) {
+    let service = new_name();
+    let room = Room { store, service: &service, key: "pond" };
+    assert!(room.save(1, 5, Some("5")).await && room.save(1, 5, Some("5")).await, "a save can be repeated");
+    assert!(!room.save(1, 4, Some("4")).await && !room.save(1, 4, None).await, "a smaller number is refused");
+    assert_eq!(room.load(1).await.as_deref(), Some("5"), "a refused save changes nothing");
+    assert!(!room.save(1, 4, Some("4")).await, "a load with the same token keeps the number");
+    room.load(2).await;
+    assert!(room.save(2, 1, None).await, "numbers begin anew with a greater token");
+    assert!(
+        !room.save(1, 9, Some("9")).await && !room.save(2, 0, Some("0")).await,
+        "a closed room keeps its ID"
+    );
+    assert_eq!(room.token().await, Some(token(2)), "the token of a closed room is reported");
+
+    let mut numbers: Vec<u64> = (1..=32).collect();
+    fastrand::shuffle(&mut numbers);
+    let texts: Vec<_> = numbers.iter().map(u64::to_string).collect();
+    join_all(numbers.iter().zip(&texts).map(|(number, text)| room.save(3, *number, Some(text)))).await;
+    assert_eq!(room.load(3).await.as_deref(), Some("32"), "of concurrent saves the greatest stays");
+    assert!(room.save(3, i64::MAX.unsigned_abs(), Some("1")).await, "a number has 63 bits");
+}
+
+/// Checks a store that implements [`RoomStore::expire`].
+///
+/// # Panics
+///
+/// When a claim is false, or the store fails.
+pub async fn check_expiry(store: &impl RoomStore) {
+    let (service, other) = (new_name(), new_name());
+    let [room, other] = [&service, &other].map(|service| Room { store, service, key: "pond" });
+    assert!(room.save(1, 1, Some("1")).await && other.save(1, 1, Some("2")).await, "a new room is saved");
+    store.expire(&service, SystemTime::now() - HOUR).await.expect("expiry succeeds");
+    assert!(room.exists().await, "a room that was saved after the time stays");
+    store.expire(&service, SystemTime::now() + HOUR).await.expect("expiry succeeds");
+    assert!(
+        !room.exists().await && room.load(2).await.is_none(),
+        "a room that was saved before the time is dropped"
+    );
+    assert!(other.exists().await, "rooms of other services stay");
+    assert!(room.save(2, 1, Some("3")).await && room.exists().await, "an expired room can be opened again");
+}
+
+async fn values(store: &impl RoomStore) {
+    let service = new_name();
+    let room = Room { store, service: &service, key: "pond" };
+    assert!(!room.exists().await && room.token().await.is_none(), "an unknown room is not in the store");
+    assert!(room.load(1).await.is_none() && !room.exists().await, "a load creates no room");
+    let largest = format!("\"{}\"", "x".repeat((4 << 20) - 2));
+    for (number, value) in (1..).zip([r#"{"b":1.0, "a":"é\u0000","a":1e400}"#, &largest, "null"]) {
+        assert!(
+            room.save(1, number, Some(value)).await && room.exists().await,
+            "a saved room is in the store"
+        );
+        assert!(room.load(1).await.as_deref() == Some(value), "value {number} is loaded byte for byte");
+    }
+    assert!(room.save(1, 8, None).await && room.save(1, 9, None).await, "a room can be closed twice");
+    assert!(!room.exists().await && room.load(2).await.is_none(), "a closed room has no value");
+    assert!(room.save(2, 1, Some("2")).await && room.exists().await, "a closed room can be opened again");
+}
+
+async fn keys(store: &impl RoomStore) {
+    let services = [new_name(), format!("${}:a", new_name())];
+    let long = "é".repeat(64);
+    let keys =
+        ["pond", "Pond", "pond ", "po%", "../pond", "a\0b", "a\0c", "'); --", "é", "e\u{301}", "🐸", &long];
+    let rooms = || services.iter().flat_map(|service| keys.map(|key| Room { store, service, key })).zip(0..);
+    for (room, index) in rooms() {
+        assert!(!room.exists().await, "the key {:?} is not mistaken for another one", room.key);
+        room.save(1, 1, Some(&u32::to_string(&index))).await;
+    }
+    for (room, index) in rooms() {
+        assert_eq!(
+            room.load(1).await,
+            Some(index.to_string()),
+            "the key {:?} has a value of its own",
+            room.key
+        );
+    }
+}
+
+async fn tokens(store: &impl RoomStore) {
+    let service = new_name();
+    let room = Room { store, service: &service, key: "pond" };
+    room.save(0x7f, 1, Some("1")).await;
+    assert_eq!(
+        room.load(0x80).await.as_deref(),
+        Some("1"),
+        "the bytes of tokens are compared without a sign"
+    );
+    assert!(
+        !room.save(0x7f, 2, Some("2")).await && !room.save(0x7f, 3, None).await,
+        "a load refuses the earlier room"
+    );
+    let loaded = store.load(&service, "pond", token(0x7f)).await;
+    assert!(
+        matches!(loaded, Err(RoomStoreError::Superseded)),
+        "a load with a smaller token is refused: {loaded:?}"
+    );
+    assert!(room.token().await.is_none_or(|stored| stored == token(0x80)), "the greatest token is reported");
+    assert_eq!(room.load(0x100).await.as_deref(), Some("1"), "refused calls change nothing");
+    let later_view = store.load(&service, "pond", RoomToken::new(2, 0)).await;
+    assert!(
+        later_view.is_ok() && !room.save(u64::MAX, 1, Some("3")).await,
+        "all 16 bytes of a token are compared"
+    );
+}
+
+const fn token(counter: u64) -> RoomToken {
+    RoomToken::new(1, counter)
+}
+
+/// One room of a store, whose failures are panics.
+struct Room<'a, S> {
+    store: &'a S,
+    service: &'a str,
+    key: &'a str,
+}
+
+impl<S: RoomStore> Room<'_, S> {
+    /// Returns whether the save was accepted.
+    async fn save(&self, counter: u64, number: u64, value: Option<&str>) -> bool {
+        let (id, value) =
+            (SaveId { token: token(counter), number }, value.map(|text| Bytes::from(text.to_owned())));
+        match self.store.save_in_order(self.service, self.key, id, value).await {
+            Err(RoomStoreError::Superseded) => false,
+            result => result.map(|()| true).expect("a save succeeds or is refused"),
+        }
+    }
+
+    async fn load(&self, counter: u64) -> Option<String> {
+        let value = self.store.load(self.service, self.key, token(counter)).await;
+        value
+            .expect("a load with the greatest token succeeds")
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    async fn exists(&self) -> bool {
+        self.store.contains(self.service, self.key).await.expect("`contains` succeeds")
+    }
+
+    async fn token(&self) -> Option<RoomToken> {
+        self.store.stored_token(self.service, self.key).await.expect("`stored_token` succeeds")
+    }
+}
