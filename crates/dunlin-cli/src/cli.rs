@@ -14,6 +14,7 @@ use crate::key::KeyArgs;
 use crate::new::NewArgs;
 use crate::secret::SecretArgs;
 use crate::source::SourceArgs;
+use crate::store::StoreArgs;
 use crate::token::TokenArgs;
 
 /// The name of the command.
@@ -85,6 +86,8 @@ pub(crate) enum Tool {
     Secret(SecretArgs),
     /// Write the source of dunlin's libraries, for a project to build with
     Source(SourceArgs),
+    /// Print the schema for PostgreSQL, or copy a directory's rooms into it
+    Store(StoreArgs),
     /// Sign a login token for development
     Token(TokenArgs),
 }

@@ -1,7 +1,7 @@
 //! The command `dunlin`: nodes (`dunlin-node`), the demo (`dunlin-demo`), and tools for clients, clusters and projects.
 //!
 //! `cli.rs` has all commands. Each tool is a module: `client/` and `bench/` connect to a server (`target.rs`), `cluster/` asks the registry, `certs/` and `token.rs` are for development, `new/`
-//! creates projects, `source.rs` gives them dunlin's source, `docs.rs` writes completions and manual pages.
+//! creates projects, `source.rs` gives them dunlin's source, `store.rs` sets up PostgreSQL, `docs.rs` writes completions and manual pages.
 //!
 //! A server of your own needs only `dunlin-node`.
 
@@ -15,6 +15,7 @@ mod key;
 mod new;
 mod secret;
 mod source;
+mod store;
 mod target;
 mod token;
 
@@ -77,6 +78,7 @@ fn run_tool(tool: Tool) -> anyhow::Result<ExitCode> {
         Tool::Rooms(args) => return ask(Query::Rooms(args)),
         Tool::Secret(args) => secret::run(&args, out)?,
         Tool::Source(args) => source::run(&args, out)?,
+        Tool::Store(args) => store::run(&args, out)?,
         Tool::Token(args) => token::run(&args, out)?,
     }
     Ok(ExitCode::SUCCESS)

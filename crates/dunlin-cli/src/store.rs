@@ -1,0 +1,86 @@
+//! `dunlin store`: the schema for PostgreSQL, and the copy of a directory's rooms into it.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{Args, Subcommand};
+use dunlin::FileStore;
+use dunlin_files::read_text;
+use dunlin_node::cli::{OutputClosed, block_on, path};
+use dunlin_postgres::{Copied, Postgres, migrations_sql};
+
+/// Flags of `store`.
+#[derive(Debug, Clone, Args)]
+#[command(after_help = "Examples:
+  dunlin store sql > dunlin.sql
+  dunlin store copy data --url-file database.url")]
+pub(crate) struct StoreArgs {
+    #[command(subcommand)]
+    command: StoreCommand,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+enum StoreCommand {
+    /// Print the SQL that creates or upgrades the schema, for nodes with `migrate = false`
+    Sql,
+    /// Copy the rooms and channels of a directory into PostgreSQL
+    ///
+    /// Stop the node of the directory first. The directory is only read. Rooms and channels that the database has already are
+    /// skipped, so the command can be repeated. Missing migrations are applied.
+    Copy {
+        /// The `directory` in the node's section `[store]`
+        #[arg(value_parser = path())]
+        directory: PathBuf,
+
+        /// File with the URL of the database, as for `postgres_url_file`
+        #[arg(long, value_name = "FILE", value_parser = path())]
+        url_file: PathBuf,
+    },
+}
+
+/// Runs a subcommand.
+pub(crate) fn run(args: &StoreArgs, out: &mut impl Write) -> Result<()> {
+    let text = match &args.command {
+        StoreCommand::Sql => migrations_sql(),
+        StoreCommand::Copy { directory, url_file } => block_on(copy(directory, url_file))?,
+    };
+    out.write_all(text.as_bytes()).context(OutputClosed)
+}
+
+async fn copy(directory: &Path, url_file: &Path) -> Result<String> {
+    // Errors about a file show its path.
+    let is_url = url_file.to_string_lossy().contains("://");
+    ensure!(
+        !is_url,
+        "--url-file takes a file that contains the URL, so that the password is not on the command line"
+    );
+    // The store would create it.
+    ensure!(directory.is_dir(), "{} is not a directory", directory.display());
+    let files =
+        FileStore::open(directory).context("cannot open the directory; its node has to be stopped")?;
+    let postgres = Postgres::new(&read_text(url_file)?)?;
+    postgres.prepare(true).await?;
+    let Copied { rooms, channels, skipped, .. } = postgres.copy_from(&files).await?;
+    Ok(format!(
+        "copied to {postgres}\n  rooms: {rooms}\n  channels: {channels}\n  skipped, since the database has them: {skipped}\n"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_mistyped_or_used_directory_and_a_url_in_place_of_its_file_are_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let refusal = async |directory: &Path, file| {
+            format!("{:#}", copy(directory, Path::new(file)).await.unwrap_err())
+        };
+        let missing = dir.path().join("dtaa");
+        assert!(refusal(&missing, "url").await.ends_with("is not a directory") && !missing.exists());
+        assert!(!refusal(dir.path(), "postgres://u:hunter2@db/app").await.contains("hunter2"));
+        let _node = FileStore::open(dir.path()).unwrap();
+        assert!(refusal(dir.path(), "url").await.contains("its node has to be stopped"));
+    }
+}
