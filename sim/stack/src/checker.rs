@@ -274,7 +274,7 @@ impl Checker {
     fn handle_channel(&mut self, now: Duration, user: usize, seen: &Seen) -> Result<(), String> {
         match seen {
             Seen::NewDevice | Seen::Returned { is_same_session: false, .. } => {
-                self.channel.handle_new_session(now, user)
+                self.channel.handle_new_session(now, user);
             }
             Seen::InChannel(seen) => {
                 self.totals.items += u64::from(matches!(seen, InChannel::Item { .. }));
