@@ -99,6 +99,7 @@ mod pages {}
 extern crate self as dunlin;
 
 mod app;
+mod capacity;
 #[cfg(feature = "cluster")]
 mod cluster;
 mod context;

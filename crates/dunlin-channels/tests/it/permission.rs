@@ -41,6 +41,12 @@ async fn the_rules_admit_anyone_users_or_the_owner() {
         for (uid, code) in ["", "bob", "ann"].into_iter().zip(codes) {
             let member = Member::connect(&node, uid, false).await;
             assert_eq!(member.call("subscribe", json!({"key": "ann"})).await.err(), code);
+            pause(0.1).await;
+            assert_eq!(
+                node.open_rooms().len(),
+                usize::from(code.is_none()),
+                "a refused client leaves a channel behind"
+            );
         }
     }
 }

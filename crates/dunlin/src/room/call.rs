@@ -296,7 +296,7 @@ impl<S: Send + 'static> RoomHost<S> {
             max: own_max.unwrap_or(session.app().gate.rooms_per_minute_max),
             is_own: own_max.is_some(),
         };
-        match with_session_rooms(session, |rooms| rooms.open(key, limit, now)) {
+        match with_session_rooms(session, |rooms| rooms.open(&key, limit, now)) {
             Some(false) => Err(refusal::too_many_opened(limit.max)),
             _ => Ok(()),
         }

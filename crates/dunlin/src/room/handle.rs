@@ -297,6 +297,11 @@ impl Room {
         self.lock().state.finish_call(is_ok, Instant::now());
     }
 
+    pub(super) fn handle_refused(&self) {
+        self.lock().state.handle_refused();
+        self.wake();
+    }
+
     pub(super) fn end_because(&self, why: EndReason) {
         self.lock().state.end(why);
         self.0.changes.notify_one();

@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 use tokio::sync::oneshot;
 
 use super::call::{Located, RoomTarget, due_call, host_of};
+use super::handle::Room;
 use crate::error::{Error, Result};
 use crate::service::{BoxFuture, Call, Extract, IntoReply, Needs, Reply, RequestOutput, logged};
 
@@ -75,14 +76,17 @@ pub async fn admit<S: Send + 'static, Args, F: AdmitFn<Args>>(
     function: F,
 ) -> Result<ControlFlow<Reply, F::Value>> {
     // A new room has no node yet, and a scheduled call is on that of its room.
-    if *target != RoomTarget::New
-        && due_call(call.session()).is_none()
-        && let Located::At(node) = host_of::<S>(call.entry())?.find(target, call.session()).await?
-    {
-        return Ok(ControlFlow::Break(Reply::address(node)));
+    let mut room = None;
+    if *target != RoomTarget::New && due_call(call.session()).is_none() {
+        match host_of::<S>(call.entry())?.find(target, call.session()).await? {
+            Located::Here(here) => room = Some(here),
+            Located::At(node) => return Ok(ControlFlow::Break(Reply::address(node))),
+        }
     }
-    let value = function.run(&mut call).await;
-    value.map(ControlFlow::Continue).map_err(|error| logged(&call, error))
+    function.run(&mut call).await.map(ControlFlow::Continue).map_err(|error| {
+        room.iter().for_each(Room::handle_refused);
+        logged(&call, error)
+    })
 }
 
 /// The answer of a room's handler with the option `deferred`. Its future runs after the handler, while the room continues with other calls.

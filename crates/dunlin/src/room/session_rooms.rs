@@ -1,20 +1,30 @@
 //! The rooms of one session, and how many it has opened: a state machine that knows neither sessions nor
 //! clocks.
 
-use std::collections::VecDeque;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use dunlin_directory::RoomKey;
 use tokio::time::Instant;
 
 use super::limits::OPENS_PERIOD;
+use crate::capacity::push_tight;
 
 /// See the module. Rooms are any comparable values, each with the name of its service.
 #[derive(Debug)]
 pub(crate) struct SessionRooms<R> {
     rooms: Vec<(Arc<str>, R)>,
-    /// The last rooms that the session has opened, each with the time and [`OpensLimit::is_own`].
-    opened: VecDeque<(RoomKey, Instant, bool)>,
+    /// The last rooms that the session has opened.
+    opened: Vec<Opened>,
+}
+
+/// A room that a session has opened. Hashes take less memory than the names.
+#[derive(Debug)]
+struct Opened {
+    key: u64,
+    /// The service, if that has a limit of its own.
+    limit: u64,
+    at: Instant,
 }
 
 /// How many rooms a session may open in [`OPENS_PERIOD`].
@@ -27,7 +37,7 @@ pub(super) struct OpensLimit {
 
 impl<R> Default for SessionRooms<R> {
     fn default() -> Self {
-        Self { rooms: Vec::new(), opened: VecDeque::new() }
+        Self { rooms: Vec::new(), opened: Vec::new() }
     }
 }
 
@@ -59,7 +69,7 @@ impl<R: PartialEq> SessionRooms<R> {
         }
         let before = self.rooms.iter().position(|(of, _)| of == service && !has_many);
         let before = before.map(|place| self.rooms.swap_remove(place).1);
-        self.rooms.push((service.clone(), room));
+        push_tight(&mut self.rooms, (service.clone(), room));
         before
     }
 
@@ -81,18 +91,21 @@ impl<R: PartialEq> SessionRooms<R> {
 
     /// Counts a room that the session is about to open. `false`: it has opened too many. Attempts with the same key count once, so a client may
     /// repeat its call while a store or a node is down.
-    pub(super) fn open(&mut self, key: RoomKey, limit: OpensLimit, now: Instant) -> bool {
-        self.opened.retain(|(_, at, _)| now.saturating_duration_since(*at) < OPENS_PERIOD);
-        if self.opened.iter().any(|(opened, ..)| *opened == key) {
+    pub(super) fn open(&mut self, key: &RoomKey, limit: OpensLimit, now: Instant) -> bool {
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        let new = Opened {
+            key: hasher.hash_one(key),
+            limit: hasher.hash_one(limit.is_own.then_some(&key.service)),
+            at: now,
+        };
+        self.opened.retain(|opened| now.saturating_duration_since(opened.at) < OPENS_PERIOD);
+        if self.opened.iter().any(|opened| opened.key == new.key) {
             return true;
         }
-        let counts = |(opened, _, is_own): &&(RoomKey, _, bool)| {
-            if limit.is_own { opened.service == key.service } else { !is_own }
-        };
-        if self.opened.iter().filter(counts).count() >= limit.max {
+        if self.opened.iter().filter(|opened| opened.limit == new.limit).count() >= limit.max {
             return false;
         }
-        self.opened.push_back((key, now, limit.is_own));
+        push_tight(&mut self.opened, new);
         true
     }
 }
@@ -131,7 +144,7 @@ mod tests {
         let after = |seconds| start + Duration::from_secs(seconds);
         let limit = OpensLimit { max: 10, is_own: false };
         let mut open =
-            |key: u64, second| rooms.open(RoomKey::new("Table", key.to_string()), limit, after(second));
+            |key: u64, second| rooms.open(&RoomKey::new("Table", key.to_string()), limit, after(second));
         assert!((0..10).all(|second| open(second, second)));
         assert!(!open(10, 59));
         assert!(open(9, 59), "another attempt with the same key");
@@ -141,8 +154,9 @@ mod tests {
     #[test]
     fn a_service_with_its_own_limit_counts_only_its_rooms() {
         let (mut rooms, now) = (SessionRooms::<u8>::default(), Instant::now());
-        let mut open =
-            |service, key, is_own| rooms.open(RoomKey::new(service, key), OpensLimit { max: 1, is_own }, now);
+        let mut open = |service, key, is_own| {
+            rooms.open(&RoomKey::new(service, key), OpensLimit { max: 1, is_own }, now)
+        };
         assert!(open("Feed", "a", true) && open("Table", "a", false) && open("News", "a", true));
         assert!(!open("Feed", "b", true) && !open("Shop", "a", false));
     }

@@ -11,10 +11,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hashbrown::HashMap;
 use tokio::time::Instant;
 
 use super::limits::{FIRST_CALL_TIME, IDLE_MAX};
 use super::reservations::Reservations;
+use crate::capacity::shrink_if_sparse;
 
 /// Why a member has left its room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +101,8 @@ pub(super) trait Member: Clone {
 /// See the module.
 #[derive(Debug)]
 pub(super) struct RoomState<M> {
-    members: BTreeMap<u64, M>,
+    /// A tree would have space for eleven in each room.
+    members: HashMap<u64, M, foldhash::fast::RandomState>,
     /// Members that have left, of which the application was not notified yet.
     left: VecDeque<(M, Left)>,
     members_max: usize,
@@ -120,7 +123,7 @@ pub(super) struct RoomState<M> {
 impl<M: Member> RoomState<M> {
     pub(super) fn new(members_max: usize, idle: Duration, now: Instant) -> Self {
         Self {
-            members: BTreeMap::new(),
+            members: HashMap::default(),
             left: VecDeque::new(),
             members_max,
             seats: Reservations::default(),
@@ -154,8 +157,11 @@ impl<M: Member> RoomState<M> {
         self.members.contains_key(&id)
     }
 
+    /// The members, ordered by ID.
     pub(super) fn members(&self) -> Vec<M> {
-        self.members.values().cloned().collect()
+        let mut members: Vec<M> = self.members.values().cloned().collect();
+        members.sort_unstable_by_key(M::id);
+        members
     }
 
     /// Number of places that are not free.
@@ -253,13 +259,16 @@ impl<M: Member> RoomState<M> {
     /// Removes a member. `false`: the session was not a member.
     pub(super) fn leave(&mut self, id: u64, why: Left) -> bool {
         let Some(member) = self.members.remove(&id) else { return false };
+        shrink_if_sparse(&mut self.members);
         self.left.push_back((member, why));
         true
     }
 
     /// Removes all members without a notification of the application, because they follow the room to another node.
     pub(super) fn take_members(&mut self) -> Vec<M> {
-        std::mem::take(&mut self.members).into_values().collect()
+        let members = self.members();
+        self.members.clear();
+        members
     }
 
     /// Adds a member that has left before it could follow the room to this node.
@@ -280,6 +289,11 @@ impl<M: Member> RoomState<M> {
         self.entering = None;
         self.is_used = Some(is_ok || self.is_used == Some(true));
         self.idle_since = now;
+    }
+
+    /// A call was refused before it came to the room. If it has opened the room, the room ends unless another call succeeds.
+    pub(super) fn handle_refused(&mut self) {
+        self.is_used.get_or_insert(false);
     }
 
     /// Sets whether the room has changes that have to be saved.
@@ -309,7 +323,7 @@ impl<M: Member> RoomState<M> {
 
     /// The members, and those that have left without a notification of the application.
     pub(super) fn known_members(&self) -> impl Iterator<Item = M> {
-        self.members.values().chain(self.left.iter().map(|(member, _)| member)).cloned()
+        self.members().into_iter().chain(self.left.iter().map(|(member, _)| member.clone()))
     }
 
     /// What the room does next. `is_called`: calls are waiting.

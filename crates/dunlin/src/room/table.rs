@@ -18,6 +18,7 @@ use super::meter::RoomMeter;
 use super::refusal;
 use super::state::EndReason;
 use super::store::saves::Saved;
+use crate::capacity::shrink_if_sparse;
 use crate::error::Result;
 use crate::serializer::exact::Unread;
 use crate::service::AppParts;
@@ -281,6 +282,7 @@ impl Table {
         let is_empty = {
             let mut rooms = self.lock();
             rooms.by_key.remove(room.key());
+            shrink_if_sparse(&mut rooms.by_key);
             rooms.lost.remove(room.key());
             rooms.by_key.is_empty()
         };

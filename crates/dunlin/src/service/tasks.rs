@@ -13,6 +13,8 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+use crate::capacity::shrink_if_sparse;
+
 /// Why a task was not spawned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TasksEnded {
@@ -151,6 +153,7 @@ impl Drop for Entry {
         let is_last = {
             let mut set = self.tasks.lock();
             set.running.remove(&self.id);
+            shrink_if_sparse(&mut set.running);
             set.running.is_empty()
         };
         if is_last {

@@ -2,6 +2,8 @@
 
 use std::any::{Any, TypeId, type_name};
 
+use crate::capacity::push_tight;
+
 /// A small map from type to value. Sessions hold few attributes, so a list is faster and smaller than a hash map.
 #[derive(Default)]
 pub(crate) struct Attributes(Vec<(TypeId, Box<dyn Value>)>);
@@ -28,7 +30,7 @@ impl Attributes {
     /// Stores `value`, returning the one of the same type that it replaces.
     pub(crate) fn set<T: Any + Send + Sync>(&mut self, value: T) -> Option<T> {
         let old = self.remove();
-        self.0.push((TypeId::of::<T>(), Box::new(value)));
+        push_tight(&mut self.0, (TypeId::of::<T>(), Box::new(value)));
         old
     }
 

@@ -56,6 +56,9 @@ impl<S> Mailbox<S> {
             drop(queue);
             job.refuse(None);
         } else if queue.jobs.len() < queue.len_max {
+            if queue.jobs.capacity() == 0 {
+                queue.jobs.reserve_exact(1);
+            }
             queue.jobs.push_back(job);
             unlock_and_wake(queue);
         } else {
