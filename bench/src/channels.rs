@@ -8,12 +8,13 @@ pub(crate) mod item;
 pub mod publish;
 mod subscribers;
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 use self::api::{Api, ApiPlan};
-use self::subscribers::Subscribers;
+use self::subscribers::{SUBSCRIBES_AT_ONCE, Subscribers};
 use crate::engine::Engine;
 use crate::kernel::Meters;
 use crate::report::{Report, growth_per};
@@ -72,8 +73,11 @@ pub fn memory(engine: &mut Engine, meters: &Meters, plan: &ClientsPlan) -> Resul
     let count = plan.clients;
     let mut subscribers = Subscribers::new(FIRST_CHANNELS + count, 1)?;
     engine.open(FIRST_CHANNELS + count)?;
-    let mut rss_with = |conns| {
-        subscribers.subscribe(engine, conns, None)?;
+    let mut rss_with = |conns: Range<usize>| {
+        // Few at a time: the allocator would keep the memory of waiting calls.
+        for first in conns.clone().step_by(SUBSCRIBES_AT_ONCE) {
+            subscribers.subscribe(engine, first..conns.end.min(first + SUBSCRIBES_AT_ONCE), None)?;
+        }
         engine.run_for(&mut subscribers, SETTLE_TIME)?;
         anyhow::Ok(meters.rss()?)
     };

@@ -15,7 +15,7 @@ use crate::inbound::Inbound;
 use crate::report::{self, Report};
 
 /// Subscriptions that are sent between two reads.
-const SUBSCRIBES_AT_ONCE: usize = 100;
+pub(super) const SUBSCRIBES_AT_ONCE: usize = 100;
 /// Longest wait for events.
 pub(super) const TURN_TIME: Duration = Duration::from_millis(10);
 

@@ -23,6 +23,8 @@ struct Row {
     sizes: &'static [usize],
     /// Limit of the memory of one at the greatest size.
     bytes_max: f64,
+    /// Limit of the time of one at the greatest size.
+    us_max: f64,
     /// Limit of the runs for each size.
     runs_max: usize,
     /// Whether it runs only if `--only` is its whole name.
@@ -30,7 +32,15 @@ struct Row {
 }
 
 const fn row(name: &'static str, case: &'static str, sizes: &'static [usize]) -> Row {
-    Row { name, case, sizes, bytes_max: f64::INFINITY, runs_max: usize::MAX, is_optional: false }
+    Row {
+        name,
+        case,
+        sizes,
+        bytes_max: f64::INFINITY,
+        us_max: f64::INFINITY,
+        runs_max: usize::MAX,
+        is_optional: false,
+    }
 }
 
 const ROWS: [Row; 19] = [
@@ -48,6 +58,8 @@ const ROWS: [Row; 19] = [
     row("members that never read: a delivery to others", "slow-readers", &[1, 10, 100]),
     Row { bytes_max: 3_000.0, ..row("channels with one member open", "channels", &[1_000, 10_000, 100_000]) },
     Row {
+        // Together the default `stop_timeout`.
+        us_max: 100.0,
         runs_max: 1,
         ..row("a node stops and hands its channels over", "channels-move", &[1_000, 10_000, 100_000])
     },
@@ -163,6 +175,8 @@ fn cells(row: &Row, costs: &[Cost]) -> [String; 6] {
         each(|cost| cost.others_max_ms),
         if costs.iter().any(|cost| cost.lost > Some(0)) {
             format!("**loses {}**", each(|cost| cost.lost.map(|lost| lost as f64)))
+        } else if costs.last().is_some_and(|cost| cost.us_each > row.us_max) {
+            "**too slow**".to_owned()
         } else {
             verdict(costs, row.bytes_max).to_owned()
         },
