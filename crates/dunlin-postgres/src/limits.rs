@@ -23,8 +23,9 @@ pub(crate) const CONFLICT_RETRIES_MAX: u32 = 16;
 /// Shortest and longest pause before such a retry, or one for a locked channel.
 pub(crate) const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 
-/// Batches of a node that run at the same time. With the waits for locks they leave three connections to other calls.
-pub(crate) const LANES: usize = 3;
+/// Batches of a node that run at the same time: one can execute while the other commits. More would be smaller, and a statement has the
+/// cost of about ten items.
+pub(crate) const LANES: usize = 2;
 /// Items that may be queued for one of them.
 pub(crate) const LANE_LEN: usize = 4_096;
 /// Items of a batch, whose channels stay locked until it commits.

@@ -19,7 +19,7 @@ fn files_of(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn clients_recover_after_a_copy_which_can_be_repeated_and_replaces_nothing() {
     let [written, dir] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let app = App::new()

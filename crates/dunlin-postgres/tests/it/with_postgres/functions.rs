@@ -21,7 +21,7 @@ pub(crate) fn grants(role: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn a_role_with_the_documented_grants_publishes_text_json_and_jsonb_and_can_do_nothing_else() {
     let server = Server::new(Way::Direct);
     let node = chat(server.store().await).local().await.unwrap();
@@ -64,7 +64,7 @@ async fn a_role_with_the_documented_grants_publishes_text_json_and_jsonb_and_can
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn the_function_refuses_the_same_names_and_sizes_as_a_node_with_the_same_words() {
     let server = Server::new(Way::Direct);
     let (store, client) = (server.store().await, server.connect("dunlin").await);

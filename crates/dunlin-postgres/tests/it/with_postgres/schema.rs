@@ -12,7 +12,7 @@ use super::server::{Server, Way};
 use super::support::{eventually, line};
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn three_nodes_that_start_at_once_migrate_once() {
     let server = Server::new(Way::Pooled);
     for isolation in ["read committed", "serializable"] {
@@ -40,7 +40,7 @@ async fn three_nodes_that_start_at_once_migrate_once() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn a_node_that_may_not_migrate_runs_on_the_printed_schema_and_on_a_later_one() {
     let server = Server::new(Way::Direct);
     server.sql("CREATE ROLE node LOGIN PASSWORD 'hunter2'");
@@ -64,7 +64,7 @@ async fn a_node_that_may_not_migrate_runs_on_the_printed_schema_and_on_a_later_o
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn a_node_that_has_started_without_its_database_migrates_later() {
     let mut server = Server::new(Way::Direct);
     server.crash();
@@ -75,7 +75,7 @@ async fn a_node_that_has_started_without_its_database_migrates_later() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn a_database_of_schema_1_can_be_opened_and_written() {
     let server = Server::new(Way::Direct);
     server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-1.sql")));

@@ -13,6 +13,8 @@ use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
 use tokio_postgres::{Client, NoTls};
 
+use super::support::eventually;
+
 /// How nodes reach the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
@@ -123,14 +125,9 @@ impl Server {
     /// A direct connection of a role, as an application has one.
     pub(crate) async fn connect(&self, role: &str) -> Client {
         let mut config = tokio_postgres::Config::new();
-        let (client, connection) = config
-            .host_path(self.dir.path())
-            .port(self.port)
-            .user(role)
-            .dbname("app")
-            .connect(NoTls)
-            .await
-            .unwrap();
+        config.host_path(self.dir.path()).port(self.port).user(role).dbname("app");
+        // The process of an earlier client may still have its slot.
+        let (client, connection) = eventually(async || config.connect(NoTls).await).await;
         tokio::spawn(connection);
         client
     }

@@ -22,19 +22,19 @@ async fn suite(way: Way) {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn postgres_passes_the_suite() {
     suite(Way::Direct).await;
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn postgres_passes_the_suite_behind_pgbouncer() {
     suite(Way::Pooled).await;
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn a_long_transaction_delays_only_its_own_channels() {
     let server = Server::new(Way::Direct);
     let (store, application, item) = (server.store().await, server.connect("dunlin").await, line(1));
@@ -81,7 +81,7 @@ async fn a_long_transaction_delays_only_its_own_channels() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn items_share_transactions_and_a_refused_one_fails_alone() {
     let server = Server::new(Way::Direct);
     let (store, item) = (server.store().await, line(1));
@@ -99,7 +99,7 @@ async fn items_share_transactions_and_a_refused_one_fails_alone() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn polls_find_every_commit_of_nodes_and_applications_and_there_is_no_deadlock() {
     let server = Server::new(Way::Direct);
     let stores = [server.store().await, server.store().await, server.store().await];
@@ -138,7 +138,7 @@ async fn polls_find_every_commit_of_nodes_and_applications_and_there_is_no_deadl
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: runs in CI"]
+#[ignore = "slow: runs in CI"]
 async fn expired_items_leave_their_last_position_and_unused_channels_and_closed_rooms_are_forgotten() {
     let server = Server::new(Way::Direct);
     let store = server.store().await;
