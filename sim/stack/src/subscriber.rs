@@ -125,9 +125,9 @@ impl Subscriber {
             && self.plan.chat.visitors.contains(&self.user)
             && self.rng.u8(..4) == 0
         {
-            if handles.take().is_some() {
-                report(self.user, InChannel::Unsubscribed);
-            }
+            // Without handles, it gives up the subscription of the previous device.
+            *handles = None;
+            report(self.user, InChannel::Unsubscribed);
             self.is_interested = self.rng.bool();
         }
         if self.is_interested && handles.is_none() {
