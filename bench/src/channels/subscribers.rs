@@ -130,7 +130,7 @@ impl Job for Subscribers {
                 self.receive_items(conn, body, now);
             }
             Inbound::Handshake(_) | Inbound::Heartbeat | Inbound::Received | Inbound::Steered => {
-                self.wrong += 1
+                self.wrong += 1;
             }
         }
     }

@@ -51,7 +51,7 @@ pub(crate) enum Failure {
     )]
     Schema { found: i32, needed: i32 },
     #[error("cannot migrate the schema `dunlin`")]
-    Migration(#[source] Box<Failure>),
+    Migration(#[source] Box<Self>),
     #[error("the database has returned an invalid {0}")]
     Invalid(&'static str),
     #[error("a task of the store has ended")]

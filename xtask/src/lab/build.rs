@@ -13,8 +13,8 @@ use super::target_dir;
 /// Time limit of a cargo build: an optimized one of everything, on a slow machine.
 const CARGO_TIME: Duration = Duration::from_secs(3600);
 
-/// Time limit of a Go build or an npm install, which may have to download.
-const FETCH_TIME: Duration = Duration::from_secs(300);
+/// Time limit of a Go build or an npm install, which may have to download. Centrifugo takes five minutes on one core.
+const FETCH_TIME: Duration = Duration::from_secs(900);
 
 /// Environment variable that makes [`build_optimized`] build without optimization when it is `dev`. `.ci/run` sets it: there the programs must
 /// run and be right, and libraries that the tests use already are not compiled a second time.

@@ -70,7 +70,7 @@ pub(crate) fn printable(text: &str) -> String {
         match c {
             '\n' | '\t' => printable.push(c),
             c if c.is_control() || is_layout_control(c) => {
-                write!(printable, "\\u{:04x}", u32::from(c)).unwrap_or_default()
+                write!(printable, "\\u{:04x}", u32::from(c)).unwrap_or_default();
             }
             c => printable.push(c),
         }
