@@ -91,7 +91,7 @@ fn format_presence(members: &Members, is_json: bool) -> String {
     if is_json { json!({ "presence": presence }).to_string() } else { format!("presence {presence}") }
 }
 
-/// A name as it is, or as a JSON string if it is not one word.
+/// Quotes a name as a JSON string, unless it is a single word.
 fn word(name: &str) -> String {
     let is_word = !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || c == '"');
     if is_word { name.to_owned() } else { Value::from(name).to_string() }

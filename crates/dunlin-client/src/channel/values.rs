@@ -27,7 +27,7 @@ pub struct ChannelPosition {
 #[non_exhaustive]
 pub struct ChannelPositionError;
 
-/// What [`Subscription::next`](super::Subscription::next) returns.
+/// An entry of a subscription, from [`Subscription::next`](super::Subscription::next).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Received {
     /// The next item.
