@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_files::chain;
-use dunlin_rafthttp::raftpb::{ConfChangeV2, Message, MessageType};
+use dunlin_rafthttp::raftpb::{ConfChangeV2, EntryType, Message, MessageType};
 use dunlin_rafthttp::{MemberId, Transport};
 use tokio::sync::mpsc;
 use tokio::task::{spawn_blocking, yield_now};
@@ -29,10 +29,12 @@ use super::transfer::Outcomes;
 use super::writer::{Writer, Written};
 use super::{Done, NodeConfig, Shared, outdated};
 use crate::consensus::MemberCore;
-use crate::driver::{Driver, OldCopy, Proposal, RequestId, WriteJob, leads};
+use crate::driver::{
+    ChangeError, Driver, ForwardedChangeError, OldCopy, Proposal, RequestId, WriteJob, leads,
+};
 use crate::error::RegistryError;
 use crate::lease_clock::LeaseClock;
-use crate::limits::{READS_GATHER, STEPS_MAX};
+use crate::limits::{CHANGE_QUORUM_WAIT, READS_GATHER, STEPS_MAX};
 use crate::log::{FsDisk, Log};
 use crate::store::Member;
 
@@ -118,6 +120,8 @@ pub(super) struct Runner {
     pub(super) schedule: Schedule,
     pub(super) imaging: Imaging,
     pub(super) snapshot_failure: Option<String>,
+    /// A forwarded change of members that had too few active voters, and the time until which it is checked again.
+    early_change: Option<(Message, Instant)>,
 }
 
 /// What a member consists of when its task starts.
@@ -174,6 +178,7 @@ impl Runner {
             schedule: Schedule::new(config.snapshot_entries, config.snapshot_log_len_min),
             imaging: Imaging::No,
             snapshot_failure: None,
+            early_change: None,
         }
     }
 
@@ -334,10 +339,21 @@ impl Runner {
         {
             return;
         }
+        self.pass_to_driver(message, None);
+    }
+
+    /// `until` is set for a forwarded change of members that is checked again.
+    fn pass_to_driver(&mut self, message: Message, until: Option<Instant>) {
+        let changes = changes_in(&message);
         let (from, shared) = (message.from, self.shared.clone());
         let check = |change: &ConfChangeV2| shared.mirror().group().check_change(change);
-        let taken = self.driver.handle_message(message, check);
-        if let Err(error) = taken {
+        let Err(error) = self.driver.handle_message(message, check) else { return };
+        let until = until.unwrap_or_else(|| Instant::now() + CHANGE_QUORUM_WAIT);
+        // No voter counts as active just after an election, or after the leader has checked its quorum.
+        let is_early = matches!(error, ForwardedChangeError::Change(ChangeError::Quorum { .. }));
+        if is_early && self.early_change.is_none() && Instant::now() < until {
+            self.early_change = changes.map(|changes| (changes, until));
+        } else {
             let why = chain(&error);
             tracing::warn!(member = %self.shared.id, from, why, "rejected a forwarded change of members");
         }
@@ -355,6 +371,9 @@ impl Runner {
     }
 
     fn handle_tick(&mut self) {
+        if let Some((changes, until)) = self.early_change.take() {
+            self.pass_to_driver(changes, Some(until));
+        }
         self.driver.handle_tick();
         let is_full = matches!(self.health, Health::DiskFull(_));
         let is_wanted = self.driver.take_snapshot_wanted() || (is_full && self.schedule.makes_room());
@@ -487,6 +506,15 @@ impl Runner {
             is_news
         });
     }
+}
+
+/// A proposal without its commands, if it has changes of members.
+fn changes_in(message: &Message) -> Option<Message> {
+    let entries = message.is(MessageType::Prop).then_some(&message.entries)?;
+    let changes = entries.iter().filter(|entry| entry.entry_type() != Ok(EntryType::Normal));
+    let entries: Vec<_> = changes.cloned().collect();
+    let Message { msg_type, from, to, .. } = *message;
+    (!entries.is_empty()).then(|| Message { msg_type, from, to, entries, ..Message::default() })
 }
 
 /// Number of waiting inputs that are handled before the driver is polled, so that constant input does not delay its next step.

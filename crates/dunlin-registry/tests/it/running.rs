@@ -292,6 +292,23 @@ async fn a_follower_reports_a_configuration_change_that_the_leader_refused() {
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn a_leader_takes_a_forwarded_change_before_any_voter_has_answered_it() {
+    // Long ticks, so that a busy machine causes no further election.
+    let group = Group::with(3, |config| config.tick = Duration::from_millis(200)).await;
+    let old = group.leader().await;
+    let [next, asked] = group.others(old)[..] else { unreachable!() };
+    group.registry(old).put("key", "", 0).await.unwrap();
+    group.registry(old).transfer_leadership(next).unwrap();
+    let mut state = group.node(asked).state();
+    tokio::time::timeout(Duration::from_secs(20), state.wait_for(|state| state.leader == next))
+        .await
+        .unwrap()
+        .unwrap();
+    group.registry(asked).remove_member(old).await.unwrap();
+}
+
+#[tokio::test]
 async fn without_a_leader_a_configuration_change_fails() {
     let mut group = Group::of(3).await;
     group.kill(1).await;
