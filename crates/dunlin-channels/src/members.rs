@@ -27,9 +27,9 @@ pub(crate) struct Subscription {
 struct User {
     /// Number of listed sessions.
     sessions: u32,
-    /// What the application has set.
+    /// The info from the last permission check.
     granted: Option<Info>,
-    /// What members see.
+    /// The granted fields with those of its clients, as members see them.
     info: Info,
     /// Set while it has no session.
     #[serde(skip)]

@@ -199,7 +199,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     }
 
     /// Drops a [saved](Self::saved) room from the store this long after its last save. Each room is saved when it ends; one that stays open
-    /// without a change for so long does not outlive a crash.
+    /// without a change for this duration does not outlive a crash.
     #[must_use]
     pub fn expires(mut self, time: Duration) -> Self {
         self.options.expires = Some(time);

@@ -129,6 +129,7 @@ impl<T> fmt::Debug for Deferred<T> {
 }
 
 /// Two functions. The first takes the output of a handler in the room's turn. The second gets the result of that turn, and finishes the call.
+#[expect(clippy::type_complexity, reason = "closures have no names, and only generated code calls this")]
 pub fn deferral<T: IntoReply + Send + 'static>(
     call: Call,
 ) -> (
