@@ -1,36 +1,36 @@
-//! The room of one channel: its routes, hooks and parts. `channel/items.rs`: how it gets and pushes items. `channel/packed.rs`: what moves and is saved.
+//! The room of one channel: its routes, hooks and parts. `channel/items.rs`: how it gets and pushes items. `channel/presence.rs`: how it shows
+//! its members. `channel/packed.rs`: what moves and is saved.
 //!
 //! Invariants: only the room's turn adds items, so a subscriber gets each one either in its answer or as a push; the sessions with a subscription
 //! are the members of the room.
 
 mod items;
 mod packed;
+mod presence;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use dunlin::service::Reply;
 use dunlin::{
-    CloseReason, Cluster, Deferred, Error, Json, Left, Msg, Result, Room, Route, Session, State, service,
+    Cluster, Deferred, Error, Json, Left, Msg, Result, Room, Route, Session, State, Timers, service,
 };
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+use self::presence::may_return;
 use crate::channels::MembersPage;
-use crate::event::ChannelEvent;
 use crate::history::History;
 use crate::host::{Namespace, Namespaces};
 use crate::info::Info;
 use crate::item::{Body, Item};
-use crate::limits::{
-    CATCH_UP_PAGES_MAX, KEY_LEN_MAX, PAGE_COUNT_MAX, PAGE_LEN_MAX, POSITION_DELAY, REMOVAL_TIME,
-};
-use crate::members::{Change, Members, Subscription};
-use crate::name::{self, check_label};
+use crate::limits::{CATCH_UP_PAGES_MAX, DOUBT_CHECK, KEY_LEN_MAX, POSITION_DELAY, REMOVAL_TIME};
+use crate::members::{Members, Subscription};
+use crate::name::check_label;
 use crate::open::{SharedHistory, lock};
 use crate::payloads::{
-    Append, At, ItemPush, Key, Publish, ReadHistory, ReadMembers, Remove, Removed, SendItem, SetInfo,
-    Subscribe, with_items,
+    Append, At, ItemPush, Key, Outdate, Publish, ReadHistory, ReadMembers, Remove, Removed, SendItem,
+    SetInfo, Subscribe, with_items,
 };
 use crate::position::Position;
 use crate::refusal;
@@ -47,6 +47,8 @@ pub(crate) struct Channel {
     alarm_at: Option<Instant>,
     /// When a read from the store has failed last.
     read_failed_at: Option<Instant>,
+    /// Whether it has taken an item while another node may have had the channel.
+    has_stray_items: bool,
     /// Users that were removed recently, with the time.
     removals: BTreeMap<String, Instant>,
 }
@@ -98,7 +100,15 @@ impl Channel {
         check_label("key of a channel", &ask.key, KEY_LEN_MAX)?;
         let (namespace, began) = (namespaces.of_service(&route)?, Instant::now());
         let grant = (namespace.rules.check)(session.clone(), ask.key, ask.data).await;
-        let grant = grant.inspect_err(|_| namespace.count_subscription("refused"))?;
+        let grant = grant.map_err(|error| {
+            namespace.count_subscription("refused");
+            // Clients give up after 500, but a check that has failed has decided nothing.
+            if error.code() == Error::INTERNAL {
+                refusal::again("the permission could not be checked").with_cause(error)
+            } else {
+                error
+            }
+        })?;
         let uid = session.uid().map(|uid| Box::from(&*uid));
         let is_listed = namespace.rules.has_presence && uid.is_some() && !grant.is_hidden;
         let info = grant.info.as_ref().filter(|_| is_listed).map(Info::new).transpose()?;
@@ -170,7 +180,8 @@ impl Channel {
             return Err(Error::forbidden("this subscription may not send"));
         }
         // Without a user, members could not tell the item from one of the application.
-        let from = subscription.uid.as_deref().ok_or_else(refusal::no_user)?.to_owned();
+        let from = subscription.uid.as_deref().filter(|uid| session.uid().as_deref() == Some(uid));
+        let from = from.ok_or_else(refusal::no_user)?.to_owned();
         let body = Body::Json(ask.body.unwrap_or_else(|| RawValue::NULL.to_owned()));
         self.publish_item(&room, cluster, Item { from: Some(from), ..Item::new(ask.event, body) })
     }
@@ -274,16 +285,37 @@ impl Channel {
         self.settle(&room)
     }
 
+    /// Ends the channel, so that its clients get `reset`: an earlier one with its name has taken items meanwhile.
+    #[request(internal, to = key)]
+    async fn outdate(&mut self, room: Room, Msg(ask): Msg<Outdate>) -> Result<()> {
+        if room.token().to_bytes() > ask.token {
+            tracing::warn!(
+                channel = &*self.place()?.name,
+                "a node that was paused or cut off has taken items of a channel, so its clients start anew"
+            );
+            room.end();
+        }
+        Ok(())
+    }
+
     /// A channel that is saved has no `shutdown`.
     #[before_shutdown]
-    async fn stop(&mut self) -> Result<()> {
+    async fn stop(&mut self, room: Room) -> Result<()> {
         self.members.handle_time(None);
-        self.report_changes()
+        self.report_changes(&room).map(drop)
     }
 
     #[shutdown]
-    async fn end(&mut self) -> Result<()> {
-        self.stop().await
+    async fn end(&mut self, room: Room, cluster: Cluster, timers: Timers) -> Result<()> {
+        if self.has_stray_items && room.may_be_superseded() {
+            let (namespace, outdate) = (
+                self.place()?.namespace.clone(),
+                Outdate { key: room.key().to_owned(), token: room.token().to_bytes() },
+            );
+            // The call finds the later channel only when this one has ended.
+            timers.after(DOUBT_CHECK, async move || namespace.outdate(&cluster, &outdate).await)?;
+        }
+        self.stop(room).await
     }
 
     /// `None` without presence.
@@ -302,76 +334,6 @@ impl Channel {
 impl Channel {
     fn place(&self) -> Result<&Place> {
         self.place.as_ref().ok_or_else(|| refusal::internal("the channel was not opened"))
-    }
-
-    fn subscription(&self, session: &Session) -> Result<&Subscription> {
-        self.members.subscription(session.id()).ok_or_else(refusal::not_subscribed)
-    }
-
-    fn has_presence(&self) -> bool {
-        self.place.as_ref().is_some_and(|place| place.namespace.rules.has_presence)
-    }
-
-    fn check_presence(&self) -> Result<()> {
-        if self.has_presence() { Ok(()) } else { Err(refusal::no_presence()) }
-    }
-
-    fn members_page(&self, after: Option<&str>) -> MembersPage {
-        let mut page = MembersPage {
-            count: self.members.user_count(),
-            sessions: self.members.session_count(),
-            ..MembersPage::default()
-        };
-        let mut len = 0;
-        for (uid, info) in self.members.users_after(after) {
-            // With quotes, colon and comma.
-            len += uid.len() + info.len() + 4;
-            if page.members.len() == PAGE_COUNT_MAX || (len > PAGE_LEN_MAX && !page.members.is_empty()) {
-                page.next = page.members.keys().next_back().cloned();
-                break;
-            }
-            page.members.insert(uid.to_owned(), info.json().to_owned());
-        }
-        page
-    }
-
-    fn report_changes(&mut self) -> Result<()> {
-        let changes = self.members.take_changes();
-        let Place { name, namespace } = self.place()?;
-        for change in &changes {
-            let event = match change {
-                Change::Occupied => ChannelEvent::Occupied,
-                Change::Empty => ChannelEvent::Empty,
-                Change::Joined(uid, info) => ChannelEvent::Joined { uid, info: info.json() },
-                Change::Left(uid) => ChannelEvent::Left { uid },
-            };
-            namespace.host.report(name, event);
-        }
-        Ok(())
-    }
-
-    /// Reports the changes of members, and schedules `alarm` if it is needed earlier than before.
-    fn settle(&mut self, room: &Room) -> Result<()> {
-        self.report_changes()?;
-        let due = self.members.due().into_iter().chain(self.position_due).min();
-        if let Some(due) = due.filter(|due| self.alarm_at.is_none_or(|at| *due < at)) {
-            let route = name::route(&self.place()?.namespace.name, "alarm");
-            // It fails only if many alarms are scheduled, each of which settles again.
-            self.alarm_at =
-                room.later(due.saturating_duration_since(Instant::now()), &route, &()).ok().map(|()| due);
-        }
-        Ok(())
-    }
-}
-
-/// Whether the user of a member that has left may be back in a moment.
-fn may_return(session: &Session, why: Left) -> bool {
-    match (why, session.close_reason()) {
-        (Left::Removed | Left::Ended, _) => false,
-        (_, Some(CloseReason::Kicked { .. } | CloseReason::ByServer | CloseReason::Expired)) => false,
-        // A client that ends its session because the gate stops connects to the next one.
-        (_, Some(CloseReason::Shutdown)) => true,
-        _ => !session.has_client_left(),
     }
 }
 

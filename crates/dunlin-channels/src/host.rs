@@ -8,16 +8,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use dunlin::{CallOptions, Cluster, Result};
 use metrics::{Counter, counter};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
-use tokio::time::{Instant, timeout};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::event::ChannelEvent;
 use crate::history::Entry;
 use crate::item::{Item, Published};
-use crate::limits::{APPEND_TIMEOUT, IDLE, PAGE_LEN_MAX, STORE_TIMEOUT};
+use crate::limits::{APPEND_TIMEOUT, DOUBT_CHECK, IDLE, OUTDATE_ATTEMPTS_MAX, PAGE_LEN_MAX, STORE_TIMEOUT};
 use crate::name::{self, SERVICE_PREFIX};
 use crate::open::OpenChannels;
-use crate::payloads::{Append, ReadHistory, history_page};
+use crate::payloads::{Append, Outdate, ReadHistory, history_page};
 use crate::position::Position;
 use crate::refusal;
 use crate::rules::ChannelRules;
@@ -123,9 +123,19 @@ impl Namespace {
             let append = Append { key: key.to_owned(), previous, item: Published { position, item } };
             let options = CallOptions::default().timeout(APPEND_TIMEOUT);
             // After a failure the next poll brings the item.
-            call::<serde::de::IgnoredAny>(cluster, &self.name, "append", &append, &options).await.ok();
+            call::<IgnoredAny>(cluster, &self.name, "append", &append, &options).await.ok();
         }
         Ok(position)
+    }
+
+    /// Notifies the channel that has superseded one of this node.
+    pub(crate) async fn outdate(&self, cluster: &Cluster, outdate: &Outdate) {
+        for _ in 0..OUTDATE_ATTEMPTS_MAX {
+            match call::<IgnoredAny>(cluster, &self.name, "outdate", outdate, &CallOptions::default()).await {
+                Err(error) if !refusal::is(&error, "no_room") => sleep(DOUBT_CHECK).await,
+                _ => return,
+            }
+        }
     }
 
     /// Reads the answer of the route `history` from the store.

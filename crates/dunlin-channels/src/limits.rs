@@ -65,3 +65,9 @@ pub(crate) const CATCH_UP_PAGES_MAX: usize = 8;
 pub(crate) const CATCH_UPS_MAX: usize = 8;
 /// Time after which no further channel begins to catch up before the next poll.
 pub(crate) const CATCH_UP_TIME: Duration = Duration::from_millis(100);
+/// Interval in which a channel checks whether it was superseded, and tries to notify the later one.
+pub(crate) const DOUBT_CHECK: Duration = Duration::from_millis(500);
+/// Number of such attempts: enough for the links of a node that has returned.
+pub(crate) const OUTDATE_ATTEMPTS_MAX: usize = 10;
+/// Changes of members that such a channel holds back. Beyond it they are reported all the same.
+pub(crate) const HELD_CHANGES_MAX: usize = 100_000;

@@ -159,6 +159,10 @@ impl Members {
         }
     }
 
+    pub(crate) fn change_count(&self) -> usize {
+        self.changes.len()
+    }
+
     pub(crate) fn take_changes(&mut self) -> Vec<Change> {
         std::mem::take(&mut self.changes)
     }

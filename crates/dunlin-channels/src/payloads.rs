@@ -83,6 +83,13 @@ pub(crate) struct Remove {
     pub(crate) uid: String,
 }
 
+/// An earlier channel with this token has taken items.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Outdate {
+    pub(crate) key: String,
+    pub(crate) token: [u8; 16],
+}
+
 /// The answer with the position of an item.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct At {

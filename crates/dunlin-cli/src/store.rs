@@ -59,6 +59,11 @@ async fn copy(directory: &Path, url_file: &Path) -> Result<String> {
     ensure!(directory.is_dir(), "{} is not a directory", directory.display());
     let files =
         FileStore::open(directory).context("cannot open the directory; its node has to be stopped")?;
+    ensure!(
+        !files.rooms().await?.is_empty(),
+        "{} has no saved rooms or channels; name the path of `store.directory`",
+        directory.display()
+    );
     let postgres = Postgres::new(&read_text(url_file)?)?;
     postgres.prepare(true).await?;
     let Copied { rooms, channels, skipped, .. } = postgres.copy_from(&files).await?;
@@ -80,6 +85,7 @@ mod tests {
         let missing = dir.path().join("dtaa");
         assert!(refusal(&missing, "url").await.ends_with("is not a directory") && !missing.exists());
         assert!(!refusal(dir.path(), "postgres://u:hunter2@db/app").await.contains("hunter2"));
+        assert!(refusal(dir.path(), "url").await.contains("has no saved rooms"));
         let _node = FileStore::open(dir.path()).unwrap();
         assert!(refusal(dir.path(), "url").await.contains("its node has to be stopped"));
     }

@@ -119,16 +119,16 @@ async fn every_response_but_a_clear_permission_refuses_the_subscription() {
     let client = log_in(gate.connect().await.unwrap(), "ann").await;
     let long_info = json!({ "info": "x".repeat(2_000) }).to_string();
     for (status, text, expected) in [
-        (200, "false", 500),
-        (200, r#"{"allow":false}"#, 500),
-        (200, r#"{"body":false}"#, 500),
-        (200, r#"{"kick":"banned"}"#, 500),
-        (200, r#"{"hidden":"yes"}"#, 500),
-        (200, "<html>log in</html>", 500),
+        (200, "false", 503),
+        (200, r#"{"allow":false}"#, 503),
+        (200, r#"{"body":false}"#, 503),
+        (200, r#"{"kick":"banned"}"#, 503),
+        (200, r#"{"hidden":"yes"}"#, 503),
+        (200, "<html>log in</html>", 503),
         (200, &*long_info, 413),
-        (302, "", 500),
+        (302, "", 503),
         (403, r#"{"detail":"not your pond"}"#, 403),
-        (500, "{}", 500),
+        (500, "{}", 503),
         (503, "", 503),
     ] {
         assert_eq!(code(&subscribe(&client, status, text).await.unwrap_err()), expected, "{status} {text}");

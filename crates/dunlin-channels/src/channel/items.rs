@@ -49,7 +49,9 @@ impl Channel {
         let (earlier, last) = self
             .current(|history| (item.id.as_deref().and_then(|id| history.position_of(id)), history.last()))?;
         let position = earlier.unwrap_or_else(|| last.next(namespace.host.now_us()));
+        let is_in_memory = !namespace.rules.is_stored;
         if earlier.is_none() {
+            self.has_stray_items |= is_in_memory && room.may_be_superseded();
             self.add(room, &Published { position, item })?;
         }
         Ok(Deferred::ready(At { position }))

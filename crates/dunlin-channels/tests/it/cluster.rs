@@ -143,3 +143,70 @@ async fn the_same_id_from_all_nodes_at_once_is_one_item() {
         "{positions:?}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_cut_off_reports_no_leave_and_its_stray_items_cause_a_reset() {
+    let events = Events::default();
+    let (cluster, nodes) = three(|| app(&events)).await;
+    publish(&nodes[0], [0]).await;
+    let host = nodes.iter().position(|node| !node.open_rooms().is_empty()).unwrap();
+    let other = (host + 1) % 3;
+    let mut ann = Member::subscribed(&nodes[other], "ann").await;
+    cluster.cut_registry(NAMES[host]);
+    NAMES.iter().filter(|name| **name != NAMES[host]).for_each(|name| cluster.cut(NAMES[host], name));
+    pause(12.0).await;
+    // No later channel exists yet, which these could contradict.
+    events.take();
+    ann.call("subscribe", json!({})).await.unwrap();
+    let later = publish(&nodes[other], [1]).await;
+    publish(&nodes[host], [2]).await;
+    assert_eq!(ann.items().await, [1]);
+    cluster.heal();
+    cluster.heal_registry(NAMES[host]);
+    pause(8.0).await;
+    assert_eq!(ann.pushed("$room.ended").await.len(), 1);
+    assert_eq!(ann.recover(later).await, (false, vec![]));
+    pause(20.0).await;
+    let anew = ["Occupied chat:pond", "+ann"];
+    assert_eq!(events.take(), [anew, ["-ann", "Empty chat:pond"], anew].concat());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_that_is_loaded_again_loses_the_subscriptions_of_the_earlier_one() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let packet = |kind: u8, body: &[u8]| [&[kind, 0, 0, body.len() as u8], body].concat();
+    let subscribe = packet(4, b"\0\x01\x17$channel:chat.subscribe{\"key\":\"pond\"}");
+    let events = Events::default();
+    let (_cluster, nodes) = three(|| app(&events)).await;
+    let _bob = Member::subscribed(&nodes[0], "bob").await;
+    events.take();
+    let (mut resume, mut streams) = (None, Vec::new());
+    // The pages are on each gate in turn, and all but the last subscribe.
+    for page in 0..5 {
+        let mut sys =
+            json!({"caps": ["resume/1"], "client": format!("{page}000000000000001"), "connection": 1});
+        resume.take().into_iter().for_each(|token: String| sys["resume"] = json!({ "token": token }));
+        let mut stream = nodes[page % 3].connect_stream().unwrap();
+        stream
+            .write_all(&packet(1, json!({"sys": sys, "user": {"uid": "ann"}}).to_string().as_bytes()))
+            .await
+            .unwrap();
+        let mut answer = vec![0; (stream.read_u32().await.unwrap() & 0xff_ffff) as usize];
+        stream.read_exact(&mut answer).await.unwrap();
+        let answer = &serde_json::from_slice::<serde_json::Value>(&answer).unwrap()["sys"]["resume"];
+        assert_eq!(answer["reason"].as_str(), (page > 0).then_some("reloaded"));
+        resume = answer["token"].as_str().map(str::to_owned);
+        stream
+            .write_all(&[&packet(2, b"")[..], if page < 4 { &subscribe } else { b"" }].concat())
+            .await
+            .unwrap();
+        streams.push(stream);
+        pause(1.0).await;
+        let sessions = channels(&nodes[0]).members("chat:pond", None).await.unwrap().sessions;
+        assert_eq!(sessions, if page < 4 { 2 } else { 1 }, "{page}");
+    }
+    assert_eq!(events.take(), ["+ann"]);
+    pause(10.0).await;
+    assert_eq!(events.take(), ["-ann"]);
+}

@@ -95,6 +95,10 @@ async fn only_a_permitted_user_sends_and_the_item_names_that_user() {
         assert_eq!(sender.call("send", line.clone()).await.err(), code);
         assert_eq!(sender.call("send", json!({"event": ""})).await.err(), code.or(Some(400)));
     }
+    let former = Member::connect(&node, "eve", false).await;
+    former.call("subscribe", json!({"data": {"send": true}})).await.unwrap();
+    node.users().sessions("eve")[0].unbind();
+    assert_eq!(former.call("send", line.clone()).await, Err(401));
     let items = reader.pushed("$channel.item").await;
     assert_eq!((items.len(), &items[0]["from"], &items[0]["body"]), (1, &json!("ann"), &line["body"]));
 }

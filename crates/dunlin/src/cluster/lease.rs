@@ -1,6 +1,7 @@
 //! The lease of strict rooms and strict logins: it lasts while this node renews its record in the registry, and ends before the record can expire.
 
-use std::sync::Arc;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use dunlin_files::chain;
@@ -44,5 +45,36 @@ pub(super) async fn keep<D: Leased>(
         if renewals.changed().await.is_err() {
             return;
         }
+    }
+}
+
+/// Time after an interruption of the lease in which a node may still learn that its rooms were superseded.
+const DOUBT_TIME: Duration = Duration::from_secs(3);
+
+/// The time in which the other nodes count on this one, so that they replace none of its rooms.
+#[derive(Clone, Default)]
+pub(super) struct Standing(Arc<Mutex<Option<Range<Instant>>>>);
+
+impl Standing {
+    /// Follows the renewals of this node's record, until the node stops.
+    pub(super) async fn keep(self, mut renewals: watch::Receiver<Instant>, ttl: Duration) {
+        loop {
+            self.extend(*renewals.borrow_and_update() + ttl * 4 / 5);
+            if renewals.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn extend(&self, until: Instant) {
+        let (mut time, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let from =
+            time.as_ref().map_or(now, |time| if now < time.end { time.start } else { now + DOUBT_TIME });
+        *time = Some(from..until);
+    }
+
+    pub(super) fn is_in_doubt(&self) -> bool {
+        let time = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        time.as_ref().is_some_and(|time| !time.contains(&Instant::now()))
     }
 }

@@ -34,6 +34,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Until when a strict room may run, unless the lease is renewed; `None` if it may not start a handler now.
     fn leased_until(&self, room: &RoomId) -> Option<Instant>;
 
+    /// Whether the other nodes may have given up on this one, now or a moment ago.
+    fn is_in_doubt(&self) -> bool;
+
     /// Waits until a running handler of a strict room has to end.
     fn lease_lost(&self, room: RoomId) -> BoxFuture<'_, ()>;
 

@@ -409,6 +409,13 @@ fn record_room(session: &Session, room: &Room) -> Option<Stay> {
 }
 
 impl Session {
+    /// Leaves the rooms of built-in services, such as channels, because the client is another page now. It does not know them, and could not leave them.
+    pub(crate) fn leave_built_in_rooms(&self) {
+        let stays =
+            with_session_rooms(self, |rooms| rooms.leave_where(|stay| stay.service().starts_with('$')));
+        stays.iter().flatten().for_each(|stay| stay.leave(self));
+    }
+
     /// Removes a session that has ended from the rooms of this node. Other nodes get the end of the session.
     pub(crate) fn leave_rooms(&self) {
         for stay in self.take_scratch::<SessionRooms<Stay>>().iter().flat_map(SessionRooms::all) {

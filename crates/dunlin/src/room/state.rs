@@ -311,6 +311,10 @@ impl<M: Member> RoomState<M> {
         self.end.is_some()
     }
 
+    pub(super) fn is_superseded(&self) -> bool {
+        self.end == Some(EndReason::Superseded)
+    }
+
     /// Whether a call has ended. A room without one has nothing to move.
     pub(super) const fn was_called(&self) -> bool {
         self.is_used.is_some()

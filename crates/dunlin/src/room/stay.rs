@@ -30,6 +30,13 @@ pub(crate) struct RemoteRoom {
 }
 
 impl Stay {
+    pub(super) fn service(&self) -> &str {
+        match self {
+            Self::Here(room) => room.service(),
+            Self::Away(room) => &room.service,
+        }
+    }
+
     /// The node that has the room, if it is another one.
     #[cfg(feature = "cluster")]
     pub(crate) const fn host(&self) -> Option<NodeId> {

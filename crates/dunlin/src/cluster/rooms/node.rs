@@ -16,7 +16,7 @@ use tokio::time::{Instant, interval};
 use super::frames::{error_of, frame_of};
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::convert;
-use crate::cluster::lease::Leased;
+use crate::cluster::lease::{Leased, Standing};
 use crate::cluster::owners::HasOwners;
 use crate::context::{Directory, DirectoryShell};
 use crate::error::Result;
@@ -29,6 +29,7 @@ const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub(in crate::cluster) struct RoomNode {
     pub(super) cluster: Weak<ClusterHost>,
     shell: DirectoryShell<State>,
+    pub(super) standing: Standing,
 }
 
 pub(in crate::cluster) struct State {
@@ -74,7 +75,11 @@ impl RoomNode {
     pub(super) fn new(cluster: &Arc<ClusterHost>) -> Arc<Self> {
         let directory = RoomDirectory::new(cluster.id());
         let state = State { directory, searches: HashMap::new(), moves: HashMap::new() };
-        Arc::new(Self { cluster: Arc::downgrade(cluster), shell: DirectoryShell::new(state) })
+        Arc::new(Self {
+            cluster: Arc::downgrade(cluster),
+            shell: DirectoryShell::new(state),
+            standing: Standing::default(),
+        })
     }
 
     pub(super) async fn find(&self, key: RoomKey, mode: FindMode) -> Found {

@@ -34,6 +34,7 @@ impl Subsystem for RoomSubsystem {
         let node = host.rooms.get_or_init(|| RoomNode::new(host));
         host.begin_directory(node);
         links.spawn(node.clone().report_load());
+        links.spawn(node.standing.clone().keep(links.renewals(), host.lease_ttl));
         if links.record().rooms.iter().any(|service| service.is_strict) {
             links.spawn(lease::keep(node.clone(), links.registry(), links.renewals(), host.lease_ttl));
         }
@@ -131,6 +132,10 @@ impl RoomCluster for ClusterHost {
     fn leased_until(&self, room: &RoomId) -> Option<Instant> {
         let shell = self.rooms.get()?.shell();
         shell.read(|state, now| state.directory.runs_until(now, room)).map(|until| shell.instant_of(until))
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        self.rooms.get().is_some_and(|node| node.standing.is_in_doubt())
     }
 
     fn lease_lost(&self, room: RoomId) -> BoxFuture<'_, ()> {

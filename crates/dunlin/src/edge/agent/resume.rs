@@ -222,6 +222,7 @@ impl Agent {
     fn forget_page(&mut self) {
         if let Some(session) = &self.session {
             session.drop_answers();
+            session.leave_built_in_rooms();
         }
         #[cfg(feature = "cluster")]
         if let Some(running) = self.running_calls() {

@@ -8,6 +8,16 @@ use crate::error::Result;
 use crate::room::refusal;
 
 impl Room {
+    /// Whether another node may have a later room with this key: this one was superseded, or its node has been paused or cut off from the registry,
+    /// as all nodes are without a quorum. A room that is not `strict` keeps running then, and can postpone what other systems would see.
+    #[must_use]
+    pub fn may_be_superseded(&self) -> bool {
+        let is_in_doubt =
+            |app: Arc<AppContext>| app.room_cluster.get().is_some_and(|cluster| cluster.is_in_doubt());
+        let is_superseded = self.lock().state.is_superseded();
+        is_superseded || self.app().is_ok_and(is_in_doubt)
+    }
+
     /// The application, if it runs on several nodes and the room is strict.
     fn strict_app(&self) -> Option<Arc<AppContext>> {
         let app = self.0.table.options.is_strict.then(|| self.app().ok()).flatten();

@@ -1,0 +1,87 @@
+//! How a channel shows its members, and reports their changes to the application.
+
+use dunlin::{CloseReason, Left, Result, Room, Session};
+use tokio::time::Instant;
+
+use super::{Channel, Place};
+use crate::channels::MembersPage;
+use crate::event::ChannelEvent;
+use crate::limits::{DOUBT_CHECK, HELD_CHANGES_MAX, PAGE_COUNT_MAX, PAGE_LEN_MAX};
+use crate::members::{Change, Subscription};
+use crate::{name, refusal};
+
+impl Channel {
+    pub(super) fn subscription(&self, session: &Session) -> Result<&Subscription> {
+        self.members.subscription(session.id()).ok_or_else(refusal::not_subscribed)
+    }
+
+    pub(super) fn has_presence(&self) -> bool {
+        self.place.as_ref().is_some_and(|place| place.namespace.rules.has_presence)
+    }
+
+    pub(super) fn check_presence(&self) -> Result<()> {
+        if self.has_presence() { Ok(()) } else { Err(refusal::no_presence()) }
+    }
+
+    pub(super) fn members_page(&self, after: Option<&str>) -> MembersPage {
+        let mut page = MembersPage {
+            count: self.members.user_count(),
+            sessions: self.members.session_count(),
+            ..MembersPage::default()
+        };
+        let mut len = 0;
+        for (uid, info) in self.members.users_after(after) {
+            // With quotes, colon and comma.
+            len += uid.len() + info.len() + 4;
+            if page.members.len() == PAGE_COUNT_MAX || (len > PAGE_LEN_MAX && !page.members.is_empty()) {
+                page.next = page.members.keys().next_back().cloned();
+                break;
+            }
+            page.members.insert(uid.to_owned(), info.json().to_owned());
+        }
+        page
+    }
+
+    /// `false`: changes wait, because they would contradict those of a later channel on another node, if there is one.
+    pub(super) fn report_changes(&mut self, room: &Room) -> Result<bool> {
+        if (1..HELD_CHANGES_MAX).contains(&self.members.change_count()) && room.may_be_superseded() {
+            return Ok(false);
+        }
+        let changes = self.members.take_changes();
+        let Place { name, namespace } = self.place()?;
+        for change in &changes {
+            let event = match change {
+                Change::Occupied => ChannelEvent::Occupied,
+                Change::Empty => ChannelEvent::Empty,
+                Change::Joined(uid, info) => ChannelEvent::Joined { uid, info: info.json() },
+                Change::Left(uid) => ChannelEvent::Left { uid },
+            };
+            namespace.host.report(name, event);
+        }
+        Ok(true)
+    }
+
+    /// Reports the changes of members, and schedules `alarm` if it is needed earlier than before.
+    pub(super) fn settle(&mut self, room: &Room) -> Result<()> {
+        let report_due = (!self.report_changes(room)?).then(|| Instant::now() + DOUBT_CHECK);
+        let due = [self.members.due(), self.position_due, report_due].into_iter().flatten().min();
+        if let Some(due) = due.filter(|due| self.alarm_at.is_none_or(|at| *due < at)) {
+            let route = name::route(&self.place()?.namespace.name, "alarm");
+            // It fails only if many alarms are scheduled, each of which settles again.
+            self.alarm_at =
+                room.later(due.saturating_duration_since(Instant::now()), &route, &()).ok().map(|()| due);
+        }
+        Ok(())
+    }
+}
+
+/// Whether the user of a member that has left may be back in a moment.
+pub(super) fn may_return(session: &Session, why: Left) -> bool {
+    match (why, session.close_reason()) {
+        (Left::Removed | Left::Ended, _) => false,
+        (_, Some(CloseReason::Kicked { .. } | CloseReason::ByServer | CloseReason::Expired)) => false,
+        // A client that ends its session because the gate stops connects to the next one.
+        (_, Some(CloseReason::Shutdown)) => true,
+        _ => !session.has_client_left(),
+    }
+}
