@@ -1,5 +1,7 @@
 //! Channels as clients and applications use them, on paused time. The clients use only requests and pushes, as those of nano do.
 
+#![expect(clippy::unwrap_used, clippy::panic, reason = "a failed test panics")]
+
 mod cluster;
 mod database;
 mod items;

@@ -38,7 +38,7 @@ impl Harness {
 
     /// As `new`, with the services started.
     async fn started(fill: impl FnOnce(&mut ServiceSet)) -> Self {
-        let mut harness = Self::new(fill).await;
+        let mut harness = Box::pin(Self::new(fill)).await;
         harness.services.lifecycle.start(Instant::now() + Duration::from_secs(10)).await.unwrap();
         harness
     }

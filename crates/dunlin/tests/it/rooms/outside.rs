@@ -40,8 +40,8 @@ impl Desk {
 }
 
 fn code<T>(result: Result<T, CallError>) -> Option<u32> {
-    match result {
-        Err(CallError::Server { code, .. }) => Some(code),
+    match result.err()? {
+        CallError::Server { code, .. } => Some(code),
         _ => None,
     }
 }
