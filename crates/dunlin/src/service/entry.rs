@@ -175,6 +175,7 @@ impl RouteEntry {
     }
 
     /// Whether the route acknowledges the synchronized state of a room.
+    #[cfg(feature = "cluster")]
     pub(crate) fn is_ack(&self) -> bool {
         self.is_ack
     }
