@@ -93,7 +93,7 @@ impl Application {
         self.effects.apply(request.route, request.session, reply).await
     }
 
-    /// Gets the reply to a call without applying it, and logs why there is none.
+    /// Gets the reply to a call without applying it. Logs the cause of a failure.
     pub(crate) async fn ask(&self, request: &Request<'_>) -> Result<Reply> {
         let begin = Instant::now();
         let deadline = begin + self.settings.timeout;

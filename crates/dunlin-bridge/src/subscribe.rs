@@ -1,4 +1,4 @@
-//! Subscriptions to channels that a web application decides on.
+//! Asks a web application to allow or refuse subscriptions to channels.
 //!
 //! Invariant: only a reply that can be read gives the permission.
 
@@ -22,7 +22,7 @@ struct HttpPermission {
 }
 
 impl HttpService {
-    /// Rules for the channels of `namespace` by which this application decides on each subscription. Its URL is called as it is.
+    /// Rules for the channels of `namespace` by which this application allows or refuses each subscription. Its URL is called as it is.
     ///
     /// ```no_run
     /// use dunlin::App;
