@@ -1,10 +1,12 @@
 //! The connections of the load: a table with one poll. Connections are opened a few at a time.
 //!
-//! The engine handles the upgrade, the handshake and its acknowledgement. A [`Job`] receives the packets and adds new ones to the [`Outbox`]; those added during
+//! The engine handles TLS, the upgrade, the handshake and acknowledgements. A [`Job`] receives the packets and adds new ones to the [`Outbox`]; those added during
 //! one read are sent with one write.
 
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -13,10 +15,12 @@ use dunlin_wire::resume::{ReceivedPackets, encode_ack};
 use dunlin_wire::ws::parse_response;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
+use rustls::ClientConfig;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::dialect::{Dialect, Outbox, Transport, UPGRADE_KEY, kind, put_upgrade_request};
 use crate::inbound::{Broken, Inbound, next_packet};
+use crate::tls::ClientTls;
 
 const SCRATCH_LEN: usize = 256 * 1024;
 const EVENTS_PER_TURN: usize = 1024;
@@ -79,12 +83,15 @@ enum Stage {
 #[derive(Debug)]
 struct Conn {
     stream: Option<TcpStream>,
+    tls: Option<Box<ClientTls>>,
     stage: Stage,
     tail: Vec<u8>,
     unsent: Vec<u8>,
     heartbeat_at: Instant,
     /// Messages of a session that can be resumed.
     received: ReceivedPackets,
+    /// Whether the connection is in the queue of acknowledgements.
+    is_ack_planned: bool,
 }
 
 /// The table of connections.
@@ -96,6 +103,12 @@ pub struct Engine {
     pub dialect: Dialect,
     /// Whether the clients can resume their sessions, so that both sides count messages.
     pub resumes: bool,
+    /// TLS configuration of new connections.
+    pub tls: Option<Arc<ClientConfig>>,
+    /// Time after a message within which the server asks for its acknowledgement.
+    ack_delay: Duration,
+    /// Connections that have to acknowledge messages, ordered by the time for it.
+    acks: VecDeque<(Instant, usize)>,
     conns: Vec<Conn>,
     scratch: Vec<u8>,
     out: Vec<u8>,
@@ -119,6 +132,9 @@ impl Engine {
             target,
             dialect,
             resumes: false,
+            tls: None,
+            ack_delay: Duration::ZERO,
+            acks: VecDeque::new(),
             conns: Vec::new(),
             scratch: vec![0; SCRATCH_LEN],
             out: Vec::new(),
@@ -172,6 +188,7 @@ impl Engine {
     /// Closes every connection.
     pub fn close_all(&mut self) {
         self.conns.clear();
+        self.acks.clear();
         self.open_count = 0;
         self.connecting_count = 0;
     }
@@ -201,6 +218,7 @@ impl Engine {
         if Instant::now() > self.deadline {
             bail!("the run took longer than its limit");
         }
+        let timeout = self.send_due_acks().map_or(timeout, |next| next.min(timeout));
         let mut events = Events::with_capacity(EVENTS_PER_TURN);
         match self.poll.poll(&mut events, Some(timeout)) {
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
@@ -230,6 +248,34 @@ impl Engine {
         }
     }
 
+    /// Sends the acknowledgements whose time has come. Returns the time until the next one.
+    fn send_due_acks(&mut self) -> Option<Duration> {
+        while let Some(&(at, index)) = self.acks.front() {
+            if let Some(left) = at.checked_duration_since(Instant::now()) {
+                return Some(left);
+            }
+            self.acks.pop_front();
+            self.conns[index].is_ack_planned = false;
+            if let Some(count) = self.conns[index].received.take_ack() {
+                self.send(index, |out| put_ack(count, out));
+            }
+        }
+        None
+    }
+
+    /// Counts a message. It is acknowledged at once if many are not, and otherwise after the server's delay.
+    fn count_received(&mut self, index: usize, packet: &Inbound<'_>, now: Instant, out: &mut Outbox<'_>) {
+        let (Inbound::Reply { body, .. } | Inbound::Push(body)) = packet else { return };
+        let conn = &mut self.conns[index];
+        if conn.received.receive(body.len())
+            && let Some(count) = conn.received.take_ack()
+        {
+            put_ack(count, out);
+        } else if !std::mem::replace(&mut conn.is_ack_planned, true) {
+            self.acks.push_back((now + self.ack_delay, index));
+        }
+    }
+
     fn start_one(&mut self) -> io::Result<()> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;
         socket.set_nonblocking(true)?;
@@ -246,7 +292,8 @@ impl Engine {
         let mut stream = TcpStream::from_std(socket.into());
         let token = Token(self.conns.len());
         self.poll.registry().register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
-        self.conns.push(Conn::new(Some(stream), Stage::Connecting));
+        let tls = self.tls.clone().map(|config| ClientTls::new(config, self.target.ip())).transpose()?;
+        self.conns.push(Conn { tls: tls.map(Box::new), ..Conn::new(Some(stream), Stage::Connecting) });
         self.connecting_count += 1;
         Ok(())
     }
@@ -329,7 +376,14 @@ impl Engine {
     }
 
     fn received(&mut self, index: usize, len: usize, job: &mut impl Job) -> io::Result<()> {
-        let tail = std::mem::take(&mut self.conns[index].tail);
+        let conn = &mut self.conns[index];
+        let mut tail = std::mem::take(&mut conn.tail);
+        if let Some(tls) = &mut conn.tls {
+            tls.decrypt(&self.scratch[..len], &mut tail)?;
+            // Sends the next records of the handshake.
+            conn.write(&[])?;
+            return self.parse(index, &tail, job);
+        }
         let scratch = std::mem::take(&mut self.scratch);
         let result = if tail.is_empty() {
             self.parse(index, &scratch[..len], job)
@@ -365,6 +419,9 @@ impl Engine {
                         if !body.windows(10).any(|window| window == b"\"code\":200") {
                             return Err(io::Error::other("the handshake was refused"));
                         }
+                        if self.resumes {
+                            self.ack_delay = ack_delay_of(body)?;
+                        }
                         out.put_packet(kind::ACK, &[], &[]);
                     }
                     self.opened(index);
@@ -372,7 +429,7 @@ impl Engine {
                 Inbound::Received => {}
                 packet => {
                     if self.resumes {
-                        self.conns[index].count_received(&packet, &mut out);
+                        self.count_received(index, &packet, now, &mut out);
                     }
                     job.packet(index, packet, now, &mut out);
                 }
@@ -416,23 +473,21 @@ impl Engine {
 
 impl Conn {
     fn new(stream: Option<TcpStream>, stage: Stage) -> Self {
-        let received = ReceivedPackets::default();
-        Self { stream, stage, tail: Vec::new(), unsent: Vec::new(), heartbeat_at: Instant::now(), received }
-    }
-
-    /// Counts a message, and acknowledges it when many are not acknowledged.
-    fn count_received(&mut self, packet: &Inbound<'_>, out: &mut Outbox<'_>) {
-        let (Inbound::Reply { body, .. } | Inbound::Push(body)) = packet else { return };
-        if self.received.receive(body.len())
-            && let Some(count) = self.received.take_ack()
-        {
-            let mut ack = Vec::new();
-            encode_ack(count, &mut ack);
-            out.put_packet(kind::RECEIVED, ack.get(PACKET_HEADER_LEN..).unwrap_or_default(), &[]);
+        Self {
+            stream,
+            tls: None,
+            stage,
+            tail: Vec::new(),
+            unsent: Vec::new(),
+            heartbeat_at: Instant::now(),
+            received: ReceivedPackets::default(),
+            is_ack_planned: false,
         }
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let records = self.tls.as_mut().map(|tls| tls.encrypt(bytes)).transpose()?;
+        let bytes = records.as_deref().unwrap_or(bytes);
         if !self.unsent.is_empty() {
             self.unsent.extend_from_slice(bytes);
             return self.flush();
@@ -466,4 +521,17 @@ impl Conn {
         }
         Ok(sent)
     }
+}
+
+fn put_ack(count: u64, out: &mut Outbox<'_>) {
+    let mut ack = Vec::new();
+    encode_ack(count, &mut ack);
+    out.put_packet(kind::RECEIVED, ack.get(PACKET_HEADER_LEN..).unwrap_or_default(), &[]);
+}
+
+/// The delay of acknowledgements in the response to a handshake.
+fn ack_delay_of(response: &[u8]) -> io::Result<Duration> {
+    let response: serde_json::Value = serde_json::from_slice(response)?;
+    let ack_ms = response.pointer("/sys/resume/ack_ms").and_then(serde_json::Value::as_u64);
+    ack_ms.map(Duration::from_millis).ok_or_else(|| io::Error::other("the server does not offer resume"))
 }

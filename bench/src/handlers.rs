@@ -5,6 +5,8 @@ use dunlin::{App, Error, Groups, Logins, Msg, Raw, Result, Session, service};
 
 /// Length of every broadcast body: the sequence number, then padding.
 const BODY_LEN: usize = 32;
+/// Length of the push that a playing client gets with each tick.
+const TICK_BODY_LEN: usize = 100;
 const GROUP: &str = "bench";
 
 /// An echo of a serial service.
@@ -35,7 +37,7 @@ impl Room {
     }
 }
 
-/// Adds `Bench.Echo`, `Bench.Join`, `Bench.Burst` and `Bench.Who`, which have raw bytes as bodies, and the echoes of a serial service and of a room.
+/// Adds `Bench.Echo`, `Bench.Join`, `Bench.Burst`, `Bench.Enter`, `Bench.Tick` and `Bench.Who`, which have raw bytes as bodies, and the echoes of a serial service and of a room.
 #[must_use]
 pub fn with_handlers(app: App) -> App {
     app.service(Serial)
@@ -48,6 +50,16 @@ pub fn with_handlers(app: App) -> App {
         .route("Bench.Burst", |groups: Groups, Raw(body): Raw| async move {
             burst(&groups, &body)?;
             Ok::<_, Error>(Raw(Bytes::from_static(b"ok")))
+        })
+        .route("Bench.Enter", |session: Session, groups: Groups, Msg(number): Msg<u32>| async move {
+            groups.group(&number.to_string()).add(&session)?;
+            Ok::<_, Error>(number)
+        })
+        .route("Bench.Tick", |groups: Groups, Msg(count): Msg<u32>| async move {
+            for number in 0..count {
+                groups.group(&number.to_string()).broadcast_raw("onTick", vec![b'x'; TICK_BODY_LEN])?;
+            }
+            Ok::<_, Error>(())
         })
         .route("Bench.Who", || async { Ok::<_, Error>(Raw(std::process::id().to_string().into())) })
 }

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -62,13 +62,7 @@ impl Target {
     ///
     /// When the file contains no certificate.
     pub fn trust(&self) -> Result<ClientConfig> {
-        let mut roots = RootCertStore::empty();
-        if let Some(path) = &self.ca {
-            roots.add(CertificateDer::from_pem_file(path).context("no certificate")?)?;
-        }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-        Ok(config.with_root_certificates(roots).with_no_client_auth())
+        crate::tls::trust(self.ca.as_deref())
     }
 
     /// TLS configuration with the protocol for ALPN.

@@ -19,4 +19,5 @@ pub mod registry;
 pub mod report;
 pub mod scale;
 pub mod serve;
+pub mod tls;
 pub mod work;

@@ -5,6 +5,8 @@ pub mod churn;
 pub mod detect;
 pub mod echo;
 pub mod idle;
+pub mod members;
+mod tour;
 pub mod who;
 
 // Processor time is read from `/proc`, which only Linux has.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use dunlin::{App, GateConfig};
 
-use super::{broadcast, churn, echo, idle};
+use super::{broadcast, churn, echo, idle, members};
 use crate::bare::{BareShard, listen};
 use crate::dialect::{Dialect, Transport};
 use crate::engine::Engine;
@@ -91,6 +91,16 @@ fn each_handler_of_ours_echoes() {
         assert_eq!((report.lost, report.wrong, report.failed), (Some(0), Some(0), 0), "{handler:?}");
         assert!(report.ops > Some(0), "{handler:?}");
     }
+}
+
+#[test]
+fn each_playing_member_gets_each_tick() {
+    let dialect = Dialect { transport: Transport::Ws, is_raw: false };
+    let plan =
+        members::MembersPlan { connections: 7, warm_up: 3, group_size: 4, playing: true, duration_ms: 100 };
+    let report = members::run(&mut Engine::new(ours(), dialect, LIMIT).unwrap(), &meters(), plan).unwrap();
+    assert_eq!((report.lost, report.wrong, report.failed), (Some(0), Some(0), 0));
+    assert!(report.rate > Some(0.0));
 }
 
 #[test]

@@ -41,7 +41,7 @@ pub(crate) struct Setting {
     /// The web application that the server calls.
     application: Option<Application>,
     /// What [`Side::Plain`] does not use.
-    feature: Option<Feature>,
+    features: &'static [Feature],
 }
 
 /// A feature whose cost is measured.
@@ -49,6 +49,8 @@ pub(crate) struct Setting {
 enum Feature {
     /// Clients that can resume their sessions.
     Resume,
+    /// Clients that connect over TLS.
+    Tls,
     /// A room instead of a serial service.
     Room,
 }
@@ -64,11 +66,12 @@ enum Application {
 
 impl From<Transport> for Setting {
     fn from(transport: Transport) -> Self {
-        Self { transport, leaves_a_core: false, application: None, feature: None }
+        Self { transport, leaves_a_core: false, application: None, features: &[] }
     }
 }
 
 const COST: Metric = ("server_cpu_us_per_op", "us");
+const MEMBER_BYTES: Metric = ("bytes_per_member", "B");
 
 /// Bytes by which memory may grow for each closed connection, while the heap reaches its size in the first rounds. A session is twenty times as
 /// large.
@@ -89,6 +92,7 @@ impl Area for Edge {
     const BINARIES: &[&str] = &["edge"];
     const BARS: &[Bar] = &[
         bar(("edge/idle/ws/", ""), "bytes_per_conn", Bound::Ratio(Side::Nano, 0.03)),
+        bar(("edge/member/idle/", "tls"), MEMBER_BYTES.0, Bound::Ours(4_000.0)),
         bar(("edge/echo/", "/64"), COST.0, Bound::Ratio(Side::Nano, 0.55)),
         bar(("edge/echo/", "/1000"), COST.0, Bound::Ratio(Side::Nano, 0.55)),
         bar(("edge/echo/", "/depth16"), COST.0, Bound::Ratio(Side::Nano, 0.2)),
@@ -138,8 +142,10 @@ impl Area for Edge {
         if trial.setting.application.is_some() {
             command.args(["--application", &application.to_string()]);
         }
-        let feature = trial.setting.feature;
-        command.args((feature == Some(Feature::Resume)).then_some("--resume"));
+        let has = |feature| trial.setting.features.contains(&feature);
+        let certificate = programs.file("edge-certificate.pem");
+        let tls = (has(Feature::Tls) && side == Side::Ours).then_some([Path::new("--tls"), &certificate]);
+        command.args(has(Feature::Resume).then_some("--resume")).args(tls.iter().flatten());
         let running = programs.start(command, side.name())?;
         let mut _calls = None;
         if trial.setting.application == Some(Application::Hanging) && side == Side::Ours {
@@ -152,9 +158,9 @@ impl Area for Edge {
         if matches!(side, Side::NodeWs | Side::Bare) {
             load.arg("--raw");
         }
-        load.args((feature == Some(Feature::Resume) && side == Side::Ours).then_some("--resume"));
-        load.args(&trial.load);
-        if feature == Some(Feature::Room) {
+        load.args((has(Feature::Resume) && side == Side::Ours).then_some("--resume"));
+        load.args(tls.iter().flatten()).args(&trial.load);
+        if has(Feature::Room) {
             load.args(["--handler", if side == Side::Ours { "room" } else { "serial" }]);
         }
         let line = run_load(load, trial.limit)?;
@@ -207,6 +213,13 @@ fn edge(is_quick: bool) -> Vec<Trial<Setting>> {
             trials.push(idle(transport, connections, is_quick));
         }
     }
+    trials.extend([
+        idle_members("plain", &[]),
+        idle_members("resume", &[Feature::Resume]),
+        idle_members("tls", &[Feature::Tls]),
+        idle_members("resume+tls", &[Feature::Resume, Feature::Tls]),
+        playing_members(is_quick),
+    ]);
     for transport in [Transport::Ws, Transport::Tcp] {
         for (connections, depth) in [(1, 1), (64, 1), (1_000, 1), (64, 16)] {
             trials.push(echo(transport, connections, depth, is_quick));
@@ -219,10 +232,12 @@ fn edge(is_quick: bool) -> Vec<Trial<Setting>> {
         trials.push(handled_by(handler, is_quick));
     }
     let echo = || echo(Transport::Ws, 64, 1, is_quick);
-    trials.push(with_feature("edge/room/ws/64", Feature::Room, echo()));
-    trials.push(with_feature("edge/resume/echo/ws/64", Feature::Resume, echo()));
-    let broadcast_once = broadcast(1_000, 1, is_quick);
-    trials.push(with_feature("edge/resume/broadcast/ws/1000", Feature::Resume, broadcast_once));
+    trials.push(with_features("edge/room/ws/64", &[Feature::Room], echo()));
+    for (name, features) in [("resume", &[Feature::Resume]), ("tls", &[Feature::Tls])] {
+        trials.push(with_features(&format!("edge/{name}/echo/ws/64"), features, echo()));
+        let broadcast = broadcast(1_000, 1, is_quick);
+        trials.push(with_features(&format!("edge/{name}/broadcast/ws/1000"), features, broadcast));
+    }
     trials.push(hanging(is_quick));
     for members in [1_000, 10_000] {
         for burst in [1, 64] {
@@ -259,6 +274,35 @@ fn idle(transport: Transport, connections: u32, is_quick: bool) -> Trial<Setting
         name,
         runs: 3,
         limit: Duration::from_secs(60),
+    }
+}
+
+/// The memory of idle clients in one group.
+fn idle_members(form: &str, features: &'static [Feature]) -> Trial<Setting> {
+    let name = format!("edge/member/idle/{form}");
+    Trial {
+        setting: Setting { features, ..Transport::Ws.into() },
+        sides: vec![Side::Ours],
+        load: words("members --connections 10000"),
+        figures: figures(&name, &[MEMBER_BYTES]),
+        name,
+        runs: 3,
+        limit: Duration::from_secs(120),
+    }
+}
+
+/// The memory of clients in groups of ten that get 20 pushes a second, with resume and without it.
+fn playing_members(is_quick: bool) -> Trial<Setting> {
+    let name = "edge/member/playing/resume";
+    let duration_ms = if is_quick { 3_000 } else { 12_000 };
+    Trial {
+        sides: vec![Side::Ours, Side::Plain],
+        load: words(&format!(
+            "members --connections 1000 --group-size 10 --playing --duration-ms {duration_ms}"
+        )),
+        figures: figures(name, &[MEMBER_BYTES, RATE, LOST]),
+        name: name.to_owned(),
+        ..idle_members("resume", &[Feature::Resume])
     }
 }
 
@@ -303,10 +347,10 @@ fn handled_by(handler: &str, is_quick: bool) -> Trial<Setting> {
     Trial { sides, figures: figures(&name, &[COST, RATE, P50, P99, LOST]), name, ..trial }
 }
 
-/// The same load with a feature and without it.
-fn with_feature(name: &str, feature: Feature, trial: Trial<Setting>) -> Trial<Setting> {
+/// The same load with features and without them.
+fn with_features(name: &str, features: &'static [Feature], trial: Trial<Setting>) -> Trial<Setting> {
     Trial {
-        setting: Setting { feature: Some(feature), ..trial.setting },
+        setting: Setting { features, ..trial.setting },
         sides: vec![Side::Ours, Side::Plain],
         figures: figures(name, &[COST, RATE, P50, LOST]),
         name: name.to_owned(),
@@ -400,6 +444,11 @@ mod tests {
             "edge/room/ws/64",
             "edge/resume/echo/ws/64",
             "edge/resume/broadcast/ws/1000",
+            "edge/tls/echo/ws/64",
+            "edge/tls/broadcast/ws/1000",
+            "edge/member/idle/plain",
+            "edge/member/idle/resume+tls",
+            "edge/member/playing/resume",
             "edge/http/ws/64",
             "edge/hang/ws/64",
             "edge/broadcast/ws/1000/single",

@@ -45,6 +45,7 @@ impl Reading {
         let memory = [
             "bytes_per_conn_fresh",
             "bytes_per_conn_after16k",
+            "bytes_per_member",
             "bytes_per_closed",
             "bytes_per_channel",
             "peak_bytes",

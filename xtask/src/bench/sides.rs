@@ -15,7 +15,7 @@ pub(crate) enum Side {
     Nginx,
     /// `edge`: the same server without calls that hang.
     Calm,
-    /// `edge`: the same server with clients that cannot resume their sessions, or with a serial service instead of a room.
+    /// `edge`: the same server with clients that do not use resume or TLS, or with a serial service instead of a room.
     Plain,
     /// `http`: hyper's connections without a pool.
     Hyper,

@@ -1,6 +1,8 @@
 //! The load of one server with many connections. It prints a JSON line with the results.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -9,7 +11,8 @@ use dunlin_bench::channels::{self, ClientsPlan, publish};
 use dunlin_bench::dialect::{Dialect, Transport};
 use dunlin_bench::engine::Engine;
 use dunlin_bench::kernel::Meters;
-use dunlin_bench::work::{broadcast, churn, detect, echo, idle, who};
+use dunlin_bench::tls;
+use dunlin_bench::work::{broadcast, churn, detect, echo, idle, members, who};
 
 /// The server and its load.
 #[derive(Debug, clap::Args)]
@@ -26,6 +29,9 @@ pub(super) struct Arguments {
     /// The clients can resume their sessions.
     #[arg(long)]
     resume: bool,
+    /// The clients use TLS, and trust the certificate in this file.
+    #[arg(long)]
+    tls: Option<PathBuf>,
     /// Process ids of the server, for its processor time and memory. With several processes their sums count.
     #[arg(long, required = true)]
     pid: Vec<u32>,
@@ -45,6 +51,8 @@ enum Work {
     Echo(echo::EchoPlan),
     /// Memory of idle connections.
     Idle(idle::IdlePlan),
+    /// Memory of clients in groups.
+    Members(members::MembersPlan),
     /// Broadcasts to a group.
     Broadcast(broadcast::BroadcastPlan),
     /// Connections that are opened and closed.
@@ -66,10 +74,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     who::wait_for(arguments.target, dialect, backends)?;
     let mut engine = Engine::new(arguments.target, dialect, Duration::from_secs(arguments.limit_s))?;
     engine.resumes = arguments.resume;
+    if let Some(certificate) = &arguments.tls {
+        engine.tls = Some(Arc::new(tls::trust(Some(certificate))?));
+    }
     let meters = Meters::new(&arguments.pid);
     let report = match arguments.work {
         Work::Echo(plan) => echo::run(&mut engine, &meters, plan),
         Work::Idle(plan) => idle::run(&mut engine, &meters, plan),
+        Work::Members(plan) => members::run(&mut engine, &meters, plan),
         Work::Broadcast(plan) => broadcast::run(&mut engine, &meters, plan),
         Work::Churn(plan) => churn::run(&mut engine, &meters, plan),
         Work::Detect(plan) => detect::run(&mut engine, backends, plan),

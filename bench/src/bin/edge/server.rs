@@ -1,11 +1,12 @@
 //! dunlin under load: an echo and a broadcast with raw bytes, over WebSocket and TCP at one address.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use dunlin::{App, GateConfig, Resume};
+use dunlin::{App, GateConfig, Listen, Resume, TlsFiles};
 use dunlin_bench::handlers::with_handlers;
+use dunlin_bench::http::CertificateFiles;
 use dunlin_bench::serve;
 use dunlin_bridge::{HttpService, HttpServices as _};
 
@@ -21,6 +22,9 @@ pub(super) struct Arguments {
     /// Let clients resume their sessions.
     #[arg(long)]
     resume: bool,
+    /// Serve TLS with a new certificate, which is written to this file.
+    #[arg(long)]
+    tls: Option<PathBuf>,
 }
 
 /// Lets a web application answer the service `BenchHttp`.
@@ -47,7 +51,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
             Some(application) => with_application(app, application, folder.path())?,
             None => app,
         };
-        let node = app.listen(addr).start().await.context("cannot start")?;
+        let app = match &arguments.tls {
+            Some(cert) => {
+                let files = CertificateFiles { cert: cert.clone(), key: folder.path().join("key.pem") };
+                files.make()?;
+                app.listen(Listen::tls(addr.to_string(), TlsFiles::new(files.cert, files.key)))
+            }
+            None => app.listen(addr),
+        };
+        let node = app.start().await.context("cannot start")?;
         serve::announce(*node.addrs().first().context("no address")?)?;
         tokio::task::spawn_blocking(serve::wait_for_end).await?;
         Ok(())
