@@ -23,8 +23,8 @@ pub(crate) trait Conn: Send {
     fn flush(&mut self) -> io::Result<bool> {
         Ok(false)
     }
-    /// Whether the last `read` also found the end of the stream, behind the bytes it returned.
-    fn is_read_closed(&self) -> bool {
+    /// Whether more bytes or the end of the stream may follow those of the last `read`, although they did not fill its buffer.
+    fn has_more_input(&self) -> bool {
         false
     }
     /// Additional cost of the next read besides the transfer, in packets.

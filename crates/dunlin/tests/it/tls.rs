@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use dunlin::{App, Listen, Node, Raw, SendQueue, Session, TlsFiles, WhenFull};
 use dunlin_wire::PacketDecoder;
+use rustls::version::TLS13;
+use rustls::{ClientConfig, SupportedProtocolVersion};
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -14,35 +16,33 @@ use crate::support::{PATIENCE, eventually};
 
 type Stream = rustls::StreamOwned<rustls::ClientConnection, TcpStream>;
 
-/// A directory that is removed after the test.
-struct Dir(std::path::PathBuf);
-
-impl Drop for Dir {
-    fn drop(&mut self) {
-        // A directory that remains does not matter.
-        std::fs::remove_dir_all(&self.0).ok();
-    }
-}
-
-async fn serve(app: App, name: &str) -> (Node, SocketAddr, CertificateDer<'static>) {
-    serve_on(app, name, |listen| listen).await
+async fn serve(app: App) -> (Node, SocketAddr, CertificateDer<'static>) {
+    serve_on(app, |listen| listen).await
 }
 
 async fn serve_on(
     app: App,
-    name: &str,
     change: impl FnOnce(Listen) -> Listen,
 ) -> (Node, SocketAddr, CertificateDer<'static>) {
-    let dir = Dir(std::env::temp_dir().join(format!("dunlin-{name}-{}", std::process::id())));
-    std::fs::create_dir_all(&dir.0).unwrap();
-    let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let files = TlsFiles::new(dir.0.join("cert.pem"), dir.0.join("key.pem"));
-    std::fs::write(&files.certificate, signed.cert.pem()).unwrap();
-    std::fs::write(&files.key, signed.signing_key.serialize_pem()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let files = files_in(&dir);
+    let trusted = write_certificate(&files);
     let app = app.configure(|gate| gate.linger = Duration::from_millis(200));
     let node = app.listen(change(Listen::tls("127.0.0.1:0", files))).start().await.unwrap();
     let addr = node.addrs()[0];
-    (node, addr, signed.cert.der().clone())
+    (node, addr, trusted)
+}
+
+fn files_in(dir: &tempfile::TempDir) -> TlsFiles {
+    TlsFiles::new(dir.path().join("cert.pem"), dir.path().join("key.pem"))
+}
+
+/// Writes a new certificate with its key.
+fn write_certificate(files: &TlsFiles) -> CertificateDer<'static> {
+    let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    std::fs::write(&files.certificate, signed.cert.pem()).unwrap();
+    std::fs::write(&files.key, signed.signing_key.serialize_pem()).unwrap();
+    signed.cert.der().clone()
 }
 
 /// A blocking client that has completed both handshakes.
@@ -52,15 +52,24 @@ fn connect(addr: SocketAddr, trusted: CertificateDer<'static>) -> Stream {
 
 /// The same over an open connection.
 fn connect_over(socket: TcpStream, trusted: CertificateDer<'static>) -> Stream {
+    connect_with(socket, client_config(trusted, &TLS13))
+}
+
+/// The configuration of one client, with its own tickets.
+fn client_config(
+    trusted: CertificateDer<'static>,
+    version: &'static SupportedProtocolVersion,
+) -> Arc<ClientConfig> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(trusted).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    let session = rustls::ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap()).unwrap();
+    let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]).unwrap();
+    Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+fn connect_with(socket: TcpStream, config: Arc<ClientConfig>) -> Stream {
+    socket.set_nodelay(true).unwrap();
+    let session = rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
     let mut stream = rustls::StreamOwned::new(session, socket);
     stream.sock.set_read_timeout(Some(PATIENCE)).unwrap();
     stream.write_all(b"\x01\x00\x00\x02{}").unwrap();
@@ -83,7 +92,7 @@ async fn the_header_of_a_proxy_comes_before_the_tls_handshake() {
     let app = App::new().route("Who.am_i", |session: Session| async move {
         Ok(session.remote_addr().map(|addr| addr.to_string()))
     });
-    let (node, addr, trusted) = serve_on(app, "proxied", |listen| listen.proxy_protocol(["127.0.0.1"])).await;
+    let (node, addr, trusted) = serve_on(app, |listen| listen.proxy_protocol(["127.0.0.1"])).await;
     let heard = tokio::task::spawn_blocking(move || {
         let mut socket = TcpStream::connect(addr).unwrap();
         socket.write_all(&crate::proxies::header([203, 0, 113, 7], 40_000)).unwrap();
@@ -100,7 +109,7 @@ async fn the_header_of_a_proxy_comes_before_the_tls_handshake() {
 #[tokio::test]
 async fn half_a_client_hello_then_silence_is_closed_by_the_deadline() {
     let app = App::new().configure(|gate| gate.handshake_timeout = Duration::from_millis(300));
-    let (node, addr, _) = serve(app, "half").await;
+    let (node, addr, _) = serve(app).await;
     let mut stream = tokio::net::TcpStream::connect(addr).await.unwrap();
     stream.write_all(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03half of it").await.unwrap();
     // Perhaps an alert, then a close, with or without a reset.
@@ -125,7 +134,7 @@ async fn a_large_burst_of_pushes_reaches_a_slow_reader_whole_and_in_order() {
             Ok(Raw("done".into()))
         })
         .configure(|gate| gate.send_queue = queue);
-    let (node, addr, trusted) = serve(app, "burst").await;
+    let (node, addr, trusted) = serve(app).await;
     let read = tokio::task::spawn_blocking(move || {
         let mut stream = connect(addr, trusted);
         stream.write_all(&message(b"\x00\x01\x09Burst.now{}")).unwrap();
@@ -153,7 +162,7 @@ async fn a_large_burst_of_pushes_reaches_a_slow_reader_whole_and_in_order() {
 #[tokio::test]
 async fn an_end_within_tls_ends_the_session_although_the_socket_stays_open() {
     let app = App::new().notify_route("Log.line", |Raw(_): Raw| async {});
-    let (node, addr, trusted) = serve(app, "notify").await;
+    let (node, addr, trusted) = serve(app).await;
     let stream = tokio::task::spawn_blocking(move || {
         let mut stream = connect(addr, trusted);
         // The last message and the end of the TLS session in one write.
@@ -167,6 +176,21 @@ async fn an_end_within_tls_ends_the_session_although_the_socket_stays_open() {
     let stream = stream.await.unwrap();
     eventually("the session is over", || node.stats().connections() == 0).await;
     assert_eq!(node.stats().messages_in, 1);
+    drop(stream);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn half_a_record_before_the_end_of_the_socket_ends_the_session() {
+    let (node, addr, trusted) = serve(App::new()).await;
+    let stream = tokio::task::spawn_blocking(move || {
+        let mut stream = connect(addr, trusted);
+        stream.sock.write_all(b"\x17\x03\x03\x00\x40half").unwrap();
+        stream.sock.shutdown(std::net::Shutdown::Write).unwrap();
+        stream
+    });
+    let stream = stream.await.unwrap();
+    eventually("the session is over", || node.stats().connections() == 0).await;
     drop(stream);
     node.stop().await;
 }

@@ -68,7 +68,7 @@ impl<N: Net> EventLoop<N> {
             Ok(0) => self.run_agent(key, now, |agent, ctx| agent.abort(&CloseReason::ByClient, ctx)),
             Ok(len) => {
                 self.budget = self.budget.saturating_sub(cost.saturating_add(transfer_cost(len))).max(1);
-                if len == self.read_buffer.len() || slot.is_read_closed || conn.is_read_closed() {
+                if len == self.read_buffer.len() || slot.is_read_closed || conn.has_more_input() {
                     slot.queue_read(key, &mut self.read_queue);
                 }
                 let mut buffer = std::mem::take(&mut self.read_buffer);

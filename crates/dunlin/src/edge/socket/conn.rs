@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mio::net::TcpStream;
-use rustls::ServerConnection;
 use socket2::SockRef;
 
 use super::super::net::Conn;
 use super::ServerTls;
 use super::address::canonical;
 use super::proxied::Proxied;
+use super::tls::TlsStream;
 
 /// Cost of a read during a TLS handshake, in packets.
 const HANDSHAKE_COST: u32 = 128;
@@ -20,7 +20,7 @@ const HANDSHAKE_COST: u32 = 128;
 /// One client's socket.
 pub(crate) enum SocketConn {
     Plain(TcpStream),
-    Tls(Box<TlsStream>),
+    Tls(Box<TlsStream<TcpStream>>),
     /// A connection from a proxy, which sends the client's address.
     Proxied(Box<Proxied>),
 }
@@ -30,7 +30,7 @@ impl SocketConn {
     pub(super) fn new(stream: TcpStream, tls: Option<&Arc<ServerTls>>) -> io::Result<Self> {
         match tls {
             None => Ok(Self::Plain(stream)),
-            Some(tls) => tls.accept(stream),
+            Some(tls) => Ok(Self::Tls(Box::new(TlsStream::new(stream, tls.config())?))),
         }
     }
 
@@ -38,7 +38,7 @@ impl SocketConn {
     pub(super) fn stream_mut(&mut self) -> Option<&mut TcpStream> {
         match self {
             Self::Plain(stream) => Some(stream),
-            Self::Tls(tls) => Some(&mut tls.stream),
+            Self::Tls(tls) => Some(&mut tls.socket),
             Self::Proxied(proxied) => proxied.stream_mut(),
         }
     }
@@ -67,7 +67,7 @@ impl Conn for SocketConn {
     fn has_buffered_output(&self) -> bool {
         match self {
             Self::Plain(_) => false,
-            Self::Tls(tls) => tls.session.wants_write(),
+            Self::Tls(tls) => tls.has_unsent(),
             Self::Proxied(proxied) => proxied.conn().is_some_and(Self::has_buffered_output),
         }
     }
@@ -75,23 +75,23 @@ impl Conn for SocketConn {
     fn flush(&mut self) -> io::Result<bool> {
         match self {
             Self::Plain(_) => Ok(false),
-            Self::Tls(tls) => tls.send_records(),
+            Self::Tls(tls) => tls.flush(),
             Self::Proxied(proxied) => proxied.conn_mut().map_or(Ok(false), Self::flush),
         }
     }
 
-    fn is_read_closed(&self) -> bool {
+    fn has_more_input(&self) -> bool {
         match self {
             Self::Plain(_) => false,
-            Self::Tls(tls) => tls.is_read_closed,
-            Self::Proxied(proxied) => proxied.conn().is_some_and(Self::is_read_closed),
+            Self::Tls(tls) => tls.has_more_input(),
+            Self::Proxied(proxied) => proxied.conn().is_some_and(Self::has_more_input),
         }
     }
 
     fn read_cost(&self) -> u32 {
         match self {
             // The signature and the key exchange take some hundred microseconds.
-            Self::Tls(tls) if tls.session.is_handshaking() => HANDSHAKE_COST,
+            Self::Tls(tls) if tls.is_handshaking() => HANDSHAKE_COST,
             Self::Plain(_) | Self::Tls(_) => 0,
             Self::Proxied(proxied) => proxied.conn().map_or(0, Self::read_cost),
         }
@@ -100,11 +100,7 @@ impl Conn for SocketConn {
     fn shutdown_write(&mut self) {
         match self {
             Self::Plain(_) => {}
-            Self::Tls(tls) => {
-                tls.session.send_close_notify();
-                // The connection is closing; output that does not fit now is dropped.
-                tls.send_records().ok();
-            }
+            Self::Tls(tls) => tls.close(None),
             Self::Proxied(proxied) => {
                 if let Some(conn) = proxied.conn_mut() {
                     return conn.shutdown_write();
@@ -131,7 +127,7 @@ impl Conn for SocketConn {
     fn peer_addr(&self) -> Option<SocketAddr> {
         match self {
             Self::Plain(stream) => stream.peer_addr().ok().map(canonical),
-            Self::Tls(tls) => tls.stream.peer_addr().ok().map(canonical),
+            Self::Tls(tls) => tls.socket.peer_addr().ok().map(canonical),
             Self::Proxied(proxied) => proxied.peer_addr(),
         }
     }
@@ -141,85 +137,5 @@ impl Conn for SocketConn {
             Self::Plain(_) | Self::Tls(_) => true,
             Self::Proxied(proxied) => proxied.admit_upgrade(head),
         }
-    }
-}
-
-/// A TLS session over a socket. rustls does the cryptography, this type moves the records.
-pub(crate) struct TlsStream {
-    stream: TcpStream,
-    session: ServerConnection,
-    /// The end of the stream, or an error, was found behind bytes that were returned.
-    is_read_closed: bool,
-}
-
-impl TlsStream {
-    pub(super) fn new(stream: TcpStream, session: ServerConnection) -> Self {
-        Self { stream, session, is_read_closed: false }
-    }
-
-    /// Fills the buffer with all available plaintext: as with a socket, a short read means that nothing is
-    /// left.
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut filled = 0;
-        let outcome = loop {
-            let Some(room) = buffer.get_mut(filled..).filter(|room| !room.is_empty()) else {
-                return Ok(filled);
-            };
-            match self.session.reader().read(room) {
-                Ok(0) => break Ok(0),
-                Ok(len) => filled += len,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => match self.receive_records() {
-                    Ok(true) => {}
-                    Ok(false) => break Ok(0),
-                    Err(error) => break Err(error),
-                },
-                Err(error) => break Err(error),
-            }
-        };
-        if filled == 0 {
-            return outcome;
-        }
-        self.is_read_closed = !matches!(&outcome, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
-        Ok(filled)
-    }
-
-    /// Reads records from the socket; `false` at the end of the stream.
-    fn receive_records(&mut self) -> io::Result<bool> {
-        let outcome = match self.session.read_tls(&mut self.stream) {
-            Ok(0) => Ok(false),
-            Ok(_) => match self.session.process_new_packets() {
-                Ok(_) => Ok(true),
-                Err(error) => Err(io::Error::new(io::ErrorKind::InvalidData, error)),
-            },
-            Err(error) => Err(error),
-        };
-        // Responses of the handshake, or an alert with the reason of a failure.
-        match self.send_records() {
-            Err(error) if outcome.is_ok() => Err(error),
-            _ => outcome,
-        }
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.send_records()?;
-        let len = self.session.writer().write(bytes)?;
-        self.send_records()?;
-        // rustls accepts nothing while its buffer is full.
-        if len == 0 { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(len) }
-    }
-
-    /// Writes finished records as far as they fit. Returns whether any left.
-    fn send_records(&mut self) -> io::Result<bool> {
-        let mut is_any = false;
-        while self.session.wants_write() {
-            match self.session.write_tls(&mut self.stream) {
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(_) => is_any = true,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(is_any)
     }
 }

@@ -1,18 +1,25 @@
 //! TLS for clients: certificate files that can be reloaded while connections stay open.
+//!
+//! The folder has the connections: `stream.rs` moves their bytes, `handshake.rs` and `records.rs` are the protocol.
 
-use std::io;
+mod ciphers;
+mod handshake;
+mod records;
+mod stream;
+#[cfg(test)]
+mod tests;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use dunlin_files::{CertificateWarning, Credentials, FileError, Renewed, UsedCertificate, trust};
-use mio::net::TcpStream;
 use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
-use rustls::{RootCertStore, ServerConfig, ServerConnection};
+use rustls::{RootCertStore, ServerConfig};
 
-use super::conn::{SocketConn, TlsStream};
+pub(super) use self::stream::TlsStream;
 
 /// Paths of a listener's certificate and private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -157,11 +164,6 @@ impl ServerTls {
     pub fn certificate(&self) -> Option<UsedCertificate> {
         self.current.latest().certificate.clone()
     }
-
-    pub(super) fn accept(&self, stream: TcpStream) -> io::Result<SocketConn> {
-        let session = ServerConnection::new(self.config()).map_err(io::Error::other)?;
-        Ok(SocketConn::Tls(Box::new(TlsStream::new(stream, session))))
-    }
 }
 
 /// Checks certificates of clients. A client without one is accepted.
@@ -203,5 +205,7 @@ fn load_config(files: &TlsFiles) -> Result<(Loaded, Vec<CertificateWarning>), Tl
     };
     let mut config = builder.with_single_cert(chain, key).map_err(certificate_error)?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    // A connection of a client keeps only its keys after the handshake.
+    config.enable_secret_extraction = true;
     Ok((Loaded { config: Arc::new(config), certificate }, warnings))
 }

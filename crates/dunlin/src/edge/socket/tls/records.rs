@@ -1,0 +1,234 @@
+//! TLS records after the handshake: application data, alerts and key updates (RFC 8446, 4.6.3 and 5; RFC 5246, 6.2).
+//!
+//! rustls encrypts, decrypts and derives keys. This type holds only those keys, because a connection of rustls is several times as
+//! large (`docs/design/005-tls-records.md`). It has no socket and no buffer.
+//!
+//! Invariants: a key never encrypts two records with the same number, nor more records than its suite allows; input causes no output,
+//! except one key update before the next application data; after an error of [`Records::decrypt`] the caller passes no more input.
+
+use rustls::crypto::cipher::{
+    InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundPlainMessage,
+};
+use rustls::kernel::KernelConnection;
+use rustls::server::ServerConnectionData;
+use rustls::{AlertDescription, ContentType, Error, ExtractedSecrets, PeerMisbehaved, ProtocolVersion};
+
+use super::ciphers;
+
+/// Type, version and length.
+const HEADER_LEN: usize = 5;
+/// Plaintext of one record.
+const PLAINTEXT_LEN_MAX: usize = 16 * 1024;
+/// A record with its header, and with the most that encryption may add.
+const RECORD_LEN_MAX: usize = HEADER_LEN + PLAINTEXT_LEN_MAX + 2048;
+/// Records in a row without application data. They take processor time, and no limit on messages counts them.
+const WITHOUT_DATA_MAX: u8 = 32;
+/// Levels of alerts.
+const WARNING: u8 = 1;
+const FATAL: u8 = 2;
+/// The message `KeyUpdate`. Its last byte is 1 if the sender asks for an update in return.
+const KEY_UPDATE: [u8; 5] = [24, 0, 0, 1, 0];
+const KEY_UPDATE_REQUEST: [u8; 5] = [24, 0, 0, 1, 1];
+
+/// The keys and record numbers of both directions.
+pub(super) struct Records {
+    /// Derives the next keys.
+    schedule: KernelConnection<ServerConnectionData>,
+    decrypter: Box<dyn MessageDecrypter>,
+    encrypter: Box<dyn MessageEncrypter>,
+    /// Records that were decrypted with the current key.
+    received: u64,
+    /// Records that were encrypted with the current key.
+    sent: u64,
+    /// The first bytes of a key update that is split over records.
+    fragment: Vec<u8>,
+    /// The client has asked for a key update. One answers any number of requests.
+    is_update_requested: bool,
+    /// Records since the last one with application data.
+    without_data: u8,
+}
+
+/// Result of [`Records::decrypt`].
+#[derive(Debug, Default)]
+pub(super) struct Decrypted {
+    /// Length of the plaintext, which is now at the start of the buffer.
+    pub(super) plaintext_len: usize,
+    /// Length of the complete records. The bytes behind them are unchanged.
+    pub(super) records_len: usize,
+    /// Why the input ends behind the plaintext. A regular end is the alert `CloseNotify`.
+    pub(super) end: Option<Error>,
+}
+
+impl Records {
+    pub(super) fn new(
+        secrets: ExtractedSecrets,
+        schedule: KernelConnection<ServerConnectionData>,
+    ) -> Result<Self, Error> {
+        let ExtractedSecrets { tx: (sent, tx), rx: (received, rx) } = secrets;
+        let suite = schedule.negotiated_cipher_suite();
+        Ok(Self {
+            schedule,
+            decrypter: ciphers::decrypter(suite, rx)?,
+            encrypter: ciphers::encrypter(suite, tx)?,
+            received,
+            sent,
+            fragment: Vec::new(),
+            is_update_requested: false,
+            without_data: 0,
+        })
+    }
+
+    /// Decrypts the complete records at the start of `buffer` in place.
+    pub(super) fn decrypt(&mut self, buffer: &mut [u8]) -> Decrypted {
+        let mut done = Decrypted::default();
+        done.end = self.decrypt_into(buffer, &mut done).err();
+        done
+    }
+
+    /// Appends the records of application data.
+    pub(super) fn encrypt(&mut self, plaintext: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+        let records_max = ciphers::records_max(self.schedule.negotiated_cipher_suite());
+        for part in plaintext.chunks(PLAINTEXT_LEN_MAX) {
+            // The last record of a key is its update, or an alert.
+            if self.is_update_requested || self.sent + 1 >= records_max {
+                self.update_own_key(out)?;
+            }
+            self.append(ContentType::ApplicationData, part, out)?;
+        }
+        Ok(())
+    }
+
+    /// Appends the last record: the alert for this error of the client, or `CloseNotify`.
+    pub(super) fn encrypt_alert(&mut self, error: Option<&Error>, out: &mut Vec<u8>) -> Result<(), Error> {
+        let (level, description) = match error {
+            None | Some(Error::AlertReceived(AlertDescription::CloseNotify)) => {
+                (WARNING, AlertDescription::CloseNotify)
+            }
+            Some(Error::AlertReceived(_)) => return Ok(()),
+            Some(Error::DecryptError) => (FATAL, AlertDescription::BadRecordMac),
+            Some(Error::PeerSentOversizedRecord) => (FATAL, AlertDescription::RecordOverflow),
+            Some(_) => (FATAL, AlertDescription::UnexpectedMessage),
+        };
+        self.append(ContentType::Alert, &[level, description.into()], out)
+    }
+
+    fn decrypt_into(&mut self, buffer: &mut [u8], done: &mut Decrypted) -> Result<(), Error> {
+        let base = buffer.as_ptr().addr();
+        while let Some(rest) = buffer.get_mut(done.records_len..)
+            && let Some(len) = first_record_len(rest)
+        {
+            if len > RECORD_LEN_MAX {
+                return Err(Error::PeerSentOversizedRecord);
+            }
+            let Some(record) = rest.get_mut(..len) else { break };
+            let data = self.handle_record(record)?;
+            if !data.is_empty() {
+                let (start, data_len) = (data.as_ptr().addr() - base, data.len());
+                buffer.copy_within(start..start + data_len, done.plaintext_len);
+                done.plaintext_len += data_len;
+            }
+            done.records_len += len;
+        }
+        Ok(())
+    }
+
+    /// Returns the application data of a complete record, as a part of it.
+    fn handle_record<'a>(&mut self, record: &'a mut [u8]) -> Result<&'a [u8], Error> {
+        let Some((&mut [kind, major, minor, ..], payload)) = record.split_first_chunk_mut::<HEADER_LEN>()
+        else {
+            return Ok(&[]);
+        };
+        let (kind, version) = (ContentType::from(kind), u16::from_be_bytes([major, minor]).into());
+        // The cipher of TLS 1.3 assumes this type and does not check it.
+        if self.is_tls13() && kind != ContentType::ApplicationData {
+            return Err(unexpected(kind));
+        }
+        let plain =
+            self.decrypter.decrypt(InboundOpaqueMessage::new(kind, version, payload), self.received)?;
+        self.received += 1;
+        match (plain.typ, plain.payload) {
+            (ContentType::Handshake, part @ [_, ..]) if self.is_tls13() => self.handle_key_update(part)?,
+            _ if !self.fragment.is_empty() => {
+                return Err(PeerMisbehaved::MessageInterleavedWithHandshakeMessage.into());
+            }
+            (ContentType::ApplicationData, []) => {}
+            (ContentType::ApplicationData, data) => {
+                self.without_data = 0;
+                return Ok(data);
+            }
+            (ContentType::Alert, &[level, description]) => self.check_alert(level, description.into())?,
+            // Among these is a renegotiation in TLS 1.2.
+            (kind, _) => return Err(unexpected(kind)),
+        }
+        if self.without_data == WITHOUT_DATA_MAX {
+            return Err(PeerMisbehaved::TooManyEmptyFragments.into());
+        }
+        self.without_data += 1;
+        Ok(&[])
+    }
+
+    /// Handles a part of a handshake message. Only a key update is valid, and it has to end with its record.
+    fn handle_key_update(&mut self, part: &[u8]) -> Result<(), Error> {
+        let message = [&std::mem::take(&mut self.fragment), part].concat();
+        if message == KEY_UPDATE || message == KEY_UPDATE_REQUEST {
+            let (received, secrets) = self.schedule.update_rx_secret()?;
+            self.decrypter = ciphers::decrypter(self.schedule.negotiated_cipher_suite(), secrets)?;
+            self.received = received;
+            self.is_update_requested |= message == KEY_UPDATE_REQUEST;
+        } else if KEY_UPDATE.starts_with(&message) {
+            self.fragment = message;
+        } else {
+            return Err(unexpected(ContentType::Handshake));
+        }
+        Ok(())
+    }
+
+    /// Fails unless the connection continues after this alert.
+    fn check_alert(&self, level: u8, description: AlertDescription) -> Result<(), Error> {
+        let is_ignored = match description {
+            AlertDescription::CloseNotify => false,
+            AlertDescription::UserCanceled => level == WARNING,
+            _ => level == WARNING && !self.is_tls13(),
+        };
+        if is_ignored { Ok(()) } else { Err(Error::AlertReceived(description)) }
+    }
+
+    fn update_own_key(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
+        if !self.is_tls13() {
+            return Err(Error::General("the key is exhausted, and TLS 1.2 cannot replace it".to_owned()));
+        }
+        let (sent, secrets) = self.schedule.update_tx_secret()?;
+        let encrypter = ciphers::encrypter(self.schedule.negotiated_cipher_suite(), secrets)?;
+        self.append(ContentType::Handshake, &KEY_UPDATE, out)?;
+        (self.encrypter, self.sent, self.is_update_requested) = (encrypter, sent, false);
+        Ok(())
+    }
+
+    fn append(&mut self, typ: ContentType, plaintext: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+        // Records of TLS 1.3 have this version too.
+        let message =
+            OutboundPlainMessage { typ, version: ProtocolVersion::TLSv1_2, payload: plaintext.into() };
+        let record = self.encrypter.encrypt(message, self.sent)?.encode();
+        self.sent += 1;
+        if out.is_empty() {
+            *out = record;
+        } else {
+            out.extend_from_slice(&record);
+        }
+        Ok(())
+    }
+
+    fn is_tls13(&self) -> bool {
+        self.schedule.protocol_version() == ProtocolVersion::TLSv1_3
+    }
+}
+
+/// Length of the record that begins with these bytes, with its header; `None` if the header is incomplete.
+pub(super) fn first_record_len(bytes: &[u8]) -> Option<usize> {
+    let &[.., high, low] = bytes.first_chunk::<HEADER_LEN>()?;
+    Some(HEADER_LEN + usize::from(u16::from_be_bytes([high, low])))
+}
+
+fn unexpected(got_type: ContentType) -> Error {
+    Error::InappropriateMessage { expect_types: vec![ContentType::ApplicationData], got_type }
+}

@@ -1,0 +1,176 @@
+//! TLS over a nonblocking socket: moves bytes between the socket and the handshake, or the records after it.
+//!
+//! Records are read into the caller's buffer and decrypted there.
+//!
+//! Invariants: a connection keeps at most one incomplete record of input and the records of one write, and no buffer if it has
+//! neither; plaintext that precedes an error is returned before that error; an alert is the last record.
+
+use std::io::{self, Read, Write};
+use std::mem;
+use std::sync::Arc;
+
+use rustls::{AlertDescription, Error, ServerConfig};
+
+use super::handshake::Handshake;
+use super::records::{Decrypted, Records};
+
+/// Plaintext that one write encrypts. It is kept if the socket does not accept it.
+const WRITE_LEN_MAX: usize = 64 * 1024;
+
+/// The server's side of a TLS connection.
+pub(crate) struct TlsStream<S> {
+    pub(crate) socket: S,
+    stage: Stage,
+    /// The beginning of a record.
+    partial: Vec<u8>,
+    /// Records that the socket has not accepted.
+    unsent: Vec<u8>,
+    /// The end of the input, which the next read returns.
+    end: Option<Box<Error>>,
+    /// The last read of the socket filled the buffer.
+    is_buffer_filled: bool,
+    /// The last record was encrypted.
+    is_write_closed: bool,
+}
+
+enum Stage {
+    Handshake(Box<Handshake>),
+    Open(Box<Records>),
+    /// The end of the input was returned.
+    Over,
+}
+
+impl<S: Read + Write> TlsStream<S> {
+    pub(crate) fn new(socket: S, config: Arc<ServerConfig>) -> io::Result<Self> {
+        let handshake = Handshake::new(config).map_err(io::Error::other)?;
+        Ok(Self {
+            socket,
+            stage: Stage::Handshake(Box::new(handshake)),
+            partial: Vec::new(),
+            unsent: Vec::new(),
+            end: None,
+            is_buffer_filled: false,
+            is_write_closed: false,
+        })
+    }
+
+    pub(crate) fn is_handshaking(&self) -> bool {
+        matches!(self.stage, Stage::Handshake(_))
+    }
+
+    /// Whether the next read may have a result without more input from the peer.
+    pub(crate) fn has_more_input(&self) -> bool {
+        self.is_buffer_filled || self.end.is_some()
+    }
+
+    pub(crate) fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
+    /// Bytes that are allocated for input and output.
+    #[cfg(test)]
+    pub(super) fn capacity(&self) -> usize {
+        self.partial.capacity() + self.unsent.capacity()
+    }
+
+    /// Reads the socket until that gives plaintext: once, unless a record is incomplete or has no data. The buffer has to hold
+    /// a record of 18 KiB.
+    pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            if let Some(end) = self.end.take() {
+                return self.finish(*end);
+            }
+            let partial_len = self.partial.len();
+            if matches!(self.stage, Stage::Over) || buffer.len() <= partial_len {
+                return Ok(0);
+            }
+            let (front, room) = buffer.split_at_mut(partial_len);
+            let len = self.socket.read(room)?;
+            if len == 0 {
+                return Ok(0);
+            }
+            self.is_buffer_filled = len == room.len();
+            front.copy_from_slice(&mem::take(&mut self.partial));
+            let plaintext_len = match self.handle_input(buffer.split_at_mut(partial_len + len).0) {
+                Ok(len) => len,
+                Err(error) => return self.finish(error),
+            };
+            // The handshake has output. Plaintext still counts if the socket refuses that.
+            let flushed = self.flush();
+            if plaintext_len > 0 {
+                return Ok(plaintext_len);
+            }
+            flushed?;
+        }
+    }
+
+    /// Encrypts and sends the first bytes, unless earlier records still wait for the socket.
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.flush()?;
+        if self.has_unsent() {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let (Stage::Open(records), false) = (&mut self.stage, self.is_write_closed) else {
+            return Err(io::ErrorKind::NotConnected.into());
+        };
+        let bytes = bytes.get(..WRITE_LEN_MAX).unwrap_or(bytes);
+        records.encrypt(bytes, &mut self.unsent).map_err(io::Error::other)?;
+        self.flush()?;
+        Ok(bytes.len())
+    }
+
+    /// Sends kept records as far as they fit. Returns whether any byte left.
+    pub(crate) fn flush(&mut self) -> io::Result<bool> {
+        let kept_len = self.unsent.len();
+        while self.has_unsent() {
+            match self.socket.write(&self.unsent) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(len) if len == self.unsent.len() => self.unsent = Vec::new(),
+                Ok(len) => drop(self.unsent.drain(..len)),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(self.unsent.len() < kept_len)
+    }
+
+    /// Sends the last record: the alert for an error of the client, or `CloseNotify`.
+    pub(crate) fn close(&mut self, error: Option<&Error>) {
+        // The connection ends anyway, so output that cannot be sent now is dropped.
+        if let (Stage::Open(records), false) = (&mut self.stage, self.is_write_closed) {
+            records.encrypt_alert(error, &mut self.unsent).ok();
+        }
+        self.is_write_closed = true;
+        self.flush().ok();
+    }
+
+    /// Replaces the input with its plaintext, and returns the length of that.
+    fn handle_input(&mut self, mut input: &mut [u8]) -> Result<usize, Error> {
+        if let Stage::Handshake(handshake) = &mut self.stage {
+            let Some(rest_len) = handshake.handle_bytes(input, &mut self.unsent)? else { return Ok(0) };
+            if let Stage::Handshake(handshake) = mem::replace(&mut self.stage, Stage::Over) {
+                self.stage = Stage::Open(Box::new(handshake.finish()?));
+            }
+            input.copy_within(input.len() - rest_len.., 0);
+            input = input.split_at_mut(rest_len).0;
+        }
+        let Stage::Open(records) = &mut self.stage else { return Ok(0) };
+        let Decrypted { plaintext_len, records_len, end } = records.decrypt(input);
+        match end {
+            Some(end) => self.end = Some(Box::new(end)),
+            None => self.partial = input.split_at(records_len).1.to_vec(),
+        }
+        Ok(plaintext_len)
+    }
+
+    /// Ends the connection, and returns the result of its last read.
+    fn finish(&mut self, end: Error) -> io::Result<usize> {
+        self.close(Some(&end));
+        let is_open = matches!(mem::replace(&mut self.stage, Stage::Over), Stage::Open(_));
+        match end {
+            Error::AlertReceived(AlertDescription::CloseNotify) if is_open => Ok(0),
+            error => Err(io::Error::new(io::ErrorKind::InvalidData, error)),
+        }
+    }
+}
