@@ -1,14 +1,14 @@
-//! TLS edge cases: half a handshake, slow readers, ends inside the session.
+//! TLS edge cases: half a handshake, slow readers, ends inside the session, resumption.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{App, Listen, Node, Raw, SendQueue, Session, TlsFiles, WhenFull};
+use dunlin::{App, GateConfig, Listen, Node, Raw, SendQueue, Session, TlsFiles, WhenFull};
 use dunlin_wire::PacketDecoder;
-use rustls::version::TLS13;
-use rustls::{ClientConfig, SupportedProtocolVersion};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, HandshakeKind, SupportedProtocolVersion};
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -192,5 +192,46 @@ async fn half_a_record_before_the_end_of_the_socket_ends_the_session() {
     let stream = stream.await.unwrap();
     eventually("the session is over", || node.stats().connections() == 0).await;
     drop(stream);
+    node.stop().await;
+}
+
+/// Connects each client once, and returns how many have resumed their TLS session.
+async fn count_resumed(node: &Node, clients: &[Arc<ClientConfig>]) -> usize {
+    let (addr, clients) = (node.addrs()[0], clients.to_vec());
+    let kind = move |config| connect_with(TcpStream::connect(addr).unwrap(), config).conn.handshake_kind();
+    let count =
+        move || clients.into_iter().map(kind).filter(|kind| *kind == Some(HandshakeKind::Resumed)).count();
+    tokio::task::spawn_blocking(count).await.unwrap()
+}
+
+#[tokio::test]
+async fn more_clients_than_a_cache_holds_resume_even_after_a_new_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let trusted = write_certificate(&files_in(&dir));
+    let app = App::new().configure(GateConfig::trust_clients);
+    let node = app.listen(Listen::tls("127.0.0.1:0", files_in(&dir))).start().await.unwrap();
+    // The cache of rustls has 256 entries, and a client of TLS 1.3 would take two.
+    let versions = [&TLS12, &TLS13].repeat(100);
+    let clients: Vec<_> =
+        versions.into_iter().map(|version| client_config(trusted.clone(), version)).collect();
+    assert_eq!(count_resumed(&node, &clients).await, 0);
+    assert_eq!(count_resumed(&node, &clients).await, 200);
+    write_certificate(&files_in(&dir));
+    node.reload_tls().unwrap();
+    assert_eq!(count_resumed(&node, &clients).await, 200);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn reload_ends_resumption_where_clients_may_have_certificates() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = files_in(&dir).clients_authority(files_in(&dir).certificate);
+    let trusted = write_certificate(&files);
+    let node = App::new().listen(Listen::tls("127.0.0.1:0", files)).start().await.unwrap();
+    let clients = [&TLS12, &TLS13].map(|version| client_config(trusted.clone(), version));
+    assert_eq!(count_resumed(&node, &clients).await, 0);
+    assert_eq!(count_resumed(&node, &clients).await, 2);
+    node.reload_tls().unwrap();
+    assert_eq!(count_resumed(&node, &clients).await, 0);
     node.stop().await;
 }

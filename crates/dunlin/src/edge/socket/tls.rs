@@ -15,8 +15,9 @@ use std::time::{Duration, SystemTime};
 
 use dunlin_files::{CertificateWarning, Credentials, FileError, Renewed, UsedCertificate, trust};
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::Ticketer;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
+use rustls::server::{ProducesTickets, VerifierBuilderError, WebPkiClientVerifier};
 use rustls::{RootCertStore, ServerConfig};
 
 pub(super) use self::stream::TlsStream;
@@ -54,7 +55,7 @@ impl TlsFiles {
     ///
     /// [`TlsError`]: a server would not start with these files.
     pub fn check(&self) -> Result<Vec<CertificateWarning>, TlsError> {
-        load_config(self).map(|(_, warnings)| warnings)
+        load_config(self, new_tickets()?).map(|(_, warnings)| warnings)
     }
 }
 
@@ -94,6 +95,9 @@ pub enum TlsError {
         #[source]
         source: rustls::Error,
     },
+    /// The system has no random numbers.
+    #[error("cannot generate the key for TLS session tickets")]
+    TicketKey(#[source] rustls::Error),
 }
 
 /// TLS settings of a server: the certificate of two files, which can be reloaded. Other servers of the
@@ -101,6 +105,8 @@ pub enum TlsError {
 #[derive(Debug)]
 pub struct ServerTls {
     files: TlsFiles,
+    /// Encrypts session tickets, so that they stay valid after a reload.
+    tickets: Arc<dyn ProducesTickets>,
     current: Renewed<Loaded>,
 }
 
@@ -119,22 +125,24 @@ impl ServerTls {
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
         let paths = [Some(&files.certificate), Some(&files.key), files.clients_authority.as_ref()];
         let paths = paths.into_iter().flatten().cloned().collect();
+        let tickets = new_tickets()?;
         let read = {
-            let files = files.clone();
-            move || load(&files)
+            let (files, tickets) = (files.clone(), tickets.clone());
+            move || load(&files, &tickets)
         };
         let current = Renewed::read("certificates of a server", paths, Duration::ZERO, read)?;
-        Ok(Self { files, current })
+        Ok(Self { files, tickets, current })
     }
 
     /// Loads the files again. New connections use them; open ones are not affected. After an error the
-    /// previous certificate stays in use.
+    /// previous certificate stays in use. Clients can still resume their TLS sessions, unless the files have an
+    /// authority for clients.
     ///
     /// # Errors
     ///
     /// [`TlsError`].
     pub fn reload(&self) -> Result<(), TlsError> {
-        self.current.read_again(|| load(&self.files))
+        self.current.read_again(|| load(&self.files, &self.tickets))
     }
 
     /// Whether the files have changed since they were loaded.
@@ -175,16 +183,26 @@ fn verifier(path: &Path, provider: Arc<CryptoProvider>) -> Result<Arc<dyn Client
     verifier.map_err(|source| TlsError::Authority { path: path.to_owned(), source })
 }
 
+/// New keys for session tickets. They are replaced every six hours, and never leave the process.
+fn new_tickets() -> Result<Arc<dyn ProducesTickets>, TlsError> {
+    Ticketer::new().map_err(TlsError::TicketKey)
+}
+
 /// Loads the files, and logs reasons for which clients may reject the certificate.
-fn load(files: &TlsFiles) -> Result<Loaded, TlsError> {
-    let (loaded, warnings) = load_config(files)?;
+fn load(files: &TlsFiles, tickets: &Arc<dyn ProducesTickets>) -> Result<Loaded, TlsError> {
+    // A ticket contains the client's certificate, which is not checked again. Its authority may have been removed.
+    let tickets = if files.clients_authority.is_some() { new_tickets()? } else { tickets.clone() };
+    let (loaded, warnings) = load_config(files, tickets)?;
     for warning in warnings {
         tracing::warn!(%warning, "clients may reject the server's certificate");
     }
     Ok(loaded)
 }
 
-fn load_config(files: &TlsFiles) -> Result<(Loaded, Vec<CertificateWarning>), TlsError> {
+fn load_config(
+    files: &TlsFiles,
+    tickets: Arc<dyn ProducesTickets>,
+) -> Result<(Loaded, Vec<CertificateWarning>), TlsError> {
     let read = Credentials::read(&files.certificate, &files.key, SystemTime::now());
     let Credentials { chain, key, warnings, .. } = read.map_err(|error| match error.into_io() {
         Ok((path, source)) => {
@@ -205,6 +223,7 @@ fn load_config(files: &TlsFiles) -> Result<(Loaded, Vec<CertificateWarning>), Tl
     };
     let mut config = builder.with_single_cert(chain, key).map_err(certificate_error)?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    config.ticketer = tickets;
     // A connection of a client keeps only its keys after the handshake.
     config.enable_secret_extraction = true;
     Ok((Loaded { config: Arc::new(config), certificate }, warnings))
