@@ -7,6 +7,9 @@ use super::AckError;
 /// What a kept packet takes beside its bytes, so that many small packets are bounded as well.
 const KEPT_COST: usize = 48;
 
+/// Packets by which a full buffer grows at least.
+const GROWTH_MIN: usize = 4;
+
 /// The data packets that one side has sent: their number, and those that it may have to send again.
 ///
 /// `P` is a whole packet. A gate shares the packets of a broadcast between its clients.
@@ -123,6 +126,10 @@ impl<P: AsRef<[u8]>> SentPackets<P> {
         self.sent += 1;
         self.kept_len += cost(&packet);
         let kept = self.kept.get_or_insert_default();
+        if kept.len() == kept.capacity() {
+            // Doubling would leave up to half of the memory of a busy client unused.
+            kept.reserve_exact((kept.len() / 4).max(GROWTH_MIN));
+        }
         kept.push_back(Kept { number: self.sent, is_droppable, packet });
         while self.kept_len > len_max {
             let at = kept.iter().position(|kept| kept.is_droppable).unwrap_or_default();
@@ -205,8 +212,8 @@ impl<P: AsRef<[u8]>> SentPackets<P> {
                 self.kept_len -= kept.pop_front().map_or(0, |kept| cost(&kept.packet));
             }
             if kept.is_empty() {
-                // A burst leaves no buffer behind.
-                kept.shrink_to(4);
+                // A client that becomes idle keeps no buffer.
+                self.kept = None;
             }
         }
         if self.missing <= count {
@@ -217,4 +224,21 @@ impl<P: AsRef<[u8]>> SentPackets<P> {
 
 fn cost(packet: &impl AsRef<[u8]>) -> usize {
     packet.as_ref().len() + KEPT_COST
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buffer_has_little_unused_capacity_and_none_once_all_is_acknowledged() {
+        let mut sent = SentPackets::default();
+        for len in 1..=1000 {
+            sent.record("packet", true, usize::MAX);
+            let capacity = sent.kept.as_ref().unwrap().capacity();
+            assert!(capacity <= len + len / 4 + GROWTH_MIN, "capacity {capacity} for {len} packets");
+        }
+        sent.handle_ack(1000).unwrap();
+        assert!(sent.kept.is_none());
+    }
 }

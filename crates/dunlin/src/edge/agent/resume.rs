@@ -20,8 +20,9 @@ use super::{Agent, AgentContext, ConnState, ResumeClaim};
 use crate::context::{Admitted, AppContext, ResumeLimits, Resumed};
 use crate::session::{ClientId, CloseReason, Session, SessionChange};
 
-/// Time within which a client acknowledges what it has received.
-const ACK_MS: u64 = 5_000;
+/// Time within which a client acknowledges what it has received. The gate keeps the packets of this time: about 40 for a
+/// client that plays. A shorter time would cost more reads.
+const ACK_MS: u64 = 2_000;
 
 /// State of a client that can resume its session. Claims are boxed because they are large, and far fewer than
 /// sessions.

@@ -455,6 +455,15 @@ async fn gate_that_was_restarted_begins_another_session_and_handles_nothing_agai
     assert_eq!((before.desk.begun(), after.desk.begun()), (1, 0));
 }
 
+#[tokio::test(start_paused = true)]
+async fn client_is_asked_to_acknowledge_before_the_gate_keeps_fifty_pushes_of_a_game() {
+    const TICK_MS: u64 = 50;
+    let mut rig = Rig::with(with_resume);
+    let line = rig.script.connect();
+    let ack_ms = answer(&mut rig, line, &ResumeRequest::new(7, 1)).ack_ms;
+    assert!((10..50).contains(&(ack_ms / TICK_MS)), "{ack_ms} ms");
+}
+
 /// The response to a handshake that resumes a session.
 fn answer(rig: &mut Rig, line: usize, request: &ResumeRequest) -> ResumeAnswer {
     ResumeAnswer::take_from(&mut greet(rig, line, request, "ann").sys.unwrap()).unwrap()
