@@ -125,6 +125,15 @@ impl Meters {
     pub fn rss(&self) -> io::Result<u64> {
         self.0.iter().map(|meter| meter.rss()).sum()
     }
+
+    /// The same without pages of files, such as the program, which the kernel may drop at any time.
+    ///
+    /// # Errors
+    ///
+    /// As [`Meter::rss`].
+    pub fn anonymous(&self) -> io::Result<u64> {
+        self.0.iter().map(|meter| meter.kib("smaps_rollup", "Anonymous:")).sum()
+    }
 }
 
 impl CpuSample {

@@ -72,7 +72,7 @@ pub struct Report {
     /// Resident bytes of a connection after an echo of 16 KiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_per_conn_after16k: Option<f64>,
-    /// Resident bytes of a client that is in one group.
+    /// Anonymous resident bytes of a client that is in one group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_per_member: Option<f64>,
     /// Resident bytes that remain for each closed connection.

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::tour::tour;
 use crate::dialect::Outbox;
@@ -49,26 +49,26 @@ struct Phase {
     delivered: u64,
     wrong: u64,
     elapsed: Duration,
-    rss_max: u64,
+    memory_max: u64,
 }
 
 /// Runs the load and returns the report. Its rate is the pushes that each client got in a second.
 ///
 /// # Errors
 ///
-/// When a connection cannot be opened, a response is missing, or memory cannot be read.
+/// When a connection cannot be opened or is lost, a response is missing, or memory cannot be read.
 pub fn run(engine: &mut Engine, meters: &Meters, plan: MembersPlan) -> Result<Report> {
     engine.open(1)?;
     let base = add_and_measure(engine, meters, plan, plan.warm_up)?;
     let all = add_and_measure(engine, meters, plan, plan.connections)?;
+    ensure!(engine.failed_count() == 0, "{} connections were lost", engine.failed_count());
     let members = u64::try_from(plan.warm_up + plan.connections)?;
     Ok(Report {
         connections: Some(plan.connections),
-        failed: engine.failed_count(),
         wrong: Some(base.wrong + all.wrong),
         lost: Some(all.sent.saturating_sub(all.delivered)),
         rate: Some(float(all.delivered) / float(members) / all.elapsed.as_secs_f64()),
-        bytes_per_member: Some(growth_per(base.rss_max, all.rss_max, u64::try_from(plan.connections)?)),
+        bytes_per_member: Some(growth_per(base.memory_max, all.memory_max, u64::try_from(plan.connections)?)),
         ..Report::default()
     })
 }
@@ -93,7 +93,7 @@ fn add_and_measure(engine: &mut Engine, meters: &Meters, plan: MembersPlan, coun
             engine.turn(&mut phase, TICK)?;
         }
         if tick % TICKS_PER_READING == 0 {
-            phase.rss_max = phase.rss_max.max(meters.rss()?);
+            phase.memory_max = phase.memory_max.max(meters.anonymous()?);
         }
     }
     phase.elapsed = begin.elapsed();

@@ -93,6 +93,7 @@ impl Area for Edge {
     const BARS: &[Bar] = &[
         bar(("edge/idle/ws/", ""), "bytes_per_conn", Bound::Ratio(Side::Nano, 0.03)),
         bar(("edge/member/idle/", "tls"), MEMBER_BYTES.0, Bound::Ours(4_000.0)),
+        bar(("edge/member/playing/", ""), MEMBER_BYTES.0, Bound::Ours(5_300.0)),
         bar(("edge/echo/", "/64"), COST.0, Bound::Ratio(Side::Nano, 0.55)),
         bar(("edge/echo/", "/1000"), COST.0, Bound::Ratio(Side::Nano, 0.55)),
         bar(("edge/echo/", "/depth16"), COST.0, Bound::Ratio(Side::Nano, 0.2)),
