@@ -352,7 +352,7 @@ fn record_with_another_type_in_its_header_is_refused() {
 fn only_harmless_records_may_come_between_data() {
     use ContentType::{Alert, ChangeCipherSpec, Handshake};
     // The record, and whether TLS 1.2 and TLS 1.3 continue after it.
-    let cases: [((ContentType, &[u8]), [bool; 2]); 12] = [
+    let cases: [((_, &[u8]), _); 12] = [
         ((DATA, b""), [true, true]),
         ((Alert, &[1, 90]), [true, true]),
         ((Alert, &[1, 100]), [true, false]),
