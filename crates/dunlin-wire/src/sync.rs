@@ -19,6 +19,7 @@ mod difference;
 mod encoded;
 mod format;
 mod head;
+mod in_place;
 mod keys;
 mod layout;
 mod limits;

@@ -70,10 +70,10 @@ impl ser::SerializeMap for Map<'_> {
             Some(rank) => rank,
             None => self.writer.buffer.detached(|buffer| keys::normalize(buffer, start))?,
         };
-        if rank <= self.last_rank && self.is_sorted {
-            let last_key = self.last_key;
+        if rank <= self.last_rank {
+            let (last_key, is_sorted) = (self.last_key, self.is_sorted);
             self.is_sorted =
-                self.writer.buffer.detached(|buffer| keys::is_ascending(buffer, last_key, start));
+                self.writer.buffer.detached(|buffer| keys::stays_sorted(buffer, is_sorted, last_key, start));
         }
         (self.last_key, self.last_rank) = (start, rank);
         Ok(())

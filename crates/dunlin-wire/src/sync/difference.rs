@@ -4,6 +4,7 @@
 
 use super::encoded::Encoded;
 use super::format::{append_text, append_uint, is_small, op, tag, zigzag};
+use super::in_place;
 use super::layout::{self, HEADER_LEN, Key, RECORD, SHORT_INT, after, common_len, first, value_end};
 use super::lists::{self, Step};
 use super::output::{Ops, Output};
@@ -132,10 +133,12 @@ impl<'a> Walk<'a> {
     #[inline(never)]
     fn edit_object(&mut self, mut at: Position, (old_end, new_end): (usize, usize), kind: u8) -> Position {
         let (new, mut ops) = (self.new, Ops::default());
-        while let Some(equal_end) = equal_end_within(at, old_end, new_end) {
-            let (mut start, count) =
-                if kind == RECORD { (at.new, 0) } else { layout::pass_records(new, at.new, equal_end) };
-            ops.skip += count;
+        loop {
+            if kind == tag::OBJECT {
+                at = self.edit_in_place(&mut ops, at, (old_end, new_end));
+            }
+            let Some(equal_end) = equal_end_within(at, old_end, new_end) else { break };
+            let mut start = at.new;
             let key_end = loop {
                 let (key_end, entry_end) = layout::entry_ends(new, start);
                 if entry_end > equal_end {
@@ -151,6 +154,19 @@ impl<'a> Walk<'a> {
         }
         self.output.end(&ops);
         at.pass(new_end)
+    }
+
+    /// Advances over the next entries of a map as far as `in_place` can.
+    #[inline(always)]
+    fn edit_in_place(&mut self, ops: &mut Ops, at: Position, ends: (usize, usize)) -> Position {
+        let (old, new) = self.children(at, ends);
+        let rests = (after(self.old, at.old), after(self.new, at.new));
+        let len = in_place::edit_entries(rests, old.len().min(new.len()), ops, &mut self.output);
+        if at.new + len <= at.equal_end {
+            at.pass(at.new + len)
+        } else {
+            self.position(at.old + len, at.new + len)
+        }
     }
 
     /// Writes the op for two entries with different keys, or for an entry at the end of the other object.

@@ -61,6 +61,8 @@ pub(super) fn rank_if_final(bytes: &[u8]) -> Option<u64> {
     const DIGITS: u64 = u64::from_ne_bytes([b'0'; 8]);
     let start = u64::from_be_bytes(*bytes.get(2..)?.first_chunk()?);
     match *bytes {
+        // A name that starts with a letter.
+        [tag::TEXT, 8..0x80, b'A'..=u8::MAX, ..] => Some(rank_of_name(start)),
         [tag::TEXT, 8..0x80, ..] => (start & HIGH_HALVES != DIGITS).then(|| rank_of_name(start)),
         [tag::TEXT, len @ 1..8, ..] => {
             let used = !(u64::MAX >> (8 * len));
@@ -95,10 +97,11 @@ fn padded(name: &[u8]) -> u64 {
     name.iter().rev().fold(0, |word, byte| word >> 8 | u64::from(*byte) << 56)
 }
 
-/// Whether the key at offset `a` comes before the key at the later offset `b`.
+/// Whether a map `is_sorted` so far, and its key at offset `a` comes before the key at the later offset `b`.
 #[cold]
-pub(super) fn is_ascending(buffer: &Buffer<'_>, a: usize, b: usize) -> bool {
-    buffer.since(a).is_some_and(|bytes| Key::of(bytes) < Key::of(after(bytes, b - a)))
+#[inline(never)]
+pub(super) fn stays_sorted(buffer: &Buffer<'_>, is_sorted: bool, a: usize, b: usize) -> bool {
+    is_sorted && buffer.since(a).is_some_and(|bytes| Key::of(bytes) < Key::of(after(bytes, b - a)))
 }
 
 /// Sorts the entries from `start` on. Of entries with the same key the last one stays, as when JSON is parsed.

@@ -81,19 +81,6 @@ fn common_entry(bytes: &[u8], offset: usize) -> Option<(usize, (u8, u32))> {
     Some((key_len, head(window, key_len)?))
 }
 
-/// Passes the entries from `offset` on that end by `end`, while their values are structs. Returns the next offset, and their number.
-#[inline(always)]
-pub(super) fn pass_records(bytes: &[u8], mut offset: usize, end: usize) -> (usize, u64) {
-    let mut count = 0;
-    while let Some((key_len, (RECORD, len))) = common_entry(bytes, offset)
-        && let entry_end = offset + key_len + HEADER_LEN + len as usize
-        && entry_end <= end
-    {
-        (offset, count) = (entry_end, count + 1);
-    }
-    (offset, count)
-}
-
 #[inline(never)]
 fn other_entry_ends(bytes: &[u8], offset: usize) -> (usize, usize) {
     let key_end = value_end(bytes, offset);
@@ -221,7 +208,8 @@ fn pass_if_equal<const LEN: usize>(a: &[u8], b: &[u8], start: usize) -> usize {
     start + LEN * usize::from(after(a, start).first_chunk::<LEN>() == after(b, start).first_chunk::<LEN>())
 }
 
+/// Like [`common_len`], for a word.
 #[inline(always)]
-const fn equal_bytes(a: [u8; 8], b: [u8; 8]) -> usize {
+pub(super) const fn equal_bytes(a: [u8; 8], b: [u8; 8]) -> usize {
     (u64::from_le_bytes(a) ^ u64::from_le_bytes(b)).trailing_zeros() as usize / 8
 }

@@ -1,6 +1,7 @@
 //! Synchronized state: a room's encoder against a client's replica.
 
 mod calls;
+mod entities;
 mod limits;
 mod patches;
 mod random;

@@ -1,0 +1,155 @@
+//! The difference for the most common value of a game, in half the time: a map of small structs in which only numbers of four bytes change.
+//!
+//! Such entries keep their layout, so one offset serves both values. An entry is compared while the length of the next one is still loading, and
+//! a window of fixed length saves the checks of bounds. The ops are those that `difference` would write.
+
+use super::format::{append_uint, op, tag, zigzag};
+use super::layout::{HEADER_LEN, RECORD, SHORT_INT, after, equal_bytes, value_end};
+use super::output::{Ops, Output};
+
+/// Bytes that are compared in one step.
+const CHUNK: usize = 32;
+
+/// Covers a chunk behind any offset of one byte.
+type Window = [u8; 256 + CHUNK];
+
+/// Passes or edits the entries in the first `len_max` bytes of both, until one is of another kind. Returns their length.
+#[inline(never)]
+pub(super) fn edit_entries(
+    (old, new): (&[u8], &[u8]),
+    len_max: usize,
+    ops: &mut Ops,
+    output: &mut Output<'_>,
+) -> usize {
+    let len = old.len().min(new.len());
+    let (Some(old), Some(new)) = (old.get(..len), new.get(..len)) else { return 0 };
+    let (mut start, mut skip) = (0, ops.skip);
+    while let Some((old, new)) = old.get(start..).zip(new.get(start..))
+        && let Some(entry) = Entry::of(old, new)
+        && start + usize::from(entry.len) <= len_max
+    {
+        if entry.is_equal() {
+            skip += 1;
+        } else if edit_entry(entry.old, entry.new, (entry.fields, entry.len), skip, ops, output) {
+            skip = 0;
+        } else {
+            break;
+        }
+        start += usize::from(entry.len);
+    }
+    ops.skip = skip;
+    start
+}
+
+/// Writes the ops for a changed entry behind `skip` equal ones, or nothing if it is of another kind. Inlined, or with the [`Entry`] as one
+/// argument, it would take the registers of the loop.
+#[inline(never)]
+fn edit_entry(
+    old: &Window,
+    new: &Window,
+    (fields, len): (u8, u8),
+    skip: u64,
+    ops: &mut Ops,
+    output: &mut Output<'_>,
+) -> bool {
+    let (mut edited, output_len) = (Ops::default(), output.bytes.len());
+    edited.skip = skip;
+    output.op(&mut edited, op::EDIT);
+    let is_edited = Entry { old, new, fields, len }.edit(output.bytes).is_some();
+    if is_edited {
+        *ops = edited;
+    } else {
+        output.bytes.truncate(output_len);
+    }
+    is_edited
+}
+
+/// An entry of the new map whose value is a struct, and the bytes at its place in the old one.
+#[derive(Clone, Copy)]
+struct Entry<'a> {
+    old: &'a Window,
+    new: &'a Window,
+    /// Offset of the first field.
+    fields: u8,
+    len: u8,
+}
+
+impl<'a> Entry<'a> {
+    #[inline(always)]
+    fn of(old: &'a [u8], new: &'a [u8]) -> Option<Self> {
+        let (old, new): (&Window, &Window) = (old.first_chunk()?, new.first_chunk()?);
+        let key_len = match *new {
+            [tag::TEXT, len @ ..0x80, ..] => 2 + usize::from(len),
+            [SHORT_INT, ..] => HEADER_LEN,
+            _ => return None,
+        };
+        let [RECORD, a, b, c, d] = *after(new, key_len).first_chunk()? else { return None };
+        let fields = key_len + HEADER_LEN;
+        let len = u8::try_from(fields as u64 + u64::from(u32::from_le_bytes([a, b, c, d]))).ok()?;
+        Some(Self { old, new, fields: fields as u8, len })
+    }
+
+    #[inline(always)]
+    fn is_equal(self) -> bool {
+        let len = usize::from(self.len);
+        let is_equal_at = |offset| {
+            after(self.old, offset).first_chunk::<CHUNK>() == after(self.new, offset).first_chunk::<CHUNK>()
+        };
+        // One branch for the whole entry: its last chunk overlaps the one before it.
+        match len {
+            32..=64 => is_equal_at(0) & is_equal_at(len - CHUNK),
+            65..=96 => is_equal_at(0) & is_equal_at(CHUNK) & is_equal_at(len - CHUNK),
+            _ => self.old.get(..len) == self.new.get(..len),
+        }
+    }
+
+    /// Offset of the first byte of the entry from `offset` on that differs.
+    #[inline(always)]
+    fn next_difference(self, mut offset: usize) -> Option<usize> {
+        while offset < usize::from(self.len) {
+            let (old, new) =
+                (*after(self.old, offset).first_chunk()?, *after(self.new, offset).first_chunk()?);
+            if old != new {
+                return Some(offset + equal_bytes(old, new)).filter(|offset| *offset < usize::from(self.len));
+            }
+            offset += old.len();
+        }
+        None
+    }
+
+    /// Writes the ops for the fields. `None` if more than numbers have changed, or if a field is too far from the last op for an op of one byte.
+    /// Some ops may be written then.
+    #[inline(always)]
+    fn edit(self, out: &mut Vec<u8>) -> Option<()> {
+        let (mut start, mut skip, mut difference) = (self.fields, 0_u8, self.next_difference(0)?);
+        loop {
+            let [tag::TEXT, name_len @ ..0x80] = *after(self.new, start.into()).first_chunk()? else {
+                return None;
+            };
+            let value = usize::from(start.wrapping_add(2 + name_len));
+            let [kind, a, b, c, d] = *after(self.new, value).first_chunk()?;
+            let is_number = kind == tag::F32 || kind == SHORT_INT;
+            let end = if is_number { value + HEADER_LEN } else { value_end(self.new, value) };
+            start = end as u8;
+            if end <= difference {
+                skip += 1;
+                continue;
+            }
+            if !is_number || difference <= value || skip >= 0x80 >> op::SKIP_SHIFT {
+                return None;
+            }
+            let next = self.next_difference(end);
+            let bits =
+                std::mem::take(&mut skip) << op::SKIP_SHIFT | if next.is_none() { op::LAST } else { 0 };
+            if kind == tag::F32 {
+                out.extend_from_slice(&[bits | op::SET_F32, a, b, c, d]);
+            } else {
+                let old = i32::from_le_bytes(*after(self.old, value + 1).first_chunk()?);
+                out.push(bits | op::ADD);
+                append_uint(zigzag(i64::from(i32::from_le_bytes([a, b, c, d])) - i64::from(old)), out);
+            }
+            let Some(next) = next else { return Some(()) };
+            difference = next;
+        }
+    }
+}
