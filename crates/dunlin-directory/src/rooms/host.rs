@@ -303,7 +303,8 @@ impl Host {
     fn report(&mut self, owner: NodeId, is_meant: impl Fn(Partition) -> bool) {
         let is_meant =
             |partition: Partition| self.placement.owner(partition) == Some(owner) && is_meant(partition);
-        let rooms = self.rooms().filter(|id| is_meant(id.key.partition()));
+        let rooms = self.rooms.iter().filter(|(key, _)| is_meant(key.partition()));
+        let rooms = rooms.map(|(key, room)| RoomId { key: key.clone(), token: room.token });
         let rooms = rooms.map(|room| HostedRoom { room, is_ended: false });
         // These come first, so that both entries of a room are in one message.
         const { assert!(REPORT_ROOMS_MAX.is_multiple_of(2)) };

@@ -12,11 +12,12 @@ use crate::token::RoomToken;
 /// The key of a room among those of its service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RoomKey {
-    /// Name of the service.
-    pub service: Arc<str>,
+    // In this order most comparisons read no text.
+    partition: Partition,
     /// The key.
     pub key: Arc<str>,
-    partition: Partition,
+    /// Name of the service.
+    pub service: Arc<str>,
 }
 
 impl RoomKey {
@@ -24,7 +25,7 @@ impl RoomKey {
     pub fn new(service: impl Into<Arc<str>>, key: impl Into<Arc<str>>) -> Self {
         let (service, key) = (service.into(), key.into());
         let partition = Partition::of_parts(&[&service, "/", &key]);
-        Self { service, key, partition }
+        Self { partition, key, service }
     }
 
     pub(super) const fn partition(&self) -> Partition {

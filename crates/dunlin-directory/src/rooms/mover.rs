@@ -29,6 +29,8 @@ use crate::token::RoomToken;
 pub(super) struct Mover {
     node: NodeId,
     leaving: BTreeMap<RoomId, Leaving>,
+    /// Rooms whose state was sent, in the order of their deadlines. The first one is still [`Leaving::Carried`] until this time.
+    carried: VecDeque<(Time, RoomId)>,
     /// Rooms that arrive, each with the host that has sent it, and its token there.
     arriving: BTreeMap<RoomId, (NodeId, RoomToken)>,
     /// Searches at owners, each with its room.
@@ -54,6 +56,7 @@ impl Mover {
         Self {
             node,
             leaving: BTreeMap::new(),
+            carried: VecDeque::new(),
             arriving: BTreeMap::new(),
             searches: BTreeMap::new(),
             out: VecDeque::new(),
@@ -74,6 +77,7 @@ impl Mover {
         let Leaving::Stopping { next, token } = *leaving else { return };
         let Some(state) = state.filter(|_| finder.is_linked(next)) else { return self.keep(room) };
         *leaving = Leaving::Carried { next, token, until: now + CARRY_TIMEOUT };
+        self.carried.push_back((now + CARRY_TIMEOUT, room.clone()));
         let message = RoomMessage::Carry(Carry { room: room.clone(), next: token, state });
         self.out.push_back(RoomOutput::Send { to: next, message });
     }
@@ -105,11 +109,7 @@ impl Mover {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Time> {
-        let due = self.leaving.values().filter_map(|leaving| match leaving {
-            Leaving::Carried { until, .. } => Some(*until),
-            _ => None,
-        });
-        due.min()
+        self.carried.front().map(|(until, _)| *until)
     }
 
     /// A room of this host has ended, so it does not move.
@@ -187,6 +187,16 @@ impl Mover {
     fn decide(&mut self, now: Time, room: &RoomId, finder: &mut Finder) {
         self.ask(now, room, FindMode::Keep(room.token), finder);
         self.leaving.insert(room.clone(), Leaving::Undecided);
+        self.drop_answered();
+    }
+
+    /// Restores the invariant of `carried`.
+    fn drop_answered(&mut self) {
+        while let Some((due, room)) = self.carried.front()
+            && !matches!(self.leaving.get(room), Some(Leaving::Carried { until, .. }) if until == due)
+        {
+            self.carried.pop_front();
+        }
     }
 
     fn decide_where(&mut self, now: Time, finder: &mut Finder, is_meant: impl Fn(NodeId, Time) -> bool) {
@@ -201,12 +211,14 @@ impl Mover {
     /// A room goes on here.
     fn keep(&mut self, room: &RoomId) {
         self.leaving.remove(room);
+        self.drop_answered();
         self.out.push_back(RoomOutput::Kept(room.clone()));
     }
 
     /// A room goes on at another host.
     fn finish(&mut self, room: &RoomId, host: NodeId, token: RoomToken) {
         self.leaving.remove(room);
+        self.drop_answered();
         self.out.push_back(RoomOutput::Moved { room: room.clone(), host, token });
     }
 }

@@ -22,9 +22,10 @@ pub(crate) enum Stay {
 /// The address of a room on another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RemoteRoom {
+    // First, so that most comparisons read no text.
+    pub(crate) token: RoomToken,
     pub(crate) service: Arc<str>,
     pub(crate) key: Arc<str>,
-    pub(crate) token: RoomToken,
     /// The node that has the room.
     pub(crate) host: NodeId,
 }
@@ -64,8 +65,8 @@ impl SessionRooms<Stay> {
     pub(crate) fn find(&self, service: &str, key: Option<&str>) -> Option<&Stay> {
         let Some(key) = key else { return self.room_of(service) };
         self.all().find(|stay| match stay {
-            Stay::Here(room) => **room.service() == *service && room.key() == key,
-            Stay::Away(room) => *room.service == *service && *room.key == *key,
+            Stay::Here(room) => room.key() == key && **room.service() == *service,
+            Stay::Away(room) => *room.key == *key && *room.service == *service,
         })
     }
 
@@ -76,7 +77,7 @@ impl SessionRooms<Stay> {
             Stay::Away(room) => (room.service.clone(), &*room.key, room.token),
         };
         let is_earlier = |other: &Stay| match other {
-            Stay::Away(room) => room.service == service && *room.key == *key && room.token <= token,
+            Stay::Away(room) => room.token <= token && *room.key == *key && room.service == service,
             Stay::Here(_) => false,
         };
         if has_many {

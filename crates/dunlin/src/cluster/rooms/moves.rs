@@ -1,20 +1,31 @@
 //! Moves the rooms of a node to other nodes: when it stops, or for an operator.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use dunlin_directory::{RoomId, RoomOutput};
-use futures_util::{StreamExt as _, stream};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::node::{RoomNode, change_node};
 use crate::cluster::ClusterHost;
 use crate::context::Directory as _;
 use crate::room::{OnStopped, RemoteRoom};
 
-/// Rooms that move at the same time.
-const MOVES_MAX: usize = 64;
+/// Rooms that move at the same time: at first, and if they are large.
+const MOVES_MIN: usize = 64;
+/// The same for small rooms, whose moves take less time than their round trips.
+const MOVES_MAX: usize = 512;
+/// Rooms that stop at the same time. The links get a turn before further ones, so the next node reads some rooms while this one writes others.
+pub(super) const STOPS_MAX: usize = 32;
+/// Time after which a room that is still in a call no longer counts as one of them.
+const STOP_TIME: Duration = Duration::from_millis(20);
+/// Bytes of the rooms that move at the same time, if they are more than [`MOVES_MIN`]. A link holds 16 MiB.
+const MOVES_LEN_MAX: usize = 1 << 20;
 /// Attempts to move a room. An attempt fails when the list of owners changes, or when the next host stops as well.
 const ATTEMPTS_MAX: usize = 5;
 /// Time between two attempts.
@@ -32,20 +43,33 @@ impl ClusterHost {
         rooms
     }
 
-    /// Moves rooms of this stopping node to others, for this time at most.
-    pub(in crate::cluster) async fn move_rooms(&self, rooms: Vec<RoomId>, time_max: Duration) {
+    /// Moves rooms of this stopping node to others, for `time`. It continues up to `time_max` if the rest can move by then at the present rate.
+    pub(in crate::cluster) async fn move_rooms(
+        &self,
+        rooms: Vec<RoomId>,
+        time: Duration,
+        time_max: Duration,
+    ) {
         let Some(node) = self.rooms.get().filter(|_| !rooms.is_empty()) else { return };
-        let moving = async {
-            let replaced = async {
-                while node.is_owner() {
-                    sleep(CHECK_INTERVAL).await;
-                }
-            };
-            timeout(VIEW_TIME.min(time_max / 2), replaced).await.ok();
-            node.move_all(rooms, |_| {}).await;
+        let (began, count, moved) = (Instant::now(), rooms.len(), AtomicUsize::new(0));
+        let replaced = async {
+            while node.is_owner() {
+                sleep(CHECK_INTERVAL).await;
+            }
         };
-        if timeout(time_max, moving).await.is_err() {
-            tracing::warn!("not all rooms could be moved to other nodes in time");
+        timeout(VIEW_TIME.min(time / 2), replaced).await.ok();
+        let moves_began = Instant::now();
+        let mut moving = pin!(node.move_all(rooms, |has_moved| {
+            moved.fetch_add(has_moved.into(), Ordering::Relaxed);
+        }));
+        if timeout_at(began + time, &mut moving).await.is_ok() {
+            return;
+        }
+        let left = time_max.saturating_sub(began.elapsed());
+        let is_worth_waiting = fits(moved.load(Ordering::Relaxed), count, moves_began.elapsed(), left);
+        if !is_worth_waiting || timeout(left, moving).await.is_err() {
+            let moved = moved.load(Ordering::Relaxed);
+            tracing::warn!(moved, count, "not all rooms could be moved to other nodes in time");
         }
     }
 
@@ -68,9 +92,19 @@ impl ClusterHost {
 
 impl RoomNode {
     /// Moves rooms to other nodes, several at the same time. `on_done` gets whether a room has moved.
-    async fn move_all(&self, rooms: Vec<RoomId>, on_done: impl Fn(bool)) {
-        let move_one = |room| async { on_done(self.move_room(room).await) };
-        stream::iter(rooms).for_each_concurrent(MOVES_MAX, move_one).await;
+    async fn move_all(&self, mut rooms: Vec<RoomId>, on_done: impl Fn(bool)) {
+        // About the order in which they were allocated, in which they are freed faster.
+        rooms.sort_unstable_by_key(|room| room.token);
+        let (mut rooms, mut moving, mut moves_max) = (rooms.into_iter(), FuturesUnordered::new(), MOVES_MIN);
+        loop {
+            let free = moves_max.saturating_sub(moving.len());
+            moving.extend(rooms.by_ref().take(free).map(|room| self.move_room(room)));
+            let Some(has_moved) = moving.next().await else { return };
+            on_done(has_moved);
+            let len_max = self.shell().read(|state, _| state.moved_len_max).max(1);
+            moves_max =
+                (moves_max + usize::from(has_moved)).min(MOVES_LEN_MAX / len_max).clamp(MOVES_MIN, MOVES_MAX);
+        }
     }
 
     /// Moves a room to another node. Returns whether it has moved.
@@ -92,7 +126,7 @@ impl RoomNode {
     /// Applies a decision of the directory about a room that moves.
     pub(super) fn apply_move(&self, output: RoomOutput) {
         match output {
-            RoomOutput::Stop(room) => self.stop(&room),
+            RoomOutput::Stop(room) => self.stop(room),
             RoomOutput::Moved { room, host, token } => {
                 let (service, key) = (room.key.service.clone(), room.key.key.clone());
                 self.finish_move(&room, Some(RemoteRoom { service, key, token, host }));
@@ -125,15 +159,23 @@ impl RoomNode {
         }
     }
 
-    fn stop(&self, room: &RoomId) {
-        let (id, cluster) = (room.clone(), self.cluster.clone());
+    fn stop(&self, room: RoomId) {
+        let (id, cluster, (is_stopping, stopped)) =
+            (room.clone(), self.cluster.clone(), oneshot::channel::<()>());
         let on_stopped: OnStopped = Box::new(move |value| {
-            change_node(&cluster, |state, now| state.directory.handle_stopped(now, &id, value));
+            change_node(&cluster, |state, now| {
+                state.moved_len_max = state.moved_len_max.max(value.as_ref().map_or(0, Bytes::len));
+                state.directory.handle_stopped(now, &id, value);
+            });
+            drop(is_stopping);
         });
-        match self.service(room) {
-            Some(service) => service.stop(&room.key.key, room.token, on_stopped),
-            None => on_stopped(None),
-        }
+        let Some(service) = self.service(&room) else { return on_stopped(None) };
+        let stops = self.stops.clone();
+        tokio::spawn(async move {
+            let _turn = stops.acquire().await;
+            service.stop(&room.key.key, room.token, on_stopped);
+            timeout(STOP_TIME, stopped).await.ok();
+        });
     }
 
     /// A room goes on at `next`, or here.
@@ -146,5 +188,21 @@ impl RoomNode {
             // The node may have stopped waiting.
             waiting.send(has_moved).ok();
         }
+    }
+}
+
+/// Whether the rest of `count` rooms can move in the time that is `left`, if `moved` have in the time that has `passed`.
+fn fits(moved: usize, count: usize, passed: Duration, left: Duration) -> bool {
+    passed.as_micros() * count.saturating_sub(moved) as u128 <= left.as_micros() * moved as u128
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stop_waits_longer_only_if_the_rest_of_the_rooms_can_move_at_the_present_rate() {
+        let fits = |moved| fits(moved, 100, Duration::from_secs(4), Duration::from_secs(1));
+        assert_eq!([0, 79, 80, 99].map(fits), [false, false, true, true]);
     }
 }

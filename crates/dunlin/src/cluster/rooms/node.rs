@@ -10,10 +10,11 @@ use dunlin_directory::{
 };
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, RoomService};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, interval};
 
 use super::frames::{error_of, frame_of};
+use super::moves::STOPS_MAX;
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::convert;
 use crate::cluster::lease::{Leased, Standing};
@@ -30,6 +31,8 @@ pub(in crate::cluster) struct RoomNode {
     pub(super) cluster: Weak<ClusterHost>,
     shell: DirectoryShell<State>,
     pub(super) standing: Standing,
+    /// Turns of the rooms that stop to move.
+    pub(super) stops: Arc<Semaphore>,
 }
 
 pub(in crate::cluster) struct State {
@@ -38,6 +41,8 @@ pub(in crate::cluster) struct State {
     searches: HashMap<u64, oneshot::Sender<Found>>,
     /// Moves whose result is waited for: whether the room has moved.
     pub(super) moves: HashMap<RoomId, oneshot::Sender<bool>>,
+    /// Length of the longest room that has stopped to move.
+    pub(super) moved_len_max: usize,
 }
 
 /// An effect of a change on calls and rooms, applied when the lock is released.
@@ -74,11 +79,12 @@ impl Drop for Search<'_> {
 impl RoomNode {
     pub(super) fn new(cluster: &Arc<ClusterHost>) -> Arc<Self> {
         let directory = RoomDirectory::new(cluster.id());
-        let state = State { directory, searches: HashMap::new(), moves: HashMap::new() };
+        let state = State { directory, searches: HashMap::new(), moves: HashMap::new(), moved_len_max: 0 };
         Arc::new(Self {
             cluster: Arc::downgrade(cluster),
             shell: DirectoryShell::new(state),
             standing: Standing::default(),
+            stops: Arc::new(Semaphore::new(STOPS_MAX)),
         })
     }
 

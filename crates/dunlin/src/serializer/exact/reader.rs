@@ -120,9 +120,19 @@ impl<'a, 'de> Reader<'a, 'de> {
         Ok(())
     }
 
+    /// The next value with its quotes, if it is a string without escapes. Most are, such as the names of fields, and they need no parser.
+    fn peek_simple_string(&self) -> Option<&'de str> {
+        let content = self.rest.strip_prefix('"')?.as_bytes();
+        let len = content.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
+        self.rest.get(..len + 2).filter(|_| content.get(len) == Some(&b'"'))
+    }
+
     /// The text of the next value, of any depth.
     fn peek_value(&mut self) -> Result<&'de str> {
         self.peek();
+        if let Some(string) = self.peek_simple_string() {
+            return Ok(string);
+        }
         let mut values = serde_json::Deserializer::from_str(self.rest).into_iter::<IgnoredAny>();
         values.next().transpose()?;
         let value = self.rest.get(..values.byte_offset()).filter(|value| !value.is_empty());
@@ -179,7 +189,13 @@ impl<'a, 'de> Reader<'a, 'de> {
                 visitor.visit_f64(name.parse().map_err(ExactError::custom)?)
             }
             (_, Some(_)) => Err(ExactError::custom("unknown tag")),
-            (_, None) => parse(self.take_value()?, |json| json.deserialize_any(visitor)),
+            (_, None) => match self.peek_simple_string() {
+                Some(string) => {
+                    self.rest = self.rest.get(string.len()..).unwrap_or_default();
+                    visitor.visit_borrowed_str(string.trim_matches('"'))
+                }
+                None => parse(self.take_value()?, |json| json.deserialize_any(visitor)),
+            },
         }
     }
 
