@@ -78,13 +78,14 @@ impl Channel {
         if namespace.store.is_none() && !has_begun {
             *lock(&self.history) = History::after(Position { number: 0, time_us: namespace.host.now_us() });
         }
-        namespace.host.open.insert(&name, &self.history);
+        namespace.host.open.insert(&name, &self.history, &room);
         if namespace.store.is_some() && has_begun {
             // The polls of this node have ignored the channel so far.
             lock(&namespace.host.open.behind).insert(name.clone());
         }
         self.members.resume(now + namespace.rules.linger);
-        self.position_due = (self.members.session_count() > 0).then_some(now + POSITION_DELAY);
+        let is_due = self.position_due.is_some() && self.members.session_count() > 0;
+        self.position_due = is_due.then_some(now + POSITION_DELAY);
         self.place = Some(Place { name, namespace });
         self.keep_items(&room);
         self.settle(&room)
@@ -253,9 +254,8 @@ impl Channel {
     /// Takes an item that a node has just added to the store.
     #[request(internal, to = key)]
     async fn append(&mut self, room: Room, Msg(ask): Msg<Append>) -> Result<()> {
-        let (has_begun, last) = self.current(|history| (history.has_begun(), history.last()))?;
-        if has_begun && last == ask.previous {
-            return self.add(&room, &ask.item);
+        if self.add_next(&room, ask.previous, &ask.item)? {
+            return Ok(());
         }
         self.reach(&room, ask.item.position, 1).await
     }

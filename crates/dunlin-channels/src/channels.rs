@@ -5,11 +5,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use dunlin::service::{AppParts, Call, Extract, FromApp};
-use dunlin::{CallOptions, Cluster, Event, Result};
+use dunlin::{CallOptions, Cluster, Event, Result, Room};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::channel::Channel;
 use crate::host::{Namespace, Namespaces, call, limited};
 use crate::item::{Item, Published};
 use crate::name::split_name;
@@ -80,10 +81,16 @@ impl Channels {
         let (namespace, key) = split_name(channel)?;
         item.check()?;
         if let Some((namespace, store)) = self.stored(namespace) {
-            return namespace.append(store, &self.cluster, key, item).await;
+            return Box::pin(namespace.append(store, &self.cluster, key, item)).await;
+        }
+        let publish = |channel: &mut Channel, room: &Room| channel.publish_here(room, item.clone());
+        if let Some(result) =
+            self.own(namespace).and_then(|namespace| namespace.host.try_with(channel, publish))
+        {
+            return result;
         }
         let At { position } =
-            self.call(namespace, "publish", &Publish { key: key.to_owned(), item: &item }).await?;
+            Box::pin(self.call(namespace, "publish", &Publish { key: key.to_owned(), item: &item })).await?;
         Ok(position)
     }
 
@@ -150,9 +157,14 @@ impl Channels {
         self.call_if_open(namespace, "remove", &Remove { key: key.to_owned(), uid: uid.to_owned() }).await
     }
 
+    /// A namespace of this node.
+    fn own(&self, namespace: &str) -> Option<&Namespace> {
+        self.namespaces.as_ref()?.0.get(namespace).map(Arc::as_ref)
+    }
+
     /// A namespace of this node whose items are in a database. Its channels need not be opened.
     fn stored(&self, namespace: &str) -> Option<(&Namespace, &dyn HistoryStore)> {
-        let namespace = self.namespaces.as_ref()?.0.get(namespace)?;
+        let namespace = self.own(namespace)?;
         Some((namespace, namespace.store.as_deref()?))
     }
 

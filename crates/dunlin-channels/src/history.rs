@@ -26,7 +26,10 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(crate) fn new(published: &Published) -> Self {
-        let json = serde_json::to_string(published).expect("an item has only texts and valid JSON").into();
+        // With the names of the fields, the position, and a usual event.
+        let mut json = Vec::with_capacity(published.item.body.as_bytes().len() + 80);
+        serde_json::to_writer(&mut json, published).expect("an item has only texts and valid JSON");
+        let json = String::from_utf8(json).expect("JSON is UTF-8").into();
         Self { position: published.position, id: published.item.id.as_deref().map(Box::from), json }
     }
 

@@ -5,12 +5,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin::{CallOptions, Cluster, Result};
+use dunlin::{CallOptions, Cluster, Result, Room};
 use metrics::{Counter, counter};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::channel::Channel;
 use crate::event::ChannelEvent;
 use crate::history::Entry;
 use crate::item::{Item, Published};
@@ -56,6 +57,12 @@ impl Host {
                 tracing::error!(channel, "a hook for the events of channels has panicked");
             }
         }
+    }
+
+    /// Runs `work` at once if this node has the channel, and that has nothing else to do. It saves the JSON and the mailbox of a [`call`].
+    pub(crate) fn try_with<T>(&self, name: &str, work: impl FnOnce(&mut Channel, &Room) -> T) -> Option<T> {
+        let room = self.open.room(name)?;
+        room.try_with(|channel| work(channel, &room))
     }
 
     /// Unix time. It advances with tokio's clock at least, which tests can pause.
@@ -117,10 +124,16 @@ impl Namespace {
         key: &str,
         item: Item,
     ) -> Result<Position> {
-        let Appended { position, previous } =
-            limited(store.append(&format!("{}:{key}", self.name), &item)).await?;
-        if let Some(previous) = previous {
-            let append = Append { key: key.to_owned(), previous, item: Published { position, item } };
+        let name = format!("{}:{key}", self.name);
+        let Appended { position, previous } = limited(store.append(&name, &item)).await?;
+        let item = Published { position, item };
+        if let Some(previous) = previous
+            && !matches!(
+                self.host.try_with(&name, |channel, room| channel.add_next(room, previous, &item)),
+                Some(Ok(true))
+            )
+        {
+            let append = Append { key: key.to_owned(), previous, item };
             let options = CallOptions::default().timeout(APPEND_TIMEOUT);
             // After a failure the next poll brings the item.
             call::<IgnoredAny>(cluster, &self.name, "append", &append, &options).await.ok();

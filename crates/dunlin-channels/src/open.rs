@@ -1,4 +1,4 @@
-//! The histories of the channels that are open on this node: their memory, and which of them are behind their store.
+//! The channels that are open on this node: their rooms, the memory of their histories, and which of them are behind their store.
 //!
 //! Lock order: the table, then a history.
 
@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use dunlin::Room;
 use dunlin_net::LogLimit;
 use metrics::{Gauge, gauge};
 
@@ -19,7 +20,7 @@ pub(crate) fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 pub(crate) struct OpenChannels {
-    by_name: Mutex<HashMap<Arc<str>, SharedHistory>>,
+    by_name: Mutex<HashMap<Arc<str>, (SharedHistory, Room)>>,
     /// Channels that have to read their store.
     pub(crate) behind: Mutex<HashSet<Arc<str>>>,
     memory: AtomicUsize,
@@ -40,8 +41,8 @@ impl OpenChannels {
         }
     }
 
-    pub(crate) fn insert(&self, name: &Arc<str>, history: &SharedHistory) {
-        lock(&self.by_name).insert(name.clone(), history.clone());
+    pub(crate) fn insert(&self, name: &Arc<str>, history: &SharedHistory, room: &Room) {
+        lock(&self.by_name).insert(name.clone(), (history.clone(), room.clone()));
         self.change(history, History::recount);
     }
 
@@ -49,7 +50,7 @@ impl OpenChannels {
         self.change(history, |history| history.shorten(0));
         let mut by_name = lock(&self.by_name);
         // The next room with this name may be open already.
-        if by_name.get(name).is_some_and(|open| Arc::ptr_eq(open, history)) {
+        if by_name.get(name).is_some_and(|(open, _)| Arc::ptr_eq(open, history)) {
             by_name.remove(name);
         }
         if by_name.len() <= by_name.capacity() / 8 {
@@ -84,9 +85,9 @@ impl OpenChannels {
         if self.memory.load(Ordering::Relaxed) <= self.memory_max {
             return;
         }
-        let memories = by_name.values().map(|history| lock(history).memory()).collect();
+        let memories = by_name.values().map(|(history, _)| lock(history).memory()).collect();
         let (share, mut excess) = (fair_share(memories, self.memory_max / 8 * 7), usize::MAX);
-        for history in by_name.values() {
+        for (history, _) in by_name.values() {
             if excess > 0 {
                 self.count(history, |history| history.shorten(share));
                 // Histories of one item would otherwise all become empty.
@@ -104,6 +105,11 @@ impl OpenChannels {
         }
     }
 
+    /// The room of a channel, if it is open.
+    pub(crate) fn room(&self, name: &str) -> Option<Room> {
+        lock(&self.by_name).get(name).map(|(_, room)| room.clone())
+    }
+
     /// The names of the open channels for which `is_meant` returns `true`.
     pub(crate) fn names(&self, is_meant: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
         lock(&self.by_name).keys().filter(|name| is_meant(name)).cloned().collect()
@@ -114,7 +120,7 @@ impl OpenChannels {
         let by_name = lock(&self.by_name);
         by_name
             .get_key_value(name)
-            .filter(|(_, history)| is_meant(&lock(history)))
+            .filter(|(_, (history, _))| is_meant(&lock(history)))
             .map(|(name, _)| name.clone())
     }
 }

@@ -46,6 +46,12 @@ impl Channel {
                 Ok(At { position: namespace.append(&*store, &cluster, &key, item).await? })
             }));
         }
+        Ok(Deferred::ready(At { position: self.publish_here(room, item)? }))
+    }
+
+    /// Numbers and adds a valid item of a namespace without a database.
+    pub(crate) fn publish_here(&mut self, room: &Room, item: Item) -> Result<Position> {
+        let namespace = &self.place()?.namespace;
         let (earlier, last) = self
             .current(|history| (item.id.as_deref().and_then(|id| history.position_of(id)), history.last()))?;
         let position = earlier.unwrap_or_else(|| last.next(namespace.host.now_us()));
@@ -54,7 +60,16 @@ impl Channel {
             self.has_stray_items |= is_in_memory && room.may_be_superseded();
             self.add(room, &Published { position, item })?;
         }
-        Ok(Deferred::ready(At { position }))
+        Ok(position)
+    }
+
+    /// Adds an item of the store, if it follows the last one. Returns whether it does.
+    pub(crate) fn add_next(&mut self, room: &Room, previous: Position, item: &Published) -> Result<bool> {
+        let is_next = self.current(|history| history.has_begun() && history.last() == previous)?;
+        if is_next {
+            self.add(room, item)?;
+        }
+        Ok(is_next)
     }
 
     /// Adds the next item to the history, and pushes it.

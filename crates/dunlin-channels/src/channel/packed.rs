@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use tokio::time::Instant;
 
 use super::Channel;
 use crate::history::History;
@@ -14,21 +15,26 @@ struct Packed<H, M> {
     history: H,
     /// Only of a channel that moves: presence is not stored.
     members: Option<M>,
+    /// Whether the members of a channel that moves have got the position after its last item.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_quiet: bool,
 }
 
 impl Serialize for Channel {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_saved = self.place.as_ref().is_some_and(|place| place.namespace.is_saved());
-        Packed { history: &*lock(&self.history), members: (!is_saved).then_some(&self.members) }
-            .serialize(serializer)
+        let (members, is_quiet) =
+            ((!is_saved).then_some(&self.members), !is_saved && self.position_due.is_none());
+        Packed { history: &*lock(&self.history), members, is_quiet }.serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Channel {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let Packed::<History, Members> { history, members } = Packed::deserialize(deserializer)?;
+        let Packed::<History, Members> { history, members, is_quiet } = Packed::deserialize(deserializer)?;
         let mut channel = Self::default();
         (channel.history, channel.members) = (Arc::new(Mutex::new(history)), members.unwrap_or_default());
+        channel.position_due = (!is_quiet).then(Instant::now);
         Ok(channel)
     }
 }

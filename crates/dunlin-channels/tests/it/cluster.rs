@@ -210,3 +210,25 @@ async fn a_page_that_is_loaded_again_loses_the_subscriptions_of_the_earlier_one(
     pause(10.0).await;
     assert_eq!(events.take(), ["-ann"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_channel_that_moves_pushes_its_position_only_if_that_was_due() {
+    for (seconds_before, count) in [(0.0, 1), (60.0, 0)] {
+        let mut cluster = TestCluster::new();
+        let app = || chat(ChannelRules::anyone());
+        cluster.start("old", app()).await.unwrap();
+        let position = publish(cluster.node("old"), [1]).await;
+        cluster.start("new", app()).await.unwrap();
+        cluster.settle().await;
+        let mut ann = Member::connect(cluster.node("new"), "", false).await;
+        ann.call("subscribe", json!({})).await.unwrap();
+        let last = publish(cluster.node("new"), [2]).await;
+        assert_eq!(last.number, position.number + 1);
+        pause(seconds_before).await;
+        ann.pushed("$channel.item").await;
+        cluster.stop("old").await;
+        pause(60.0).await;
+        let expected = vec![json!({"channel": "chat:pond", "position": last}); count];
+        assert_eq!(ann.pushed("$channel.item").await, expected);
+    }
+}

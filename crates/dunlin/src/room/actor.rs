@@ -1,6 +1,7 @@
 //! The task that owns one room: opens it, runs its calls and ticks, and ends it. `actor/saving.rs`: the room in a store.
-//! `actor/syncing.rs`: when its rounds run.
+//! `actor/syncing.rs`: when its rounds run. `actor/idle.rs`: the room while it waits.
 
+mod idle;
 mod saving;
 mod syncing;
 
@@ -10,9 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_files::chain;
-use futures_util::future::OptionFuture;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
+use self::idle::Cause;
 use self::saving::{NotLoaded, Saver};
 use super::handle::Room;
 use super::host::OnStopped;
@@ -73,6 +74,9 @@ struct KeyGuard(Room);
 
 impl Drop for KeyGuard {
     fn drop(&mut self) {
+        // The task was aborted while it waited.
+        let actor = self.0.idle_actor().take();
+        crate::context::contain("dropping a room", || drop(actor));
         self.0.finish();
     }
 }
@@ -93,13 +97,17 @@ pub(super) fn run<S: Send + 'static>(
         let _key = KeyGuard(key);
         let Some((mut actor, begun)) = opening.await else { return };
         match begun {
-            Ok(()) => match actor.work().await {
-                Exit::End(why) => Box::pin(actor.end(why)).await,
-                Exit::Moved(next) => {
-                    actor.instance.room.hand_over(&next);
-                    return_calls(&mut actor.jobs);
+            Ok(()) => {
+                let exit;
+                (actor, exit) = actor.work().await;
+                match exit {
+                    Exit::End(why) => Box::pin(actor.end(why)).await,
+                    Exit::Moved(next) => {
+                        actor.instance.room.hand_over(&next);
+                        return_calls(&mut actor.jobs);
+                    }
                 }
-            },
+            }
             // A room whose `init` has failed needs no shutdown.
             Err(Stage::Init) => {}
             Err(_) => Box::pin(actor.end(EndReason::Refused)).await,
@@ -223,7 +231,7 @@ impl<S: Send + 'static> Actor<S> {
 
     /// Runs calls and ticks until the room ends or moves. Members that have left come first, so that their places are
     /// free for the next call.
-    async fn work(&mut self) -> Exit {
+    async fn work(mut self: Box<Self>) -> (Box<Self>, Exit) {
         // Many rooms never need one.
         let mut alarm = None;
         loop {
@@ -240,7 +248,7 @@ impl<S: Send + 'static> Actor<S> {
             let save_due = self.save(false);
             let is_unsaved = self.saver.as_ref().is_some_and(|saver| saver.saves.is_unsaved());
             let due = match self.instance.room.next(!self.jobs.is_empty(), self.has_begun, is_unsaved) {
-                Next::End(why) => return Exit::End(why),
+                Next::End(why) => return (self, Exit::End(why)),
                 // Without ticks, which would change the value again.
                 Next::Save => self.save(true),
                 Next::Wait(due) => {
@@ -249,16 +257,18 @@ impl<S: Send + 'static> Actor<S> {
             };
             if let Some(on_stopped) = self.instance.room.take_stop_request() {
                 match Box::pin(self.stop(on_stopped)).await {
-                    Some(next) => return Exit::Moved(next),
+                    Some(next) => return (self, Exit::Moved(next)),
                     None => continue,
                 }
             }
             set_alarm(&mut alarm, due);
-            tokio::select! {
-                biased;
-                () = self.instance.room.changed() => {}
-                Some(()) = OptionFuture::from(alarm.as_mut()) => Box::pin(self.tick()).await,
-                Some(job) = self.jobs.recv() => {
+            let cause;
+            (self, cause) = self.idle(&mut alarm).await;
+            match cause {
+                Cause::Change => {}
+                Cause::Alarm => Box::pin(self.tick()).await,
+                Cause::Call => {
+                    let Some(job) = self.jobs.take() else { continue };
                     if self.instance.room.is_cut_off() {
                         job.refuse(Some(&refusal::cut_off()));
                     } else if !job.is_abandoned() {

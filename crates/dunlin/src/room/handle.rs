@@ -11,7 +11,7 @@ mod syncing;
 
 use std::any::Any;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 use std::time::Duration;
 
 use dunlin_directory::{RoomId, RoomKey, RoomToken};
@@ -57,9 +57,14 @@ struct Inner {
     over: Notify,
     /// The mailbox of the room, with its type erased. Callers know the type.
     mailbox: Box<dyn Any + Send + Sync>,
+    /// Set while the task waits.
+    idle_actor: Mutex<IdleActor>,
     /// Set since the room has needed a round of its synchronized state.
     sync: OnceLock<Box<Mutex<Inbox>>>,
 }
+
+/// The actor of a room, with its type erased.
+type IdleActor = Option<Box<dyn Any + Send>>;
 
 struct Locked {
     state: RoomState<Session>,
@@ -70,7 +75,8 @@ struct Locked {
     is_resumed: bool,
     /// Called when the room is open, or cannot be opened.
     on_opened: Option<OnOpened>,
-    moving: Moving,
+    /// Set while the room moves, or has moved.
+    moving: Option<Box<Moving>>,
     listing: Listing,
 }
 
@@ -96,12 +102,13 @@ impl Room {
                 is_over: false,
                 is_resumed: false,
                 on_opened,
-                moving: Moving::default(),
+                moving: None,
                 listing: Listing::new(options.is_listed),
             }),
             changes: Notify::new(),
             over: Notify::new(),
             mailbox,
+            idle_actor: Mutex::new(None),
             sync: OnceLock::new(),
         })))
     }
@@ -220,6 +227,24 @@ impl Room {
 
     pub(super) fn mailbox<T: Any>(&self) -> Option<&T> {
         self.0.mailbox.downcast_ref()
+    }
+
+    pub(super) fn idle_actor(&self) -> MutexGuard<'_, IdleActor> {
+        self.0.idle_actor.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// `None` while another thread has the lock.
+    pub(super) fn try_idle_actor(&self) -> Option<MutexGuard<'_, IdleActor>> {
+        match self.0.idle_actor.try_lock() {
+            Ok(actor) => Some(actor),
+            Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
+            Err(TryLockError::WouldBlock) => None,
+        }
+    }
+
+    /// Whether the room goes on, and the application knows of all members that have left.
+    pub(super) fn is_settled(&self) -> bool {
+        self.lock().state.is_settled()
     }
 
     /// Whether the session may enter.

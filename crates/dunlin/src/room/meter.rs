@@ -1,7 +1,7 @@
 //! Metrics of the rooms of one service. Keys are not labels, because clients choose them.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 
@@ -77,9 +77,9 @@ impl RoomMeter {
         histogram!("dunlin_room_move_seconds", "service" => service()).record(began.elapsed());
     }
 
-    /// Records the duration of a call that started at `began`.
-    pub(super) fn finished_call(&self, began: Instant) {
-        self.turn_seconds.record(began.elapsed());
+    /// Records the duration of a call.
+    pub(super) fn finished_call(&self, time: Duration) {
+        self.turn_seconds.record(time);
     }
 }
 

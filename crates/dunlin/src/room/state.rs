@@ -311,6 +311,11 @@ impl<M: Member> RoomState<M> {
         self.end.is_some()
     }
 
+    /// Whether a call has succeeded, the room goes on, and no member that has left waits for its hook.
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_used() && !self.is_ending() && self.left.is_empty()
+    }
+
     pub(super) fn is_superseded(&self) -> bool {
         self.end == Some(EndReason::Superseded)
     }

@@ -203,8 +203,9 @@ impl Table {
     /// Records a call that started at `began`.
     pub(super) fn finished_call(&self, began: std::time::Instant) {
         if let Some(started) = self.started.get() {
-            started.meter.finished_call(began);
-            started.parts.rooms.count_busy(began.elapsed());
+            let time = began.elapsed();
+            started.meter.finished_call(time);
+            started.parts.rooms.count_busy(time);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Rooms on one node: who may enter, what happens when a room ends, and the guarantees for members.
 
 mod ending;
+mod idle;
 mod lobby;
 pub(crate) mod order;
 mod outside;

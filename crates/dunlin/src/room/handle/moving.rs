@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::listing::Listing;
-use super::{Room, with_session_rooms};
+use super::{Locked, Room, with_session_rooms};
 use crate::error::Result;
 use crate::room::host::OnStopped;
 use crate::room::meter::RoomMeter;
@@ -41,6 +41,16 @@ pub(super) struct Moving {
     expected: BTreeMap<SessionId, Option<String>>,
 }
 
+impl Locked {
+    fn moving(&mut self) -> &mut Moving {
+        self.moving.get_or_insert_default()
+    }
+
+    fn expects(&self, is_meant: impl FnOnce(&BTreeMap<SessionId, Option<String>>) -> bool) -> bool {
+        self.moving.as_ref().is_some_and(|moving| is_meant(&moving.expected))
+    }
+}
+
 /// On the node that the room leaves.
 impl Room {
     pub(in crate::room) fn can_move(&self) -> bool {
@@ -50,12 +60,12 @@ impl Room {
 
     /// Lets the room's task stop it between two calls.
     pub(in crate::room) fn request_stop(&self, on_stopped: OnStopped) {
-        self.lock().moving.on_stopped = Some(on_stopped);
+        self.lock().moving().on_stopped = Some(on_stopped);
         self.0.changes.notify_one();
     }
 
     pub(in crate::room) fn take_stop_request(&self) -> Option<OnStopped> {
-        self.lock().moving.on_stopped.take()
+        self.lock().moving.as_mut()?.on_stopped.take()
     }
 
     /// Waits until the answer to each member's entering call was sent. The next node is named to its gate after that.
@@ -96,13 +106,13 @@ impl Room {
     /// Gets the next place of the stopped room from [`decide`](Self::decide).
     pub(in crate::room) fn decision(&self) -> oneshot::Receiver<Option<RemoteRoom>> {
         let (sender, decided) = oneshot::channel();
-        self.lock().moving.decided = Some(sender);
+        self.lock().moving().decided = Some(sender);
         decided
     }
 
     /// The stopped room has a next place, or goes on here.
     pub(in crate::room) fn decide(&self, next: Option<RemoteRoom>) {
-        let decided = self.lock().moving.decided.take();
+        let decided = self.lock().moving().decided.take();
         let has_moved = next.is_some();
         let is_late = decided.is_some_and(|decided| decided.send(next).is_err());
         if is_late && has_moved {
@@ -111,7 +121,7 @@ impl Room {
     }
 
     pub(in crate::room) fn has_moved(&self) -> bool {
-        self.lock().moving.has_moved
+        self.lock().moving.as_ref().is_some_and(|moving| moving.has_moved)
     }
 
     /// Lets the members follow the room to the next node. Calls that arrive here go there, too.
@@ -121,7 +131,7 @@ impl Room {
         let members = {
             let mut locked = self.lock();
             locked.state.end(EndReason::Superseded);
-            locked.moving.has_moved = true;
+            locked.moving().has_moved = true;
             locked.state.take_members()
         };
         let app = self.app().ok();
@@ -160,7 +170,7 @@ impl Room {
             locked.listing = Listing::unpack(entry, now);
         }
         let expected = room.members.iter().cloned();
-        locked.moving.expected = expected.map(|PackedMember { session, uid }| (session, uid)).collect();
+        locked.moving().expected = expected.map(|PackedMember { session, uid }| (session, uid)).collect();
     }
 
     /// A member has followed the room.
@@ -169,26 +179,26 @@ impl Room {
     ///
     /// Code 409 if it was no member, or has followed too late.
     pub(in crate::room) fn follow(&self, session: &Session) -> Result<()> {
-        if !self.lock().moving.expected.contains_key(&session.id()) {
+        if !self.lock().expects(|expected| expected.contains_key(&session.id())) {
             return Err(refusal::not_in_room());
         }
         self.accept(session);
-        self.lock().moving.expected.remove(&session.id());
+        self.lock().moving().expected.remove(&session.id());
         self.0.changes.notify_one();
         Ok(())
     }
 
     /// Waits until all members have followed the room.
     pub(in crate::room) async fn all_followed(&self) {
-        while !self.lock().moving.expected.is_empty() {
+        while self.lock().expects(|expected| !expected.is_empty()) {
             self.changed().await;
         }
     }
 
     /// Members that have not followed the room have left it.
     pub(in crate::room) fn drop_expected(&self) {
-        let expected = std::mem::take(&mut self.lock().moving.expected);
-        let Ok(app) = self.app() else { return };
+        let expected = self.lock().moving.as_mut().map(|moving| std::mem::take(&mut moving.expected));
+        let (Some(expected), Ok(app)) = (expected, self.app()) else { return };
         for (id, uid) in expected {
             let session = Session::ended(id, uid.map(Arc::from), app.clone());
             self.lock().state.add_left(session, Left::Closed);

@@ -30,6 +30,16 @@ struct Queue<S> {
     waker: Option<Waker>,
 }
 
+impl<S> Queue<S> {
+    /// The receiver has found no job.
+    fn wait(&mut self, receiver: &Waker) {
+        self.jobs.shrink_to(IDLE_CAPACITY);
+        if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(receiver)) {
+            self.waker = Some(receiver.clone());
+        }
+    }
+}
+
 fn lock<S>(queue: &Mutex<Queue<S>>) -> MutexGuard<'_, Queue<S>> {
     queue.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -66,6 +76,20 @@ impl<S> Mailbox<S> {
         }
         Ok(())
     }
+
+    /// Like [`Jobs::recv`], but leaves the job for [`Jobs::take`]. It never ends for a closed queue.
+    pub(crate) fn filled(&self) -> impl Future<Output = ()> {
+        poll_fn(|context| {
+            let budget = ready!(poll_proceed(context));
+            let mut queue = lock(&self.0);
+            if queue.jobs.is_empty() {
+                queue.wait(context.waker());
+                return Poll::Pending;
+            }
+            budget.made_progress();
+            Poll::Ready(())
+        })
+    }
 }
 
 impl<S> Jobs<S> {
@@ -83,12 +107,13 @@ impl<S> Jobs<S> {
                 budget.made_progress();
                 return Poll::Ready(job);
             }
-            queue.jobs.shrink_to(IDLE_CAPACITY);
-            if !queue.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
-                queue.waker = Some(context.waker().clone());
-            }
+            queue.wait(context.waker());
             Poll::Pending
         })
+    }
+
+    pub(crate) fn take(&mut self) -> Option<Box<dyn Job<S>>> {
+        lock(&self.0).jobs.pop_front()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
