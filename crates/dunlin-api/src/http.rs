@@ -3,22 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::{DefaultBodyLimit, FromRequest as _, Path, Request, State};
-use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, ORIGIN, RETRY_AFTER, WWW_AUTHENTICATE};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::middleware::map_response;
+use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
 use bytes::Bytes;
 use dunlin::{Error, Result};
 use dunlin_files::common_name;
 use dunlin_port::{ClientCertificate, bearer_token};
-use metrics::{counter, histogram};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use hyper::body::Incoming;
+use hyper::header::{ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_TYPE, ORIGIN, RETRY_AFTER, WWW_AUTHENTICATE};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use hyper::{Method, Request, StatusCode};
 use tokio::time::{Instant, timeout};
 
 use crate::command::{Command, Task};
 use crate::keys::{Key, KeysFile};
+use crate::meter::Meter;
 use crate::openapi::{document, method_named};
 use crate::run::{Answer, Runner};
 
@@ -26,7 +26,8 @@ use crate::run::{Answer, Runner};
 /// first, and it is not a usual interval of jobs, whose requests would meet the close.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(95);
 /// Header and value that announce a little less than [`IDLE_TIMEOUT`].
-const KEEP_ALIVE: (&str, HeaderValue) = ("keep-alive", HeaderValue::from_static("timeout=90"));
+const KEEP_ALIVE: (HeaderName, HeaderValue) =
+    (HeaderName::from_static("keep-alive"), HeaderValue::from_static("timeout=90"));
 /// Time limit for the body of a request.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest body of a request.
@@ -34,70 +35,80 @@ const BODY_LEN_MAX: usize = 1 << 20;
 /// Longest id of a command.
 const ID_LEN_MAX: usize = 256;
 /// Header with the id of a command.
-const IDEMPOTENCY_KEY: &str = "idempotency-key";
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
-struct Shared {
+/// Answers the requests of the API.
+pub(crate) struct Server {
     runner: Runner,
     keys: KeysFile,
+    /// For requests without a valid key.
+    meter: Meter,
 }
 
-/// The routes of the API.
-pub(crate) fn router(runner: Runner, keys: KeysFile) -> Router {
-    let unknown = async || response(Answer::failed(&Error::not_found("unknown path; see /v1/openapi.json")));
-    Router::new()
-        .route("/v1/openapi.json", get(async || axum::Json(document())))
-        .route("/v1/{method}", post(command))
-        .fallback(unknown)
-        .layer(DefaultBodyLimit::max(BODY_LEN_MAX))
-        .layer(map_response(close_unless_kept))
-        .with_state(Arc::new(Shared { runner, keys }))
-}
-
-/// Only the connection of a known key stays open, so that other clients cannot occupy the port with idle ones.
-async fn close_unless_kept(mut response: Response) -> Response {
-    if !response.headers().contains_key(KEEP_ALIVE.0) {
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+impl Server {
+    pub(crate) fn new(runner: Runner, keys: KeysFile) -> Arc<Self> {
+        Arc::new(Self { runner, keys, meter: Meter::default() })
     }
-    response
-}
 
-async fn command(
-    State(shared): State<Arc<Shared>>,
-    Path(name): Path<String>,
-    mut request: Request,
-) -> Response {
-    let (headers, certificate) = (std::mem::take(request.headers_mut()), request.extensions().get().cloned());
-    // Also the body of a request that is refused: a client that still sends would not see the response.
-    let body = read_body(request).await;
-    let (begin, is_whole) = (Instant::now(), body.is_ok());
-    let key = authenticate(&shared.keys, &headers, certificate.as_ref()).await;
-    let answer = match &key {
-        Ok(key) => match body.and_then(|body| check(key, &name, &headers, &body)) {
-            Ok((id, task)) => shared.runner.run(&key.name, id.as_deref(), task).await,
-            Err(error) => Answer::failed(&error),
-        },
-        Err(error) => Answer::failed(error),
-    };
-    let mut response = response(answer);
-    if key.is_ok() && is_whole {
-        response.headers_mut().insert(KEEP_ALIVE.0, KEEP_ALIVE.1);
+    /// Only the connection of a known key stays open, so that other clients cannot occupy the port with idle ones.
+    pub(crate) async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Response {
+        let (head, body) = request.into_parts();
+        let name =
+            head.uri.path().strip_prefix("/v1/").filter(|name| !name.is_empty() && !name.contains('/'));
+        let only = |methods| (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, methods)]).into_response();
+        let (mut response, is_kept) = match (name, &head.method) {
+            (None, _) => {
+                (response(Answer::failed(&Error::not_found("unknown path; see /v1/openapi.json"))), false)
+            }
+            (Some("openapi.json"), &Method::GET | &Method::HEAD) => {
+                (axum::Json(document()).into_response(), false)
+            }
+            (Some("openapi.json"), _) => (only("GET,HEAD"), false),
+            (Some(name), &Method::POST) => {
+                self.command(name, &head.headers, head.extensions.get(), body).await
+            }
+            (Some(_), _) => (only("POST"), false),
+        };
+        let (name, value) =
+            if is_kept { KEEP_ALIVE } else { (CONNECTION, HeaderValue::from_static("close")) };
+        response.headers_mut().insert(name, value);
+        response
     }
-    let method = method_named(&name).unwrap_or("unknown");
-    let key = key.map(|key| key.name.clone()).unwrap_or_default();
-    let status = response.status().as_str().to_owned();
-    counter!("dunlin_api_requests_total", "key" => key, "method" => method, "status" => status).increment(1);
-    histogram!("dunlin_api_seconds", "method" => method).record(begin.elapsed());
-    response
+
+    /// Runs the command of a request. Returns the response, and whether the connection may stay open.
+    async fn command(
+        &self,
+        name: &str,
+        headers: &HeaderMap,
+        certificate: Option<&ClientCertificate>,
+        body: Incoming,
+    ) -> (Response, bool) {
+        // Also the body of a request that is refused: a client that still sends would not see the response.
+        let body = read_body(body).await;
+        let (begin, is_whole) = (Instant::now(), body.is_ok());
+        let key = authenticate(&self.keys, headers, certificate).await;
+        let response = response(match &key {
+            Ok(key) => match body.and_then(|body| check(key, name, headers, &body)) {
+                Ok((id, task)) => self.runner.run(&key.name, id.as_deref(), task).await,
+                Err(error) => Answer::failed(&error),
+            },
+            Err(error) => Answer::failed(error),
+        });
+        let (meter, key_name) = key.as_ref().map_or((&self.meter, ""), |key| (&key.meter, &key.name));
+        meter.record(key_name, method_named(name).unwrap_or("unknown"), response.status(), begin.elapsed());
+        (response, key.is_ok() && is_whole)
+    }
 }
 
-async fn read_body(request: Request) -> Result<Bytes> {
+async fn read_body(body: Incoming) -> Result<Bytes> {
     let error = |status: StatusCode, message: String| Error::new(status.as_u16().into(), message);
-    match timeout(BODY_TIMEOUT, Bytes::from_request(request, &())).await {
-        Ok(Ok(body)) => Ok(body),
-        Ok(Err(rejection)) if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE => {
-            Err(error(rejection.status(), format!("the body is over the limit of {BODY_LEN_MAX} bytes")))
-        }
-        Ok(Err(rejection)) => Err(error(rejection.status(), rejection.body_text())),
+    match timeout(BODY_TIMEOUT, Limited::new(body, BODY_LEN_MAX).collect()).await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(cause)) if cause.is::<LengthLimitError>() => Err(error(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("the body is over the limit of {BODY_LEN_MAX} bytes"),
+        )),
+        Ok(Err(cause)) => Err(Error::bad_request(format!("cannot read the body: {cause}"))),
         Err(_) => Err(error(
             StatusCode::REQUEST_TIMEOUT,
             format!("the body did not arrive within {BODY_TIMEOUT:?}"),
@@ -140,7 +151,8 @@ fn check(key: &Key, name: &str, headers: &HeaderMap, body: &[u8]) -> Result<(Opt
 fn response(Answer { status, body }: Answer) -> Response {
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let body: Box<str> = body.into();
-    let mut response = (status, body.into_string()).into_response();
+    let mut response = Response::new(Body::from(body.into_string()));
+    *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::file::KeysFile;
 use crate::command::Command;
+use crate::meter::Meter;
 
 /// What each key begins with, so that tools find keys in texts where they do not belong.
 const PREFIX: &str = "dunlin_key_";
@@ -120,6 +121,7 @@ pub(crate) struct Key {
     namespaces: Option<Vec<String>>,
     calls_per_second_max: u32,
     bucket: Mutex<TokenBucket>,
+    pub(crate) meter: Meter,
 }
 
 /// The keys of a file.
@@ -184,7 +186,14 @@ impl Keys {
             section.check().map_err(invalid)?;
             let KeySection { sha256, may, namespaces, calls_per_second_max } = section;
             let bucket = Mutex::new(TokenBucket::full(Instant::now()));
-            let key = Arc::new(Key { name: name.clone(), may, namespaces, calls_per_second_max, bucket });
+            let key = Arc::new(Key {
+                name: name.clone(),
+                may,
+                namespaces,
+                calls_per_second_max,
+                bucket,
+                meter: Meter::default(),
+            });
             if let Some(sha256) = sha256 {
                 if sha256.len() != 64 || !sha256.bytes().all(|byte| byte.is_ascii_hexdigit()) {
                     return Err(invalid("`sha256` must have 64 hexadecimal digits"));

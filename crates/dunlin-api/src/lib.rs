@@ -6,7 +6,8 @@
 //!
 //! - `command.rs`: the methods, with `parameters.rs` and `answers.rs`, from which `openapi.rs` makes their description.
 //! - `run.rs`: carries out commands. `batch.rs`: which of them run at the same time. `repetitions.rs`: commands with an id act once.
-//! - `audit.rs`: the record of each change. `keys.rs`: who may do what, and how often. `http.rs`: requests and responses.
+//! - `audit.rs`: the record of each change. `keys.rs`: who may do what, and how often. `http.rs`: requests and responses, which
+//!   `meter.rs` counts.
 //!
 //! Invariants: a request without a valid key, or from a web page, has no effect; a key or its hash is in no error, log line or metric.
 
@@ -21,6 +22,7 @@ mod batch;
 mod command;
 mod http;
 mod keys;
+mod meter;
 mod openapi;
 mod parameters;
 mod repetitions;
@@ -34,6 +36,7 @@ use dunlin::service::RouteOptions;
 use dunlin::{App, CertificateWarning, Node, Raw, ServerTls, TlsError, TlsFiles};
 use dunlin_port::{BoundPort, Port};
 
+use self::http::Server;
 pub use self::keys::{CALLS_PER_SECOND_MAX_DEFAULT, KeysError, add_channel_key, add_key};
 use self::keys::{Keys, KeysFile};
 pub use self::openapi::document;
@@ -158,7 +161,9 @@ impl Api {
         let tls = tls.map(ServerTls::load).transpose()?.map(Arc::new);
         let bound = BoundPort::bind("server API", &listen, tls).await;
         let bound = bound.map_err(|source| ApiError::Bind { addr: listen, source })?;
-        Ok(Self(bound.idle_timeout(http::IDLE_TIMEOUT).serve(CONNECTIONS_MAX, http::router(runner, keys))))
+        let (bound, server) =
+            (bound.idle_timeout(http::IDLE_TIMEOUT).on_shards(node.shards()), Server::new(runner, keys));
+        Ok(Self(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().answer(request))))
     }
 
     /// URL of the API.

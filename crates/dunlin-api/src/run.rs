@@ -62,7 +62,14 @@ pub(crate) struct Runner {
 impl Runner {
     /// Runs a task. With an id it runs on the node that the id selects, which keeps the answer.
     pub(crate) async fn run(&self, key: &str, id: Option<&str>, task: Task) -> Answer {
-        let Some(id) = id else { return self.run_here(key, task).await };
+        match (id, task) {
+            (None, Task::One(command)) => self.carry_out(key, command).await,
+            (None, task) => self.run_here(key, task).await,
+            (Some(id), task) => Box::pin(self.run_once(key, id, task)).await,
+        }
+    }
+
+    async fn run_once(&self, key: &str, id: &str, task: Task) -> Answer {
         let options = CallOptions::default().key(format!("{key}/{id}"));
         let once = Once { key: key.to_owned(), id: id.to_owned(), task };
         let answer = async {

@@ -1,15 +1,17 @@
 //! One connection of a port: the TLS handshake, then HTTP/1.1.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::Router;
-use dunlin::ServerTls;
-use hyper::Request;
+use axum::body::Body;
+use dunlin::{ServerTls, Shards};
+use futures_util::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
+use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -17,7 +19,6 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
-use tower_service::Service as _;
 
 use crate::HEAD_TIMEOUT;
 
@@ -27,16 +28,35 @@ pub struct ClientCertificate(pub CertificateDer<'static>);
 
 /// What all connections of a port need.
 #[derive(Clone)]
-pub(crate) struct Connections {
+pub(crate) struct Connections<A> {
     pub(crate) name: &'static str,
-    pub(crate) router: Router,
+    pub(crate) answer: A,
+    /// Where connections are served, unless on the runtime that accepts them.
+    pub(crate) shards: Option<Shards>,
     pub(crate) tls: Option<Arc<ServerTls>>,
     pub(crate) idle_timeout: Duration,
     pub(crate) stop: CancellationToken,
 }
 
-impl Connections {
-    pub(crate) async fn handshake(self, stream: TcpStream) {
+impl<A, F> Connections<A>
+where
+    A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+    F: Future<Output = Response<Body>> + Send + 'static,
+{
+    pub(crate) async fn accept(mut self, stream: TcpStream) {
+        let Some(shards) = self.shards.take() else { return self.handshake(stream).await };
+        // A socket belongs to the runtime that has registered it.
+        let stream = stream.into_std();
+        let serving = async move {
+            match stream.and_then(TcpStream::from_std) {
+                Ok(stream) => self.handshake(stream).await,
+                Err(error) => tracing::warn!(port = self.name, %error, "cannot register a connection"),
+            }
+        };
+        shards.run(Box::pin(serving)).await;
+    }
+
+    async fn handshake(self, stream: TcpStream) {
         let Some(tls) = &self.tls else { return self.serve(stream, None).await };
         // Connections are rare, so each can check the files.
         let accepting = TlsAcceptor::from(tls.newest_config().await).accept(stream);
@@ -53,7 +73,7 @@ impl Connections {
 
     async fn serve(
         self,
-        stream: impl AsyncRead + AsyncWrite + Unpin,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send,
         certificate: Option<ClientCertificate>,
     ) {
         let has_request = AtomicBool::new(false);
@@ -62,11 +82,12 @@ impl Connections {
             if let Some(certificate) = &certificate {
                 request.extensions_mut().insert(certificate.clone());
             }
-            // A router is always ready.
-            self.router.clone().call(request)
+            (self.answer)(request).map(Ok::<_, Infallible>)
         };
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
+            // Most responses are short, and copying them costs less than a vectored write.
+            .writev(false)
             // This time includes the wait for the first byte of a request.
             .header_read_timeout(self.idle_timeout)
             .serve_connection(TokioIo::new(stream), service_fn(answer));

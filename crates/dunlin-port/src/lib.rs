@@ -12,12 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use dunlin::ServerTls;
+use axum::body::Body;
+use dunlin::{ServerTls, Shards};
 use dunlin_net::accept_connections;
+use hyper::body::Incoming;
+use hyper::{Request, Response};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tower_service::Service as _;
 
 pub use self::bearer::bearer_token;
 pub use self::connection::ClientCertificate;
@@ -35,6 +39,7 @@ pub struct BoundPort {
     listener: TcpListener,
     tls: Option<Arc<ServerTls>>,
     idle_timeout: Duration,
+    shards: Option<Shards>,
     port: Port,
 }
 
@@ -57,6 +62,7 @@ impl BoundPort {
             port: Port { name, addr, is_tls: tls.is_some(), stop, tasks },
             tls,
             idle_timeout: HEAD_TIMEOUT,
+            shards: None,
         })
     }
 
@@ -64,6 +70,13 @@ impl BoundPort {
     #[must_use]
     pub const fn idle_timeout(mut self, idle_timeout: Duration) -> Self {
         self.idle_timeout = idle_timeout;
+        self
+    }
+
+    /// Serves the connections on the threads of a node's clients.
+    #[must_use]
+    pub fn on_shards(mut self, shards: Shards) -> Self {
+        self.shards = Some(shards);
         self
     }
 
@@ -82,11 +95,29 @@ impl BoundPort {
     /// Serves these routes on at most `connections_max` connections at the same time.
     #[must_use]
     pub fn serve(self, connections_max: usize, router: Router) -> Port {
-        let Self { mut listener, tls, idle_timeout, port } = self;
-        let connections = Connections { name: port.name, router, tls, idle_timeout, stop: port.stop.clone() };
+        self.serve_with(connections_max, move |request| {
+            // A router is always ready.
+            let answering = router.clone().call(request);
+            async {
+                let Ok(response) = answering.await;
+                response
+            }
+        })
+    }
+
+    /// Like [`serve`](Self::serve), with one function for all requests. That saves a tenth of the time of a short request.
+    #[must_use]
+    pub fn serve_with<F: Future<Output = Response<Body>> + Send + 'static>(
+        self,
+        connections_max: usize,
+        answer: impl Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
+    ) -> Port {
+        let Self { mut listener, tls, idle_timeout, shards, port } = self;
+        let connections =
+            Connections { name: port.name, answer, shards, tls, idle_timeout, stop: port.stop.clone() };
         let (stop, tasks) = (port.stop.clone(), port.tasks.clone());
         port.spawn(async move {
-            let serve = |(stream, _)| connections.clone().handshake(stream);
+            let serve = |(stream, _)| connections.clone().accept(stream);
             accept_connections(&mut listener, connections_max, &tasks, stop.cancelled(), serve).await;
         });
         port

@@ -123,7 +123,7 @@ pub use bytes;
 
 pub use app::{
     App, CallError, ConnectError, ExpectError, Extension, LocalClient, LocalEnd, Node, NotReady, Push,
-    ServeError, StartError, StopSignals, Stopped,
+    ServeError, Shards, StartError, StopSignals, Stopped,
 };
 #[cfg(feature = "cluster")]
 pub use app::{LinkState, TestCluster};

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dunlin_api::{Api, ServerApi as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -58,4 +59,45 @@ async fn connection_without_a_request_or_key_or_whole_body_is_closed() {
     pass(Duration::from_secs(40)).await;
     assert!(receive(&mut slow).await.starts_with("HTTP/1.1 408"));
     assert_eq!([receive(&mut silent).await, receive(&mut slow).await], [""; 2]);
+}
+
+#[tokio::test]
+async fn connections_on_shards_are_served_after_the_node_has_stopped_until_the_api_stops() {
+    let rig = Rig::start(&[], gate).await;
+    let node = gate().server_api().listen("127.0.0.1:0").start().await.unwrap();
+    let api = Api::start(rig.config(), &node).await.unwrap();
+    let connect = async || TcpStream::connect(api.url().trim_start_matches("http://")).await.unwrap();
+    let ask = async |stream: &mut TcpStream| {
+        send(stream, &rig.key, "{}").await;
+        receive(stream).await
+    };
+    let mut early = connect().await;
+    assert!(ask(&mut early).await.starts_with("HTTP/1.1 200"));
+    assert!(node.stop().await.is_clean);
+    // The next shard has had no connection, so its thread has ended.
+    let mut late = connect().await;
+    assert!(ask(&mut early).await.starts_with("HTTP/1.1 ") && ask(&mut late).await.starts_with("HTTP/1.1 "));
+    api.stop().await;
+    assert_eq!([receive(&mut early).await, receive(&mut late).await], [""; 2]);
+}
+
+#[tokio::test]
+async fn other_paths_and_methods_are_refused_and_close_the_connection() {
+    let rig = Rig::start(&["one"], gate).await;
+    for (line, status, header) in [
+        ("GET /v1/push", 405, "allow: POST"),
+        ("POST /v1/openapi.json", 405, "allow: GET,HEAD"),
+        ("HEAD /v1/openapi.json?x", 200, "content-type: application/json"),
+        ("POST /v1/", 404, "content-type: application/json"),
+        ("POST /v1/push/", 404, "content-type: application/json"),
+        ("POST /push", 404, "content-type: application/json"),
+    ] {
+        let (mut stream, mut response) = (connect(&rig).await, String::new());
+        stream.write_all(format!("{line} HTTP/1.1\r\nhost: api\r\n\r\n").as_bytes()).await.unwrap();
+        timeout(Duration::from_secs(20), stream.read_to_string(&mut response)).await.unwrap().unwrap();
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status}")) && response.contains(header),
+            "{line}: {response}"
+        );
+    }
 }

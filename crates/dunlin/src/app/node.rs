@@ -11,10 +11,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use super::StopSignals;
 use super::local::{ConnectError, LocalClient};
 use super::start::StartError;
 use super::stop::{Ending, Stopped};
+use super::{Shards, StopSignals};
 use crate::context::{AppContext, Cluster, GateStats};
 use crate::edge::{ConnectionLimiter, MemoryConnector, ServerTls, TlsError};
 use crate::group::Groups;
@@ -64,6 +64,7 @@ pub(super) struct NodeParts {
     pub(super) shared: Arc<AppContext>,
     pub(super) routes: Vec<Arc<RouteInfo>>,
     pub(super) shards: Vec<oneshot::Receiver<()>>,
+    pub(super) threads: Shards,
     pub(super) ended: watch::Receiver<usize>,
     pub(super) addrs: Vec<SocketAddr>,
     pub(super) tls: Vec<Arc<ServerTls>>,
@@ -100,6 +101,12 @@ impl Node {
     #[must_use]
     pub fn addrs(&self) -> &[SocketAddr] {
         &self.parts.addrs
+    }
+
+    /// The threads that serve the clients, for tasks that mostly push to them.
+    #[must_use]
+    pub fn shards(&self) -> Shards {
+        self.parts.threads.clone()
     }
 
     /// The counters of the node.

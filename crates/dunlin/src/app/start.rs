@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::builder::Parts;
 use super::node::{Node, NodeParts};
+use super::shards::{Guests, ShardRuntime, Shards};
 use crate::context::run_timer;
 use crate::context::{
     AppContext, CallLog, ClientLog, DictionaryFields, EdgeLimits, ShardStats, Stats, Tokens, contain,
@@ -121,7 +122,7 @@ pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, 
         None => router,
     };
     let handles = shard_handles(&shared, &router);
-    let (shards, connector) = if with_sockets {
+    let ((shards, threads), connector) = if with_sockets {
         let serving = match listen_all(&listens, &bound) {
             Ok(()) => run_threads(handles, bound, &gate, &ended_sink)
                 .await
@@ -134,11 +135,11 @@ pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, 
         }
     } else {
         let (shards, connector) = run_local(handles, &ended_sink);
-        (shards, Some(connector))
+        ((shards, Shards::default()), Some(connector))
     };
     let routes = router.infos();
     let node = Node::new(
-        NodeParts { shared, routes, shards, ended, addrs, tls, gate, connector, stop_timeout },
+        NodeParts { shared, routes, shards, threads, ended, addrs, tls, gate, connector, stop_timeout },
         lifecycle,
     );
     node.follow_tls_files();
@@ -292,22 +293,25 @@ async fn run_threads(
     bound: Vec<Vec<BoundListener>>,
     gate: &Arc<ConnectionLimiter>,
     ended: &Arc<watch::Sender<usize>>,
-) -> io::Result<Vec<oneshot::Receiver<()>>> {
-    let mut shards = Vec::new();
+) -> io::Result<(Vec<oneshot::Receiver<()>>, Shards)> {
+    let (mut shards, mut runtimes) = (Vec::new(), Vec::new());
     for (handle, listeners) in handles.into_iter().zip(bound) {
         let (done, is_done) = oneshot::channel();
         let (ready, is_ready) = oneshot::channel();
         let (gate, ended) = (gate.clone(), ended.clone());
         std::thread::Builder::new().name(format!("dunlin-shard-{}", handle.index)).spawn(move || {
-            run_shard(handle, listeners, gate, ready);
-            ended.send_modify(|count| *count += 1);
-            // The node may have been dropped.
-            done.send(()).ok();
+            run_shard(handle, listeners, gate, ready, || {
+                ended.send_modify(|count| *count += 1);
+                // The node may have been dropped.
+                done.send(()).ok();
+            });
         })?;
-        is_ready.await.map_err(|_| io::Error::other("the thread of the shard ended during its start"))??;
+        let runtime =
+            is_ready.await.map_err(|_| io::Error::other("the thread of the shard ended during its start"));
+        runtimes.push(runtime??);
         shards.push(is_done);
     }
-    Ok(shards)
+    Ok((shards, Shards::new(runtimes)))
 }
 
 /// The function of a shard's thread. Reports through `ready` whether the runtime and the poll could be created.
@@ -315,7 +319,8 @@ fn run_shard(
     handle: Arc<ShardHandle>,
     listeners: Vec<BoundListener>,
     gate: Arc<ConnectionLimiter>,
-    ready: oneshot::Sender<io::Result<()>>,
+    ready: oneshot::Sender<io::Result<ShardRuntime>>,
+    on_ended: impl FnOnce(),
 ) {
     let index = handle.index;
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -323,19 +328,27 @@ fn run_shard(
         // The start may have been dropped.
         Err(error) => return drop(ready.send(Err(error))),
     };
-    let outcome = runtime.block_on(async {
+    let last_guest = runtime.block_on(async {
         let net = match SocketNet::new(listeners, gate, EVENTS_MAX) {
             Ok(net) => net,
             Err(error) => {
                 drop(ready.send(Err(error)));
-                return Ok(());
+                return None;
             }
         };
-        drop(ready.send(Ok(())));
-        Shard::new(net, handle).run().await
+        let (guests, runtime) = Guests::new();
+        drop(ready.send(Ok(runtime)));
+        if let Err(error) = Shard::new(net, handle).run().await {
+            tracing::error!(shard = index, %error, "a shard failed");
+        }
+        guests.close()
     });
-    if let Err(error) = outcome {
-        tracing::error!(shard = index, %error, "a shard failed");
+    if let Some(last_guest) = last_guest {
+        on_ended();
+        runtime.block_on(last_guest);
+    } else {
+        drop(runtime);
+        on_ended();
     }
 }
 
