@@ -27,13 +27,16 @@ impl ClusterHost {
         if let Err(error) = announced.and_then(|announced| announced.map_err(|error| error.to_string())) {
             tracing::warn!(error, "could not announce to the other nodes that this node is draining");
         }
-        let tried: BTreeSet<_> = self.movable_rooms().into_iter().collect();
-        self.move_rooms(tried.iter().cloned().collect(), share(2), share(5) * 4).await;
+        let tried = self.movable_rooms();
+        self.move_rooms(tried.clone(), share(2), share(5) * 4).await;
         // Members of rooms that stay here keep calling until their rooms end, which is the next step.
         timeout(share(10).max(QUIET_TIME).min(share(2)), self.await_quiet()).await.ok();
         // Calls that were on their way have opened these rooms.
         let mut opened = self.movable_rooms();
-        opened.retain(|room| !tried.contains(room));
+        if !opened.is_empty() {
+            let tried: BTreeSet<_> = tried.into_iter().collect();
+            opened.retain(|room| !tried.contains(room));
+        }
         self.move_rooms(opened.clone(), share(5), share(5)).await;
         if !opened.is_empty() {
             // Their members have yet to follow them.

@@ -26,6 +26,8 @@ pub(super) const STOPS_MAX: usize = 32;
 const STOP_TIME: Duration = Duration::from_millis(20);
 /// Bytes of the rooms that move at the same time, if they are more than [`MOVES_MIN`]. A link holds 16 MiB.
 const MOVES_LEN_MAX: usize = 1 << 20;
+/// Time without a finished move after which a stop that has used its share for them takes its next step.
+const PROGRESS_TIME: Duration = Duration::from_millis(250);
 /// Attempts to move a room. An attempt fails when the list of owners changes, or when the next host stops as well.
 const ATTEMPTS_MAX: usize = 5;
 /// Time between two attempts.
@@ -43,7 +45,7 @@ impl ClusterHost {
         rooms
     }
 
-    /// Moves rooms of this stopping node to others, for `time`. It continues up to `time_max` if the rest can move by then at the present rate.
+    /// Moves rooms of this stopping node to others, for `time`. It continues up to `time_max` while rooms keep moving: to end one takes as long.
     pub(in crate::cluster) async fn move_rooms(
         &self,
         rooms: Vec<RoomId>,
@@ -58,18 +60,17 @@ impl ClusterHost {
             }
         };
         timeout(VIEW_TIME.min(time / 2), replaced).await.ok();
-        let moves_began = Instant::now();
         let mut moving = pin!(node.move_all(rooms, |has_moved| {
             moved.fetch_add(has_moved.into(), Ordering::Relaxed);
         }));
-        if timeout_at(began + time, &mut moving).await.is_ok() {
-            return;
-        }
-        let left = time_max.saturating_sub(began.elapsed());
-        let is_worth_waiting = fits(moved.load(Ordering::Relaxed), count, moves_began.elapsed(), left);
-        if !is_worth_waiting || timeout(left, moving).await.is_err() {
-            let moved = moved.load(Ordering::Relaxed);
-            tracing::warn!(moved, count, "not all rooms could be moved to other nodes in time");
+        let (mut until, mut moved_before) = (began + time.saturating_sub(PROGRESS_TIME), 0);
+        while timeout_at(until, &mut moving).await.is_err() {
+            let (moved, elapsed) = (moved.load(Ordering::Relaxed), began.elapsed());
+            if elapsed >= time_max || (elapsed >= time && moved == moved_before) {
+                return tracing::warn!(moved, count, "not all rooms could be moved to other nodes in time");
+            }
+            (until, moved_before) =
+                (began + (elapsed + PROGRESS_TIME).min(if elapsed < time { time } else { time_max }), moved);
         }
     }
 
@@ -188,21 +189,5 @@ impl RoomNode {
             // The node may have stopped waiting.
             waiting.send(has_moved).ok();
         }
-    }
-}
-
-/// Whether the rest of `count` rooms can move in the time that is `left`, if `moved` have in the time that has `passed`.
-fn fits(moved: usize, count: usize, passed: Duration, left: Duration) -> bool {
-    passed.as_micros() * count.saturating_sub(moved) as u128 <= left.as_micros() * moved as u128
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stop_waits_longer_only_if_the_rest_of_the_rooms_can_move_at_the_present_rate() {
-        let fits = |moved| fits(moved, 100, Duration::from_secs(4), Duration::from_secs(1));
-        assert_eq!([0, 79, 80, 99].map(fits), [false, false, true, true]);
     }
 }
