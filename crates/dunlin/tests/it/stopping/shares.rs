@@ -209,4 +209,39 @@ mod in_a_cluster {
             assert_eq!(cluster.node("old").stop().await.to_string(), lost);
         }
     }
+
+    /// A room that cannot move during its call.
+    #[derive(Default, Serialize, Deserialize)]
+    struct Busy;
+
+    #[service(room, moves)]
+    impl Busy {
+        #[request(enter = 0)]
+        async fn work(&mut self, Msg((_, ms)): Msg<(String, u64)>) -> Result<()> {
+            sleep(Duration::from_millis(ms)).await;
+            Ok(())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stop_moves_rooms_for_more_than_half_of_its_time_only_while_they_keep_moving() {
+        // Calls end between 4.5 and 7.5 s.
+        for (count, moved) in [(31, 31), (2, 1)] {
+            let mut cluster = TestCluster::new();
+            cluster.start("old", App::new().rooms::<Busy>()).await.unwrap();
+            let caller = cluster.node("old").cluster();
+            for key in 0..count {
+                caller.call::<()>("Busy.work", &(key.to_string(), 0)).await.unwrap();
+            }
+            cluster.start("new", App::new().rooms::<Busy>()).await.unwrap();
+            cluster.settle().await;
+            for key in 0..count {
+                let (caller, ask) = (caller.clone(), (key.to_string(), 4_500 + 3_000 * key / (count - 1)));
+                tokio::spawn(async move { caller.call::<()>("Busy.work", &ask).await });
+            }
+            sleep(Duration::from_millis(1)).await;
+            let stopped = cluster.node("old").stop().await;
+            assert_eq!(cluster.node("new").open_rooms().len(), moved, "{stopped}");
+        }
+    }
 }
