@@ -41,9 +41,13 @@ pub(super) fn edit_entries(
     start
 }
 
-/// Writes the ops for a changed entry behind `skip` equal ones, or nothing if it is of another kind. Inlined, or with the [`Entry`] as one
-/// argument, it would take the registers of the loop.
+/// Writes the ops for a changed entry behind `skip` equal ones, or nothing if it is of another kind. Inlined, it would take the registers
+/// of the loop.
 #[inline(never)]
+#[expect(
+    clippy::too_many_arguments,
+    reason = "an `Entry` would be passed in memory, and stored for each equal one too"
+)]
 fn edit_entry(
     old: &Window,
     new: &Window,
