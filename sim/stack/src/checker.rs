@@ -276,6 +276,8 @@ impl Checker {
             Seen::NewDevice | Seen::Returned { is_same_session: false, .. } => {
                 self.channel.handle_new_session(now, user);
             }
+            // A client that closes late sees the others leave.
+            Seen::InChannel(InChannel::Presence(_)) if self.phase == Phase::Away => {}
             Seen::InChannel(seen) => {
                 self.totals.items += u64::from(matches!(seen, InChannel::Item { .. }));
                 self.totals.resets += u64::from(matches!(seen, InChannel::Reset));
