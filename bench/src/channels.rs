@@ -1,6 +1,6 @@
 //! Loads of channels, which are the same for dunlin and Centrifugo: items come from the server API, and subscribers read JSON over WebSocket.
 //!
-//! - `channels/item.rs`: the body of an item. `channels/api.rs`: a connection to the server API. `channels/subscribers.rs`: checks what arrives.
+//! - `channels/item.rs`: the body of an item. `channels/api.rs`: a publish by the server API. `channels/subscribers.rs`: checks what arrives.
 //! - `channels/publish.rs`: publishes with their deliveries. This file has the two other loads: recovery, and memory.
 
 mod api;
@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use self::api::{Api, ApiPlan};
 use self::subscribers::{SUBSCRIBES_AT_ONCE, Subscribers};
+use crate::api::{Api, ApiPlan};
 use crate::engine::Engine;
 use crate::kernel::Meters;
 use crate::report::{Report, growth_per};

@@ -118,6 +118,12 @@ impl Outbox<'_> {
         head.extend_from_slice(route.as_bytes());
         self.put_packet(kind::DATA, &head, body);
     }
+
+    /// Adds a notification.
+    pub fn put_notify(&mut self, route: &str, body: &[u8]) {
+        let route_len = u8::try_from(route.len()).unwrap_or(u8::MAX);
+        self.put_packet(kind::DATA, &[&[2, route_len], route.as_bytes()].concat(), body);
+    }
 }
 
 fn mask(payload: &mut [u8]) {

@@ -1,13 +1,15 @@
 //! `cargo xtask bench AREA`: measures dunlin and its peers in turn, as separate processes, and writes a table and JSON lines with the medians.
 //!
-//! `edge.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs` and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts
+//! `edge.rs`, `game.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs` and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts
 //! the processes, `results.rs` has the medians, and `bars.rs` compares them with the goals. `scale.rs` compares sizes instead of programs. A missed
 //! goal is printed and is no failure: figures depend on the machine.
 
 mod bars;
+mod bun;
 mod channels;
 mod cluster;
 mod edge;
+mod game;
 mod http;
 mod nginx;
 mod postgres;
@@ -44,6 +46,8 @@ pub(crate) struct BenchArguments {
 enum AreaName {
     /// Servers for clients: idle memory, echo, broadcast, churn.
     Edge(AreaArguments),
+    /// A game server with JSON: requests, rooms, ticks, broadcasts, the server API, TLS.
+    Game(AreaArguments),
     /// A gate with backends: forwarded echo, broadcast, loss of a backend.
     Cluster(AreaArguments),
     /// HTTP clients: requests over open connections, and many at once, in plain text, over TLS and over HTTP/2.
@@ -106,6 +110,7 @@ trait Area {
 pub(crate) fn run(arguments: &BenchArguments) -> Result<()> {
     match &arguments.area {
         AreaName::Edge(arguments) => run_area::<edge::Edge>(arguments),
+        AreaName::Game(arguments) => run_area::<game::Game>(arguments),
         AreaName::Cluster(arguments) => run_area::<cluster::Cluster>(arguments),
         AreaName::Http(arguments) => run_area::<http::Http>(arguments),
         AreaName::Rafthttp(arguments) => run_area::<raft::Raft>(arguments),

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 
-use super::api::{Api, ApiPlan};
 use super::item;
 use super::subscribers::{Subscribers, TURN_TIME};
+use crate::api::{Api, ApiPlan};
 use crate::engine::Engine;
 use crate::kernel::Meters;
 use crate::report::Report;

@@ -1,8 +1,7 @@
 //! The area `channels`: publishes with history, recovery and memory compared with Centrifugo, and publishes to PostgreSQL also with `pgbench`.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -22,8 +21,8 @@ const COST: Metric = ("server_cpu_us_per_op", "us");
 const TOTAL: Metric = ("total_ms", "ms");
 const MEMORY: Metric = ("bytes_per_channel", "B");
 
-/// Key of the server API of both servers, which listen only on the loopback.
-const KEY: &str = "dunlin_key_of_the_benchmark";
+/// Key of the server API of all servers, which listen only on the loopback.
+pub(super) const KEY: &str = "dunlin_key_of_the_benchmark";
 
 /// What each client of `pgbench` runs: a publish to a channel of its own, with a body as long as that of the load.
 const STATEMENT: &str = r##"SELECT dunlin.publish('bench:' || :client_id, 'onLine', '{"from":"ann","text":"#000000000000000000000000 The quick brown fox jumps over the lazy dog, again"}')"##;
@@ -133,12 +132,15 @@ fn trial(name: &str, load: &str, metrics: &[Metric]) -> Trial<Store> {
     }
 }
 
-fn start_ours(programs: &Programs, api: SocketAddr, database: Option<String>) -> Result<Server> {
+/// Writes the file with the key of our server API, which has no limit on calls.
+pub(super) fn write_keys(programs: &Programs) -> Result<PathBuf> {
     let digest = Sha256::digest(KEY);
-    let keys = programs.file("channels-keys.toml");
-    let table =
-        format!("[bench]\nsha256 = \"{digest:x}\"\nmay = [\"publish\"]\ncalls_per_second_max = 10000000\n");
-    fs::write(&keys, table).context("cannot write the key of the server API")?;
+    let rights = "may = [\"publish\", \"push\"]\ncalls_per_second_max = 10000000";
+    programs.write("api-keys.toml", &format!("[bench]\nsha256 = \"{digest:x}\"\n{rights}\n"))
+}
+
+fn start_ours(programs: &Programs, api: SocketAddr, database: Option<String>) -> Result<Server> {
+    let keys = write_keys(programs)?;
     let mut command = programs.command(programs.binary("edge"));
     command.args(["channel-server", "--api", &api.to_string(), "--keys"]).arg(keys);
     command.args(database.map(|url| format!("--postgres={url}")));
@@ -166,11 +168,7 @@ fn start_centrifugo(programs: &Programs, addr: SocketAddr, database: Option<Stri
     if let Some(url) = database {
         config["broker"] = json!({ "enabled": true, "type": "postgres", "postgres": { "dsn": url } });
     }
-    let path = programs.file("centrifugo.json");
-    fs::write(&path, config.to_string()).context("cannot write the configuration of Centrifugo")?;
-    // Centrifugo does not end with its standard input, so the kernel kills it when this process ends. Its log is on standard output.
-    let mut command = programs.command(Path::new("setpriv"));
-    command.args(["--pdeathsig=KILL", "sh", "-c", r#"exec "$0" --config "$1" >&2"#]);
-    command.arg(programs.go_binary("centrifugo")).arg(path);
+    let mut command = programs.tied_command(&programs.go_binary("centrifugo"));
+    command.arg("--config").arg(programs.write("centrifugo.json", &config.to_string())?);
     programs.start_at(command, "centrifugo", addr)
 }

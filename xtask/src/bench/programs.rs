@@ -112,6 +112,29 @@ impl Programs {
         command
     }
 
+    /// A command for a server that does not end with its standard input: the kernel kills it when this process ends. Its output goes to its log.
+    pub(crate) fn tied_command(&self, program: &Path) -> Command {
+        let mut command = self.command(Path::new("setpriv"));
+        command.args(["--pdeathsig=KILL", "sh", "-c", r#"exec "$0" "$@" >&2"#]).arg(program);
+        command
+    }
+
+    /// Writes a file in the directory of results, and returns its path.
+    pub(crate) fn write(&self, name: &str, contents: &str) -> Result<PathBuf> {
+        let path = self.file(name);
+        fs::write(&path, contents).with_context(|| format!("cannot write {}", path.display()))?;
+        Ok(path)
+    }
+
+    /// Writes a new certificate and its key with the binary `edge`, and returns their paths.
+    pub(crate) fn make_certificate(&self) -> Result<[PathBuf; 2]> {
+        let [certificate, key] = ["edge-certificate.pem", "edge-key.pem"].map(|name| self.file(name));
+        let mut command = Command::new(self.binary("edge"));
+        command.args(["certificate", "--cert"]).arg(&certificate).arg("--key").arg(&key);
+        lab::output(command, START_TIME)?;
+        Ok([certificate, key])
+    }
+
     /// Starts a server, and reads its address from the first line of its output: `listening ADDR`.
     pub(crate) fn start(&self, command: Command, name: &str) -> Result<Server> {
         let process = self.spawn(command, name)?;

@@ -5,6 +5,8 @@ pub(crate) enum Side {
     /// dunlin, which is always measured.
     #[value(skip)]
     Ours,
+    /// `edge`, `game`: a server on Bun, with the same packets.
+    Bun,
     /// `edge`, `cluster`: the Go framework nano.
     Nano,
     /// `edge`: raw frames on the npm package ws.
@@ -40,6 +42,7 @@ impl Side {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Ours => "ours",
+            Self::Bun => "bun",
             Self::Nano => "nano",
             Self::NodeWs => "node-ws",
             Self::Bare => "bare",

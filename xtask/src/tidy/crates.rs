@@ -158,6 +158,7 @@ const ARROWS: [Arrows; 38] = [
             "dunlin-channels",
             "dunlin-etcd",
             "dunlin-http",
+            "dunlin-node",
             "dunlin-poll",
             "dunlin-postgres",
             "dunlin-rafthttp",

@@ -10,6 +10,7 @@ use clap::Subcommand;
 use dunlin_bench::channels::{self, ClientsPlan, publish};
 use dunlin_bench::dialect::{Dialect, Transport};
 use dunlin_bench::engine::Engine;
+use dunlin_bench::game::GamePlan;
 use dunlin_bench::kernel::Meters;
 use dunlin_bench::tls;
 use dunlin_bench::work::{broadcast, churn, detect, echo, idle, members, who};
@@ -65,6 +66,8 @@ enum Work {
     Recover(ClientsPlan),
     /// Memory of channels with one member.
     Channels(ClientsPlan),
+    /// Calls, ticks and pushes of a game server.
+    Game(GamePlan),
 }
 
 /// Runs the load and prints its results.
@@ -88,6 +91,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
         Work::Publish(ref plan) => publish::run(&mut engine, &meters, plan),
         Work::Recover(ref plan) => channels::recover(&mut engine, &meters, plan),
         Work::Channels(ref plan) => channels::memory(&mut engine, &meters, plan),
+        Work::Game(ref plan) => plan.run(&mut engine, &meters),
     }?;
     report.print()
 }

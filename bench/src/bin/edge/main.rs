@@ -1,4 +1,4 @@
-//! The program of `cargo xtask bench edge`, `channels` and `scale`: dunlin's servers, a server without the protocol, the load, and the costs at growing sizes. It is one
+//! The program of `cargo xtask bench edge`, `game`, `channels` and `scale`: dunlin's servers, a server without the protocol, the load, and the costs at growing sizes. It is one
 //! binary, because optimizing each takes minutes.
 
 mod application;
@@ -7,8 +7,12 @@ mod channels;
 mod load;
 mod server;
 
+use std::process::ExitCode;
+
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use dunlin_bench::game;
+use dunlin_bench::http::CertificateFiles;
 use dunlin_bench::scale::server::ServerPlan;
 use dunlin_bench::scale::{self, Case};
 
@@ -24,6 +28,11 @@ enum Part {
     Server(server::Arguments),
     /// Run dunlin's server with channels and the server API.
     ChannelServer(channels::Arguments),
+    /// Run dunlin's game server, with the commands of `dunlin_node::run`.
+    #[command(subcommand)]
+    GameServer(dunlin_node::cli::Command),
+    /// Write a new certificate and its key.
+    Certificate(CertificateFiles),
     /// Run a server that returns TCP bytes or WebSocket frames.
     Bare(bare::Arguments),
     /// Run a web application that answers calls of the server.
@@ -42,10 +51,12 @@ enum Part {
     ScaleGate(ServerPlan),
 }
 
-fn main() -> Result<()> {
+fn main() -> Result<ExitCode> {
     match Arguments::parse().part {
         Part::Server(arguments) => server::run(&arguments),
         Part::ChannelServer(arguments) => channels::run(&arguments),
+        Part::GameServer(command) => return Ok(command.run(game::services::app())),
+        Part::Certificate(files) => files.make(),
         Part::Bare(arguments) => bare::run(&arguments),
         Part::Application => application::run(),
         Part::Load(arguments) => load::run(&arguments),
@@ -54,5 +65,6 @@ fn main() -> Result<()> {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(scale::server::serve(plan))
         }
-    }
+    }?;
+    Ok(ExitCode::SUCCESS)
 }

@@ -1,0 +1,95 @@
+//! A connection to an HTTP API with JSON bodies, such as the server API of dunlin or Centrifugo. Its calls block.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::dialect::Transport;
+
+/// Time limit of a response.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The server API.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct ApiPlan {
+    /// Address of the server API.
+    #[arg(long)]
+    pub(crate) api: SocketAddr,
+    /// Its key.
+    #[arg(long)]
+    pub(crate) key: String,
+}
+
+#[derive(Debug)]
+pub(crate) struct Api {
+    stream: BufReader<TcpStream>,
+    /// The headers of a request, up to the value of its length.
+    headers: String,
+    /// Transport of the server's clients.
+    pub(crate) transport: Transport,
+}
+
+impl Api {
+    /// Connects to the server whose clients have this transport.
+    pub(crate) fn open(plan: &ApiPlan, transport: Transport) -> Result<Self> {
+        let ApiPlan { api, key } = plan;
+        let stream = TcpStream::connect(api).context("cannot connect to the server API")?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        let key_header =
+            if transport == Transport::Centrifugo { "x-api-key:" } else { "authorization: Bearer" };
+        let headers = format!(
+            "host: {api}\r\n{key_header} {key}\r\ncontent-type: application/json\r\ncontent-length: "
+        );
+        Ok(Self { stream: BufReader::new(stream), headers, transport })
+    }
+
+    /// Sends a request, without waiting for its response.
+    pub(crate) fn send(&mut self, path: &str, json: &str) -> Result<()> {
+        let request = format!("POST {path} HTTP/1.1\r\n{}{}\r\n\r\n{json}", self.headers, json.len());
+        self.stream.get_mut().write_all(request.as_bytes()).context("cannot send to the server API")
+    }
+
+    /// The body of the next response, which must have the status 200.
+    pub(crate) fn receive(&mut self) -> Result<String> {
+        let (status, mut len) = (self.read_line()?, None);
+        while let Some((name, value)) = self.read_line()?.split_once(':') {
+            if name.eq_ignore_ascii_case("content-length") {
+                len = Some(value.trim().parse()?);
+            }
+        }
+        let body = match len {
+            Some(len) => self.read_text(len)?,
+            None => self.read_chunks()?,
+        };
+        ensure!(status.starts_with("HTTP/1.1 200"), "the server API answered {}: {body}", status.trim());
+        Ok(body)
+    }
+
+    fn read_chunks(&mut self) -> Result<String> {
+        let mut body = String::new();
+        loop {
+            let len = u16::from_str_radix(self.read_line()?.trim(), 16).context("malformed chunk")?;
+            body += &self.read_text(len)?;
+            self.read_line()?;
+            if len == 0 {
+                return Ok(body);
+            }
+        }
+    }
+
+    fn read_line(&mut self) -> Result<String> {
+        let mut line = String::new();
+        let len = self.stream.read_line(&mut line).context("no response from the server API")?;
+        ensure!(len > 0, "the server API has closed the connection");
+        Ok(line)
+    }
+
+    fn read_text(&mut self, len: u16) -> Result<String> {
+        let mut bytes = vec![0; usize::from(len)];
+        self.stream.read_exact(&mut bytes)?;
+        Ok(String::from_utf8(bytes)?)
+    }
+}

@@ -1,0 +1,127 @@
+//! The area `game`: the work of a game server, with JSON, on a node as users run it. `game/servers.rs` starts the servers.
+
+mod servers;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use self::servers::Setup;
+use super::bars::{Bar, Bound, bar};
+use super::channels::KEY;
+use super::programs::{Programs, run_load};
+use super::results::Reading;
+use super::sides::Side;
+use super::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
+use super::{Area, bun};
+
+const COST: Metric = ("server_cpu_us_per_op", "us");
+
+/// 70 rooms with 20 ticks a second, less 1 % for the edges of the measurement.
+const BUSY_TICKS_MIN: f64 = 1_386.0;
+
+#[derive(Debug)]
+pub(crate) struct Game;
+
+/// Options of a trial.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Setting {
+    /// Whether clients connect over TLS. The server API stays plain, as on a private network.
+    has_tls: bool,
+    /// Whether a web application runs.
+    has_application: bool,
+}
+
+impl Area for Game {
+    type Setting = Setting;
+    const NAME: &str = "game";
+    const PEERS: &[Side] = &[Side::Bun];
+    const BINARIES: &[&str] = &["edge"];
+    const BARS: &[Bar] = &[
+        bar(("game/request/", ""), COST.0, Bound::Ratio(Side::Bun, 0.95)),
+        bar(("game/room/", ""), COST.0, Bound::Ratio(Side::Bun, 1.1)),
+        bar(("game/play/", ""), COST.0, Bound::Ratio(Side::Bun, 1.0)),
+        bar(("game/push/", "/1"), COST.0, Bound::Ratio(Side::Bun, 1.1)),
+        bar(("game/application/", ""), COST.0, Bound::Ratio(Side::Bun, 1.0)),
+        bar(("game/tls/request/", ""), COST.0, Bound::Ratio(Side::Bun, 0.9)),
+        bar(("game/broadcast/", ""), COST.0, Bound::Ratio(Side::Bun, 0.85)),
+        bar(("game/busy/", ""), RATE.0, Bound::OursAtLeast(BUSY_TICKS_MIN)),
+        bar(("game/", ""), LOST.0, Bound::Ours(0.0)),
+    ];
+
+    fn trials(is_quick: bool) -> Vec<Trial<Setting>> {
+        let row = |name: &str, load: &str, runs, peers: &[Side]| {
+            let name = format!("game/{name}");
+            let times = if is_quick { "--warm-up-ms 200 --duration-ms 500" } else { "" };
+            Trial {
+                setting: Setting::default(),
+                sides: [&[Side::Ours, Side::Bun], peers].concat(),
+                load: words(&format!("{times} {load}")),
+                figures: figures(&name, &[COST, RATE, LOST]),
+                name,
+                runs,
+                limit: Duration::from_secs(90),
+            }
+        };
+        let mut application = row("application/64", "calls application", 5, &[]);
+        application.setting.has_application = true;
+        // A longer measurement has smaller edges.
+        let duration = if is_quick { "" } else { "--duration-ms 3000" };
+        let load = format!("{duration} ticks --rooms 70 --members 1 --busy --callers 4");
+        let mut busy = row("busy/70", &load, 3, &[]);
+        busy.figures = figures(&busy.name, &[RATE, P50, P99, LOST]);
+        let request = row("request/64", "calls handler", 5, &[]);
+        let room = row("room/64", "calls room", 5, &[]);
+        let play = row("play/50x10", "ticks --rooms 50 --members 10 --inputs", 5, &[]);
+        let broadcast = row("broadcast/1000", "broadcast --members 1000", 5, &[]);
+        let push = row("push/1", "push --members 1", 5, &[]);
+        let tls = [(&request, 5), (&room, 3), (&play, 3), (&broadcast, 3), (&push, 3)].map(over_tls);
+        let plain = [
+            request,
+            room,
+            play,
+            row("ticks/100x10", "ticks --rooms 100 --members 10", 3, &[]),
+            row("ticks/500x10", "ticks --rooms 500 --members 10", 3, &[]),
+            busy,
+            broadcast,
+            row("broadcast/10000", "broadcast --members 10000", 5, &[]),
+            push,
+            row("push/10", "push --members 10", 3, &[]),
+            application,
+        ];
+        plain.into_iter().chain(tls).collect()
+    }
+
+    fn prepare(programs: &Programs, side: Side) -> Result<()> {
+        match side {
+            Side::Bun => bun::install(programs),
+            _ => Ok(()),
+        }
+    }
+
+    fn measure_once(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {
+        let setup = Setup::new(programs, trial.setting)?;
+        let server = setup.start(side)?;
+        let mut load = programs.command(programs.binary("edge"));
+        load.args(["load", "--target", &setup.clients.to_string(), "--pid", &server.pid().to_string()]);
+        load.args(["--limit-s", &trial.limit.as_secs().to_string()]);
+        if let Some([certificate, _]) = &setup.tls {
+            load.arg("--tls").arg(certificate);
+        }
+        load.args(["game", "--api", &setup.api.to_string(), "--key", KEY]).args(&trial.load);
+        let line = run_load(load, trial.limit)?;
+        serde_json::from_str(&line).with_context(|| format!("the load printed {line:?}"))
+    }
+}
+
+/// The same trial with clients over TLS, and this number of runs.
+fn over_tls((trial, runs): (&Trial<Setting>, usize)) -> Trial<Setting> {
+    let name = trial.name.replace("game/", "game/tls/");
+    Trial {
+        setting: Setting { has_tls: true, ..trial.setting },
+        figures: figures(&name, &[COST, RATE, LOST]),
+        name,
+        runs,
+        ..trial.clone()
+    }
+}
