@@ -9,7 +9,7 @@ import { HOST, options, tls } from "../game.mjs";
 
 const HANDSHAKE = 1;
 const DATA = 4;
-const HEADER_LEN = 4;
+export const HEADER_LEN = 4;
 const REQUEST = 0;
 const RESPONSE = 4;
 const PUSH = 6;

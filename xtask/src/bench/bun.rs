@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::programs::Programs;
-use crate::lab::install_npm;
+use super::programs::{Programs, Server};
+use crate::lab::{free_addrs, install_npm};
 
 /// Installs the version of the lock file.
 pub(super) fn install(programs: &Programs) -> Result<()> {
@@ -21,6 +21,13 @@ pub(super) fn command(programs: &Programs, script: &str) -> Command {
     let mut command = programs.tied_command(&binary(programs));
     command.arg(programs.peer_dir("bun").join(script));
     command
+}
+
+/// Starts such a command with a free port.
+pub(super) fn start(programs: &Programs, mut command: Command) -> Result<Server> {
+    let [addr] = free_addrs()?;
+    command.args(["--port", &addr.port().to_string()]);
+    programs.start_at(command, "bun", addr)
 }
 
 /// The program in the package for this processor. Install scripts do not run, so the package `bun` has no link to it.

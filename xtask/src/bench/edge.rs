@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::Area;
 use super::bars::{Bar, Bound, bar};
 use super::programs::{Programs, Server, run_load};
-use super::proxy;
 use super::results::Reading;
 use super::sides::Side;
 use super::trials::{Figure, LOST, Metric, P50, P99, RATE, Trial, figures, words};
+use super::{Area, bun, proxy};
 use crate::lab::install_npm;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,7 +87,8 @@ pub(crate) struct Edge;
 impl Area for Edge {
     type Setting = Setting;
     const NAME: &str = "edge";
-    const PEERS: &[Side] = &[Side::Nano, Side::NodeWs, Side::Bare, Side::Nginx, Side::Calm, Side::Plain];
+    const PEERS: &[Side] =
+        &[Side::Bun, Side::Nano, Side::NodeWs, Side::Bare, Side::Nginx, Side::Calm, Side::Plain];
     const BINARIES: &[&str] = &["edge"];
     const BARS: &[Bar] = &[
         bar(("edge/idle/ws/", ""), "bytes_per_conn", Bound::Ratio(Side::Nano, 0.03)),
@@ -117,6 +117,7 @@ impl Area for Edge {
 
     fn prepare(programs: &Programs, side: Side) -> Result<()> {
         match side {
+            Side::Bun => bun::install(programs),
             Side::Nano => programs.build_go("nano", "."),
             Side::NodeWs => install_npm(&programs.peer_dir("node-ws")),
             Side::Nginx => proxy::install(),
@@ -144,12 +145,18 @@ impl Area for Edge {
             command.args(["--application", &application.to_string()]);
         }
         let has = |feature| trial.setting.features.contains(&feature);
-        let certificate = programs.file("edge-certificate.pem");
-        let tls = (has(Feature::Tls) && side == Side::Ours).then_some([Path::new("--tls"), &certificate]);
-        command.args(has(Feature::Resume).then_some("--resume")).args(tls.iter().flatten());
-        let running = programs.start(command, side.name())?;
+        let tls =
+            (has(Feature::Tls) && side != Side::Plain).then(|| programs.make_certificate()).transpose()?;
+        if let Some([certificate, key]) = &tls {
+            command.arg("--cert").arg(certificate).arg("--key").arg(key);
+        }
+        command.args(has(Feature::Resume).then_some("--resume").filter(|_| side != Side::Bun));
+        let running = match side {
+            Side::Bun => bun::start(programs, command)?,
+            _ => programs.start(command, side.name())?,
+        };
         let mut _calls = None;
-        if trial.setting.application == Some(Application::Hanging) && side == Side::Ours {
+        if trial.setting.application == Some(Application::Hanging) && side != Side::Calm {
             let mut calls = load(programs, &running, trial);
             calls.args(["echo", "--handler", "http", "--duration-ms", "20000", "--connections", HANGING]);
             _calls = Some(programs.start_without_waiting(calls, "calls", running.addr)?);
@@ -160,9 +167,12 @@ impl Area for Edge {
             load.arg("--raw");
         }
         load.args((has(Feature::Resume) && side == Side::Ours).then_some("--resume"));
-        load.args(tls.iter().flatten()).args(&trial.load);
+        if let Some([certificate, _]) = &tls {
+            load.arg("--tls").arg(certificate);
+        }
+        load.args(&trial.load);
         if has(Feature::Room) {
-            load.args(["--handler", if side == Side::Ours { "room" } else { "serial" }]);
+            load.args(["--handler", if side == Side::Plain { "serial" } else { "room" }]);
         }
         let line = run_load(load, trial.limit)?;
         serde_json::from_str(&line).with_context(|| format!("the load printed {line:?}"))
@@ -180,6 +190,7 @@ fn load(programs: &Programs, server: &Server, trial: &Trial<Setting>) -> Command
 
 fn server(programs: &Programs, side: Side, setting: Setting) -> Command {
     let mut command = match side {
+        Side::Bun => bun::command(programs, "edge.mjs"),
         Side::Bare => part(programs, "bare"),
         Side::Nano => programs.command(&programs.go_binary("nano")),
         Side::NodeWs => {
@@ -189,10 +200,10 @@ fn server(programs: &Programs, side: Side, setting: Setting) -> Command {
         }
         _ => part(programs, "server"),
     };
-    if matches!(side, Side::Bare | Side::Nano) {
+    if matches!(side, Side::Bare | Side::Bun | Side::Nano) {
         command.args(["--transport", setting.transport.name()]);
     }
-    if setting.leaves_a_core {
+    if setting.leaves_a_core && side != Side::Bun {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         command.args(["--shards", &cores.saturating_sub(1).max(1).to_string()]);
     }
@@ -283,7 +294,7 @@ fn idle_members(form: &str, features: &'static [Feature]) -> Trial<Setting> {
     let name = format!("edge/member/idle/{form}");
     Trial {
         setting: Setting { features, ..Transport::Ws.into() },
-        sides: vec![Side::Ours],
+        sides: with_bun(&[Side::Ours], features),
         load: words("members --connections 10000"),
         figures: figures(&name, &[MEMBER_BYTES]),
         name,
@@ -292,12 +303,12 @@ fn idle_members(form: &str, features: &'static [Feature]) -> Trial<Setting> {
     }
 }
 
-/// The memory of clients in groups of ten that get 20 pushes a second, with resume and without it.
+/// The memory of clients in groups of ten that get 20 pushes a second, with resume and, as in Bun, without it.
 fn playing_members(is_quick: bool) -> Trial<Setting> {
     let name = "edge/member/playing/resume";
     let duration_ms = if is_quick { 3_000 } else { 12_000 };
     Trial {
-        sides: vec![Side::Ours, Side::Plain],
+        sides: vec![Side::Ours, Side::Bun, Side::Plain],
         load: words(&format!(
             "members --connections 1000 --group-size 10 --playing --duration-ms {duration_ms}"
         )),
@@ -328,7 +339,7 @@ fn tail(transport: Transport, is_quick: bool) -> Trial<Setting> {
     let name = format!("edge/tail/{}/64/depth16", transport.name());
     Trial {
         setting: Setting { leaves_a_core: true, ..transport.into() },
-        sides: vec![Side::Ours, Side::Bare],
+        sides: vec![Side::Ours, Side::Bun, Side::Bare],
         figures: figures(&name, &[P50, P99, COST, RATE, LOST]),
         name,
         ..echo(transport, 64, 16, is_quick)
@@ -340,7 +351,7 @@ fn handled_by(handler: &str, is_quick: bool) -> Trial<Setting> {
     let name = format!("edge/{handler}/ws/64");
     let mut trial = echo(Transport::Ws, 64, 1, is_quick);
     trial.load.extend(words(&format!("--handler {handler}")));
-    let mut sides = vec![Side::Ours];
+    let mut sides = vec![Side::Ours, Side::Bun];
     if handler == "http" {
         trial.setting.application = Some(Application::Echo);
         sides.push(Side::Nginx);
@@ -352,7 +363,7 @@ fn handled_by(handler: &str, is_quick: bool) -> Trial<Setting> {
 fn with_features(name: &str, features: &'static [Feature], trial: Trial<Setting>) -> Trial<Setting> {
     Trial {
         setting: Setting { features, ..trial.setting },
-        sides: vec![Side::Ours, Side::Plain],
+        sides: with_bun(&[Side::Ours, Side::Plain], features),
         figures: figures(name, &[COST, RATE, P50, LOST]),
         name: name.to_owned(),
         ..trial
@@ -366,7 +377,7 @@ fn hanging(is_quick: bool) -> Trial<Setting> {
     let setting = Setting { leaves_a_core: true, application, ..Transport::Ws.into() };
     Trial {
         setting,
-        sides: vec![Side::Ours, Side::Calm],
+        sides: vec![Side::Ours, Side::Bun, Side::Calm],
         figures: figures(name, &[P50, P99, COST, RATE, LOST]),
         name: name.to_owned(),
         ..echo(Transport::Ws, 64, 1, is_quick)
@@ -388,7 +399,7 @@ fn broadcast(members: u32, burst: u32, is_quick: bool) -> Trial<Setting> {
     let plan = format!("--rounds {rounds} --silence-ms {silence_ms}");
     Trial {
         setting: Transport::Ws.into(),
-        sides: vec![Side::Ours, Side::Nano, Side::NodeWs],
+        sides: vec![Side::Ours, Side::Bun, Side::Nano, Side::NodeWs],
         load: words(&format!("broadcast --members {members} --burst {burst} {plan}")),
         figures: figures(&name, &[COST, RATE, P50, LOST]),
         name,
@@ -418,11 +429,16 @@ fn churn(transport: Transport, is_quick: bool) -> Trial<Setting> {
     }
 }
 
+/// These sides, and Bun if it has the features.
+fn with_bun(sides: &[Side], features: &[Feature]) -> Vec<Side> {
+    sides.iter().copied().chain((!features.contains(&Feature::Resume)).then_some(Side::Bun)).collect()
+}
+
 /// The sides for a transport: the package ws has only WebSocket.
 fn sides_with_bare(transport: Transport) -> Vec<Side> {
     match transport {
-        Transport::Ws => vec![Side::Ours, Side::Nano, Side::NodeWs, Side::Bare],
-        Transport::Tcp => vec![Side::Ours, Side::Nano, Side::Bare],
+        Transport::Ws => vec![Side::Ours, Side::Bun, Side::Nano, Side::NodeWs, Side::Bare],
+        Transport::Tcp => vec![Side::Ours, Side::Bun, Side::Nano, Side::Bare],
     }
 }
 

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use dunlin::{App, GateConfig, Listen, Resume, TlsFiles};
 use dunlin_bench::handlers::with_handlers;
-use dunlin_bench::http::CertificateFiles;
 use dunlin_bench::serve;
 use dunlin_bridge::{HttpService, HttpServices as _};
 
@@ -22,9 +21,12 @@ pub(super) struct Arguments {
     /// Let clients resume their sessions.
     #[arg(long)]
     resume: bool,
-    /// Serve TLS with a new certificate, which is written to this file.
+    /// Serve TLS with the certificate in this file.
+    #[arg(long, requires = "key")]
+    cert: Option<PathBuf>,
+    /// File with its private key.
     #[arg(long)]
-    tls: Option<PathBuf>,
+    key: Option<PathBuf>,
 }
 
 /// Lets a web application answer the service `BenchHttp`.
@@ -51,12 +53,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
             Some(application) => with_application(app, application, folder.path())?,
             None => app,
         };
-        let app = match &arguments.tls {
-            Some(cert) => {
-                let files = CertificateFiles { cert: cert.clone(), key: folder.path().join("key.pem") };
-                files.make()?;
-                app.listen(Listen::tls(addr.to_string(), TlsFiles::new(files.cert, files.key)))
-            }
+        let app = match arguments.cert.as_ref().zip(arguments.key.as_ref()) {
+            Some((cert, key)) => app.listen(Listen::tls(addr.to_string(), TlsFiles::new(cert, key))),
             None => app.listen(addr),
         };
         let node = app.start().await.context("cannot start")?;
