@@ -1,4 +1,4 @@
-//! Encoding of the load: nano packets over TCP, or each in one masked binary WebSocket frame; for Centrifugo, JSON in text frames.
+//! Encoding of the load: nano packets over TCP, or each in one masked binary WebSocket frame; for Centrifugo, socket.io and Colyseus, their own messages.
 //!
 //! Decoding is in `inbound.rs`.
 
@@ -30,6 +30,14 @@ pub mod kind {
 const HANDSHAKE_BODY: &[u8] = br#"{"sys":{"type":"bench","version":"0.0.1"},"user":{}}"#;
 pub(crate) const OPCODE_TEXT_FIN: u8 = 0x81;
 pub(crate) const OPCODE_BINARY_FIN: u8 = 0x82;
+pub(crate) const OPCODE_PING_FIN: u8 = 0x89;
+const OPCODE_PONG_FIN: u8 = 0x8a;
+/// First byte of the handshake of Colyseus, in both directions.
+pub(crate) const COLYSEUS_JOIN: u8 = 10;
+/// First byte of a message of Colyseus. Its type follows, and then its body, both in MessagePack.
+pub(crate) const COLYSEUS_MESSAGE: u8 = 13;
+/// In MessagePack, the first byte of a text of up to 31 bytes, without the length.
+pub(crate) const SHORT_TEXT: u8 = 0xa0;
 const MASK_BIT: u8 = 0x80;
 /// Mask of every frame. With a mask of zeros a server could skip unmasking.
 const MASK_KEY: [u8; 4] = [0x37, 0xfa, 0x21, 0x3d];
@@ -46,6 +54,28 @@ pub enum Transport {
     Ws,
     /// The JSON protocol of Centrifugo in WebSocket text messages, instead of packets.
     Centrifugo,
+    /// The events of socket.io in WebSocket text messages.
+    SocketIo,
+    /// The messages of Colyseus in binary WebSocket messages.
+    Colyseus,
+}
+
+impl Transport {
+    /// Whether the server has dunlin's packets.
+    #[must_use]
+    pub const fn has_packets(self) -> bool {
+        matches!(self, Self::Tcp | Self::Ws)
+    }
+
+    /// Path of the upgrade request, unless each connection has its own.
+    #[must_use]
+    pub const fn path(self) -> &'static str {
+        match self {
+            Self::Centrifugo => "/connection/websocket",
+            Self::SocketIo => "/socket.io/?EIO=4&transport=websocket",
+            Self::Tcp | Self::Ws | Self::Colyseus => "/",
+        }
+    }
 }
 
 /// Protocol of a server.
@@ -87,9 +117,19 @@ impl Outbox<'_> {
 
     /// Adds a WebSocket text message.
     pub fn put_text(&mut self, text: &str) {
-        put_frame_header(OPCODE_TEXT_FIN, text.len(), self.bytes);
+        self.put_frame(OPCODE_TEXT_FIN, text.as_bytes());
+    }
+
+    /// Adds a message of Colyseus with a short type and an encoded body.
+    pub fn put_colyseus_message(&mut self, kind: &str, body: &[u8]) {
+        let head = [COLYSEUS_MESSAGE, SHORT_TEXT | u8::try_from(kind.len()).unwrap_or(0)];
+        self.put_frame(OPCODE_BINARY_FIN, &[&head, kind.as_bytes(), body].concat());
+    }
+
+    fn put_frame(&mut self, opcode: u8, payload: &[u8]) {
+        put_frame_header(opcode, payload.len(), self.bytes);
         let start = self.bytes.len();
-        self.bytes.extend_from_slice(text.as_bytes());
+        self.bytes.extend_from_slice(payload);
         mask(&mut self.bytes[start..]);
     }
 
@@ -98,6 +138,29 @@ impl Outbox<'_> {
         match self.dialect.transport {
             Transport::Tcp | Transport::Ws => self.put_packet(kind::HANDSHAKE, HANDSHAKE_BODY, &[]),
             Transport::Centrifugo => self.put_text(r#"{"id":1,"connect":{}}"#),
+            Transport::SocketIo => self.put_text("40"),
+            // The server begins.
+            Transport::Colyseus => {}
+        }
+    }
+
+    /// Adds the acknowledgement of the server's handshake.
+    pub fn put_handshake_ack(&mut self) {
+        match self.dialect.transport {
+            Transport::Tcp | Transport::Ws => self.put_packet(kind::ACK, &[], &[]),
+            Transport::Colyseus => self.put_frame(OPCODE_BINARY_FIN, &[COLYSEUS_JOIN]),
+            Transport::Centrifugo | Transport::SocketIo => {}
+        }
+    }
+
+    /// Adds the response to a heartbeat.
+    pub fn put_heartbeat(&mut self) {
+        match self.dialect.transport {
+            Transport::Tcp | Transport::Ws => self.put_packet(kind::HEARTBEAT, &[], &[]),
+            Transport::SocketIo => self.put_text("3"),
+            Transport::Colyseus => self.put_frame(OPCODE_PONG_FIN, &[]),
+            // Its pings are set to be rarer than a run is long.
+            Transport::Centrifugo => {}
         }
     }
 
@@ -161,11 +224,10 @@ pub fn request_id(sequence: u64) -> u64 {
 /// Never, if `host` is an address.
 pub fn put_upgrade_request(
     target: SocketAddr,
-    transport: Transport,
+    path: &str,
     out: &mut Vec<u8>,
 ) -> Result<(), UpgradeRequestError> {
     let host = target.to_string();
-    let path = if transport == Transport::Centrifugo { "/connection/websocket" } else { "/" };
     encode_request(&UpgradeRequest { host: &host, path, key: UPGRADE_KEY, origin: None, headers: &[] }, out)
 }
 

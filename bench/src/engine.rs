@@ -85,6 +85,8 @@ struct Conn {
     stream: Option<TcpStream>,
     tls: Option<Box<ClientTls>>,
     stage: Stage,
+    /// Path of the upgrade request, unless it is that of the transport.
+    path: Option<String>,
     tail: Vec<u8>,
     unsent: Vec<u8>,
     heartbeat_at: Instant,
@@ -105,6 +107,8 @@ pub struct Engine {
     pub resumes: bool,
     /// TLS configuration of new connections.
     pub tls: Option<Arc<ClientConfig>>,
+    /// Paths of the upgrade requests of the next connections, for a server that gives each client its own.
+    pub paths: VecDeque<String>,
     /// Time after a message within which the server asks for its acknowledgement.
     ack_delay: Duration,
     /// Connections that have to acknowledge messages, ordered by the time for it.
@@ -133,6 +137,7 @@ impl Engine {
             dialect,
             resumes: false,
             tls: None,
+            paths: VecDeque::new(),
             ack_delay: Duration::ZERO,
             acks: VecDeque::new(),
             conns: Vec::new(),
@@ -293,7 +298,8 @@ impl Engine {
         let token = Token(self.conns.len());
         self.poll.registry().register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
         let tls = self.tls.clone().map(|config| ClientTls::new(config, self.target.ip())).transpose()?;
-        self.conns.push(Conn { tls: tls.map(Box::new), ..Conn::new(Some(stream), Stage::Connecting) });
+        let path = self.paths.pop_front();
+        self.conns.push(Conn { tls: tls.map(Box::new), path, ..Conn::new(Some(stream), Stage::Connecting) });
         self.connecting_count += 1;
         Ok(())
     }
@@ -324,7 +330,8 @@ impl Engine {
         if dialect.transport != Transport::Tcp {
             conn.stage = Stage::Upgrading;
             let mut bytes = Vec::new();
-            put_upgrade_request(target, dialect.transport, &mut bytes).map_err(io::Error::other)?;
+            let path = conn.path.as_deref().unwrap_or_else(|| dialect.transport.path());
+            put_upgrade_request(target, path, &mut bytes).map_err(io::Error::other)?;
             return conn.write(&bytes);
         }
         self.begin_handshake(index)
@@ -409,21 +416,22 @@ impl Engine {
             match packet {
                 Inbound::Heartbeat => {
                     let last = &mut self.conns[index].heartbeat_at;
-                    if now.saturating_duration_since(*last) > HEARTBEAT_PAUSE {
+                    if !dialect.transport.has_packets()
+                        || now.saturating_duration_since(*last) > HEARTBEAT_PAUSE
+                    {
                         *last = now;
-                        out.put_packet(kind::HEARTBEAT, &[], &[]);
+                        out.put_heartbeat();
                     }
                 }
                 Inbound::Handshake(body) if self.conns[index].stage == Stage::Handshaking => {
-                    if dialect.transport != Transport::Centrifugo {
-                        if !body.windows(10).any(|window| window == b"\"code\":200") {
-                            return Err(io::Error::other("the handshake was refused"));
-                        }
-                        if self.resumes {
-                            self.ack_delay = ack_delay_of(body)?;
-                        }
-                        out.put_packet(kind::ACK, &[], &[]);
+                    let is_accepted = body.windows(10).any(|window| window == b"\"code\":200");
+                    if dialect.transport.has_packets() && !is_accepted {
+                        return Err(io::Error::other("the handshake was refused"));
                     }
+                    if self.resumes {
+                        self.ack_delay = ack_delay_of(body)?;
+                    }
+                    out.put_handshake_ack();
                     self.opened(index);
                 }
                 Inbound::Received => {}
@@ -477,6 +485,7 @@ impl Conn {
             stream,
             tls: None,
             stage,
+            path: None,
             tail: Vec::new(),
             unsent: Vec::new(),
             heartbeat_at: Instant::now(),

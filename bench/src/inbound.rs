@@ -2,7 +2,10 @@
 //!
 //! The functions keep no state: the caller keeps incomplete input.
 
-use crate::dialect::{Dialect, OPCODE_BINARY_FIN, OPCODE_TEXT_FIN, Transport, kind};
+use crate::dialect::{
+    COLYSEUS_JOIN, COLYSEUS_MESSAGE, Dialect, OPCODE_BINARY_FIN, OPCODE_PING_FIN, OPCODE_TEXT_FIN,
+    SHORT_TEXT, Transport, kind,
+};
 
 /// A packet from the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +23,7 @@ pub enum Inbound<'a> {
     },
     /// A push with any route.
     Push(&'a [u8]),
-    /// An acknowledgement from a server that can resume sessions.
+    /// An acknowledgement from a server that can resume sessions, or the greeting of socket.io. The load ignores both.
     Received,
     /// A returned control packet of a raw peer.
     Steered,
@@ -39,7 +42,17 @@ pub fn next_packet<'a>(dialect: Dialect, input: &mut &'a [u8]) -> Result<Option<
     let packet = match dialect.transport {
         Transport::Tcp => next_on_stream(input),
         Transport::Ws => next_frame(input, OPCODE_BINARY_FIN)?,
-        Transport::Centrifugo => return Ok(next_frame(input, OPCODE_TEXT_FIN)?.map(understand_text)),
+        Transport::Centrifugo => return Ok(next_frame(input, OPCODE_TEXT_FIN)?.map(understand_centrifugo)),
+        Transport::SocketIo => {
+            return next_frame(input, OPCODE_TEXT_FIN)?.map(understand_socket_io).transpose();
+        }
+        Transport::Colyseus => {
+            if let Some(rest) = input.strip_prefix(&[OPCODE_PING_FIN, 0]) {
+                *input = rest;
+                return Ok(Some(Inbound::Heartbeat));
+            }
+            return next_frame(input, OPCODE_BINARY_FIN)?.map(understand_colyseus).transpose();
+        }
     };
     // Old clients require this.
     if packet.is_some_and(|packet| packet_len(packet) != Some(packet.len())) {
@@ -87,13 +100,38 @@ fn next_frame<'a>(input: &mut &'a [u8], expected: u8) -> Result<Option<&'a [u8]>
 }
 
 /// Reads a message of Centrifugo. One push may have several lines. The load sends the commands 1 and 2, and gets nothing else meanwhile.
-fn understand_text(text: &[u8]) -> Inbound<'_> {
+fn understand_centrifugo(text: &[u8]) -> Inbound<'_> {
     if text.starts_with(br#"{"id":1,"connect":"#) {
         Inbound::Handshake(text)
     } else if text.starts_with(br#"{"id":2,"#) {
         Inbound::Reply { id: 2, body: text }
     } else {
         Inbound::Push(text)
+    }
+}
+
+/// Reads a message of socket.io. Bodies include the id or the name of the event.
+fn understand_socket_io(text: &[u8]) -> Result<Inbound<'_>, Broken> {
+    match text {
+        [b'0', ..] => Ok(Inbound::Received),
+        b"2" => Ok(Inbound::Heartbeat),
+        [b'4', b'0', body @ ..] => Ok(Inbound::Handshake(body)),
+        [b'4', b'2', body @ ..] => Ok(Inbound::Push(body)),
+        [b'4', b'3', body @ ..] => Ok(Inbound::Reply { id: 0, body }),
+        _ => Err(Broken("an unexpected message of socket.io")),
+    }
+}
+
+/// Reads a message of Colyseus. The peer responds with messages of the type `answer`, which have no id.
+fn understand_colyseus(message: &[u8]) -> Result<Inbound<'_>, Broken> {
+    match message {
+        [COLYSEUS_JOIN, body @ ..] => Ok(Inbound::Handshake(body)),
+        [COLYSEUS_MESSAGE, len, rest @ ..] => match rest.split_at_checked(usize::from(len ^ SHORT_TEXT)) {
+            Some((b"answer", body)) => Ok(Inbound::Reply { id: 0, body }),
+            Some((_, body)) => Ok(Inbound::Push(body)),
+            None => Err(Broken("a message of Colyseus without a type")),
+        },
+        _ => Err(Broken("an unexpected message of Colyseus")),
     }
 }
 
@@ -160,6 +198,18 @@ mod tests {
         let mut input = &bytes[..];
         assert_eq!(next_packet(TCP, &mut input), Ok(Some(Inbound::Reply { id: 300, body: b"ok" })));
         assert!(input.is_empty());
+    }
+
+    #[test]
+    fn pings_answers_and_pushes_of_other_protocols_are_distinguished() {
+        let read = |transport, mut bytes: &'static [u8]| {
+            let dialect = Dialect { transport, is_raw: false };
+            std::iter::from_fn(|| next_packet(dialect, &mut bytes).unwrap()).collect::<Vec<_>>()
+        };
+        let expected = [Inbound::Heartbeat, Inbound::Reply { id: 0, body: b"a" }, Inbound::Push(b"b")];
+        assert_eq!(read(Transport::SocketIo, b"\x81\x012\x81\x0343a\x81\x0342b\x81"), expected);
+        let colyseus = b"\x89\0\x82\x09\x0d\xa6answera\x82\x09\x0d\xa6onMoveb\x89";
+        assert_eq!(read(Transport::Colyseus, colyseus), expected);
     }
 
     #[test]

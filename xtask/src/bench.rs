@@ -6,6 +6,7 @@
 
 mod bars;
 mod bun;
+mod centrifugo;
 mod channels;
 mod cluster;
 mod edge;

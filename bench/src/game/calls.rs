@@ -8,7 +8,7 @@ use hdrhistogram::Histogram;
 use super::clients::{Clients, put_call};
 use super::payload::{Stamp, stamps};
 use super::{GamePlan, TURN_TIME};
-use crate::dialect::{Outbox, Transport, request_id};
+use crate::dialect::{Outbox, request_id};
 use crate::engine::{Engine, Job};
 use crate::inbound::Inbound;
 use crate::kernel::Meters;
@@ -61,9 +61,9 @@ pub(super) struct Calls {
 /// Runs the load and returns the report.
 pub(super) fn run(engine: &mut Engine, meters: &Meters, game: &GamePlan, plan: CallsPlan) -> Result<Report> {
     let clients = match plan.callee {
-        Callee::Handler => Clients::open(engine, "Plain", 1, plan.clients),
-        Callee::Room => Clients::open(engine, "Table", plan.rooms, plan.clients),
-        Callee::Application => Clients::open(engine, "Web", 1, plan.clients),
+        Callee::Handler => Clients::open(engine, game, "Plain", 1, plan.clients),
+        Callee::Room => Clients::open(engine, game, "Table", plan.rooms, plan.clients),
+        Callee::Application => Clients::open(engine, game, "Web", 1, plan.clients),
     }?;
     if plan.callee == Callee::Room {
         clients.join(engine)?;
@@ -123,7 +123,7 @@ impl Job for Calls {
         };
         call.sent_at = None;
         // With the other protocols only the stamp identifies the request.
-        let has_id = out.dialect.transport != Transport::Ws || id == request_id(call.number);
+        let has_id = !out.dialect.transport.has_packets() || id == request_id(call.number);
         if has_id && stamps(body).eq([Some(Stamp::new(conn, call.number))]) {
             self.answered += 1;
             self.times_ns.saturating_record(u64::try_from((now - sent_at).as_nanos()).unwrap_or(u64::MAX));

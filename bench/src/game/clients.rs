@@ -1,19 +1,24 @@
-//! How the clients of the loads connect, join and call.
+//! How the clients of the loads connect, join and call, in the protocol of each server.
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
 
 use super::payload::Stamp;
-use super::{TICK, TURN_TIME};
-use crate::dialect::Outbox;
+use super::{GamePlan, TICK, TURN_TIME};
+use crate::api::{Api, ApiPlan};
+use crate::channels::NAMESPACE;
+use crate::dialect::{Outbox, Transport};
 use crate::engine::{Engine, Job};
 use crate::inbound::Inbound;
 
 /// Joins that are sent between two reads.
 const JOINS_AT_ONCE: usize = 100;
+/// Seats that are reserved before their clients connect. They expire soon.
+const SEATS_AT_ONCE: usize = 100;
 
-/// Clients with consecutive connections, which are dealt to the rooms or groups of a service like cards.
+/// Clients with consecutive connections, for the rooms or groups of a service. The key of a client is its index modulo their number.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Clients {
     /// The first connection.
@@ -28,14 +33,38 @@ impl Clients {
     /// Opens the connections.
     pub(super) fn open(
         engine: &mut Engine,
+        game: &GamePlan,
         service: &'static str,
         rooms: usize,
         count: usize,
     ) -> Result<Self> {
         ensure!(rooms > 0, "a load needs a room or group");
         let clients = Self { first: engine.open_count(), count, rooms, service };
-        engine.open(count)?;
+        if engine.dialect.transport == Transport::Colyseus {
+            clients.open_with_seats(engine, &game.api)?;
+        } else {
+            engine.open(count)?;
+        }
         Ok(clients)
+    }
+
+    /// Asks the matchmaker of Colyseus for a seat for each client, and connects to the room of that seat.
+    fn open_with_seats(self, engine: &mut Engine, api: &ApiPlan) -> Result<()> {
+        let mut matchmaker = Api::open(api, Transport::Colyseus)?;
+        let path = format!("/matchmake/joinOrCreate/{}", self.service);
+        for index in 0..self.count {
+            matchmaker.send(&path, &format!(r#"{{"key":"{}"}}"#, index % self.rooms))?;
+            let seat: Value = serde_json::from_str(&matchmaker.receive()?)?;
+            let text =
+                |at| seat.pointer(at).and_then(Value::as_str).with_context(|| format!("no seat in {seat}"));
+            let (process, room, session) =
+                (text("/room/processId")?, text("/room/roomId")?, text("/sessionId")?);
+            engine.paths.push_back(format!("/{process}/{room}?sessionId={session}"));
+            if engine.paths.len() == SEATS_AT_ONCE {
+                engine.open(SEATS_AT_ONCE)?;
+            }
+        }
+        engine.open(engine.paths.len())
     }
 
     /// Makes each client join its room or group.
@@ -90,16 +119,45 @@ impl Job for Joins {
     }
 }
 
+/// Adds a join. For Centrifugo each room or group is a channel.
 fn put_join(out: &mut Outbox<'_>, route: &str, key: usize) {
-    out.put_request(0, route, format!("\"{key}\"").as_bytes());
+    match out.dialect.transport {
+        Transport::Tcp | Transport::Ws => out.put_request(0, route, format!("\"{key}\"").as_bytes()),
+        Transport::Centrifugo => {
+            out.put_text(&format!(r#"{{"id":2,"subscribe":{{"channel":"{NAMESPACE}:{key}"}}}}"#));
+        }
+        Transport::SocketIo => out.put_text(&format!(r#"420["{route}","{key}"]"#)),
+        Transport::Colyseus => out.put_colyseus_message(method_of(route), &[]),
+    }
 }
 
-/// Adds a request.
+/// Adds a request. Centrifugo passes it to the web application.
 pub(super) fn put_call(out: &mut Outbox<'_>, route: &str, stamp: Stamp) {
-    out.put_request(stamp.number, route, stamp.json().as_bytes());
+    match out.dialect.transport {
+        Transport::Tcp | Transport::Ws => out.put_request(stamp.number, route, stamp.json().as_bytes()),
+        Transport::Centrifugo => {
+            out.put_text(&format!(r#"{{"id":2,"rpc":{{"method":"{route}","data":{}}}}}"#, stamp.json()));
+        }
+        Transport::SocketIo => out.put_text(&format!(r#"42{}["{route}",{}]"#, stamp.number, stamp.json())),
+        Transport::Colyseus => out.put_colyseus_message(method_of(route), &stamp.message_pack()),
+    }
 }
 
-/// Adds a message that has no answer.
+/// Adds a message that has no answer. For Centrifugo it is a publish, which has one.
 pub(super) fn put_notify(out: &mut Outbox<'_>, route: &str, stamp: Stamp) {
-    out.put_notify(route, stamp.json().as_bytes());
+    match out.dialect.transport {
+        Transport::Tcp | Transport::Ws => out.put_notify(route, stamp.json().as_bytes()),
+        Transport::Centrifugo => out.put_text(&format!(r#"{{"id":2,"publish":{}}}"#, publication(stamp))),
+        Transport::SocketIo => out.put_text(&format!(r#"42["{route}",{}]"#, stamp.json())),
+        Transport::Colyseus => out.put_colyseus_message(method_of(route), &stamp.message_pack()),
+    }
+}
+
+/// The parameters of a publish of Centrifugo, to the channel of the stamp's source.
+pub(super) fn publication(stamp: Stamp) -> String {
+    format!(r#"{{"channel":"{NAMESPACE}:{}","data":{}}}"#, stamp.source, stamp.json())
+}
+
+fn method_of(route: &str) -> &str {
+    route.rsplit_once('.').map_or(route, |(_, method)| method)
 }

@@ -8,6 +8,12 @@ use std::fmt;
 const JSON: Encoding =
     Encoding { head: br#"{"name":"ann","x":12.5,"y":-3.25,"score":1200,"text":""#, tail: br#""}"# };
 
+/// The object in MessagePack, as Colyseus encodes it.
+const MESSAGE_PACK: Encoding = Encoding {
+    head: b"\xde\0\x05\xa4name\xa3ann\xa1x\xcb\x40\x29\0\0\0\0\0\0\xa1y\xcb\xc0\x0a\0\0\0\0\0\0\xa5score\xcd\x04\xb0\xa4text\xd9\x2c",
+    tail: b"",
+};
+
 /// The first character of the text.
 const MARK: u8 = b'#';
 /// Hexadecimal digits of each number of a stamp.
@@ -34,6 +40,11 @@ impl Stamp {
     /// The object with this stamp as JSON.
     pub(super) fn json(self) -> String {
         String::from_utf8_lossy(&JSON.encode(self)).into_owned()
+    }
+
+    /// The same in MessagePack.
+    pub(super) fn message_pack(self) -> Vec<u8> {
+        MESSAGE_PACK.encode(self)
     }
 }
 
@@ -71,7 +82,10 @@ impl Encoding {
 pub(super) fn stamps(message: &[u8]) -> impl Iterator<Item = Option<Stamp>> {
     let mut parts = message.split(|byte| *byte == MARK);
     let mut before = parts.next().unwrap_or_default();
-    let mut found = parts.map(move |after| JSON.decode(std::mem::replace(&mut before, after), after));
+    let mut found = parts.map(move |after| {
+        let before = std::mem::replace(&mut before, after);
+        JSON.decode(before, after).or_else(|| MESSAGE_PACK.decode(before, after))
+    });
     std::iter::once(found.next().flatten()).chain(found)
 }
 

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use hdrhistogram::Histogram;
 
-use super::clients::{Clients, put_notify};
+use super::clients::{Clients, publication, put_notify};
 use super::payload::{Stamp, stamps};
 use super::{GamePlan, TURN_TIME};
 use crate::api::Api;
-use crate::dialect::Outbox;
+use crate::dialect::{Outbox, Transport};
 use crate::engine::{Engine, Job};
 use crate::inbound::Inbound;
 use crate::kernel::Meters;
@@ -54,8 +54,8 @@ pub(super) fn broadcast(
     game: &GamePlan,
     members: usize,
 ) -> Result<Report> {
-    let sender = Sender::Client(Clients::open(engine, "Hall", 1, 1)?);
-    Pushes::new(engine, vec![sender], members)?.measure(engine, meters, game, 1)
+    let sender = Sender::Client(Clients::open(engine, game, "Hall", 1, 1)?);
+    Pushes::new(engine, game, vec![sender], members)?.measure(engine, meters, game, 1)
 }
 
 /// Runs pushes by the server API, and returns the report.
@@ -68,14 +68,14 @@ pub(super) fn push(
 ) -> Result<Report> {
     let open = |_| Api::open(&game.api, engine.dialect.transport).map(Sender::Api);
     let senders = (0..groups).map(open).collect::<Result<_>>()?;
-    Pushes::new(engine, senders, members)?.measure(engine, meters, game, members as u64)
+    Pushes::new(engine, game, senders, members)?.measure(engine, meters, game, members as u64)
 }
 
 impl Pushes {
     /// Connects a group with `each` members for each sender.
-    fn new(engine: &mut Engine, senders: Vec<Sender>, each: usize) -> Result<Self> {
+    fn new(engine: &mut Engine, game: &GamePlan, senders: Vec<Sender>, each: usize) -> Result<Self> {
         ensure!(each > 0, "a group needs a member");
-        let members = Clients::open(engine, "Hall", senders.len(), senders.len() * each)?;
+        let members = Clients::open(engine, game, "Hall", senders.len(), senders.len() * each)?;
         members.join(engine)?;
         let group = |sender| Group { sender, number: 0, sent_at: Instant::now(), missing: 0 };
         let (last, groups) = (vec![0; members.count], senders.into_iter().map(group).collect());
@@ -97,6 +97,12 @@ impl Pushes {
         let ops = (self.delivered - before) / deliveries_per_op;
         report.set_server_costs(ops, begin.elapsed(), &meters.cpu_since(&cpu)?);
         report.set_times(&self.times_ns);
+        for group in &mut self.groups {
+            // The last answer has the reason if the server API has refused a push.
+            if let Sender::Api(api) = &mut group.sender {
+                api.receive()?;
+            }
+        }
         Ok(report)
     }
 
@@ -143,17 +149,21 @@ impl Group {
         (self.number, self.sent_at) = (stamp.number, Instant::now());
         match &mut self.sender {
             Sender::Client(client) => {
-                engine.send(client.first, |out| put_notify(out, &client.route("shout"), stamp))
+                engine.send(client.first, |out| put_notify(out, &client.route("shout"), stamp));
             }
             Sender::Api(api) => {
                 // The previous push was delivered, so its answer does not take long.
                 if stamp.number > 1 {
                     api.receive()?;
                 }
-                api.send(
-                    "/v1/push",
-                    &format!(r#"{{"group":"{key}","event":"onMove","body":{}}}"#, stamp.json()),
-                )?;
+                if api.transport == Transport::Centrifugo {
+                    api.send("/api/publish", &publication(stamp))?;
+                } else {
+                    api.send(
+                        "/v1/push",
+                        &format!(r#"{{"group":"{key}","event":"onMove","body":{}}}"#, stamp.json()),
+                    )?;
+                }
             }
         }
         Ok(())
@@ -164,8 +174,10 @@ impl Job for Pushes {
     fn packet(&mut self, conn: usize, packet: Inbound<'_>, now: Instant, _out: &mut Outbox<'_>) {
         match (self.members.index_of(conn), packet) {
             (Some(index), Inbound::Push(body)) => {
-                stamps(body).for_each(|stamp| self.receive(index, stamp, now))
+                stamps(body).for_each(|stamp| self.receive(index, stamp, now));
             }
+            // Centrifugo answers the sender.
+            (None, Inbound::Reply { .. }) => {}
             _ => self.wrong += 1,
         }
     }

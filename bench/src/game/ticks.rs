@@ -3,15 +3,18 @@
 //! A tick has its number and the count of the room's inputs, so missing ticks and inputs are lost. A slow server skips ticks without numbering
 //! them, which only lowers the rate.
 
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 
 use super::calls::Calls;
-use super::clients::{Clients, put_notify};
+use super::clients::{Clients, publication, put_notify};
 use super::payload::{Stamp, stamps};
 use super::{GamePlan, TICK, TURN_TIME};
-use crate::dialect::Outbox;
+use crate::api::Api;
+use crate::dialect::{Outbox, Transport};
 use crate::engine::{Engine, Job};
 use crate::inbound::Inbound;
 use crate::kernel::Meters;
@@ -89,24 +92,33 @@ struct Ticks {
 
 /// Runs the load and returns the report.
 pub(super) fn run(engine: &mut Engine, meters: &Meters, game: &GamePlan, plan: TicksPlan) -> Result<Report> {
-    let callers = Clients::open(engine, "Plain", 1, plan.callers)?;
+    let callers = Clients::open(engine, game, "Plain", 1, plan.callers)?;
     let service = if plan.busy { "Busy" } else { "Match" };
-    let members = Clients::open(engine, service, plan.rooms, plan.rooms * plan.members)?;
+    let members = Clients::open(engine, game, service, plan.rooms, plan.rooms * plan.members)?;
     members.join(engine)?;
-    let mut ticks = Ticks::new(callers, members, plan.inputs)?;
-    ticks.play(engine, game.warm_up())?;
-    ticks.calls.times_ns.reset();
-    let (before, cpu, begin) = (ticks.delivered, meters.cpu()?, Instant::now());
-    ticks.play(engine, game.duration())?;
-    let mut report = Report::default();
-    report.set_server_costs(ticks.delivered - before, begin.elapsed(), &meters.cpu_since(&cpu)?);
-    report.set_times(&ticks.calls.times_ns);
-    let (goals, end) = (ticks.rooms.clone(), Instant::now());
-    while ticks.missing(&goals) > 0 && end.elapsed() < game.patience() {
-        engine.run_for(&mut ticks, TICK / 5)?;
+    let ticks = Ticks::new(callers, members, plan.inputs)?;
+    if engine.dialect.transport != Transport::Centrifugo {
+        return ticks.measure(engine, meters, game);
     }
-    let (lost, wrong) = (ticks.gaps + ticks.missing(&goals), ticks.wrong + ticks.calls.wrong);
-    Ok(Report { lost: Some(lost), wrong: Some(wrong), ..report })
+    let (api, (running, end)) = (Api::open(&game.api, Transport::Centrifugo)?, sync_channel(0));
+    let publisher = thread::spawn(move || publish_ticks(api, plan.rooms, &end));
+    let report = ticks.measure(engine, meters, game);
+    drop(running);
+    publisher.join().map_err(|_| anyhow!("the publisher of ticks panicked"))?.and(report)
+}
+
+/// Centrifugo runs no code of an application, so it gets the ticks of all rooms as one batch of its server API, until `end` is closed.
+fn publish_ticks(mut api: Api, rooms: usize, end: &Receiver<()>) -> Result<()> {
+    let (mut number, mut next) = (0, Instant::now());
+    while end.recv_timeout(next.saturating_duration_since(Instant::now())) == Err(RecvTimeoutError::Timeout) {
+        number += 1;
+        let command = |key| format!(r#"{{"publish":{}}}"#, publication(Stamp::new(key, number)));
+        let commands = (0..rooms).map(command).collect::<Vec<_>>().join(",");
+        api.send("/api/batch", &format!(r#"{{"commands":[{commands}]}}"#))?;
+        api.receive()?;
+        next = Instant::now().max(next + TICK);
+    }
+    Ok(())
 }
 
 impl Ticks {
@@ -122,6 +134,22 @@ impl Ticks {
             gaps: 0,
             wrong: 0,
         })
+    }
+
+    fn measure(mut self, engine: &mut Engine, meters: &Meters, game: &GamePlan) -> Result<Report> {
+        self.play(engine, game.warm_up())?;
+        self.calls.times_ns.reset();
+        let (before, cpu, begin) = (self.delivered, meters.cpu()?, Instant::now());
+        self.play(engine, game.duration())?;
+        let mut report = Report::default();
+        report.set_server_costs(self.delivered - before, begin.elapsed(), &meters.cpu_since(&cpu)?);
+        report.set_times(&self.calls.times_ns);
+        let (goals, end) = (self.rooms.clone(), Instant::now());
+        while self.missing(&goals) > 0 && end.elapsed() < game.patience() {
+            engine.run_for(&mut self, TICK / 5)?;
+        }
+        let (lost, wrong) = (self.gaps + self.missing(&goals), self.wrong + self.calls.wrong);
+        Ok(Report { lost: Some(lost), wrong: Some(wrong), ..report })
     }
 
     /// Sends inputs and requests, and receives, for this duration.

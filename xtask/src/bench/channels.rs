@@ -8,13 +8,13 @@ use anyhow::{Context, Result};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::Area;
 use super::bars::{Bar, Bound, bar};
 use super::postgres::{self, Postgres};
 use super::programs::{Programs, Server, run_load};
 use super::results::Reading;
 use super::sides::Side;
 use super::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
+use super::{Area, centrifugo};
 use crate::lab::free_addrs;
 
 const COST: Metric = ("server_cpu_us_per_op", "us");
@@ -79,7 +79,7 @@ impl Area for Channels {
 
     fn prepare(programs: &Programs, side: Side) -> Result<()> {
         if side == Side::Centrifugo {
-            return programs.build_go("centrifugo", "github.com/centrifugal/centrifugo/v6");
+            return centrifugo::build(programs);
         }
         Ok(())
     }
@@ -147,28 +147,12 @@ fn start_ours(programs: &Programs, api: SocketAddr, database: Option<String>) ->
     programs.start(command, "channel-server")
 }
 
-/// Starts Centrifugo with one address for clients and its API. The history is that of our server; what is not named here is its default.
+/// Starts Centrifugo with one address for clients and its API. The history is that of our server.
 fn start_centrifugo(programs: &Programs, addr: SocketAddr, database: Option<String>) -> Result<Server> {
-    let mut config = json!({
-        "http_server": { "address": addr.ip(), "port": addr.port() },
-        "http_api": { "key": KEY },
-        "usage_stats": { "disabled": true },
-        "log": { "level": "warn" },
-        // The load does not answer pings.
-        "client": { "allow_anonymous_connect_without_token": true, "ping_interval": "10m" },
-        "channel": { "namespaces": [{
-            "name": "bench",
-            "allow_subscribe_for_client": true,
-            "allow_subscribe_for_anonymous": true,
-            "history_size": 100,
-            "history_ttl": "1h",
-            "force_recovery": true,
-        }] },
-    });
+    let namespace = json!({ "history_size": 100, "history_ttl": "1h", "force_recovery": true });
+    let mut config = centrifugo::config(addr, namespace);
     if let Some(url) = database {
         config["broker"] = json!({ "enabled": true, "type": "postgres", "postgres": { "dsn": url } });
     }
-    let mut command = programs.tied_command(&programs.go_binary("centrifugo"));
-    command.arg("--config").arg(programs.write("centrifugo.json", &config.to_string())?);
-    programs.start_at(command, "centrifugo", addr)
+    programs.start_at(centrifugo::command(programs, &config)?, "centrifugo", addr)
 }

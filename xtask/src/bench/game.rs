@@ -7,13 +7,13 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use self::servers::Setup;
+use super::Area;
 use super::bars::{Bar, Bound, bar};
 use super::channels::KEY;
 use super::programs::{Programs, run_load};
 use super::results::Reading;
-use super::sides::Side;
+use super::sides::Side::{self, Centrifugo, Colyseus, SocketIo};
 use super::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
-use super::{Area, bun};
 
 const COST: Metric = ("server_cpu_us_per_op", "us");
 
@@ -35,7 +35,7 @@ pub(crate) struct Setting {
 impl Area for Game {
     type Setting = Setting;
     const NAME: &str = "game";
-    const PEERS: &[Side] = &[Side::Bun];
+    const PEERS: &[Side] = &[Side::Bun, Centrifugo, SocketIo, Colyseus];
     const BINARIES: &[&str] = &["edge"];
     const BARS: &[Bar] = &[
         bar(("game/request/", ""), COST.0, Bound::Ratio(Side::Bun, 0.95)),
@@ -63,48 +63,46 @@ impl Area for Game {
                 limit: Duration::from_secs(90),
             }
         };
-        let mut application = row("application/64", "calls application", 5, &[]);
+        let all = &[Centrifugo, SocketIo, Colyseus];
+        let mut application = row("application/64", "calls application", 5, &[Centrifugo]);
         application.setting.has_application = true;
         // A longer measurement has smaller edges.
         let duration = if is_quick { "" } else { "--duration-ms 3000" };
         let load = format!("{duration} ticks --rooms 70 --members 1 --busy --callers 4");
-        let mut busy = row("busy/70", &load, 3, &[]);
+        let mut busy = row("busy/70", &load, 3, &[SocketIo, Colyseus]);
         busy.figures = figures(&busy.name, &[RATE, P50, P99, LOST]);
-        let request = row("request/64", "calls handler", 5, &[]);
-        let room = row("room/64", "calls room", 5, &[]);
-        let play = row("play/50x10", "ticks --rooms 50 --members 10 --inputs", 5, &[]);
-        let broadcast = row("broadcast/1000", "broadcast --members 1000", 5, &[]);
-        let push = row("push/1", "push --members 1", 5, &[]);
+        let request = row("request/64", "calls handler", 5, &[SocketIo, Colyseus]);
+        let room = row("room/64", "calls room", 5, &[Colyseus]);
+        let play = row("play/50x10", "ticks --rooms 50 --members 10 --inputs", 5, &[SocketIo, Colyseus]);
+        let broadcast = row("broadcast/1000", "broadcast --members 1000", 5, all);
+        let push = row("push/1", "push --members 1", 5, &[Centrifugo]);
         let tls = [(&request, 5), (&room, 3), (&play, 3), (&broadcast, 3), (&push, 3)].map(over_tls);
         let plain = [
             request,
             room,
             play,
-            row("ticks/100x10", "ticks --rooms 100 --members 10", 3, &[]),
-            row("ticks/500x10", "ticks --rooms 500 --members 10", 3, &[]),
+            row("ticks/100x10", "ticks --rooms 100 --members 10", 3, all),
+            row("ticks/500x10", "ticks --rooms 500 --members 10", 3, all),
             busy,
             broadcast,
-            row("broadcast/10000", "broadcast --members 10000", 5, &[]),
+            row("broadcast/10000", "broadcast --members 10000", 5, all),
             push,
-            row("push/10", "push --members 10", 3, &[]),
+            row("push/10", "push --members 10", 3, &[Centrifugo]),
             application,
         ];
         plain.into_iter().chain(tls).collect()
     }
 
     fn prepare(programs: &Programs, side: Side) -> Result<()> {
-        match side {
-            Side::Bun => bun::install(programs),
-            _ => Ok(()),
-        }
+        servers::prepare(programs, side)
     }
 
     fn measure_once(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {
-        let setup = Setup::new(programs, trial.setting)?;
-        let server = setup.start(side)?;
+        let setup = Setup::new(programs, trial.setting, side)?;
+        let server = setup.start()?;
         let mut load = programs.command(programs.binary("edge"));
         load.args(["load", "--target", &setup.clients.to_string(), "--pid", &server.pid().to_string()]);
-        load.args(["--limit-s", &trial.limit.as_secs().to_string()]);
+        load.args(["--transport", servers::transport(side), "--limit-s", &trial.limit.as_secs().to_string()]);
         if let Some([certificate, _]) = &setup.tls {
             load.arg("--tls").arg(certificate);
         }
@@ -114,11 +112,12 @@ impl Area for Game {
     }
 }
 
-/// The same trial with clients over TLS, and this number of runs.
+/// The same trial with clients over TLS, and this number of runs. The load reaches the matchmaker of Colyseus only without TLS.
 fn over_tls((trial, runs): (&Trial<Setting>, usize)) -> Trial<Setting> {
     let name = trial.name.replace("game/", "game/tls/");
     Trial {
         setting: Setting { has_tls: true, ..trial.setting },
+        sides: trial.sides.iter().copied().filter(|side| *side != Colyseus).collect(),
         figures: figures(&name, &[COST, RATE, LOST]),
         name,
         runs,

@@ -29,9 +29,11 @@ pub(crate) enum Side {
     Go,
     /// `registry`: etcd.
     Etcd,
-    /// `state`: the npm package @colyseus/schema.
+    /// `game`: a server of Colyseus; `state`: its npm package @colyseus/schema.
     Colyseus,
-    /// `channels`: Centrifugo.
+    /// `game`: a server of socket.io.
+    SocketIo,
+    /// `game`, `channels`: Centrifugo.
     Centrifugo,
     /// `channels`: pgbench, which calls the SQL function for publishing without a node.
     Pgbench,
@@ -55,6 +57,7 @@ impl Side {
             Self::Go => "go",
             Self::Etcd => "etcd",
             Self::Colyseus => "colyseus",
+            Self::SocketIo => "socket-io",
             Self::Centrifugo => "centrifugo",
             Self::Pgbench => "pgbench",
         }

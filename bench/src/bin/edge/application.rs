@@ -1,4 +1,4 @@
-//! A web application that answers the calls of a gate with their payloads.
+//! A web application that answers the calls of a gate, or of Centrifugo, with their payloads.
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -34,10 +34,13 @@ pub(super) fn run() -> Result<()> {
 }
 
 async fn answer(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+    let (field, before, after): (&[u8], &[u8], &[u8]) = match request.uri().path() {
+        "/centrifugo" => (b"\"data\":", b"{\"result\":{", b"}"),
+        _ => (b"\"body\":", b"{", b""),
+    };
     let call = request.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     // The payload is the last field of the call, so the end of the call is the end of a reply, too.
-    let field = b"\"body\":";
     let at = call.windows(field.len()).rposition(|window| window == field).unwrap_or(call.len());
-    let reply = [b"{", call.get(at..).unwrap_or_default()].concat();
+    let reply = [before, call.get(at..).unwrap_or_default(), after].concat();
     Ok(Response::new(Full::new(reply.into())))
 }

@@ -1,22 +1,47 @@
 //! The servers of the area `game`. Each has its defaults, except for what is set here.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
+use serde_json::json;
 
 use super::Setting;
-use crate::bench::bun;
 use crate::bench::channels::{KEY, write_keys};
 use crate::bench::programs::{Programs, Server};
 use crate::bench::sides::Side;
-use crate::lab::free_addrs;
+use crate::bench::{bun, centrifugo};
+use crate::lab::{free_addrs, install_npm};
+
+/// Builds or installs a side.
+pub(super) fn prepare(programs: &Programs, side: Side) -> Result<()> {
+    match side {
+        Side::Bun => bun::install(programs),
+        Side::Centrifugo => centrifugo::build(programs),
+        _ => node_package(side).map_or(Ok(()), |name| install_npm(&programs.peer_dir(name))),
+    }
+}
+
+/// Name of the side's protocol in the arguments of the load.
+pub(super) fn transport(side: Side) -> &'static str {
+    if matches!(side, Side::Ours | Side::Bun) { "ws" } else { side.name() }
+}
+
+/// The directory of a peer that runs on Node. These peers have one port.
+fn node_package(side: Side) -> Option<&'static str> {
+    match side {
+        Side::SocketIo => Some("socket-io"),
+        Side::Colyseus => Some("colyseus-server"),
+        _ => None,
+    }
+}
 
 /// What the server of one run uses.
 #[derive(Debug)]
 pub(super) struct Setup<'a> {
     programs: &'a Programs,
+    side: Side,
     pub(super) clients: SocketAddr,
     pub(super) api: SocketAddr,
     admin: SocketAddr,
@@ -26,23 +51,30 @@ pub(super) struct Setup<'a> {
 }
 
 impl<'a> Setup<'a> {
-    pub(super) fn new(programs: &'a Programs, setting: Setting) -> Result<Self> {
+    pub(super) fn new(programs: &'a Programs, setting: Setting, side: Side) -> Result<Self> {
         let mut command = programs.command(programs.binary("edge"));
         command.arg("application");
         let application =
             setting.has_application.then(|| programs.start(command, "application")).transpose()?;
         let tls = setting.has_tls.then(|| programs.make_certificate()).transpose()?;
         let [clients, api, admin] = free_addrs()?;
-        Ok(Self { programs, clients, api, admin, tls, application })
+        let api = if node_package(side).is_some() { clients } else { api };
+        Ok(Self { programs, side, clients, api, admin, tls, application })
     }
 
-    /// Starts a server, and waits for its API, which it opens last.
-    pub(super) fn start(&self, side: Side) -> Result<Server> {
-        let command = match side {
-            Side::Bun => self.with_options(bun::command(self.programs, "game.mjs")),
+    /// Starts the server, and waits for its API, which it opens last.
+    pub(super) fn start(&self) -> Result<Server> {
+        let command = match (self.side, node_package(self.side)) {
+            (_, Some(package)) => {
+                let mut node = self.programs.tied_command(Path::new("node"));
+                node.arg(self.programs.peer_dir(package).join("game.mjs")).env("NODE_ENV", "production");
+                self.with_options(node)
+            }
+            (Side::Bun, _) => self.with_options(bun::command(self.programs, "game.mjs")),
+            (Side::Centrifugo, _) => self.centrifugo()?,
             _ => self.ours()?,
         };
-        self.programs.start_at(command, side.name(), self.api)
+        self.programs.start_at(command, self.side.name(), self.api)
     }
 
     fn ours(&self) -> Result<Command> {
@@ -67,6 +99,23 @@ impl<'a> Setup<'a> {
         let mut command = self.programs.tied_command(self.programs.binary("edge"));
         command.args(["game-server", "serve"]).args(settings.iter().flat_map(|setting| ["--set", setting]));
         Ok(command)
+    }
+
+    fn centrifugo(&self) -> Result<Command> {
+        let namespace = json!({ "allow_publish_for_client": true, "allow_publish_for_anonymous": true });
+        let mut config = centrifugo::config(self.clients, namespace);
+        let server = &mut config["http_server"];
+        server["internal_address"] = self.api.ip().to_string().into();
+        server["internal_port"] = self.api.port().to_string().into();
+        if let Some([certificate, key]) = &self.tls {
+            server["tls"] = json!({ "enabled": true, "cert_pem": certificate, "key_pem": key });
+            server["tls_external"] = true.into();
+        }
+        if let Some(application) = &self.application {
+            let proxy = json!({ "endpoint": format!("http://{}/centrifugo", application.addr) });
+            config["rpc"] = json!({ "proxy": proxy, "without_namespace": { "proxy_enabled": true } });
+        }
+        centrifugo::command(self.programs, &config)
     }
 
     /// Adds the options of a peer in JavaScript.
