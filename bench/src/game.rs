@@ -94,3 +94,8 @@ impl GamePlan {
         Duration::from_millis(self.patience_ms)
     }
 }
+
+// Processor time is read from `/proc`, which only Linux has.
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests;

@@ -105,6 +105,7 @@ mod tests {
     use crate::bench::channels::Channels;
     use crate::bench::cluster::Cluster;
     use crate::bench::edge::Edge;
+    use crate::bench::game::Game;
     use crate::bench::http::Http;
     use crate::bench::raft::Raft;
     use crate::bench::state::State;
@@ -147,6 +148,17 @@ mod tests {
         assert_eq!(about::<Channels>("channels/postgres/16", "rate", Side::Pgbench), 1);
         for trial in State::trials(false) {
             assert_eq!(about::<State>(&trial.name, cost, Side::Colyseus), 1, "{}", trial.name);
+        }
+    }
+
+    #[test]
+    fn each_goal_of_the_game_has_a_figure_in_a_trial_with_bun() {
+        let trials = Game::trials(false);
+        assert!(trials.iter().all(|trial| trial.sides.contains(&Side::Bun)));
+        for bar in Game::BARS {
+            let mut figures = trials.iter().flat_map(|trial| &trial.figures);
+            let is_about = |name: &str| name.starts_with(bar.begin) && name.ends_with(bar.end);
+            assert!(figures.any(|figure| is_about(&figure.name) && figure.metric == bar.metric), "{bar:?}");
         }
     }
 
