@@ -15,15 +15,14 @@ mod rate;
 mod traces;
 mod writer;
 
+use std::fmt::{self, Write as _};
 use std::hash::{Hash, Hasher};
-use std::io::{IsTerminal, stderr};
+use std::io::{self, IsTerminal, stderr};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
-use std::{fmt, io};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::fmt::format::{Writer, debug_fn};
-use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields, MakeWriter};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
@@ -36,7 +35,7 @@ pub(crate) use self::line::Format;
 pub use self::line::escaped;
 use self::line::{Content, Line, Style};
 use self::rate::{RateLimits, Suppressed};
-use self::writer::{EventQueue, Queue};
+use self::writer::{EventQueue, PAUSE, Queue};
 
 /// The target of lines about the process and its log.
 const TARGET: &str = env!("CARGO_CRATE_NAME");
@@ -158,7 +157,7 @@ pub(crate) fn check_traces(collector: &str) -> Result<(), LogError> {
 pub(crate) fn init(format: Format, level: &str, traces: Option<(&str, &str)>) -> Result<LogHandle, LogError> {
     let style = Style { format, is_styled: is_styled(&stderr()) };
     let report = move |dropped| Direct::text(style, TARGET, Content::dropped(dropped));
-    let queue = Arc::new(Queue::start(stderr(), report).map_err(LogError::Thread)?);
+    let queue = Arc::new(Queue::start(stderr(), PAUSE, report).map_err(LogError::Thread)?);
     let direct = Direct { queue: queue.clone(), style };
     let (subscriber, filter) = subscriber(style, level, EventQueue(queue))?;
     #[cfg(feature = "otel")]
@@ -208,9 +207,9 @@ impl Direct {
 
 /// The current time as in log lines.
 fn now() -> String {
-    let mut time = String::new();
-    // Writing to a string does not fail.
-    SystemTime.format_time(&mut Writer::new(&mut time)).ok();
+    let mut time = String::with_capacity("2026-01-02T03:04:05.678901Z".len());
+    // The format has no times before 1970, and fails for those after the year 9999.
+    write!(time, "{}", humantime::format_rfc3339_micros(SystemTime::now().max(UNIX_EPOCH))).ok();
     time
 }
 
@@ -310,7 +309,8 @@ where
         if !is_admitted {
             return Ok(());
         }
-        let mut content = Content::default();
+        let fields = Vec::with_capacity(event.metadata().fields().len());
+        let mut content = Content { message: String::new(), fields };
         event.record(&mut content);
         let spans = spans(context, event);
         let (level, target) = (*event.metadata().level(), event.metadata().target());
@@ -369,7 +369,7 @@ mod tests {
         let (writer, written) = (buffer.clone(), buffer.clone());
         let style = Style { format, is_styled: false };
         let (subscriber, handle) = subscriber(style, level, move || writer.clone()).unwrap();
-        let queue = Arc::new(Queue::start(io::sink(), |_| String::new()).unwrap());
+        let queue = Arc::new(Queue::start(io::sink(), PAUSE, |_| String::new()).unwrap());
         let handle = LogHandle {
             filter: handle,
             direct: Direct { queue, style },

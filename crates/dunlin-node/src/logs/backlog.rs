@@ -4,15 +4,17 @@
 //! Each line is either written or counted in a report about dropped lines, which follows the lines that were queued when the first was dropped. A flush ends
 //! only when all lines from before it are written.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 /// Maximum number of queued lines beside those of the audit log. A line has at most 1 KiB, so they take at most 4 MiB.
 pub(super) const LINES_MAX: usize = 4096;
 /// Maximum number of queued lines of the audit log from one place in the code: those of 16 full batches of the server API.
 pub(super) const AUDIT_LINES_MAX: usize = 16_384;
+/// Maximum length of several lines that are written together. A pipe of Linux does not mix a write of this length with those of other processes.
+const BATCH_LEN_MAX: usize = 4096;
 
 /// The origin of a line.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
     /// The place in the code that writes this line of the audit log. Clients cause the lines of some places, such as those about logins.
     Audit(&'static str),
@@ -31,14 +33,14 @@ pub(super) struct Dropped {
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// `None` is the place of the next report.
-    lines: VecDeque<Option<(Source, Box<[u8]>)>>,
+    batches: VecDeque<Option<Batch>>,
     /// Number of queued lines by their source.
-    queued: HashMap<Source, usize>,
+    queued: BTreeMap<Source, usize>,
     /// Lines dropped since the last report.
     dropped: Dropped,
     /// Whether the queue has the place of a report.
     has_report: bool,
-    /// Number of lines and reports that were added and not dropped.
+    /// Number of batches and reports that were queued.
     added: u64,
     /// Number of those that are written.
     written: u64,
@@ -46,10 +48,18 @@ pub(super) struct Backlog {
     is_stuck: bool,
 }
 
+/// Consecutive lines of one source, for one write.
+#[derive(Debug)]
+pub(super) struct Batch {
+    source: Source,
+    line_count: usize,
+    pub(super) text: Vec<u8>,
+}
+
 /// The next thing to write.
 #[derive(Debug)]
 pub(super) enum Next {
-    Line(Source, Box<[u8]>),
+    Lines(Batch),
     /// A report about dropped lines.
     Report(Dropped),
 }
@@ -60,30 +70,50 @@ impl Backlog {
         let queued = self.queued.entry(source).or_default();
         if *queued < if source == Source::Other { LINES_MAX } else { AUDIT_LINES_MAX } {
             *queued += 1;
-            self.lines.push_back(Some((source, line.into())));
-            self.added += 1;
+            self.append(source, line);
         } else {
-            self.count_dropped(source);
+            self.count_dropped(source, 1);
         }
         if self.dropped.lines > 0 && !std::mem::replace(&mut self.has_report, true) {
-            self.lines.push_back(None);
+            self.batches.push_back(None);
             self.added += 1;
         }
     }
 
-    fn count_dropped(&mut self, source: Source) {
-        self.dropped.lines += 1;
-        self.dropped.audit_lines += u64::from(source != Source::Other);
+    /// Appends a line to the last batch, or begins a new one.
+    fn append(&mut self, source: Source, line: &[u8]) {
+        match self.batches.back_mut() {
+            Some(Some(last)) if last.source == source && last.text.len() + line.len() <= BATCH_LEN_MAX => {
+                last.text.extend_from_slice(line);
+                last.line_count += 1;
+            }
+            _ => {
+                self.batches.push_back(Some(Batch { source, line_count: 1, text: line.into() }));
+                self.added += 1;
+            }
+        }
+    }
+
+    fn count_dropped(&mut self, source: Source, line_count: usize) {
+        self.dropped.lines += line_count as u64;
+        if source != Source::Other {
+            self.dropped.audit_lines += line_count as u64;
+        }
+    }
+
+    /// Whether there is nothing to take.
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
     }
 
     /// Takes the next thing to write. Call [`handle_written`](Self::handle_written) or [`handle_failed`](Self::handle_failed) afterwards.
     pub(super) fn take_next(&mut self) -> Option<Next> {
-        let Some((source, line)) = self.lines.pop_front()? else {
+        let Some(batch) = self.batches.pop_front()? else {
             self.has_report = false;
             return Some(Next::Report(std::mem::take(&mut self.dropped)));
         };
-        self.queued.entry(source).and_modify(|queued| *queued -= 1);
-        Some(Next::Line(source, line))
+        self.queued.entry(batch.source).and_modify(|queued| *queued -= batch.line_count);
+        Some(Next::Lines(batch))
     }
 
     /// Counts what was taken last as written.
@@ -95,7 +125,7 @@ impl Backlog {
     /// Counts what was taken last as dropped. The report waits for the next line, because it would fail as well now.
     pub(super) fn handle_failed(&mut self, failed: &Next) {
         match *failed {
-            Next::Line(source, _) => self.count_dropped(source),
+            Next::Lines(Batch { source, line_count, .. }) => self.count_dropped(source, line_count),
             Next::Report(Dropped { lines, audit_lines }) => {
                 self.dropped.lines += lines;
                 self.dropped.audit_lines += audit_lines;

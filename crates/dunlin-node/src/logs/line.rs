@@ -13,8 +13,13 @@ use super::backlog::Dropped;
 
 /// Maximum length of a line in bytes, with its line end.
 pub(super) const LINE_LEN_MAX: usize = 1024;
+/// Length of a line that most lines do not exceed.
+const LINE_LEN_USUAL: usize = 256;
 /// The mark at the end of a text that was cut.
 const CUT: &str = "…";
+/// Escape sequences of terminals.
+const DIM: &str = "\u{1b}[2m";
+const PLAIN: &str = "\u{1b}[0m";
 
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -71,6 +76,14 @@ impl Content {
     fn add(&mut self, field: &Field, value: impl Into<Value>) {
         self.fields.push((field.name(), value.into()));
     }
+
+    fn add_text(&mut self, field: &Field, text: String) {
+        if field.name() == "message" {
+            self.message = text;
+        } else {
+            self.add(field, text);
+        }
+    }
 }
 
 impl Visit for Content {
@@ -91,16 +104,11 @@ impl Visit for Content {
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.record_debug(field, &format_args!("{value}"));
+        self.add_text(field, escaped(format_args!("{value}")));
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let text = escaped(format_args!("{value:?}"));
-        if field.name() == "message" {
-            self.message = text;
-        } else {
-            self.add(field, text);
-        }
+        self.add_text(field, escaped(format_args!("{value:?}")));
     }
 }
 
@@ -118,6 +126,12 @@ struct Text(String);
 
 impl fmt::Write for Text {
     fn write_str(&mut self, piece: &str) -> fmt::Result {
+        // Most pieces are short and need no escapes.
+        if self.0.len() + piece.len() <= LINE_LEN_MAX && piece.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+        {
+            self.0.push_str(piece);
+            return Ok(());
+        }
         for character in piece.chars() {
             if self.0.len() >= LINE_LEN_MAX {
                 return Err(fmt::Error);
@@ -170,37 +184,35 @@ impl Line<'_> {
 
     /// Text: time, level, target, spans, message, fields.
     fn human(&self, is_styled: bool, len_max: usize) -> String {
-        let level = self.level.as_str();
-        let (head, place) = if is_styled {
-            let colour = match self.level {
-                Level::ERROR => "\u{1b}[31m",
-                Level::WARN => "\u{1b}[33m",
-                Level::INFO => "\u{1b}[32m",
-                _ => "\u{1b}[34m",
-            };
-            let (dim, plain) = ("\u{1b}[2m", "\u{1b}[0m");
-            (
-                format!("{dim}{}{plain} {colour}{level:>5}{plain} ", self.time),
-                format!("{dim}{}:{plain} ", self.target),
-            )
-        } else {
-            (format!("{} {level:>5} ", self.time), format!("{}: ", self.target))
+        let (dim, colour, plain) = match self.level {
+            _ if !is_styled => ("", "", ""),
+            Level::ERROR => (DIM, "\u{1b}[31m", PLAIN),
+            Level::WARN => (DIM, "\u{1b}[33m", PLAIN),
+            Level::INFO => (DIM, "\u{1b}[32m", PLAIN),
+            _ => (DIM, "\u{1b}[34m", PLAIN),
         };
-        let mut content = String::new();
+        let level = self.level.as_str();
+        let padding = if level.len() < "ERROR".len() { " " } else { "" };
+        let mut line = String::with_capacity(LINE_LEN_USUAL);
+        line.extend([dim, self.time, plain, " ", colour, padding, level, plain, " "]);
+        line.extend([dim, self.target, ":", plain, " "]);
         if !self.spans.is_empty() {
-            content = format!("{}: ", self.spans);
+            line.extend([self.spans, ": "]);
         }
-        content.push_str(&self.content.message);
+        line.push_str(&self.content.message);
         for (name, value) in &self.content.fields {
-            let written = match value {
-                Value::String(text) if !text.is_empty() && !text.contains([' ', '"', '=']) => text.clone(),
-                // Strings of more than a word are quoted.
-                value => value.to_string(),
-            };
-            content.extend([" ", name, "=", &written]);
+            line.extend([" ", name, "="]);
+            match value {
+                Value::String(text) if !text.is_empty() && !text.contains([' ', '"', '=']) => {
+                    line.push_str(text)
+                }
+                // Strings of more than a word are quoted. Writing to a string does not fail.
+                value => write!(line, "{value}").unwrap_or_default(),
+            }
         }
-        cut(&mut content, len_max.saturating_sub(head.len() + place.len() + 1));
-        format!("{head}{place}{content}\n")
+        cut(&mut line, len_max - 1);
+        line.push('\n');
+        line
     }
 
     /// JSON: one object, whose strings are shortened until the line fits.

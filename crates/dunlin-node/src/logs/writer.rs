@@ -1,7 +1,10 @@
 //! The thread that writes the log. Other threads only queue their lines, so a blocked consumer, such as a stopped terminal or a full pipe, cannot delay
 //! them. Lines over the limit are dropped instead, and their number is logged.
 //!
-//! [`Queue::flush`] writes the queued lines at the end of the process, and before a panic that aborts the process.
+//! A line after a quiet period is written at once. After a write the thread pauses for [`PAUSE`], so that a busy log costs one wake-up and few writes for many
+//! lines.
+//!
+//! [`Queue::flush`] ends the pause and writes the queued lines at the end of the process, and before a panic that aborts the process.
 //!
 //! The crate `tracing-appender` has such a thread as well, but it does not report dropped lines, and flushes only when it ends, which is too late for a
 //! panic that aborts the process.
@@ -10,14 +13,17 @@
 
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{mem, thread};
 
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
 
 use super::AUDIT;
 use super::backlog::{Backlog, Dropped, Next, Source};
+
+/// Time for which the thread collects lines after it has written all queued ones.
+pub(super) const PAUSE: Duration = Duration::from_millis(5);
 
 /// The queue of the writing thread. When it is dropped, the thread writes the rest and ends.
 #[derive(Debug)]
@@ -26,29 +32,34 @@ pub(super) struct Queue(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<State>,
-    has_lines: Condvar,
+    has_work: Condvar,
     has_written: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct State {
     backlog: Backlog,
+    /// Whether the thread waits for a line, after a pause without one.
+    is_idle: bool,
+    /// Number of flushes that wait.
+    flush_count: usize,
     is_closed: bool,
 }
 
 impl Queue {
-    /// Starts the thread. `report` formats the line about dropped lines from their numbers.
+    /// Starts the thread, which collects lines for `pause` after a write. `report` formats the line about dropped lines from their numbers.
     ///
     /// # Errors
     ///
     /// When the thread cannot start.
     pub(super) fn start(
         out: impl Write + Send + 'static,
+        pause: Duration,
         report: impl Fn(Dropped) -> String + Send + 'static,
     ) -> io::Result<Self> {
         let shared = Arc::new(Shared::default());
         let queue = Self(shared.clone());
-        thread::Builder::new().name("log".to_owned()).spawn(move || write(&shared, out, report))?;
+        thread::Builder::new().name("log".to_owned()).spawn(move || write(&shared, out, pause, report))?;
         Ok(queue)
     }
 
@@ -58,18 +69,26 @@ impl Queue {
     }
 
     fn send_from(&self, source: Source, line: &[u8]) {
-        self.0.lock().backlog.add(source, line);
-        self.0.has_lines.notify_one();
+        let mut state = self.0.lock();
+        state.backlog.add(source, line);
+        let was_idle = mem::take(&mut state.is_idle);
+        drop(state);
+        if was_idle {
+            self.0.has_work.notify_one();
+        }
     }
 
     /// Waits until all lines that were queued before are written, at most for `time_max`. After a timeout, later flushes return at once until the consumer
     /// reads again.
     pub(super) fn flush(&self, time_max: Duration) {
-        let state = self.0.lock();
+        let mut state = self.0.lock();
         let Some(until) = state.backlog.begin_flush() else { return };
+        state.flush_count += 1;
+        self.0.has_work.notify_one();
         let is_waiting = |state: &mut State| !state.backlog.is_flushed(until);
         let waited = self.0.has_written.wait_timeout_while(state, time_max, is_waiting);
         let (mut state, waited) = waited.unwrap_or_else(PoisonError::into_inner);
+        state.flush_count -= 1;
         if waited.timed_out() {
             state.backlog.give_up_flush();
         }
@@ -79,7 +98,7 @@ impl Queue {
 impl Drop for Queue {
     fn drop(&mut self) {
         self.0.lock().is_closed = true;
-        self.0.has_lines.notify_one();
+        self.0.has_work.notify_one();
     }
 }
 
@@ -120,39 +139,46 @@ impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
-
-    /// Waits for the next thing to write. Returns `None` when the queue is dropped and everything is written.
-    fn next(&self) -> Option<Next> {
-        let mut state = self.lock();
-        loop {
-            let next = state.backlog.take_next();
-            if next.is_some() || state.is_closed {
-                return next;
-            }
-            state = self.has_lines.wait(state).unwrap_or_else(PoisonError::into_inner);
-        }
-    }
 }
 
-/// Writes lines until their queue is dropped. After an error, such as a full disk, the line counts as dropped.
-fn write(shared: &Shared, mut out: impl Write, report: impl Fn(Dropped) -> String) {
-    while let Some(next) = shared.next() {
-        let written = match &next {
-            Next::Line(_, line) => out.write_all(line),
-            Next::Report(dropped) => out.write_all(report(*dropped).as_bytes()),
+/// Writes lines until their queue is dropped and empty.
+fn write(shared: &Shared, mut out: impl Write, pause: Duration, report: impl Fn(Dropped) -> String) {
+    let mut state = shared.lock();
+    loop {
+        let is_idle = |state: &mut State| {
+            state.is_idle = state.backlog.is_empty() && !state.is_closed;
+            state.is_idle
         };
-        match written {
-            Ok(()) => shared.lock().backlog.handle_written(),
-            Err(_) => shared.lock().backlog.handle_failed(&next),
+        state = shared.has_work.wait_while(state, is_idle).unwrap_or_else(PoisonError::into_inner);
+        while let Some(next) = state.backlog.take_next() {
+            drop(state);
+            let written = match &next {
+                Next::Lines(batch) => out.write_all(&batch.text),
+                Next::Report(dropped) => out.write_all(report(*dropped).as_bytes()),
+            };
+            state = shared.lock();
+            // After an error, such as a full disk, the lines count as dropped.
+            match written {
+                Ok(()) => state.backlog.handle_written(),
+                Err(_) => state.backlog.handle_failed(&next),
+            }
+            if state.flush_count > 0 {
+                shared.has_written.notify_all();
+            }
         }
-        shared.has_written.notify_all();
+        if state.is_closed {
+            return;
+        }
+        let may_pause =
+            |state: &mut State| !state.is_closed && (state.flush_count == 0 || state.backlog.is_empty());
+        let paused = shared.has_work.wait_timeout_while(state, pause, may_pause);
+        (state, _) = paused.unwrap_or_else(PoisonError::into_inner);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::mem;
-    use std::sync::mpsc::{self, Receiver};
+    use std::sync::mpsc::{self, Receiver, Sender};
     use std::time::Instant;
 
     use super::super::backlog::LINES_MAX;
@@ -183,9 +209,9 @@ mod tests {
         let (resume, resumed) = mpsc::channel();
         let read = Arc::new(Mutex::new(Vec::new()));
         let out = Stopped { resumed, has_stopped: false, read: read.clone() };
-        let queue = Queue::start(out, |dropped| format!("{} dropped\n", dropped.lines)).unwrap();
+        let queue = Queue::start(out, PAUSE, |dropped| format!("{} dropped\n", dropped.lines)).unwrap();
         let begin = Instant::now();
-        for _ in 0..LINES_MAX + 100 {
+        for _ in 0..2 * LINES_MAX {
             queue.send(b"a line\n");
         }
         queue.flush(Duration::from_millis(10));
@@ -193,7 +219,7 @@ mod tests {
         assert!(begin.elapsed() < Duration::from_secs(30), "only the first flush waits");
 
         resume.send(()).unwrap();
-        // The thread may take its first line after one was dropped, so a line may follow the report.
+        // The thread may take its first lines after one was dropped, so lines may follow the report.
         while !String::from_utf8_lossy(&read.lock().unwrap()).contains("dropped\n") {
             thread::yield_now();
         }
@@ -203,9 +229,56 @@ mod tests {
         let kept = read.lines().filter(|line| *line == "a line").count();
         let missed: Vec<usize> =
             read.lines().filter_map(|line| line.strip_suffix(" dropped")?.parse().ok()).collect();
-        assert_eq!(kept + missed.iter().sum::<usize>(), LINES_MAX + 100);
-        assert!(missed.len() == 1 && (99..=100).contains(&missed[0]), "{missed:?}");
+        assert_eq!(kept + missed.iter().sum::<usize>(), 2 * LINES_MAX);
+        assert!(missed.len() == 1 && kept >= LINES_MAX, "{kept} {missed:?}");
         assert!(read.ends_with("the last line\n"));
+    }
+
+    /// A consumer that passes on each write.
+    struct Writes(Sender<Vec<u8>>);
+
+    impl Write for Writes {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.send(bytes.to_vec()).unwrap();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    const PATIENCE: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn lines_of_a_pause_are_written_together_and_a_flush_or_the_end_does_not_wait_for_the_pause() {
+        let (out, writes) = mpsc::channel();
+        let queue = Queue::start(Writes(out), 100 * PATIENCE, |_| String::new()).unwrap();
+        queue.send(b"first\n");
+        assert_eq!(writes.recv_timeout(PATIENCE).unwrap(), b"first\n", "no pause before the first line");
+        // The flush ends when the pause has begun.
+        queue.flush(PATIENCE);
+        queue.send(b"a\n");
+        assert!(writes.recv_timeout(Duration::from_millis(20)).is_err(), "a line does not end the pause");
+        queue.send(b"b\n");
+        queue.flush(PATIENCE);
+        assert_eq!(writes.try_recv().unwrap(), b"a\nb\n");
+        queue.send(b"last\n");
+        drop(queue);
+        assert_eq!(writes.recv_timeout(PATIENCE).unwrap(), b"last\n");
+    }
+
+    #[test]
+    fn lines_during_and_after_a_pause_are_written_without_a_flush() {
+        let (out, writes) = mpsc::channel();
+        let queue = Queue::start(Writes(out), PAUSE, |_| String::new()).unwrap();
+        for waits_until_idle in [true, false, true, false] {
+            while waits_until_idle && !queue.0.lock().is_idle {
+                thread::yield_now();
+            }
+            queue.send(b"a line\n");
+            assert_eq!(writes.recv_timeout(PATIENCE).unwrap(), b"a line\n");
+        }
     }
 
     #[test]
@@ -213,8 +286,8 @@ mod tests {
         let (resume, resumed) = mpsc::channel();
         let read = Arc::new(Mutex::new(Vec::new()));
         let out = Stopped { resumed, has_stopped: false, read: read.clone() };
-        let queue = Arc::new(Queue::start(out, |_| String::new()).unwrap());
-        (0..LINES_MAX + 2).for_each(|_| queue.send(b"a line\n"));
+        let queue = Arc::new(Queue::start(out, PAUSE, |_| String::new()).unwrap());
+        (0..2 * LINES_MAX).for_each(|_| queue.send(b"a line\n"));
         let lines = tracing_subscriber::fmt().with_writer(EventQueue(queue.clone())).finish();
         tracing::subscriber::with_default(lines, || tracing::info!(target: AUDIT, "a kick"));
         resume.send(()).unwrap();

@@ -15,7 +15,7 @@ struct Run {
     backlog: Backlog,
     added: Vec<u8>,
     written: Vec<u8>,
-    taken: Option<u8>,
+    taken: Option<Vec<u8>>,
     /// The end of each flush, and the lines from before it.
     flushes: Vec<(u64, Vec<u8>)>,
 }
@@ -35,15 +35,15 @@ impl Run {
         self.check();
     }
 
-    /// A step of the writing thread: it takes a line, or has written it. Returns false if there was nothing to do.
+    /// A step of the writing thread: it takes lines, or has written them. Returns false if there was nothing to do.
     fn write(&mut self) -> bool {
         match self.taken.take() {
-            Some(line) => {
-                self.written.push(line);
+            Some(lines) => {
+                self.written.extend(lines);
                 self.backlog.handle_written();
             }
             None => match self.backlog.take_next() {
-                Some(Next::Line(_, line)) => self.taken = line.first().copied(),
+                Some(Next::Lines(batch)) => self.taken = Some(batch.text),
                 Some(Next::Report(_)) => panic!("there was room"),
                 None => return false,
             },
@@ -133,8 +133,8 @@ fn flood_from_one_source_drops_no_line_of_another_and_is_reported_while_it_lasts
     let mut others = Vec::new();
     for _ in 0..AUDIT_LINES_MAX + 3 {
         match backlog.take_next().unwrap() {
-            Next::Line(source, _) if source == logins => backlog.add(logins, b"login"),
-            Next::Line(_, line) => others.push(String::from_utf8(line.into()).unwrap()),
+            Next::Lines(batch) if batch.source == logins => backlog.add(logins, b"login"),
+            Next::Lines(batch) => others.push(String::from_utf8(batch.text).unwrap()),
             Next::Report(dropped) => others.push(format!("{} of {}", dropped.audit_lines, dropped.lines)),
         }
         backlog.handle_written();
@@ -147,14 +147,28 @@ fn lines_that_cannot_be_written_are_reported_when_writing_works_again() {
     let mut backlog = Backlog::default();
     for source in [Source::Audit("server API"), Source::Other] {
         backlog.add(source, b"line");
+        backlog.add(source, b"line");
         while let Some(next) = backlog.take_next() {
             backlog.handle_failed(&next);
         }
     }
     backlog.add(Source::Other, b"line");
-    assert!(matches!(backlog.take_next(), Some(Next::Line(..))));
+    assert!(matches!(backlog.take_next(), Some(Next::Lines(..))));
     backlog.handle_written();
-    assert!(matches!(backlog.take_next(), Some(Next::Report(Dropped { lines: 2, audit_lines: 1 }))));
+    assert!(matches!(backlog.take_next(), Some(Next::Report(Dropped { lines: 4, audit_lines: 2 }))));
+}
+
+#[test]
+fn one_write_has_whole_lines_up_to_the_length_that_a_pipe_keeps_together() {
+    let mut backlog = Backlog::default();
+    for len in [1000, 1000, 1000, 1000, 96, 1, 5000, 1] {
+        backlog.add(Source::Other, &vec![b'x'; len]);
+    }
+    let lens = std::iter::from_fn(|| match backlog.take_next()? {
+        Next::Lines(batch) => Some(batch.text.len()),
+        Next::Report(_) => None,
+    });
+    assert_eq!(lens.collect::<Vec<_>>(), [4096, 1, 5000, 1]);
 }
 
 #[test]
