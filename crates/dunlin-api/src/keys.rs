@@ -17,7 +17,7 @@ use dunlin::{Error, Result as CallResult};
 use dunlin_channels::{check_namespace, split_name};
 use dunlin_files::{FileError, read_text, replace_secret};
 use dunlin_net::TokenBucket;
-use ring::digest::{SHA256, digest};
+use ring::digest::{Digest, SHA256, SHA256_OUTPUT_LEN, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -126,7 +126,7 @@ pub(crate) struct Key {
 
 /// The keys of a file.
 pub(crate) struct Keys {
-    by_digest: HashMap<String, Arc<Key>>,
+    by_digest: HashMap<Vec<u8>, Arc<Key>>,
     by_name: HashMap<String, Arc<Key>>,
 }
 
@@ -195,10 +195,9 @@ impl Keys {
                 meter: Meter::default(),
             });
             if let Some(sha256) = sha256 {
-                if sha256.len() != 64 || !sha256.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-                    return Err(invalid("`sha256` must have 64 hexadecimal digits"));
-                }
-                if keys.by_digest.insert(sha256.to_ascii_lowercase(), key.clone()).is_some() {
+                let digest = from_hex(&sha256).filter(|digest| digest.len() == SHA256_OUTPUT_LEN);
+                let digest = digest.ok_or_else(|| invalid("`sha256` must have 64 hexadecimal digits"))?;
+                if keys.by_digest.insert(digest, key.clone()).is_some() {
                     return Err(invalid("another key has the same `sha256`"));
                 }
             }
@@ -209,7 +208,7 @@ impl Keys {
 
     /// The key with this text. Its digest is compared, whose digits a caller cannot choose.
     pub(crate) fn by_text(&self, text: &str) -> Option<Arc<Key>> {
-        self.by_digest.get(&digest_of(text)).cloned()
+        self.by_digest.get(digest_of(text).as_ref()).cloned()
     }
 
     /// The key for a client certificate with this common name.
@@ -263,7 +262,7 @@ fn add_table(path: &Path, name: &str, may: &[String], lines: &str) -> Result<Str
     // The strings of TOML have the escapes of JSON.
     let (quoted, may) = (serde_json::Value::from(name), serde_json::Value::from(may));
     // Writing to a string does not fail.
-    write!(text, "[{quoted}]\nsha256 = \"{}\"\nmay = {may}\n{lines}", digest_of(&key)).ok();
+    write!(text, "[{quoted}]\nsha256 = \"{}\"\nmay = {may}\n{lines}", hex(digest_of(&key).as_ref())).ok();
     Keys::parse(path, &text)?;
     replace_secret(path, text.as_bytes()).map_err(write_error)?;
     Ok(key)
@@ -275,14 +274,18 @@ fn is_permission(may: &str) -> bool {
         || may.strip_prefix("call:").is_some_and(|route| !route.is_empty())
 }
 
-fn digest_of(text: &str) -> String {
-    hex(digest(&SHA256, text.as_bytes()).as_ref())
+fn digest_of(text: &str) -> Digest {
+    digest(&SHA256, text.as_bytes())
 }
 
 fn hex(bytes: &[u8]) -> String {
-    // Each request needs a digest, for which `write!` is slow.
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    let mut text = String::with_capacity(2 * bytes.len());
-    text.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
-    text
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+/// `None` unless the text consists of pairs of hexadecimal digits.
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: Option<&u8>| char::from(*byte?).to_digit(16);
+    let byte = |pair: &[u8]| u8::try_from(digit(pair.first())? * 16 + digit(pair.get(1))?).ok();
+    text.as_bytes().chunks(2).map(byte).collect()
 }

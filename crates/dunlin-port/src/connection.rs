@@ -96,12 +96,14 @@ where
             sleep(HEAD_TIMEOUT).await;
             !has_request.load(Ordering::Relaxed)
         };
+        // Each poll locks the token, so the connections do not share one.
+        let stop = self.stop.child_token();
         let served = tokio::select! {
             // A request that has arrived in time is read first.
             biased;
             served = connection.as_mut() => served,
             true = is_silent => return tracing::debug!(port = self.name, "a connection sent no request"),
-            () = self.stop.cancelled() => {
+            () = stop.cancelled() => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_files::{chain, read_text};
-use tokio::sync::Mutex;
+use tokio::sync::RwLock;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
@@ -22,8 +22,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// A file of keys that is read again while requests arrive.
 pub(crate) struct KeysFile {
     path: PathBuf,
-    /// Requests wait for this lock while one of them reads the file.
-    last: Mutex<Check>,
+    /// Requests wait for this lock while one of them reads the file. With a mutex, the requests of different threads would queue for it at other times too.
+    last: RwLock<Check>,
 }
 
 /// The result of reading the file: its content, or the text of the error.
@@ -42,13 +42,23 @@ impl KeysFile {
     pub(crate) fn read(path: PathBuf) -> Result<Self, KeysError> {
         let text = read_text(&path)?;
         let content = Ok(Content { keys: Arc::new(Keys::parse(&path, &text)?), text });
-        Ok(Self { path, last: Mutex::new(Check { at: Instant::now(), content }) })
+        Ok(Self { path, last: RwLock::new(Check { at: Instant::now(), content }) })
     }
 
     /// The keys; `None` while the file cannot be used.
     pub(crate) async fn current(&self) -> Option<Arc<Keys>> {
-        let mut last = self.last.lock().await;
-        if last.at.elapsed() >= CHECK_INTERVAL {
+        let last = self.last.read().await;
+        if last.is_fresh() {
+            return last.keys();
+        }
+        drop(last);
+        Box::pin(self.check()).await
+    }
+
+    /// Reads the file again, unless another request has just done so.
+    async fn check(&self) -> Option<Arc<Keys>> {
+        let mut last = self.last.write().await;
+        if !last.is_fresh() {
             let text = self.read_again().await;
             last.at = Instant::now();
             // The keys of an unchanged file stay, with their counts of commands.
@@ -58,7 +68,7 @@ impl KeysFile {
                 last.content = content;
             }
         }
-        last.content.as_ref().ok().map(|content| content.keys.clone())
+        last.keys()
     }
 
     async fn read_again(&self) -> Result<String, String> {
@@ -88,6 +98,16 @@ impl KeysFile {
                 "the server API refuses all requests until its file of keys can be used"
             ),
         }
+    }
+}
+
+impl Check {
+    fn is_fresh(&self) -> bool {
+        self.at.elapsed() < CHECK_INTERVAL
+    }
+
+    fn keys(&self) -> Option<Arc<Keys>> {
+        self.content.as_ref().ok().map(|content| content.keys.clone())
     }
 }
 

@@ -40,7 +40,12 @@ async fn batch_is_counted_by_its_commands() {
 #[test]
 fn key_is_found_by_the_digest_that_sha256sum_prints() {
     let digest = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
-    assert!(parse(&format!("[shop]\nmay = []\nsha256 = '{digest}'")).unwrap().by_text("abc").is_some());
+    let keys = |digest: &str| parse(&format!("[shop]\nmay = []\nsha256 = '{digest}'"));
+    assert!(keys(digest).unwrap().by_text("abc").is_some());
+    assert!(keys(&digest.to_uppercase()).unwrap().by_text("abc").is_some());
+    for malformed in [digest.replace("ba", ""), digest.replace("ad", "a"), digest.replace("01", "+1")] {
+        assert!(keys(&malformed).is_err(), "{malformed}");
+    }
 }
 
 #[test]
