@@ -72,6 +72,12 @@ pub fn parse<T: DeserializeOwned>(document: &[u8]) -> Result<T, ParseError> {
     let document = document.strip_prefix("\u{feff}".as_bytes()).unwrap_or(document);
     let document = if document.trim_ascii().is_empty() { b"{}" } else { document };
     let mut json = serde_json::Deserializer::from_slice(document);
+    object(&mut json).and_then(|value| json.end().map(|()| value)).or_else(|_| parse_with_path(document))
+}
+
+/// Reads a document again to find the field with the fault. That copies the name of each field, which valid documents do not need.
+fn parse_with_path<T: DeserializeOwned>(document: &[u8]) -> Result<T, ParseError> {
+    let mut json = serde_json::Deserializer::from_slice(document);
     let mut track = serde_path_to_error::Track::new();
     let read = object(serde_path_to_error::Deserializer::new(&mut json, &mut track));
     read.and_then(|value| json.end().map(|()| value)).map_err(|cause| {
