@@ -37,8 +37,8 @@ impl Url {
         let (whole, path) = (self.0.path_and_query()?.as_str(), self.0.path().trim_end_matches('/'));
         let target = match self.0.query() {
             _ if whole.contains(METHOD) => whole.replace(METHOD, method),
-            Some(query) => format!("{path}/{method}?{query}"),
-            None => format!("{path}/{method}"),
+            Some(query) => [path, "/", method, "?", query].concat(),
+            None => [path, "/", method].concat(),
         };
         let mut parts = self.0.clone().into_parts();
         parts.path_and_query = Some(PathAndQuery::from_maybe_shared(Bytes::from(target)).ok()?);

@@ -1,7 +1,7 @@
 //! The socket of a connection: it counts bytes, can be closed from outside, and owns the connection's slot in the pool.
 
 use std::future::Future;
-use std::io;
+use std::io::{self, Write as _};
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -15,6 +15,9 @@ use super::{Conn, ConnOwner};
 use crate::dial::BoxIo;
 use crate::error::HeadTooLong;
 use crate::limits::ANSWER_GRACE;
+
+/// Maximum length of several buffers, such as the head and the body of a request, that are copied into one for a write.
+const JOINED_LEN_MAX: usize = 1024;
 
 /// Frees the connection's slot when the socket is dropped: at the end of the connection's task, by its abort, by a shutdown of
 /// the runtime, or by the owner of an upgraded connection.
@@ -153,6 +156,11 @@ impl AsyncWrite for MeteredIo {
         // For sockets, a write of one buffer is cheaper than a vectored one.
         let polled = match bufs {
             [only] => io.poll_write(cx, only),
+            _ if bufs.iter().map(|buf| buf.len()).sum::<usize>() <= JOINED_LEN_MAX => {
+                let mut joined = [0; JOINED_LEN_MAX];
+                let len = joined.as_mut_slice().write_vectored(bufs)?;
+                io.poll_write(cx, joined.split_at(len).0)
+            }
             _ => io.poll_write_vectored(cx, bufs),
         };
         match polled {

@@ -143,12 +143,10 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         let Some(state) = self.keys.get_mut(host) else { return };
         state.stats.idle -= 1;
         if is_http1 {
-            if state.idle.back() == Some(&id) {
-                state.idle.pop_back();
-            } else if state.idle.front() == Some(&id) {
+            if state.idle.front() == Some(&id) {
                 state.idle.pop_front();
-            } else {
-                state.idle.retain(|each| *each != id);
+            } else if let Some(index) = state.idle.iter().rposition(|each| *each == id) {
+                state.idle.remove(index);
             }
         }
     }

@@ -43,15 +43,18 @@ pub(crate) async fn exchange(
     // An HTTP/2 server may refuse a request without processing it, also on a new connection.
     let can_repeat = (lease.reuse.is_reused || !is_http1) && prepared.body.can_be_sent_again();
     let hold = settings.expect_continue_timeout.filter(|_| prepared.expects_continue && is_http1);
-    let upload = (!prepared.body.is_empty()).then(|| Arc::new(Progress::new(hold.is_some())));
-    let body = prepared.upload(upload.as_ref());
     let has_informational_handler = prepared.trace.is_some() || hold.is_some();
+    let watches_meter = has_informational_handler || settings.response_header_timeout.is_some();
+    // The end of an observed body wakes the exchange. HTTP/2 also needs the progress to stop the body.
+    let is_observed = !prepared.body.is_empty() && (watches_meter || !is_http1);
+    let upload = is_observed.then(|| Arc::new(Progress::new(hold.is_some())));
+    let body = prepared.upload(upload.as_ref());
     let handler =
         has_informational_handler.then(|| InformationalHandler::new(prepared, upload.as_ref(), &conn));
     if let Some(cause) = prepared.closes {
         conn.ends_with_exchange(cause);
     }
-    let mark = begin(settings, prepared, &conn, upload.as_ref(), has_informational_handler);
+    let mark = begin(settings, prepared, &conn, upload.as_ref(), watches_meter);
     if let (Some(trace), true) = (&prepared.trace, hold.is_some()) {
         trace.wait_100_continue();
     }
@@ -66,7 +69,7 @@ pub(crate) async fn exchange(
         cancelled: prepared.cancel.clone().map(|token| Box::pin(token.cancelled_owned())),
         hold: hold.map(|limit| Timer { limit, sleep: None }),
         header: settings.response_header_timeout.map(|limit| Timer { limit, sleep: None }),
-        watches_meter: has_informational_handler || settings.response_header_timeout.is_some(),
+        watches_meter,
         is_written: false,
     };
     // Created in the call that sends it, because the request is large, and each move copies it.
@@ -116,15 +119,14 @@ fn begin(
     prepared: &PreparedRequest<'_>,
     conn: &Conn,
     upload: Option<&Arc<Progress>>,
-    has_informational_handler: bool,
+    watches_meter: bool,
 ) -> Mark {
     let is_http1 = conn.is_http1();
     let head_max = (settings.max_response_header_bytes + read_buf_len_max(settings)) as u64;
     let head_max = (is_http1 && prepared.trace.is_none()).then_some(head_max);
     // Three users wait until the request was written: a trace, a body that waits for a 100 response, and the timeout for the
     // response header.
-    let waits_for_flush =
-        is_http1 && (has_informational_handler || settings.response_header_timeout.is_some());
+    let waits_for_flush = is_http1 && watches_meter;
     let traced = prepared.trace.as_ref().filter(|_| is_http1).map(|trace| Traced::new(trace, upload));
     conn.meter.begin(head_max, waits_for_flush, traced)
 }

@@ -156,9 +156,10 @@ impl<'a> PreparedRequest<'a> {
         *request.uri_mut() = self.uri(is_http1);
         request.method_mut().clone_from(&self.head.method);
         if keeps {
-            // Copying a header map allocates, even if it is empty.
+            // Copying a header map allocates, even if it is empty. The original is sent, because a copy has no room for more headers.
             if !self.head.headers.is_empty() {
-                request.headers_mut().clone_from(&self.head.headers);
+                let copy = self.head.headers.clone();
+                *request.headers_mut() = std::mem::replace(&mut self.head.headers, copy);
             }
             request.extensions_mut().clone_from(&self.head.extensions);
         } else {
