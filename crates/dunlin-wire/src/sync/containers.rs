@@ -1,6 +1,6 @@
 //! Lists, maps, structs and variants while they are serialized.
 
-use serde::ser::{self, Error as _, Serialize};
+use serde::ser::{self, Error as _, Serialize, SerializeMap as _, Serializer as _};
 
 use super::buffer::Buffer;
 use super::encoded::SerializeError;
@@ -103,6 +103,26 @@ impl ser::SerializeMap for Map<'_> {
         Ok(self.writer.close())
     }
 }
+
+/// Writes whole maps, so that the compiler inlines the values' `Serialize` into the loop. That saves a tenth of a round.
+///
+/// It inlines a long function that has one caller in the same unit of code generation. The method of a trait is in the unit of its type, as
+/// `Serialize` is, and the slot's type gives each type of key its own copy of `Serialize`. The iterator's type must not be used for that: its
+/// closures can depend on the slot's type, which would never end for a tree.
+pub(super) trait MapValue: Serialize + Sized {
+    #[inline(never)]
+    fn write_map<K: Serialize>(entries: impl Iterator<Item = (K, Self)>, slot: Slot<'_, false>) -> Written {
+        let mut map = slot.serialize_map(None)?;
+        for (key, value) in entries {
+            map.serialize_key(&key)?;
+            let Writer { buffer, depth, .. } = &mut map.writer;
+            buffer.len = value.serialize(Slot::<false, K>::new(buffer.bytes, buffer.len, *depth))?;
+        }
+        map.end()
+    }
+}
+
+impl<V: Serialize> MapValue for V {}
 
 /// An open struct.
 #[derive(Debug)]

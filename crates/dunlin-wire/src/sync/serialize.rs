@@ -1,9 +1,11 @@
 //! The serde serializer. It gives each type of serde's data model the shape that `serde_json` gives it.
 
+use std::marker::PhantomData;
+
 use serde::ser::{self, Serialize};
 
 use super::buffer::{Buffer, Bytes};
-use super::containers::{List, Map, Record, Variant};
+use super::containers::{List, Map, MapValue, Record, Variant};
 use super::format::tag;
 use super::layout::RECORD;
 use super::writer::{Failure, Writer, Written};
@@ -18,17 +20,20 @@ macro_rules! narrow_ints {
 }
 
 /// The place of one value, or of the key of a map. A key is written like a value, and `keys` then gives it its final form.
+///
+/// `Caller` only makes the type distinct; see [`MapValue`].
 #[derive(Debug)]
-pub(super) struct Slot<'a, const IS_KEY: bool> {
+pub(super) struct Slot<'a, const IS_KEY: bool, Caller = ()> {
     bytes: &'a mut Bytes,
     /// The offset, and in the lowest byte the depth. With a third field a slot would be passed in memory.
     position: usize,
+    caller: PhantomData<Caller>,
 }
 
-impl<'a, const IS_KEY: bool> Slot<'a, IS_KEY> {
+impl<'a, const IS_KEY: bool, Caller> Slot<'a, IS_KEY, Caller> {
     #[inline(always)]
     pub(super) fn new(bytes: &'a mut Bytes, offset: usize, depth: u8) -> Self {
-        Self { bytes, position: offset << u8::BITS | usize::from(depth) }
+        Self { bytes, position: offset << u8::BITS | usize::from(depth), caller: PhantomData }
     }
 
     #[inline(always)]
@@ -58,7 +63,7 @@ impl<'a, const IS_KEY: bool> Slot<'a, IS_KEY> {
     }
 }
 
-impl<'a, const IS_KEY: bool> ser::Serializer for Slot<'a, IS_KEY> {
+impl<'a, const IS_KEY: bool, Caller> ser::Serializer for Slot<'a, IS_KEY, Caller> {
     type Ok = usize;
     type Error = Failure;
     type SerializeSeq = List<'a>;
@@ -212,6 +217,14 @@ impl<'a, const IS_KEY: bool> ser::Serializer for Slot<'a, IS_KEY> {
     #[inline(always)]
     fn serialize_map(self, _: Option<usize>) -> Result<Map<'a>, Failure> {
         self.open(tag::OBJECT).map(Map::new)
+    }
+
+    #[inline(always)]
+    fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(self, entries: I) -> Written {
+        V::write_map(
+            entries.into_iter(),
+            Slot { bytes: self.bytes, position: self.position, caller: PhantomData },
+        )
     }
 
     #[inline(always)]

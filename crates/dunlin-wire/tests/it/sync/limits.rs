@@ -39,6 +39,17 @@ fn a_value_that_contains_itself_is_too_deep() {
 }
 
 #[test]
+fn a_tree_whose_maps_are_made_by_a_closure_compiles_and_has_a_limit() {
+    struct Tree;
+    impl Serialize for Tree {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_map((0..1).map(|key| (key, self)))
+        }
+    }
+    assert_eq!(Encoded::new(&Tree, None), Err(SerializeError::TooDeep));
+}
+
+#[test]
 fn serializing_stops_at_the_length_limit() {
     /// An endless list or map, which counts its children.
     struct Endless(bool, Cell<usize>);
