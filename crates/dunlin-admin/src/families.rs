@@ -1,6 +1,7 @@
 //! Writes metrics in the text format of Prometheus. Pure.
 //!
-//! This is for metrics that the global recorder cannot represent: it keeps every series until the process ends, and its counters are integers.
+//! This is for those of `striped.rs`, and for metrics that the global recorder cannot represent: it keeps every series until the process ends, and its
+//! counters are integers.
 
 use std::fmt::Write as _;
 
@@ -11,6 +12,7 @@ use crate::descriptions::description;
 pub(crate) enum Kind {
     Counter,
     Gauge,
+    Histogram,
 }
 
 /// Writes all series of a metric with their labels. Without a series nothing is written.
@@ -24,20 +26,34 @@ pub(crate) fn write_family<'a, const N: usize>(
     if series.peek().is_none() {
         return;
     }
+    write_head(text, name, kind);
+    series.for_each(|(labels, value)| write_sample(text, name, labels, value));
+    text.push('\n');
+}
+
+/// Writes the lines before the samples of a metric.
+pub(crate) fn write_head(text: &mut String, name: &str, kind: Kind) {
     let kind = match kind {
         Kind::Counter => "counter",
         Kind::Gauge => "gauge",
+        Kind::Histogram => "histogram",
     };
     if let Some(help) = description(name) {
         writeln!(text, "# HELP {name} {help}").ok();
     }
     writeln!(text, "# TYPE {name} {kind}").ok();
-    for (labels, value) in series {
-        let labels = labels.map(|(label, value)| format!("{label}=\"{}\"", escaped(value))).join(",");
-        let labels = if labels.is_empty() { labels } else { format!("{{{labels}}}") };
-        writeln!(text, "{name}{labels} {value}").ok();
-    }
-    text.push('\n');
+}
+
+pub(crate) fn write_sample<'a>(
+    text: &mut String,
+    name: &str,
+    labels: impl IntoIterator<Item = (&'a str, &'a str)>,
+    value: f64,
+) {
+    let labels: Vec<_> =
+        labels.into_iter().map(|(label, value)| format!("{label}=\"{}\"", escaped(value))).collect();
+    let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
+    writeln!(text, "{name}{labels} {value}").ok();
 }
 
 fn escaped(value: &str) -> String {

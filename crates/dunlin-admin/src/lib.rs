@@ -21,7 +21,7 @@
 //! - State: `watcher.rs` observes the nodes and records events (`changes.rs`, `events.rs`). `state.rs`, `sessions.rs`, `rooms.rs`, `channels.rs`, `voters.rs`
 //!   and `unreached.rs` collect what the page shows, with the reports of other nodes (`reports.rs`, `others.rs`). `polls.rs` tells a slow node from a dead one.
 //! - Metrics: `metrics.rs`, `links.rs`, `process.rs` and `certificates.rs` measure, `families.rs` and `samples.rs` write and parse the text format,
-//!   `origin.rs` adds the node to those that lack it.
+//!   `origin.rs` adds the node to those that lack it, `striped.rs` keeps those that each call changes.
 //! - `probe.rs` is the client side of the health check.
 //!
 //! Invariants: requests from other machines need the token. A GET changes nothing, and every change is recorded as an event.
@@ -50,6 +50,7 @@ mod rooms;
 mod samples;
 mod sessions;
 mod state;
+mod striped;
 mod unreached;
 mod voters;
 mod watcher;

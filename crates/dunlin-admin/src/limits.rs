@@ -55,3 +55,9 @@ pub(crate) const LEASED_KEYS_MAX: u64 = 500;
 
 /// Maximum number of remembered names of voters' nodes.
 pub(crate) const VOTER_NAMES_MAX: usize = 100;
+
+/// Buckets of histograms in seconds: from handlers that return at once to those that time out.
+pub(crate) const SECONDS: [f64; 17] = [
+    0.000_01, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
+    5.0, 10.0,
+];

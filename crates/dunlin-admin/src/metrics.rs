@@ -11,15 +11,10 @@ use serde_json::Value;
 
 use crate::descriptions::describe_all;
 use crate::error::AdminError;
-use crate::limits::GROUPS_MAX;
+use crate::limits::{GROUPS_MAX, SECONDS};
 use crate::links::{LinkSample, Links};
 use crate::samples::{Sample, samples};
-
-/// Buckets of histograms in seconds: from handlers that return at once to those that time out.
-const SECONDS: [f64; 17] = [
-    0.000_01, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
-    5.0, 10.0,
-];
+use crate::striped::{Striped, StripedRecorder};
 
 /// Buckets for the time until a session is resumed. Sessions wait for a minute by default.
 const RESUME_SECONDS: [f64; 10] = [0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 20.0, 30.0, 60.0, 120.0];
@@ -28,11 +23,12 @@ const RESUME_SECONDS: [f64; 10] = [0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 20.0, 30.0, 60
 const GAUGES: [&str; 3] = ["sessions_detached", "travellers", "visitors"];
 
 /// The recorder of the process, which can be installed only once.
-static RECORDER: OnceLock<Option<PrometheusHandle>> = OnceLock::new();
+static RECORDER: OnceLock<Option<(PrometheusHandle, Striped)>> = OnceLock::new();
 
 /// The metrics of this process.
 pub(crate) struct Meters {
     recorder: PrometheusHandle,
+    striped: Striped,
     links: Mutex<Links>,
     /// The highest number of measured groups by node. Ranks that are no longer used are set to 0.
     groups: Mutex<BTreeMap<String, usize>>,
@@ -41,8 +37,8 @@ pub(crate) struct Meters {
 impl Meters {
     /// Installs the recorder, or uses the one that is installed.
     pub(crate) fn install() -> Result<Self, AdminError> {
-        let recorder = RECORDER.get_or_init(install).clone().ok_or(AdminError::Recorder)?;
-        Ok(Self { recorder, links: Mutex::default(), groups: Mutex::default() })
+        let (recorder, striped) = RECORDER.get_or_init(install).clone().ok_or(AdminError::Recorder)?;
+        Ok(Self { recorder, striped, links: Mutex::default(), groups: Mutex::default() })
     }
 
     /// Updates the metrics of a node.
@@ -71,6 +67,7 @@ impl Meters {
     /// All metrics of the process in the text format of Prometheus.
     pub(crate) fn text(&self) -> String {
         let mut text = self.recorder.render();
+        self.striped.write(&mut text);
         self.links().write(&mut text);
         text
     }
@@ -96,18 +93,18 @@ impl Meters {
     }
 }
 
-fn install() -> Option<PrometheusHandle> {
+fn install() -> Option<(PrometheusHandle, Striped)> {
     let builder = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS)
         .and_then(|builder| {
             builder.set_buckets_for_metric(Matcher::Full("dunlin_resume_seconds".to_owned()), &RESUME_SECONDS)
         });
-    let recorder = builder.ok()?.build_recorder();
-    let handle = recorder.handle();
+    let recorder = StripedRecorder { striped: Striped::default(), others: builder.ok()?.build_recorder() };
+    let handles = (recorder.others.handle(), recorder.striped.clone());
     metrics::set_global_recorder(recorder).ok()?;
     describe_all();
     gauge!("dunlin_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-    Some(handle)
+    Some(handles)
 }
 
 fn measure_counts(name: &str, node: &Node) {

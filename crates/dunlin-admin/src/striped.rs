@@ -1,0 +1,225 @@
+//! The metrics that each call changes. Each thread counts in memory of its own, and a scrape adds that up.
+//!
+//! In the recorder of `metrics-exporter-prometheus` all threads change the same counters, and a histogram keeps each sample. That took a twentieth
+//! of the processor time of a call. All other metrics stay there.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use metrics::{
+    Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
+    SharedString, Unit,
+};
+use metrics_exporter_prometheus::PrometheusRecorder;
+
+use crate::families::{Kind, write_head, write_sample};
+use crate::limits::SECONDS;
+
+/// The metrics. Their counters and gauges only change by whole steps.
+const NAMES: [(&str, Kind); 9] = [
+    ("dunlin_api_requests_total", Kind::Counter),
+    ("dunlin_api_seconds", Kind::Histogram),
+    ("dunlin_call_seconds", Kind::Histogram),
+    ("dunlin_calls_running", Kind::Gauge),
+    ("dunlin_calls_total", Kind::Counter),
+    ("dunlin_http_service_calls_total", Kind::Counter),
+    ("dunlin_http_service_running", Kind::Gauge),
+    ("dunlin_http_service_seconds", Kind::Histogram),
+    ("dunlin_room_turn_seconds", Kind::Histogram),
+];
+
+/// Threads beyond this number share their stripes.
+const STRIPES: usize = 16;
+
+/// Index of a stripe's total: the value of a counter or a gauge, or the sum of a histogram in microseconds. The counts of its buckets come before.
+const TOTAL: usize = SECONDS.len() + 1;
+
+/// The numbers of one thread, in cache lines of their own.
+#[derive(Default)]
+#[repr(align(64))]
+struct Stripe([AtomicU64; TOTAL + 1]);
+
+/// One metric with one set of labels.
+#[derive(Default)]
+struct Series([Stripe; STRIPES]);
+
+impl Series {
+    fn add(&self, index: usize, step: u64) {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local!(static STRIPE: usize = THREADS.fetch_add(1, Ordering::Relaxed) % STRIPES);
+        let stripe = self.0.get(STRIPE.with(|stripe| *stripe));
+        if let Some(number) = stripe.and_then(|stripe| stripe.0.get(index)) {
+            number.fetch_add(step, Ordering::Relaxed);
+        }
+    }
+
+    fn sum(&self, index: usize) -> u64 {
+        let numbers = self.0.iter().filter_map(|stripe| stripe.0.get(index));
+        numbers.fold(0, |sum, number| sum.wrapping_add(number.load(Ordering::Relaxed)))
+    }
+
+    fn write(&self, text: &mut String, key: &Key, kind: Kind) {
+        let mut write = |suffix: &str, bound: Option<&str>, value: f64| {
+            let labels = key.labels().map(|label| (label.key(), label.value()));
+            let labels = labels.chain(bound.map(|bound| ("le", bound)));
+            write_sample(text, &[key.name(), suffix].concat(), labels, value);
+        };
+        match kind {
+            // The sum of a gauge can have a step down without the step up that another thread has made before.
+            Kind::Counter | Kind::Gauge => write("", None, self.sum(TOTAL).cast_signed().max(0) as f64),
+            Kind::Histogram => {
+                let mut count = 0;
+                let bounds = SECONDS.iter().map(f64::to_string).chain(["+Inf".to_owned()]);
+                for (index, bound) in bounds.enumerate() {
+                    count += self.sum(index);
+                    write("_bucket", Some(&bound), count as f64);
+                }
+                write("_sum", None, self.sum(TOTAL) as f64 / 1e6);
+                write("_count", None, count as f64);
+            }
+        }
+    }
+}
+
+impl CounterFn for Series {
+    fn increment(&self, step: u64) {
+        self.add(TOTAL, step);
+    }
+
+    fn absolute(&self, value: u64) {
+        self.add(TOTAL, value.saturating_sub(self.sum(TOTAL)));
+    }
+}
+
+impl GaugeFn for Series {
+    fn increment(&self, step: f64) {
+        self.add(TOTAL, (step as i64).cast_unsigned());
+    }
+
+    fn decrement(&self, step: f64) {
+        GaugeFn::increment(self, -step);
+    }
+
+    fn set(&self, value: f64) {
+        self.add(TOTAL, (value as i64).cast_unsigned().wrapping_sub(self.sum(TOTAL)));
+    }
+}
+
+impl HistogramFn for Series {
+    fn record(&self, seconds: f64) {
+        self.add(SECONDS.iter().take_while(|bound| **bound < seconds).count(), 1);
+        self.add(TOTAL, (seconds * 1e6 + 0.5) as u64);
+    }
+}
+
+/// All series of these metrics. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Striped(Arc<Mutex<BTreeMap<Key, Arc<Series>>>>);
+
+impl Striped {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Arc<Series>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// `None` for another metric.
+    fn series(&self, key: &Key) -> Option<Arc<Series>> {
+        let is_striped = NAMES.iter().any(|(name, _)| *name == key.name());
+        is_striped.then(|| self.lock().entry(key.clone()).or_default().clone())
+    }
+
+    /// Appends the metrics in the text format of Prometheus.
+    pub(crate) fn write(&self, text: &mut String) {
+        let all = self.lock().clone();
+        for (name, kind) in NAMES {
+            let mut family = all.iter().filter(|(key, _)| key.name() == name).peekable();
+            if family.peek().is_some() {
+                write_head(text, name, kind);
+                family.for_each(|(key, series)| series.write(text, key, kind));
+                text.push('\n');
+            }
+        }
+    }
+}
+
+/// The recorder of the process.
+pub(crate) struct StripedRecorder {
+    pub(crate) striped: Striped,
+    pub(crate) others: PrometheusRecorder,
+}
+
+impl Recorder for StripedRecorder {
+    fn describe_counter(&self, name: KeyName, unit: Option<Unit>, text: SharedString) {
+        self.others.describe_counter(name, unit, text);
+    }
+
+    fn describe_gauge(&self, name: KeyName, unit: Option<Unit>, text: SharedString) {
+        self.others.describe_gauge(name, unit, text);
+    }
+
+    fn describe_histogram(&self, name: KeyName, unit: Option<Unit>, text: SharedString) {
+        self.others.describe_histogram(name, unit, text);
+    }
+
+    fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
+        self.striped
+            .series(key)
+            .map_or_else(|| self.others.register_counter(key, metadata), Counter::from_arc)
+    }
+
+    fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
+        self.striped.series(key).map_or_else(|| self.others.register_gauge(key, metadata), Gauge::from_arc)
+    }
+
+    fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
+        self.striped
+            .series(key)
+            .map_or_else(|| self.others.register_histogram(key, metadata), Histogram::from_arc)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metrics::{counter, describe_gauge, gauge, histogram, with_local_recorder};
+    use metrics_exporter_prometheus::PrometheusBuilder;
+
+    use super::*;
+    use crate::descriptions::description;
+
+    /// Changes each kind of metric on more threads than there are stripes.
+    fn record(recorder: &(dyn Recorder + Sync)) {
+        let change = |number: u32| {
+            let labels = [("node", "a\"b"), ("route", if number.is_multiple_of(2) { "A.b" } else { "A.c" })];
+            NAMES.iter().for_each(|(name, _)| describe_gauge!(*name, description(name).unwrap()));
+            counter!("dunlin_calls_total", &labels).increment(number.into());
+            let running = gauge!("dunlin_calls_running", &labels);
+            if number < 30 {
+                running.increment(1.0)
+            } else {
+                running.decrement(1.0)
+            }
+            // Their sums are exact, and some are the bounds of buckets.
+            histogram!("dunlin_call_seconds", &labels).record(f64::from(number * number) / 64.0);
+        };
+        for number in 0..40 {
+            std::thread::scope(|scope| {
+                drop(scope.spawn(|| with_local_recorder(recorder, || change(number))))
+            });
+        }
+    }
+
+    #[test]
+    fn the_text_has_the_lines_that_the_exporter_would_write() {
+        let exporter = || PrometheusBuilder::new().set_buckets(&SECONDS).unwrap().build_recorder();
+        let (theirs, ours) =
+            (exporter(), StripedRecorder { striped: Striped::default(), others: exporter() });
+        record(&theirs);
+        record(&ours);
+        let mut text = String::new();
+        ours.striped.write(&mut text);
+        let lines = |text: &str| text.lines().map(str::to_owned).collect::<std::collections::BTreeSet<_>>();
+        assert_eq!(lines(&text), lines(&theirs.handle().render()));
+        assert!(text.contains("route=\"A.c\",le=\"+Inf\"} 20\n"), "{text}");
+        assert_eq!(ours.others.handle().render(), "");
+    }
+}
