@@ -17,6 +17,9 @@ use serde::de::DeserializeOwned;
 
 pub use custom::Serializer;
 
+/// Capacity with which the body of an answer or an event begins. Most fit, and growing costs more than serializing them.
+pub(crate) const BODY_CAPACITY: usize = 256;
+
 /// Why a value could not be encoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

@@ -9,7 +9,7 @@ use super::extract::Extract;
 use super::parts::Needs;
 use crate::error::Result;
 use crate::room::due_call;
-use crate::serializer::{DeserializeError, SerializerKind, exact};
+use crate::serializer::{BODY_CAPACITY, DeserializeError, SerializerKind, exact};
 
 /// The payload, decoded by the serializer of the service. A malformed payload is refused with code 400.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl<T: Serialize> IntoReply for T {
         if size_of::<T>() == 0 && matches!(serializer, SerializerKind::Protobuf) {
             return Ok(Reply::empty());
         }
-        let mut body = Vec::with_capacity(64);
+        let mut body = Vec::with_capacity(BODY_CAPACITY);
         serializer.serialize(&self, &mut body)?;
         Ok(if serializer.is_text() { Reply::text(body) } else { Reply::raw(body) })
     }

@@ -13,7 +13,7 @@ use dunlin_wire::{ClientAbilities, MessageHead, Route};
 use super::{Pushed, RemoteGate, Session};
 use crate::context::AppContext;
 use crate::event::Event;
-use crate::serializer::SerializeError;
+use crate::serializer::{BODY_CAPACITY, SerializeError};
 
 /// Why a push was not queued.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -98,7 +98,7 @@ impl<'a> Outgoing<'a> {
 
     /// Serialises an event with the application's serializer.
     pub(crate) fn event<E: Event>(app: &'a AppContext, event: &E) -> Result<Self, PushError> {
-        let mut body = Vec::new();
+        let mut body = Vec::with_capacity(BODY_CAPACITY);
         event
             .encode(&app.serializer, &mut body)
             .map_err(|source| PushError::Serialize { route: E::ROUTE.to_owned(), source })?;

@@ -12,6 +12,7 @@ use super::super::net::Conn;
 use super::ServerTls;
 use super::address::canonical;
 use super::proxied::Proxied;
+use super::stream::Stream;
 use super::tls::TlsStream;
 
 /// Cost of a read during a TLS handshake, in packets.
@@ -19,8 +20,8 @@ const HANDSHAKE_COST: u32 = 128;
 
 /// One client's socket.
 pub(crate) enum SocketConn {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+    Plain(Stream),
+    Tls(Box<TlsStream<Stream>>),
     /// A connection from a proxy, which sends the client's address.
     Proxied(Box<Proxied>),
 }
@@ -28,6 +29,7 @@ pub(crate) enum SocketConn {
 impl SocketConn {
     /// The connection of a client, with TLS if its listener has it.
     pub(super) fn new(stream: TcpStream, tls: Option<&Arc<ServerTls>>) -> io::Result<Self> {
+        let stream = Stream(stream);
         match tls {
             None => Ok(Self::Plain(stream)),
             Some(tls) => Ok(Self::Tls(Box::new(TlsStream::new(stream, tls.config())?))),
@@ -37,8 +39,8 @@ impl SocketConn {
     /// The socket; `None` only while the stage of a proxied connection changes.
     pub(super) fn stream_mut(&mut self) -> Option<&mut TcpStream> {
         match self {
-            Self::Plain(stream) => Some(stream),
-            Self::Tls(tls) => Some(&mut tls.socket),
+            Self::Plain(stream) => Some(&mut stream.0),
+            Self::Tls(tls) => Some(&mut tls.socket.0),
             Self::Proxied(proxied) => proxied.stream_mut(),
         }
     }
@@ -126,8 +128,8 @@ impl Conn for SocketConn {
 
     fn peer_addr(&self) -> Option<SocketAddr> {
         match self {
-            Self::Plain(stream) => stream.peer_addr().ok().map(canonical),
-            Self::Tls(tls) => tls.socket.peer_addr().ok().map(canonical),
+            Self::Plain(stream) => stream.0.peer_addr().ok().map(canonical),
+            Self::Tls(tls) => tls.socket.0.peer_addr().ok().map(canonical),
             Self::Proxied(proxied) => proxied.peer_addr(),
         }
     }

@@ -6,6 +6,7 @@ pub(crate) mod descriptors;
 mod limiter;
 mod listen;
 mod proxied;
+mod stream;
 mod tls;
 
 use std::io;
