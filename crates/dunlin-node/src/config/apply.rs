@@ -116,6 +116,7 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
         gate.start_timeout = config.node.start_timeout.0;
         gate.stop_timeout = config.node.stop_timeout.0;
         gate.shards = config.node.shards;
+        gate.room_threads = config.node.room_threads;
         set_gate(&config.clients, gate);
     });
     for addr in &config.clients.listen {

@@ -65,6 +65,8 @@ pub struct NodeSection {
     pub stop_timeout: Time,
     /// Threads that serve clients, each with its own connections; 0 is one for each core.
     pub shards: usize,
+    /// Threads for rooms and serial services; 0 is one for each core.
+    pub room_threads: usize,
     /// Threads for everything else, such as links between nodes; 0 is one for every two cores, since each core also has a shard.
     pub workers: usize,
 }
@@ -364,6 +366,7 @@ impl Default for NodeSection {
             start_timeout: Time(gate.start_timeout),
             stop_timeout: Time(gate.stop_timeout),
             shards: gate.shards,
+            room_threads: gate.room_threads,
             workers: 0,
         }
     }

@@ -1,7 +1,7 @@
 //! The application: [`App`] builds it, and [`Node`] is a running one. The top layer: no other module imports it.
 //!
 //! - `builder.rs`: [`App`]. `extension.rs`: parts that other crates add. `start.rs`: how an application starts. `node.rs`: a running application. `health.rs`: its health checks.
-//! - `stop.rs`: how it stops. `signals.rs`: the signals that stop it.
+//! - `stop.rs`: how it stops. `signals.rs`: the signals that stop it. `shards.rs` and `room_threads.rs`: its threads.
 //! - `cluster/`: the application as one node of a cluster.
 //! - `local/`: clients inside the process, for tests.
 
@@ -12,6 +12,7 @@ mod extension;
 mod health;
 mod local;
 mod node;
+mod room_threads;
 mod shards;
 mod signals;
 mod start;

@@ -12,6 +12,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::local::{ConnectError, LocalClient};
+use super::room_threads::RoomThreads;
 use super::start::StartError;
 use super::stop::{Ending, Stopped};
 use super::{Shards, StopSignals};
@@ -65,6 +66,7 @@ pub(super) struct NodeParts {
     pub(super) routes: Vec<Arc<RouteInfo>>,
     pub(super) shards: Vec<oneshot::Receiver<()>>,
     pub(super) threads: Shards,
+    pub(super) _room_threads: Option<RoomThreads>,
     pub(super) ended: watch::Receiver<usize>,
     pub(super) addrs: Vec<SocketAddr>,
     pub(super) tls: Vec<Arc<ServerTls>>,

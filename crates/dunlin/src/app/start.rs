@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::builder::Parts;
 use super::node::{Node, NodeParts};
+use super::room_threads::RoomThreads;
 use super::shards::{Guests, ShardRuntime, Shards};
 use crate::context::run_timer;
 use crate::context::{
@@ -77,6 +78,9 @@ pub enum StartError {
     /// The system has no thread or descriptor for a shard.
     #[error("could not start a shard")]
     Shard(#[source] Arc<io::Error>),
+    /// The system has no descriptor for the threads of rooms.
+    #[error("could not start the threads of rooms")]
+    RoomThreads(#[source] Arc<io::Error>),
 }
 
 impl PartialEq for StartError {
@@ -87,7 +91,8 @@ impl PartialEq for StartError {
 
 /// Starts an application, on its addresses or inside the process.
 pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, StartError> {
-    let shard_count = if with_sockets { parts.config.shard_count() } else { 1 };
+    let shard_count = if with_sockets { threads_or_cores(parts.config.shards) } else { 1 };
+    let room_thread_count = threads_or_cores(parts.config.room_threads);
     let listens = std::mem::take(&mut parts.listens);
     warn_of_unbound(&listens, with_sockets);
     let (start_timeout, stop_timeout) = (parts.config.start_timeout, parts.config.stop_timeout);
@@ -102,6 +107,10 @@ pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, 
     let gate = ConnectionLimiter::new(limits);
     let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count)?;
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
+    let _room_threads = (with_sockets && lifecycle.has_actors())
+        .then(|| RoomThreads::start(room_thread_count, &lifecycle.parts().tasks))
+        .transpose()
+        .map_err(|source| StartError::RoomThreads(Arc::new(source)))?;
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;
     // An application starts once.
     shared.own_routes.set(router.for_shard()).ok();
@@ -139,12 +148,32 @@ pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, 
     };
     let routes = router.infos();
     let node = Node::new(
-        NodeParts { shared, routes, shards, threads, ended, addrs, tls, gate, connector, stop_timeout },
+        NodeParts {
+            shared,
+            routes,
+            shards,
+            threads,
+            _room_threads,
+            ended,
+            addrs,
+            tls,
+            gate,
+            connector,
+            stop_timeout,
+        },
         lifecycle,
     );
     node.follow_tls_files();
     on_started.iter().for_each(|hook| contain("on_started hook", || hook(&node)));
     Ok(node)
+}
+
+/// The number of threads for a setting in which 0 means one for each core.
+fn threads_or_cores(setting: usize) -> usize {
+    match setting {
+        0 => std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+        count => count,
+    }
 }
 
 /// An application inside the process, as in `TestCluster`, opens no socket. Without this line, a client of such an address finds no cause for its failure.
@@ -299,7 +328,7 @@ async fn run_threads(
         let (done, is_done) = oneshot::channel();
         let (ready, is_ready) = oneshot::channel();
         let (gate, ended) = (gate.clone(), ended.clone());
-        std::thread::Builder::new().name(format!("dunlin-shard-{}", handle.index)).spawn(move || {
+        std::thread::Builder::new().name("dunlin-runtime".to_owned()).spawn(move || {
             run_shard(handle, listeners, gate, ready, || {
                 ended.send_modify(|count| *count += 1);
                 // The node may have been dropped.
@@ -314,7 +343,7 @@ async fn run_threads(
     Ok((shards, Shards::new(runtimes)))
 }
 
-/// The function of a shard's thread. Reports through `ready` whether the runtime and the poll could be created.
+/// Owns the runtime of a shard, and waits for its end. Reports through `ready` whether the runtime and the poll could be created.
 fn run_shard(
     handle: Arc<ShardHandle>,
     listeners: Vec<BoundListener>,
@@ -323,12 +352,15 @@ fn run_shard(
     on_ended: impl FnOnce(),
 ) {
     let index = handle.index;
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        // The start may have been dropped.
-        Err(error) => return drop(ready.send(Err(error))),
-    };
-    let last_guest = runtime.block_on(async {
+    // Not `new_current_thread`: the handlers of rooms may call `block_in_place`, and a busy shard needs no system call to be woken.
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime =
+        match builder.worker_threads(1).thread_name(format!("dunlin-shard-{index}")).enable_all().build() {
+            Ok(runtime) => runtime,
+            // The start may have been dropped.
+            Err(error) => return drop(ready.send(Err(error))),
+        };
+    let serving = runtime.spawn(async move {
         let net = match SocketNet::new(listeners, gate, EVENTS_MAX) {
             Ok(net) => net,
             Err(error) => {
@@ -343,6 +375,8 @@ fn run_shard(
         }
         guests.close()
     });
+    // The hook has reported a panic.
+    let Ok(last_guest) = runtime.block_on(serving) else { return };
     if let Some(last_guest) = last_guest {
         on_ended();
         runtime.block_on(last_guest);

@@ -27,6 +27,8 @@ const DESCRIPTORS_KEPT_MAX: u64 = 1024;
 pub struct GateConfig {
     /// Number of shards, each a thread with its own connections. 0, the default, is one per core.
     pub shards: usize,
+    /// Number of threads for rooms and serial services. 0, the default, is one per core.
+    pub room_threads: usize,
     /// Number of this node in session ids, 0 to 1023. Default 0. A node in a cluster gets its number from the registry.
     pub node: u16,
     /// Interval of heartbeats. A client that sends nothing for two and a half intervals is disconnected. Clients get the interval in whole seconds, at
@@ -96,6 +98,7 @@ impl Default for GateConfig {
     fn default() -> Self {
         Self {
             shards: 0,
+            room_threads: 0,
             node: 0,
             heartbeat_interval: Duration::from_secs(30),
             handshake_timeout: Duration::from_secs(10),
@@ -129,14 +132,6 @@ impl Default for GateConfig {
 }
 
 impl GateConfig {
-    /// The number of shards.
-    pub(crate) fn shard_count(&self) -> usize {
-        match self.shards {
-            0 => std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
-            count => count,
-        }
-    }
-
     /// Turns off the limits against abusive clients: connections per second and per address, and messages per second. For load tests, whose clients all have
     /// one address.
     ///

@@ -1,6 +1,6 @@
 //! The only async code of the edge: waits for work, takes a turn, yields to other tasks.
 //!
-//! A shard with sockets has a thread with a single-threaded tokio runtime. The in-process shard is a task on
+//! A shard with sockets has a tokio runtime with one thread. The in-process shard is a task on
 //! the runtime of its caller. Both run [`Shard::run`].
 
 use std::future::poll_fn;

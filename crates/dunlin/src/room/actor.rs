@@ -14,6 +14,7 @@ use dunlin_files::chain;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use self::idle::Cause;
+pub(super) use self::idle::try_turn;
 use self::saving::{NotLoaded, Saver};
 use super::handle::Room;
 use super::host::OnStopped;
@@ -27,13 +28,23 @@ use super::state::{EndReason, Left, Next};
 use super::stay::RemoteRoom;
 use super::sync::Syncer;
 use crate::error::{Error, Result};
-use crate::service::{AppParts, Job, Stage, Ticks, contain, log_tick, run_limited};
+use crate::service::{AppParts, Job, Stage, Ticks, contain, hand_over_timers, log_tick, run_limited};
 use crate::session::Session;
 
 /// Cause of a loss in the log.
 const SUPERSEDED: &str = "a later room with the same key has superseded it";
 
 type Jobs<S> = crate::service::Jobs<Instance<S>>;
+
+tokio::task_local! {
+    /// The room whose turn is being polled, with the calls that its handlers, hooks and ticks make to this node.
+    static OWN_ROOM: Room;
+}
+
+/// The room whose handler, hook or tick is running now.
+pub(super) fn own_room() -> Option<Room> {
+    OWN_ROOM.try_with(Room::clone).ok()
+}
 
 /// See the module.
 struct Actor<S> {
@@ -75,7 +86,7 @@ struct KeyGuard(Room);
 impl Drop for KeyGuard {
     fn drop(&mut self) {
         // The task was aborted while it waited.
-        let actor = self.0.idle_actor().take();
+        let actor = self.0.parking().close();
         crate::context::contain("dropping a room", || drop(actor));
         self.0.finish();
     }
@@ -93,7 +104,7 @@ pub(super) fn run<S: Send + 'static>(
 ) -> impl Future<Output = ()> + Send {
     let key = room.clone();
     let opening = Box::pin(open(host, parts, room, jobs, moved));
-    async move {
+    OWN_ROOM.scope(key.clone(), async move {
         let _key = KeyGuard(key);
         let Some((mut actor, begun)) = opening.await else { return };
         match begun {
@@ -114,7 +125,7 @@ pub(super) fn run<S: Send + 'static>(
         }
         // Dropping the value runs code of the application.
         contain("dropping a room", async { drop(actor) }).await;
-    }
+    })
 }
 
 /// Makes or loads the value of a room, and runs its first hooks. Returns it with the stage that has failed, if one has.
@@ -374,6 +385,7 @@ impl<S: Send + 'static> Actor<S> {
 
     /// Runs the scheduled calls and the ticks that are due.
     async fn tick(&mut self) {
+        hand_over_timers().await;
         if !self.has_begun || self.instance.room.is_cut_off() {
             return;
         }

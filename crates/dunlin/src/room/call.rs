@@ -6,6 +6,7 @@ use dunlin_directory::{FindMode, RoomKey, RoomToken};
 use dunlin_ids::NodeId;
 
 use super::RoomCluster;
+use super::actor::own_room;
 use super::handle::{DueCall, Room, is_of_node, with_session_rooms};
 use super::host::OnOpened;
 use super::job::{Access, CallOutcome, Instance, RoomCall};
@@ -20,16 +21,6 @@ use super::{actor, refusal};
 use crate::error::{Error, Result};
 use crate::service::{BoxFuture, Call, Mailbox, Reply, RouteEntry};
 use crate::session::Session;
-
-tokio::task_local! {
-    /// The room that the current task runs. Calls that its handlers, hooks and ticks make to this node are polled in that task.
-    static OWN_ROOM: Room;
-}
-
-/// The room whose handler, hook or tick is running now.
-pub(super) fn own_room() -> Option<Room> {
-    OWN_ROOM.try_with(Room::clone).ok()
-}
 
 /// The room that a call is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -334,8 +325,7 @@ impl<S: Send + 'static> RoomHost<S> {
             room.unpack(moved);
         }
         let task = actor::run(self.clone(), started.parts.clone(), room.clone(), jobs, moved);
-        let task = OWN_ROOM.scope(room.clone(), task);
-        started.parts.tasks.spawn(task).map_err(|_| refusal::no_host("the node is stopping"))?;
+        started.parts.tasks.spawn_actor(task).map_err(|_| refusal::no_host("the node is stopping"))?;
         rooms.by_key.insert(key, room.clone());
         self.table.count(RoomMeter::add_room);
         Ok(room)

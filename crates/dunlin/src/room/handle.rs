@@ -11,7 +11,7 @@ mod syncing;
 
 use std::any::Any;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use dunlin_directory::{RoomId, RoomKey, RoomToken};
@@ -25,6 +25,7 @@ use self::syncing::Inbox;
 use super::event::{RoomEnded, RoomLeft};
 use super::host::OnOpened;
 use super::meter::RoomMeter;
+use super::parking::Parking;
 use super::refusal;
 use super::schedule::Schedule;
 use super::session_rooms::SessionRooms;
@@ -57,14 +58,10 @@ struct Inner {
     over: Notify,
     /// The mailbox of the room, with its type erased. Callers know the type.
     mailbox: Box<dyn Any + Send + Sync>,
-    /// Set while the task waits.
-    idle_actor: Mutex<IdleActor>,
+    parking: Parking,
     /// Set since the room has needed a round of its synchronized state.
     sync: OnceLock<Box<Mutex<Inbox>>>,
 }
-
-/// The actor of a room, with its type erased.
-type IdleActor = Option<Box<dyn Any + Send>>;
 
 struct Locked {
     state: RoomState<Session>,
@@ -108,7 +105,7 @@ impl Room {
             changes: Notify::new(),
             over: Notify::new(),
             mailbox,
-            idle_actor: Mutex::new(None),
+            parking: Parking::default(),
             sync: OnceLock::new(),
         })))
     }
@@ -229,17 +226,8 @@ impl Room {
         self.0.mailbox.downcast_ref()
     }
 
-    pub(super) fn idle_actor(&self) -> MutexGuard<'_, IdleActor> {
-        self.0.idle_actor.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// `None` while another thread has the lock.
-    pub(super) fn try_idle_actor(&self) -> Option<MutexGuard<'_, IdleActor>> {
-        match self.0.idle_actor.try_lock() {
-            Ok(actor) => Some(actor),
-            Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
-            Err(TryLockError::WouldBlock) => None,
-        }
+    pub(super) fn parking(&self) -> &Parking {
+        &self.0.parking
     }
 
     /// Whether the room goes on, and the application knows of all members that have left.
@@ -318,8 +306,12 @@ impl Room {
         self.lock().state.next_left(Instant::now())
     }
 
-    pub(super) fn finish_call(&self, is_ok: bool) {
-        self.lock().state.finish_call(is_ok, Instant::now());
+    /// Records the end of a call, and returns how long it has had the room.
+    pub(super) fn finish_call(&self, is_ok: bool, began: Instant) -> Duration {
+        let now = Instant::now();
+        self.lock().state.finish_call(is_ok, now);
+        self.0.table.finished_call(now - began);
+        now - began
     }
 
     pub(super) fn handle_refused(&self) {

@@ -3,10 +3,12 @@
 //! Invariants: a session becomes a member when the handler that admits it has succeeded, and before anything
 //! else runs in the room; a call that has not started when the room ends is returned to its caller unchanged.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
+use super::actor::try_turn;
 use super::handle::{DueCall, Room, is_of_node};
 use super::refusal;
 use super::state::Left;
@@ -71,7 +73,7 @@ impl<F> RoomCall<F> {
         Self { call, access, needs_room, work, due: None, answer: None }
     }
 
-    /// Adds the call to the mailbox of a room, and waits for its end.
+    /// Runs a quick call at once if the room is idle, or adds the call to the mailbox. Waits for its end.
     pub(super) async fn make<S>(mut self: Box<Self>, room: &Room) -> Result<CallOutcome<F>>
     where
         S: Send + 'static,
@@ -79,11 +81,16 @@ impl<F> RoomCall<F> {
     {
         let (answer, outcome) = oneshot::channel();
         self.answer = Some(answer);
-        let mailbox = room.mailbox::<Mailbox<Instance<S>>>();
-        mailbox
-            .ok_or_else(|| Error::internal("internal error").with_cause("a room of another service"))?
-            .send(self)
-            .inspect_err(|_| room.table().log_overload(room))?;
+        // A new member is work for the room's task in any case.
+        let is_quick = self.access != Access::Enter && self.call.entry().pace.is_quick();
+        let waiting: Option<Box<dyn Job<_>>> = if is_quick { try_turn(room, self).err() } else { Some(self) };
+        if let Some(job) = waiting {
+            let mailbox = room.mailbox::<Mailbox<Instance<S>>>();
+            mailbox
+                .ok_or_else(|| Error::internal("internal error").with_cause("a room of another service"))?
+                .send(job)
+                .inspect_err(|_| room.table().log_overload(room))?;
+        }
         outcome.await.map_err(|_| refusal::no_host("the node is stopping"))
     }
 
@@ -123,7 +130,7 @@ impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
                 Err(refusal) => Err(refusal),
             };
             let outcome = outcome.and_then(|outcome| outcome);
-            room.finish_call(outcome.is_ok());
+            call.entry().pace.record(room.finish_call(outcome.is_ok(), began));
             let session = call.session();
             let enters = access == Access::Enter && outcome.is_ok() && !is_of_node(session);
             // Another gate gets an answer to every call that it has sent.
@@ -142,7 +149,6 @@ impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
                     room.leave(session, Left::Unanswered);
                 }
             }
-            room.table().finished_call(began);
         })
     }
 

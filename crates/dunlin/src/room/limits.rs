@@ -79,3 +79,5 @@ pub(super) const DETACHED_CHECK_MS: u64 = 250;
 pub(super) const OLD_BASES_LEN_MAX: usize = 16 << 20;
 /// Events that wait for the next round: as many as a send queue holds by default.
 pub(super) const SYNC_EVENTS_MAX: usize = 1_024;
+/// Attempts to borrow a room that another thread has: a few microseconds, which is less than the way through the mailbox costs.
+pub(super) const BORROW_ATTEMPTS: usize = 128;

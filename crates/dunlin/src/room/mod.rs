@@ -6,7 +6,7 @@
 //! - `reservations.rs`: the reserved seats of a room. `succession.rs`: which member a later session of its user replaces.
 //! - `call.rs`: finds the room of a call. `job.rs`: the call in the mailbox of the room. `refusal.rs`:
 //!   errors for refused calls. `outside.rs`: the parts of a call that run before and after its turn.
-//! - `actor.rs`: the task of a room. `table.rs`: the rooms of a service. `meter.rs`: metrics.
+//! - `actor.rs`: the task of a room. `parking.rs`: lends the room to other threads. `table.rs`: the rooms of a service. `meter.rs`: metrics.
 //! - `handle.rs`: [`Room`]. `arguments.rs`: arguments of handlers and hooks. `event.rs`: events for
 //!   clients.
 //! - `cluster.rs`: what rooms need of a cluster. `host.rs`: what its directory needs of them. `tokens.rs`: raises their tokens. `stay.rs`: rooms of a session on any node.
@@ -34,6 +34,7 @@ mod meter;
 mod mount;
 mod outside;
 mod packed;
+mod parking;
 pub(crate) mod refusal;
 mod reservations;
 mod rooms;

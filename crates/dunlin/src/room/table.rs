@@ -201,9 +201,8 @@ impl Table {
     }
 
     /// Records a call that started at `began`.
-    pub(super) fn finished_call(&self, began: std::time::Instant) {
+    pub(super) fn finished_call(&self, time: Duration) {
         if let Some(started) = self.started.get() {
-            let time = began.elapsed();
             started.meter.finished_call(time);
             started.parts.rooms.count_busy(time);
         }

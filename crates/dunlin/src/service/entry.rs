@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::call::{Call, CallFuture};
 use super::meter::{MeterCell, RouteMeter, label};
+use super::pace::Pace;
 use super::parts::AppParts;
 use super::start::RouteFn;
 use crate::serializer::SerializerKind;
@@ -131,6 +132,8 @@ pub(crate) struct RouteEntry {
     pub(super) is_ack: bool,
     /// Metrics of the route, if the application has a [`MeterLayer`](super::MeterLayer).
     pub(super) meter: MeterCell,
+    /// How long its calls have their rooms.
+    pub(crate) pace: Pace,
 }
 
 impl RouteEntry {
@@ -148,6 +151,7 @@ impl RouteEntry {
             is_catch_all: self.is_catch_all,
             is_ack: self.is_ack,
             meter: MeterCell::default(),
+            pace: Pace::new(),
         }
     }
 
@@ -160,7 +164,7 @@ impl RouteEntry {
     }
 
     /// Metrics of the route, labelled with the name of the node.
-    pub(super) fn meter(&self, node: &str) -> &RouteMeter {
+    pub(super) fn meter(&self, node: &str) -> &Arc<RouteMeter> {
         self.meter.get(node, || self.label().into_owned())
     }
 

@@ -1,5 +1,6 @@
 //! Layers around calls, as in tower.
 
+use std::any::Any;
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -9,6 +10,9 @@ use tower_layer::Layer;
 
 use super::call::{Call, CallFuture, Reply};
 use super::entry::RouteEntry;
+use super::meter::Metered;
+use super::rate_limit::RateLimited;
+use super::start::{Start, Started};
 use crate::error::Error;
 
 /// The next layer or the handler, as a layer sees it. Cloning is cheap.
@@ -47,6 +51,9 @@ pub struct CallService(Option<Arc<dyn Layered>>);
 /// A layer and everything inside it, with its type erased.
 trait Layered: Send + Sync {
     fn call(&self, call: Call) -> CallFuture;
+
+    /// Polls a call once. `handler` starts its handler.
+    fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>>;
 }
 
 struct Service<S>(S);
@@ -63,6 +70,18 @@ where
             poll_fn(|context| service.poll_ready(context)).await.map_err(Into::into)?;
             service.call(call).await.map_err(Into::into)
         })
+    }
+
+    fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
+        // Every node has these two, so they start calls without a copy and a future of their own.
+        let service: &dyn Any = &self.0;
+        if let Some(metered) = service.downcast_ref::<Metered>() {
+            metered.start(call, handler)
+        } else if let Some(limited) = service.downcast_ref::<RateLimited>() {
+            limited.start(call, handler)
+        } else {
+            Started::polled(self.call(call))
+        }
     }
 }
 
@@ -83,9 +102,13 @@ impl CallService {
         Self(Some(Arc::new(Service(layer.layer(self)))))
     }
 
-    /// Whether there are no layers.
-    pub(super) fn is_handler(&self) -> bool {
-        self.0.is_none()
+    /// Polls a call once. `handler` starts its handler.
+    #[inline]
+    pub(super) fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
+        match &self.0 {
+            None => handler.start(call),
+            Some(layered) => layered.start(call, handler),
+        }
     }
 
     #[inline]

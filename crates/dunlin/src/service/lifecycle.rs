@@ -65,6 +65,11 @@ pub(crate) trait Component: Send + 'static {
     fn has_rooms(&self) -> bool {
         false
     }
+
+    /// Whether tasks own the values of the service.
+    fn has_actors(&self) -> bool {
+        self.has_rooms()
+    }
 }
 
 /// Starts and stops the services of one application.
@@ -83,6 +88,11 @@ impl Lifecycle {
     /// State shared by the services.
     pub(crate) const fn parts(&self) -> &Arc<AppParts> {
         &self.parts
+    }
+
+    /// Whether there are rooms or serial services.
+    pub(crate) fn has_actors(&self) -> bool {
+        self.components.iter().any(|component| component.has_actors())
     }
 
     /// Starts all services on the current runtime. If one fails, those before it are stopped.

@@ -10,6 +10,7 @@ use tower_layer::Layer;
 
 use super::call::{Call, CallFuture, Reply};
 use super::layer::CallService;
+use super::start::{Start, Started};
 use crate::context::Resumed;
 use crate::error::Error;
 use crate::session::Session;
@@ -27,7 +28,7 @@ const OTHER: &str = "other";
 /// | `dunlin_calls_running` | `node`, `route` | calls that run now |
 ///
 /// Routes of other nodes are labelled `Service.*`, and unknown routes `other`, so that clients cannot create
-/// labels. The recorder must be installed before the first call. The layer costs a clock read and a box for
+/// labels. The recorder must be installed before the first call. The layer reads the clock twice for
 /// each call.
 #[derive(Debug, Clone)]
 pub struct MeterLayer {
@@ -78,6 +79,17 @@ pub struct Metered {
     inner: CallService,
 }
 
+impl Metered {
+    pub(super) fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
+        let running = Running::begin(call.entry().meter(&self.node));
+        match self.inner.start(call, handler) {
+            Started::Done(outcome) => Started::Done(running.end(outcome)),
+            Started::Panicked => Started::Panicked,
+            Started::Pending(future) => Started::Pending(running.until(future)),
+        }
+    }
+}
+
 impl tower_service::Service<Call> for Metered {
     type Response = Reply;
     type Error = Error;
@@ -89,17 +101,11 @@ impl tower_service::Service<Call> for Metered {
 
     fn call(&mut self, call: Call) -> CallFuture {
         let running = Running::begin(call.entry().meter(&self.node));
-        let future = self.inner.call(call);
-        Box::pin(async move {
-            let outcome = future.await;
-            running.end(outcome.is_ok());
-            outcome
-        })
+        running.until(self.inner.call(call))
     }
 }
 
 /// Metrics of one route.
-#[derive(Clone)]
 pub(crate) struct RouteMeter {
     ok: Counter,
     errors: Counter,
@@ -110,11 +116,11 @@ pub(crate) struct RouteMeter {
 
 /// Metrics of a route, created at its first call.
 #[derive(Default)]
-pub(super) struct MeterCell(OnceLock<RouteMeter>);
+pub(super) struct MeterCell(OnceLock<Arc<RouteMeter>>);
 
 impl MeterCell {
-    pub(super) fn get(&self, node: &str, route: impl FnOnce() -> String) -> &RouteMeter {
-        self.0.get_or_init(|| RouteMeter::new(node, &route()))
+    pub(super) fn get(&self, node: &str, route: impl FnOnce() -> String) -> &Arc<RouteMeter> {
+        self.0.get_or_init(|| Arc::new(RouteMeter::new(node, &route())))
     }
 }
 
@@ -146,19 +152,24 @@ impl RouteMeter {
 
 /// A running call. If this is dropped before the end, the call is counted as dropped.
 struct Running {
-    meter: RouteMeter,
+    meter: Arc<RouteMeter>,
     began: Instant,
     outcome: Option<bool>,
 }
 
 impl Running {
-    fn begin(meter: &RouteMeter) -> Self {
+    fn begin(meter: &Arc<RouteMeter>) -> Self {
         meter.running.increment(1.0);
         Self { meter: meter.clone(), began: Instant::now(), outcome: None }
     }
 
-    fn end(mut self, is_ok: bool) {
-        self.outcome = Some(is_ok);
+    fn end(mut self, outcome: Result<Reply, Error>) -> Result<Reply, Error> {
+        self.outcome = Some(outcome.is_ok());
+        outcome
+    }
+
+    fn until(self, future: CallFuture) -> CallFuture {
+        Box::pin(async move { self.end(future.await) })
     }
 }
 

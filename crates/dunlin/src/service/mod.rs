@@ -22,6 +22,7 @@ mod losses;
 mod meter;
 mod mount;
 mod output;
+mod pace;
 mod parts;
 mod payload;
 #[cfg(feature = "protobuf")]
@@ -77,7 +78,7 @@ pub use set::{BuildError, ServiceSet};
 pub use shared::{SharedHook, SharedMount};
 pub(crate) use start::{Started, Starters, route_fn};
 pub(crate) use tasks::{Tasks, TasksEnded, contain, panic_text};
-pub(crate) use ticks::Ticks;
+pub(crate) use ticks::{Ticks, hand_over_timers};
 #[cfg(feature = "cluster")]
 pub(crate) use trace::carried_span;
 pub use trace::{TraceLayer, Traced, traceparent};

@@ -12,6 +12,7 @@ use tower_layer::Layer;
 
 use super::call::{Call, CallFuture, CallKind, Reply};
 use super::layer::CallService;
+use super::start::{Start, Started};
 use crate::error::Error;
 
 /// Limits how often one session may call, with a token bucket.
@@ -121,6 +122,15 @@ impl Layer<CallService> for RateLimit {
 pub struct RateLimited {
     limit: Arc<Limit>,
     inner: CallService,
+}
+
+impl RateLimited {
+    pub(super) fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
+        if self.limit.admits(&call) {
+            return self.inner.start(call, handler);
+        }
+        Started::Done(self.limit.refuse(call.kind()))
+    }
 }
 
 impl tower_service::Service<Call> for RateLimited {

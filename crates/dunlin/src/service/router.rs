@@ -13,8 +13,9 @@ use super::catch_all::CatchAll;
 use super::entry::{RouteEntry, RouteInfo};
 use super::layer::CallService;
 use super::meter::MeterCell;
+use super::pace::Pace;
 use super::parts::AppParts;
-use super::start::{RouteFn, Started, Starters, route_fn};
+use super::start::{RouteFn, Start, Started, Starters, route_fn};
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
 
@@ -168,6 +169,7 @@ impl Router {
             is_catch_all: false,
             is_ack: false,
             meter: MeterCell::default(),
+            pace: Pace::new(),
         })
     }
 
@@ -192,13 +194,13 @@ impl Router {
         Starters::new(self.entries.iter().map(|entry| entry.function.clone()))
     }
 
-    /// Starts a call and polls it once. Without layers, the future is that of the handler.
+    /// Starts a call and polls it once.
     #[inline]
     pub(crate) fn start(&self, call: Call, starters: &mut Starters) -> Started<Result<Reply>> {
-        match call.entry().index.and_then(|index| starters.get_mut(index)) {
-            Some(starter) if self.layers.is_handler() => starter.start(call),
-            _ => Started::polled(self.run(call)),
-        }
+        let handler = call.entry().index.and_then(|index| starters.get_mut(index));
+        let boxed: &mut dyn Start = &mut Boxed;
+        let handler = handler.unwrap_or(boxed);
+        if call.entry().skips_layers() { handler.start(call) } else { self.layers.start(call, handler) }
     }
 
     /// The future of a whole call, for callers outside of a shard.
@@ -222,6 +224,15 @@ impl fmt::Debug for Router {
             .field("routes", &self.entries.len())
             .field("layers", &self.layers)
             .finish_non_exhaustive()
+    }
+}
+
+/// Starts the calls of routes that have no starter.
+struct Boxed;
+
+impl Start for Boxed {
+    fn start(&mut self, call: Call) -> Started<Result<Reply>> {
+        Started::polled(RouteEntry::handle(call))
     }
 }
 

@@ -9,9 +9,11 @@ mod mailbox;
 
 use std::future::Future;
 use std::marker::PhantomData;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::poll_immediate;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -148,9 +150,15 @@ where
     }
 }
 
-/// Runs user code with a time limit, and contains its panics.
+/// Runs user code with a time limit from its first wait on, and contains its panics.
 pub(crate) async fn run_limited<R>(what: &str, limit: Duration, work: impl Future<Output = R>) -> Result<R> {
-    match timeout(limit, contain(what, work)).await {
+    let mut work = pin!(contain(what, work));
+    let outcome = match poll_immediate(&mut work).await {
+        // Most code never waits, and needs no timer.
+        Some(output) => Ok(output),
+        None => timeout(limit, work).await,
+    };
+    match outcome {
         Ok(Some(output)) => Ok(output),
         Ok(None) => Err(Error::internal("internal error")),
         Err(_) => Err(Error::timeout("the service did not finish in time")),
@@ -202,7 +210,7 @@ impl<S: Send + 'static> Component for SerialComponent<S> {
         self.control = Some(control);
         let actor = Actor::new(self.name.clone(), unstarted, controls, parts.clone());
         let refused = |_| Error::unavailable("the application is stopping");
-        parts.tasks.spawn(actor.run()).map_err(refused)
+        parts.tasks.spawn_actor(actor.run()).map_err(refused)
     }
 
     fn enter(&mut self, stage: Stage) -> BoxFuture<'_, Result<()>> {
@@ -215,5 +223,9 @@ impl<S: Send + 'static> Component for SerialComponent<S> {
 
     fn abandon(&mut self) {
         self.control = None;
+    }
+
+    fn has_actors(&self) -> bool {
+        true
     }
 }

@@ -18,6 +18,7 @@ use super::layer::CallService;
 use super::lifecycle::{Component, Lifecycle};
 use super::meter::MeterCell;
 use super::mount::{Mount, PendingRoute, Service};
+use super::pace::Pace;
 use super::parts::{AppParts, CALL_TIMEOUT_DEFAULT, Needs, States};
 use super::push_filter::{PushFilter, PushFilters};
 use super::router::Router;
@@ -348,6 +349,7 @@ fn entry_of(
         is_catch_all: false,
         is_ack: pending.is_room && is_ack_route(&pending.name),
         meter: MeterCell::default(),
+        pace: Pace::new(),
     }
 }
 

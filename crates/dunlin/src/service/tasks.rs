@@ -32,6 +32,8 @@ pub(crate) struct Tasks(Arc<TasksInner>);
 struct TasksInner {
     /// Runtime on which the application was started.
     runtime: OnceLock<Handle>,
+    /// Runtime of the room threads, if the application has them.
+    room_runtime: OnceLock<Handle>,
     set: Mutex<Set>,
     all_ended: Notify,
 }
@@ -53,9 +55,34 @@ impl Tasks {
         }
     }
 
+    /// Lets [`spawn_actor`](Self::spawn_actor) use this runtime.
+    pub(crate) fn set_room_runtime(&self, runtime: Handle) {
+        self.0.room_runtime.get_or_init(|| runtime);
+    }
+
+    pub(crate) fn room_runtime(&self) -> Option<&Handle> {
+        self.0.room_runtime.get()
+    }
+
     /// Spawns a task, unless the set has ended.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), TasksEnded> {
-        let runtime = match self.0.runtime.get() {
+        self.spawn_on(self.0.runtime.get(), task)
+    }
+
+    /// Spawns the task of a room or a serial service, which may compute for long.
+    pub(crate) fn spawn_actor(
+        &self,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<(), TasksEnded> {
+        self.spawn_on(self.room_runtime().or(self.0.runtime.get()), task)
+    }
+
+    fn spawn_on(
+        &self,
+        runtime: Option<&Handle>,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<(), TasksEnded> {
+        let runtime = match runtime {
             Some(handle) => handle.clone(),
             None => Handle::try_current().map_err(|_| TasksEnded::NotStarted)?,
         };

@@ -1,5 +1,7 @@
 //! When the ticks of a service with a task of its own are due. Missed ticks are skipped.
 
+use std::future::poll_fn;
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -62,6 +64,21 @@ impl<H: Copy> Ticks<H> {
             tick.due = following(tick.due, tick.period, now);
         }
     }
+}
+
+/// Lets another thread of the runtime wait for its timers, before this one does work that may take long.
+///
+/// Only one thread of tokio waits for timers and sockets. If it runs the one task that they have woken, all others sleep meanwhile. A task that
+/// wakes itself is offered to them, which `yield_now` does not do.
+pub(crate) fn hand_over_timers() -> impl Future<Output = ()> {
+    let mut has_yielded = false;
+    poll_fn(move |context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
 }
 
 /// The first time after `now` that is a whole number of periods after `due`.

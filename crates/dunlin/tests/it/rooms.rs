@@ -7,6 +7,7 @@ pub(crate) mod order;
 mod outside;
 mod seats;
 pub(crate) mod stored;
+mod threads;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -64,10 +64,11 @@ impl Room {
         self.inbox()
     }
 
-    /// Gives a member a snapshot in the next round, and patches after that. Only the task of the room calls it.
+    /// Gives a member a snapshot in the next round, and patches after that. It is called in a turn of the room.
     pub(in crate::room) fn request_snapshot(&self, session: &Session) -> Result<()> {
         let inbox = self.contains(session).then(|| self.open_inbox()).flatten();
         inbox.ok_or_else(refusal::not_in_room)?.calls.requests.push(session.clone());
+        self.wake();
         Ok(())
     }
 

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::context::CallOptions;
 use crate::error::{Error, Result};
-use crate::room::call::{RoomTarget, in_room, own_room, room_key};
+use crate::room::actor::own_room;
+use crate::room::call::{RoomTarget, in_room, room_key};
 use crate::room::rooms::Rooms;
 use crate::service::{Call, Reply, RouteKind, RouteSpec, route_fn};
 

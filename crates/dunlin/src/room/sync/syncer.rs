@@ -108,6 +108,11 @@ impl<S> Syncer<S> {
         if self.rounds.members().len() == 0 || self.rounds.due().is_some_and(|due| due <= self.now()) {
             self.run(value, Reach::Ready);
         }
+        self.due()
+    }
+
+    /// When the next round is.
+    pub(in crate::room) fn due(&self) -> Option<Instant> {
         let (began, time) = self.began;
         self.rounds.due().map(|due| began + Duration::from_millis(due.saturating_sub(time)))
     }

@@ -12,7 +12,7 @@ use crate::service::contain;
 use crate::service::hooks::{Hooks, log_tick};
 use crate::service::lifecycle::Stage;
 use crate::service::parts::AppParts;
-use crate::service::ticks::Ticks;
+use crate::service::ticks::{Ticks, hand_over_timers};
 
 /// A control message from the application.
 pub(super) struct Control {
@@ -121,6 +121,7 @@ impl<S: Send + 'static> Actor<S> {
 
     /// Runs the ticks that are due.
     async fn tick(&mut self) {
+        hand_over_timers().await;
         let now = Instant::now();
         while let Some((index, tick)) = self.ticks.next_due(now) {
             let work = tick(&mut self.service, &self.parts);

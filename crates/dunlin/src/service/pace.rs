@@ -1,0 +1,69 @@
+//! Whether the calls of a route to rooms are quick, so that a thread which serves others may run them.
+//!
+//! A call adds the time beyond its allowance to a debt, and a quicker one pays the rest of its allowance back. So a thread is held up for at
+//! most [`DEBT_LIMIT_US`] and one call more than the allowances, and one pause of the thread does not count against the route for long.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+/// Mean time of a quick call: a few times what it costs to wake another thread.
+const ALLOWANCE_US: u32 = 50;
+/// Debt from which a route is slow: a little more than the time for which the system gives the core to another thread.
+const DEBT_LIMIT_US: u32 = 5_000;
+/// Greatest debt. 200,000 quick calls pay it back.
+const DEBT_MAX_US: u32 = 10_000_000;
+
+/// The debt of a route in microseconds. An update may be lost to another thread.
+#[derive(Debug)]
+pub(crate) struct Pace(AtomicU32);
+
+impl Pace {
+    /// A route is slow until a call has shown otherwise.
+    pub(super) const fn new() -> Self {
+        Self(AtomicU32::new(DEBT_LIMIT_US))
+    }
+
+    pub(crate) fn is_quick(&self) -> bool {
+        self.0.load(Ordering::Relaxed) < DEBT_LIMIT_US
+    }
+
+    /// A call has had its room for this time.
+    pub(crate) fn record(&self, time: Duration) {
+        let time = u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
+        let debt = self.0.load(Ordering::Relaxed).saturating_add(time).saturating_sub(ALLOWANCE_US);
+        self.0.store(debt.min(DEBT_MAX_US), Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Number of the calls with these times in microseconds that begin while the route is quick.
+    fn quick_count(pace: &Pace, times: impl IntoIterator<Item = u64>) -> usize {
+        let call = |time| (pace.is_quick(), pace.record(Duration::from_micros(time))).0;
+        times.into_iter().map(call).filter(|was_quick| *was_quick).count()
+    }
+
+    #[test]
+    fn a_route_whose_calls_are_slow_is_never_quick() {
+        assert_eq!(quick_count(&Pace::new(), [51; 1_000]), 0);
+    }
+
+    #[test]
+    fn a_quick_route_survives_a_pause_of_its_thread_but_not_a_run_of_slow_calls() {
+        let pace = Pace::new();
+        assert_eq!(quick_count(&pace, [2; 1_000]), 999);
+        assert_eq!(quick_count(&pace, [4_000].into_iter().chain([2; 100])), 101);
+        assert_eq!(quick_count(&pace, [1_050; 100]), 5);
+    }
+
+    #[test]
+    fn a_route_with_rare_long_calls_stays_slow_and_recovers_without_them() {
+        let pace = Pace::new();
+        let rarely_long = (0..10_000).map(|index| if index % 1_000 == 0 { 100_000 } else { 2 });
+        assert_eq!(quick_count(&pace, rarely_long), 0);
+        pace.record(Duration::MAX);
+        assert_eq!(quick_count(&pace, std::iter::repeat_n(0, 200_000)), 99);
+    }
+}

@@ -1,0 +1,190 @@
+//! Where the turns of rooms run: quick calls in the caller's task, everything else on threads that serve no client.
+
+use std::sync::{Arc, Barrier};
+use std::time::Duration;
+
+use dunlin::{App, CallError, Left, LocalClient, Msg, Result, Room, State, service};
+use serde_json::{Value, json};
+use tokio::task::{block_in_place, try_id};
+use tokio::time::sleep;
+
+use crate::health::ECHO_TIME;
+use crate::support::{Journal, Wire, echo, eventually, serve};
+
+/// Notes in which task its calls begin and end.
+#[derive(Default)]
+struct Desk {
+    own_task: Option<tokio::task::Id>,
+}
+
+#[service(room)]
+impl Desk {
+    #[init]
+    async fn open(&mut self) {
+        self.own_task = try_id();
+    }
+
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    /// Waits for that many milliseconds. Returns whether the call began and ended in the room's task.
+    #[request]
+    async fn work(&mut self, State(journal): State<Journal>, Msg(time): Msg<u64>) -> Result<[bool; 2]> {
+        let began_in = try_id();
+        if time > 0 {
+            sleep(Duration::from_millis(time)).await;
+        }
+        journal.note(format!("worked {time}"));
+        Ok([began_in == self.own_task, try_id() == self.own_task])
+    }
+
+    #[request]
+    async fn dismiss(&mut self, room: Room) -> Result<()> {
+        room.members().iter().take(1).for_each(|member| assert!(room.remove(member)));
+        Ok(())
+    }
+
+    #[request]
+    async fn fail(&mut self) -> Result<()> {
+        panic!("on purpose")
+    }
+
+    #[left]
+    async fn left(&mut self, State(journal): State<Journal>, why: Left) {
+        journal.note(format!("{why:?}"));
+    }
+}
+
+async fn desk(journal: &Journal) -> (App, [LocalClient; 3]) {
+    let app = App::new().state(journal.clone()).rooms::<Desk>();
+    let clients = [app.connect().await.unwrap(), app.connect().await.unwrap(), app.connect().await.unwrap()];
+    for client in &clients {
+        client.request::<()>("Desk.join", "a").await.unwrap();
+    }
+    (app, clients)
+}
+
+async fn work(client: &LocalClient, time: u64) -> [bool; 2] {
+    client.request("Desk.work", time).await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_of_a_quick_route_run_in_the_caller_s_task_until_they_wait() {
+    let (_app, [client, ..]) = desk(&Journal::default()).await;
+    assert_eq!(work(&client, 0).await, [true, true], "nothing is known of the route");
+    assert_eq!(work(&client, 0).await, [false, false]);
+    assert_eq!(work(&client, 10).await, [false, true]);
+    assert_eq!(work(&client, 0).await, [true, true], "the route has become slow");
+    for _ in 0..200 {
+        work(&client, 0).await;
+    }
+    assert_eq!(work(&client, 0).await, [false, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_waits_keeps_the_room_and_ends_without_its_caller() {
+    let journal = Journal::default();
+    let (_app, [first, second, _third]) = desk(&journal).await;
+    work(&first, 0).await;
+    first.notify("Desk.work", 1_000).await.unwrap();
+    sleep(Duration::from_millis(10)).await;
+    drop(first);
+    assert_eq!(work(&second, 0).await, [true, true]);
+    assert_eq!(journal.entries()[..2], ["worked 0", "worked 1000"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_quick_call_does_to_its_room_comes_before_the_next_call() {
+    let journal = Journal::default();
+    let (_app, [_first, _second, third]) = desk(&journal).await;
+    for _ in 0..2 {
+        let failed = third.request::<()>("Desk.fail", ()).await;
+        assert!(matches!(&failed, Err(CallError::Server { code: 500, .. })), "{failed:?}");
+        third.notify("Desk.dismiss", ()).await.unwrap();
+        work(&third, 0).await;
+    }
+    assert_eq!(journal.entries(), ["Removed", "worked 0", "Removed", "worked 0"]);
+}
+
+/// Its ticks block their threads until the test joins them.
+#[derive(Default)]
+struct Mill {
+    has_ground: bool,
+}
+
+#[service(room)]
+impl Mill {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns the name of its thread.
+    #[request]
+    async fn thread(&mut self, Msg(blocks): Msg<bool>) -> Result<Option<String>> {
+        if blocks {
+            block_in_place(|| ());
+        }
+        Ok(std::thread::current().name().map(str::to_owned))
+    }
+
+    #[every("500ms")]
+    async fn grind(&mut self, State(journal): State<Journal>, State(end): State<Arc<Barrier>>) {
+        if !std::mem::replace(&mut self.has_ground, true) {
+            journal.note("grinds");
+            end.wait();
+        }
+    }
+}
+
+fn mills(journal: &Journal, end: &Arc<Barrier>) -> App {
+    echo().state(journal.clone()).state(end.clone()).rooms::<Mill>()
+}
+
+async fn call(wire: &mut Wire, route: &str, body: Value) -> Value {
+    serde_json::from_slice(&wire.request(1, route, body.to_string().as_bytes()).await.1).unwrap()
+}
+
+#[tokio::test]
+async fn rooms_compute_in_parallel_while_clients_and_health_checks_are_answered() {
+    let (journal, end) = (Journal::default(), Arc::new(Barrier::new(4)));
+    let (node, addr) = serve(mills(&journal, &end).configure(|gate| gate.room_threads = 3)).await;
+    let mut members = Vec::new();
+    for key in ["a", "b", "c"] {
+        let mut wire = Wire::tcp(addr).await;
+        wire.shake_hands("{}").await;
+        members.push((wire, key));
+    }
+    for (wire, key) in &mut members {
+        call(wire, "Mill.join", json!(key)).await;
+        // Timers that are due together wake several threads in any case.
+        sleep(Duration::from_millis(20)).await;
+    }
+    // The runtime of the application has this one thread.
+    eventually("three ticks run at a time", || journal.entries().len() == 3).await;
+    for (wire, _) in &mut members {
+        assert_eq!(wire.request(2, "Echo.ping", b"7").await.1, b"7");
+    }
+    assert_eq!(node.ready(ECHO_TIME).await, Ok(()));
+    end.wait();
+    assert!(node.stop().await.is_clean);
+}
+
+#[tokio::test]
+async fn a_quick_call_stays_on_its_shard_and_may_block_in_place() {
+    let (_node, addr) = serve(mills(&Journal::default(), &Arc::new(Barrier::new(1)))).await;
+    let mut wire = Wire::tcp(addr).await;
+    wire.shake_hands("{}").await;
+    call(&mut wire, "Mill.join", json!("a")).await;
+    assert_eq!(call(&mut wire, "Mill.thread", json!(false)).await, "dunlin-room");
+    // A busy machine makes some calls slow.
+    for blocks in [false, true] {
+        let mut threads = Vec::new();
+        while !threads.last().is_some_and(|name: &String| name.starts_with("dunlin-shard")) {
+            assert!(threads.len() < 50_000, "no call has run on a shard");
+            threads.push(call(&mut wire, "Mill.thread", json!(blocks)).await.as_str().unwrap().to_owned());
+        }
+    }
+}
