@@ -194,16 +194,16 @@ mod tests {
             counter!("dunlin_calls_total", &labels).increment(number.into());
             let running = gauge!("dunlin_calls_running", &labels);
             if number < 30 {
-                running.increment(1.0)
+                running.increment(1.0);
             } else {
-                running.decrement(1.0)
+                running.decrement(1.0);
             }
             // Their sums are exact, and some are the bounds of buckets.
             histogram!("dunlin_call_seconds", &labels).record(f64::from(number * number) / 64.0);
         };
         for number in 0..40 {
             std::thread::scope(|scope| {
-                drop(scope.spawn(|| with_local_recorder(recorder, || change(number))))
+                drop(scope.spawn(|| with_local_recorder(recorder, || change(number))));
             });
         }
     }

@@ -38,8 +38,7 @@ pub(crate) async fn exchange(
     prepared: &mut PreparedRequest<'_>,
     mut lease: Lease,
 ) -> Result<Response<ResponseBody>, Failure> {
-    let is_http1 = lease.conn.is_http1();
-    let conn = lease.conn.clone();
+    let (is_http1, conn) = (lease.conn.is_http1(), lease.conn.clone());
     // An HTTP/2 server may refuse a request without processing it, also on a new connection.
     let can_repeat = (lease.reuse.is_reused || !is_http1) && prepared.body.can_be_sent_again();
     let hold = settings.expect_continue_timeout.filter(|_| prepared.expects_continue && is_http1);

@@ -204,7 +204,7 @@ impl Line<'_> {
             line.extend([" ", name, "="]);
             match value {
                 Value::String(text) if !text.is_empty() && !text.contains([' ', '"', '=']) => {
-                    line.push_str(text)
+                    line.push_str(text);
                 }
                 // Strings of more than a word are quoted. Writing to a string does not fail.
                 value => write!(line, "{value}").unwrap_or_default(),

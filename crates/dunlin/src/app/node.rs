@@ -58,6 +58,7 @@ pub struct Node {
     ending: tokio::sync::Mutex<Ending>,
     /// Whether the node is stopping, or code of this process has asked it to.
     is_stop_asked: watch::Sender<bool>,
+    _room_threads: Option<RoomThreads>,
 }
 
 /// The parts of a node that has started.
@@ -66,7 +67,6 @@ pub(super) struct NodeParts {
     pub(super) routes: Vec<Arc<RouteInfo>>,
     pub(super) shards: Vec<oneshot::Receiver<()>>,
     pub(super) threads: Shards,
-    pub(super) _room_threads: Option<RoomThreads>,
     pub(super) ended: watch::Receiver<usize>,
     pub(super) addrs: Vec<SocketAddr>,
     pub(super) tls: Vec<Arc<ServerTls>>,
@@ -76,12 +76,18 @@ pub(super) struct NodeParts {
 }
 
 impl Node {
-    pub(super) fn new(mut parts: NodeParts, lifecycle: Lifecycle) -> Self {
+    pub(super) fn new(mut parts: NodeParts, lifecycle: Lifecycle, room_threads: Option<RoomThreads>) -> Self {
         let shards = std::mem::take(&mut parts.shards);
         let services = lifecycle.parts().clone();
         let ending = Ending::new(lifecycle, shards);
         let is_stop_asked = watch::Sender::new(false);
-        Self { parts, services, ending: tokio::sync::Mutex::new(ending), is_stop_asked }
+        Self {
+            parts,
+            services,
+            ending: tokio::sync::Mutex::new(ending),
+            is_stop_asked,
+            _room_threads: room_threads,
+        }
     }
 
     pub(crate) fn shared(&self) -> &Arc<AppContext> {

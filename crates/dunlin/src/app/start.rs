@@ -107,7 +107,7 @@ pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, 
     let gate = ConnectionLimiter::new(limits);
     let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count)?;
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
-    let _room_threads = (with_sockets && lifecycle.has_actors())
+    let room_threads = (with_sockets && lifecycle.has_actors())
         .then(|| RoomThreads::start(room_thread_count, &lifecycle.parts().tasks))
         .transpose()
         .map_err(|source| StartError::RoomThreads(Arc::new(source)))?;
@@ -148,20 +148,9 @@ pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, 
     };
     let routes = router.infos();
     let node = Node::new(
-        NodeParts {
-            shared,
-            routes,
-            shards,
-            threads,
-            _room_threads,
-            ended,
-            addrs,
-            tls,
-            gate,
-            connector,
-            stop_timeout,
-        },
+        NodeParts { shared, routes, shards, threads, ended, addrs, tls, gate, connector, stop_timeout },
         lifecycle,
+        room_threads,
     );
     node.follow_tls_files();
     on_started.iter().for_each(|hook| contain("on_started hook", || hook(&node)));
