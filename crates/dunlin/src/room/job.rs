@@ -13,7 +13,7 @@ use super::handle::{DueCall, Room, is_of_node};
 use super::refusal;
 use super::state::Left;
 use crate::error::{Error, Result};
-use crate::service::{BoxFuture, Call, CallKind, Job, Mailbox, Reply, run_limited};
+use crate::service::{BoxFuture, Call, CallKind, Job, Mailbox, Reply, count_panic, run_limited};
 use crate::session::Session;
 
 /// The value of a room with its handle, owned by the room's task.
@@ -125,7 +125,9 @@ impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
             let outcome = match check(room, &call, access, needs_room) {
                 Ok(()) => {
                     let work = async { room.within_lease(work(value, room, &call)).await };
-                    run_limited("room handler", limit, work).await
+                    run_limited("room handler", limit, work)
+                        .await
+                        .inspect_err(|error| count_panic(&call, error))
                 }
                 Err(refusal) => Err(refusal),
             };

@@ -7,18 +7,20 @@
 mod actor;
 mod mailbox;
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::poll_immediate;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::task::coop::unconstrained;
+use tokio::time::sleep;
 
 use self::actor::{Actor, Control};
 pub(crate) use self::mailbox::{Jobs, Mailbox};
+use super::call::Call;
 use super::hooks::Hooks;
 use super::lifecycle::{Component, Stage};
 use super::mount::{Mount, RouteOwner, RouteSpec, Service};
@@ -152,16 +154,26 @@ where
 
 /// Runs user code with a time limit from its first wait on, and contains its panics.
 pub(crate) async fn run_limited<R>(what: &str, limit: Duration, work: impl Future<Output = R>) -> Result<R> {
-    let mut work = pin!(contain(what, work));
-    let outcome = match poll_immediate(&mut work).await {
-        // Most code never waits, and needs no timer.
-        Some(output) => Ok(output),
-        None => timeout(limit, work).await,
-    };
-    match outcome {
-        Ok(Some(output)) => Ok(output),
-        Ok(None) => Err(Error::internal("internal error")),
-        Err(_) => Err(Error::timeout("the service did not finish in time")),
+    // Most code never waits, and needs no timer.
+    let (mut work, mut timer) = (pin!(contain(what, work)), pin!(None));
+    poll_fn(|context| {
+        if let Poll::Ready(output) = work.as_mut().poll(context) {
+            return Poll::Ready(output.ok_or_else(|| Error::internal("internal error")));
+        }
+        if timer.is_none() {
+            // The code may use up the task's budget in each poll.
+            timer.set(Some(unconstrained(sleep(limit))));
+        }
+        let elapsed = timer.as_mut().as_pin_mut().map_or(Poll::Pending, |timer| timer.poll(context));
+        elapsed.map(|()| Err(Error::timeout("the service did not finish in time")))
+    })
+    .await
+}
+
+/// Counts the panic of a handler, if that is the cause of this error of [`run_limited`].
+pub(crate) fn count_panic(call: &Call, error: &Error) {
+    if error.code() == Error::INTERNAL {
+        call.session().app().stats.panics.add(1);
     }
 }
 

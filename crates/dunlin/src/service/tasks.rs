@@ -64,6 +64,12 @@ impl Tasks {
         self.0.room_runtime.get()
     }
 
+    /// Whether this thread belongs to the application's runtime, which serves links and health checks, while rooms have their own.
+    pub(crate) fn is_reserved_thread(&self) -> bool {
+        let own = self.room_runtime().and(self.0.runtime.get());
+        own.is_some_and(|own| Handle::try_current().is_ok_and(|current| current.id() == own.id()))
+    }
+
     /// Spawns a task, unless the set has ended.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), TasksEnded> {
         self.spawn_on(self.0.runtime.get(), task)

@@ -64,7 +64,6 @@ pub(in crate::cluster) fn forward_fn(cluster: &Arc<ClusterHost>, names_room: boo
         let cluster = cluster.upgrade();
         async move {
             let cluster = cluster.ok_or_else(|| Error::unavailable("the node is stopping"))?;
-            count_forwarded(&call);
             cluster.call_room(call, None, names_room).await
         }
     })
@@ -110,6 +109,7 @@ impl ClusterHost {
     async fn call_host(&self, call: &Call, node: NodeId) -> Result<Reply> {
         let session = call.session();
         let peer = self.reached_by(session, node)?;
+        count_forwarded(call);
         if let Home::Gate(_) = &*session.home() {
             let labels = [("service", service_name(call.route()).to_owned())];
             metrics::counter!("dunlin_room_calls_relayed_total", &labels).increment(1);

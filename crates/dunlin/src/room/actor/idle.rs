@@ -77,17 +77,19 @@ pub(in crate::room) fn try_turn<S: Send + 'static>(
     room: &Room,
     job: Box<dyn Job<Instance<S>>>,
 ) -> Result<(), Box<dyn Job<Instance<S>>>> {
-    // Turns of rooms that call each other would pile up on one stack.
-    let is_in_turn = OWN_ROOM.try_with(|_| ()).is_ok();
-    let Some(mut actor) = (!is_in_turn).then(|| room.borrow_actor::<S>()).flatten() else { return Err(job) };
+    let Ok(tasks) = room.table().started().map(|started| &started.parts.tasks) else { return Err(job) };
+    // Turns of rooms that call each other would pile up on one stack. And one unexpectedly long call on the thread of a link would cut the node off.
+    if OWN_ROOM.try_with(|_| ()).is_ok() || tasks.is_reserved_thread() {
+        return Err(job);
+    }
+    let Some(mut actor) = room.borrow_actor::<S>() else { return Err(job) };
     let mut turn: Turn<S> = Box::pin(async move {
         job.run(&mut actor.instance, actor.parts.call_timeout).await;
         actor.changed_elsewhere();
         actor
     });
     // The handler's timers, sockets and tasks belong to the runtime on which it would continue.
-    let runtime = room.table().started().ok().and_then(|started| started.parts.tasks.room_runtime());
-    let _runtime = runtime.map(Handle::enter);
+    let _runtime = tasks.room_runtime().map(Handle::enter);
     match OWN_ROOM.sync_scope(room.clone(), || turn.poll_unpin(&mut Context::from_waker(Waker::noop()))) {
         Poll::Ready(actor) => room.return_actor(actor, false),
         Poll::Pending => room.return_actor(Box::new(turn), true),

@@ -302,3 +302,17 @@ async fn broadcasts_follow_the_answer_to_the_entering_call_also_on_other_gates()
     gate.stop().await;
     host.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_counts_as_forwarded_if_another_node_has_its_room() {
+    let cluster = two_hosts(&["gate"]).await;
+    let gates = ["gate", "one"];
+    for (Member { client, node, .. }, gate) in
+        members(&cluster, &gates, 24).await.iter().zip(gates.repeat(12))
+    {
+        let forwarded = || cluster.node(gate).stats().forwarded_out;
+        let before = forwarded();
+        client.request::<String>("Table.node", ()).await.unwrap();
+        assert_eq!(forwarded() - before, u64::from(node != gate), "from {gate} to {node}");
+    }
+}

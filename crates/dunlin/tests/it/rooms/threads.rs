@@ -29,12 +29,14 @@ impl Desk {
         Ok(())
     }
 
-    /// Waits for that many milliseconds. Returns whether the call began and ended in the room's task.
+    /// Waits for that many milliseconds, or yields for 1. Returns whether the call began and ended in the room's task.
     #[request]
     async fn work(&mut self, State(journal): State<Journal>, Msg(time): Msg<u64>) -> Result<[bool; 2]> {
         let began_in = try_id();
-        if time > 0 {
-            sleep(Duration::from_millis(time)).await;
+        match time {
+            0 => {}
+            1 => tokio::task::yield_now().await,
+            _ => sleep(Duration::from_millis(time)).await,
         }
         journal.note(format!("worked {time}"));
         Ok([began_in == self.own_task, try_id() == self.own_task])
@@ -75,6 +77,7 @@ async fn calls_of_a_quick_route_run_in_the_caller_s_task_until_they_wait() {
     let (_app, [client, ..]) = desk(&Journal::default()).await;
     assert_eq!(work(&client, 0).await, [true, true], "nothing is known of the route");
     assert_eq!(work(&client, 0).await, [false, false]);
+    assert_eq!(work(&client, 1).await, [false, true]);
     assert_eq!(work(&client, 10).await, [false, true]);
     assert_eq!(work(&client, 0).await, [true, true], "the route has become slow");
     for _ in 0..200 {
@@ -98,7 +101,7 @@ async fn a_call_that_waits_keeps_the_room_and_ends_without_its_caller() {
 #[tokio::test(start_paused = true)]
 async fn what_a_quick_call_does_to_its_room_comes_before_the_next_call() {
     let journal = Journal::default();
-    let (_app, [_first, _second, third]) = desk(&journal).await;
+    let (app, [_first, _second, third]) = desk(&journal).await;
     for _ in 0..2 {
         let failed = third.request::<()>("Desk.fail", ()).await;
         assert!(matches!(&failed, Err(CallError::Server { code: 500, .. })), "{failed:?}");
@@ -106,6 +109,7 @@ async fn what_a_quick_call_does_to_its_room_comes_before_the_next_call() {
         work(&third, 0).await;
     }
     assert_eq!(journal.entries(), ["Removed", "worked 0", "Removed", "worked 0"]);
+    assert_eq!(app.local().await.unwrap().stats().panics, 2);
 }
 
 /// Its ticks block their threads until the test joins them.
@@ -186,5 +190,18 @@ async fn a_quick_call_stays_on_its_shard_and_may_block_in_place() {
             assert!(threads.len() < 50_000, "no call has run on a shard");
             threads.push(call(&mut wire, "Mill.thread", json!(blocks)).await.as_str().unwrap().to_owned());
         }
+    }
+}
+
+/// Links between nodes make their calls on that runtime, too.
+#[tokio::test]
+async fn no_call_of_a_room_runs_on_the_runtime_of_the_application() {
+    let (node, addr) = serve(mills(&Journal::default(), &Arc::new(Barrier::new(1)))).await;
+    let mut wire = Wire::tcp(addr).await;
+    wire.shake_hands("{}").await;
+    call(&mut wire, "Mill.join", json!("a")).await;
+    for _ in 0..1_000 {
+        let thread: String = node.rooms().room("a").call("Mill.thread", &false).await.unwrap();
+        assert_eq!(thread, "dunlin-room");
     }
 }
