@@ -1,6 +1,6 @@
 //! Where the actor of a room is while its task waits, so that other threads can borrow it.
 //!
-//! Invariants: no code of the application runs under the lock; once the task has asked for the actor, nobody borrows it before the task has had it.
+//! Invariants: no code of the application runs under the lock; once the task has asked for the actor, no caller borrows it before the task has had it.
 
 use std::any::Any;
 use std::mem;
