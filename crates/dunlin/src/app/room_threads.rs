@@ -24,7 +24,7 @@ impl RoomThreads {
 
 impl Drop for RoomThreads {
     fn drop(&mut self) {
-        // A task must not wait for them.
+        // Dropping the runtime would block, which panics inside a task.
         self.0.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }

@@ -8,10 +8,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::limits::BORROW_ATTEMPTS;
 
-/// The actor, or a turn that has it. Those who use it know its type.
+/// The actor, or a turn that has it. Callers know its type.
 pub(super) type Parked = Box<dyn Any + Send>;
 
-/// See the module.
+/// Holds the actor of one room while its task waits.
 #[derive(Default)]
 pub(super) struct Parking(Mutex<Place>);
 

@@ -200,7 +200,7 @@ impl Table {
         }
     }
 
-    /// Records a call that started at `began`.
+    /// Records how long a call has had its room.
     pub(super) fn finished_call(&self, time: Duration) {
         if let Some(started) = self.started.get() {
             started.meter.finished_call(time);

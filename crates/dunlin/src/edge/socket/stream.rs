@@ -11,7 +11,7 @@ const SEND_FLAGS: SendFlags = SendFlags::NOSIGNAL;
 #[cfg(target_vendor = "apple")]
 const SEND_FLAGS: SendFlags = SendFlags::empty();
 
-/// See the module.
+/// The socket of a client.
 pub(crate) struct Stream(pub(super) TcpStream);
 
 impl Read for Stream {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
-use dunlin::{App, CallError, Left, LocalClient, Msg, Result, Room, State, service};
+use dunlin::{App, CallError, Left, LocalClient, Msg, Node, Result, Room, State, service};
 use serde_json::{Value, json};
 use tokio::task::{block_in_place, try_id};
 use tokio::time::sleep;
@@ -176,12 +176,18 @@ async fn rooms_compute_in_parallel_while_clients_and_health_checks_are_answered(
     assert!(node.stop().await.is_clean);
 }
 
-#[tokio::test]
-async fn a_quick_call_stays_on_its_shard_and_may_block_in_place() {
-    let (_node, addr) = serve(mills(&Journal::default(), &Arc::new(Barrier::new(1)))).await;
+/// A node, and a member of its room `a`, whose tick does not block.
+async fn member_of_mill() -> (Node, Wire) {
+    let (node, addr) = serve(mills(&Journal::default(), &Arc::new(Barrier::new(1)))).await;
     let mut wire = Wire::tcp(addr).await;
     wire.shake_hands("{}").await;
     call(&mut wire, "Mill.join", json!("a")).await;
+    (node, wire)
+}
+
+#[tokio::test]
+async fn a_quick_call_stays_on_its_shard_and_may_block_in_place() {
+    let (_node, mut wire) = member_of_mill().await;
     assert_eq!(call(&mut wire, "Mill.thread", json!(false)).await, "dunlin-room");
     // A busy machine makes some calls slow.
     for blocks in [false, true] {
@@ -196,10 +202,7 @@ async fn a_quick_call_stays_on_its_shard_and_may_block_in_place() {
 /// Links between nodes make their calls on that runtime, too.
 #[tokio::test]
 async fn no_call_of_a_room_runs_on_the_runtime_of_the_application() {
-    let (node, addr) = serve(mills(&Journal::default(), &Arc::new(Barrier::new(1)))).await;
-    let mut wire = Wire::tcp(addr).await;
-    wire.shake_hands("{}").await;
-    call(&mut wire, "Mill.join", json!("a")).await;
+    let (node, _wire) = member_of_mill().await;
     for _ in 0..1_000 {
         let thread: String = node.rooms().room("a").call("Mill.thread", &false).await.unwrap();
         assert_eq!(thread, "dunlin-room");
