@@ -236,8 +236,16 @@ impl<S: Send + 'static> Actor<S> {
         log_hook(&self.host.table.name, outcome);
         timeout(FOLLOW_TIME, self.instance.room.all_followed()).await.ok();
         self.instance.room.drop_expected();
+        self.start_ticks();
+    }
+
+    /// Lets ticks and scheduled calls run. In a test without threads for rooms, ticks come at the exact times that the test expects.
+    fn start_ticks(&mut self) {
         self.has_begun = true;
         self.ticks = Ticks::resume(&self.host.hooks, &self.tick_waits, Instant::now());
+        if let Some(origin) = self.parts.tasks.room_threads_began() {
+            self.ticks.align(origin);
+        }
     }
 
     /// Runs calls and ticks until the room ends or moves. Members that have left come first, so that their places are
@@ -355,8 +363,7 @@ impl<S: Send + 'static> Actor<S> {
 
     /// The room gets its first call on this node.
     async fn begin(&mut self) {
-        self.has_begun = true;
-        self.ticks = Ticks::resume(&self.host.hooks, &self.tick_waits, Instant::now());
+        self.start_ticks();
         self.instance.room.called();
         // Sessions that were members when the room was saved.
         self.instance.room.drop_expected();
@@ -407,6 +414,7 @@ impl<S: Send + 'static> Actor<S> {
                 syncer.handle_tick(period);
             }
         }
+        self.host.table.count_busy(now.elapsed());
     }
 
     /// The value may have changed.

@@ -181,7 +181,7 @@ impl<S: Send + 'static> HostsRooms for RoomHost<S> {
 pub(crate) struct RoomHosts {
     /// Weak, because each of them has the parts of the application, and this table with them.
     by_name: RwLock<HashMap<Arc<str>, Weak<dyn HostsRooms>>>,
-    /// Time in which calls had rooms, in microseconds.
+    /// Time in which rooms have worked, in microseconds.
     busy_us: AtomicU64,
     /// Least view of the tokens of a node that decides alone.
     pub(crate) raised_view: AtomicU64,
@@ -211,12 +211,12 @@ impl RoomHosts {
         self.by_name.write().unwrap_or_else(PoisonError::into_inner).insert(service, host);
     }
 
-    /// Counts the time in which a call had a room.
+    /// Counts time in which a room has worked.
     pub(super) fn count_busy(&self, time: Duration) {
         self.busy_us.fetch_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// The time in which calls had rooms since this was called last.
+    /// The time in which rooms have worked since this was called last.
     #[cfg(feature = "cluster")]
     pub(crate) fn take_busy(&self) -> Duration {
         Duration::from_micros(self.busy_us.swap(0, Ordering::Relaxed))

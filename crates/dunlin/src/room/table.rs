@@ -205,8 +205,13 @@ impl Table {
 
     /// Records how long a call has had its room.
     pub(super) fn finished_call(&self, time: Duration) {
+        self.count(|meter| meter.finished_call(time));
+        self.count_busy(time);
+    }
+
+    /// Adds the time of a call, of ticks or of a round to the load of this node.
+    pub(super) fn count_busy(&self, time: Duration) {
         if let Some(started) = self.started.get() {
-            started.meter.finished_call(time);
             started.parts.rooms.count_busy(time);
         }
     }

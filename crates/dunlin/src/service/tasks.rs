@@ -32,8 +32,8 @@ pub(crate) struct Tasks(Arc<TasksInner>);
 struct TasksInner {
     /// Runtime on which the application was started.
     runtime: OnceLock<Handle>,
-    /// Runtime of the room threads, if the application has them.
-    room_runtime: OnceLock<Handle>,
+    /// Runtime of the room threads with the time of their start, if the application has them.
+    room_threads: OnceLock<(Handle, Instant)>,
     set: Mutex<Set>,
     all_ended: Notify,
 }
@@ -57,11 +57,16 @@ impl Tasks {
 
     /// Lets [`spawn_actor`](Self::spawn_actor) use this runtime.
     pub(crate) fn set_room_runtime(&self, runtime: Handle) {
-        self.0.room_runtime.get_or_init(|| runtime);
+        self.0.room_threads.get_or_init(|| (runtime, Instant::now()));
     }
 
     pub(crate) fn room_runtime(&self) -> Option<&Handle> {
-        self.0.room_runtime.get()
+        self.0.room_threads.get().map(|(runtime, _)| runtime)
+    }
+
+    /// When the threads of rooms have started. An application inside the process has none.
+    pub(crate) fn room_threads_began(&self) -> Option<Instant> {
+        self.0.room_threads.get().map(|(_, began)| *began)
     }
 
     /// Whether this thread belongs to the application's runtime, which serves links and health checks, while rooms have their own.

@@ -8,6 +8,11 @@ use tokio::time::Instant;
 
 use super::hooks::Hooks;
 
+/// Least number of beats in the period of a tick.
+const BEATS_MIN: u32 = 10;
+/// Longest time between two beats. The first tick of a room is delayed by less than that.
+const BEAT_MAX: Duration = Duration::from_millis(5);
+
 /// The ticks of one value, each with its method.
 pub(crate) struct Ticks<H>(Vec<Tick<H>>);
 
@@ -35,6 +40,16 @@ impl<H: Copy> Ticks<H> {
             tick.due = now + tick.period.min(*wait);
         }
         ticks
+    }
+
+    /// Delays all ticks equally, so that the most frequent one falls on a beat. The beats divide each of its periods since `origin`.
+    ///
+    /// Rooms on the same beat tick together, and share the wake-ups of their threads and of the shards. Those cost more than a usual tick.
+    pub(crate) fn align(&mut self, origin: Instant) {
+        let Some(&Tick { period, due, .. }) = self.0.iter().min_by_key(|tick| tick.period) else { return };
+        let until_period_ends = following(origin, period, due) - due;
+        let delay = remainder(until_period_ends, (period / BEATS_MIN).min(BEAT_MAX));
+        self.0.iter_mut().for_each(|tick| tick.due += delay);
     }
 
     /// The time until each tick is due.
@@ -83,14 +98,52 @@ pub(crate) fn hand_over_timers() -> impl Future<Output = ()> {
 
 /// The first time after `now` that is a whole number of periods after `due`.
 fn following(due: Instant, period: Duration, now: Instant) -> Instant {
-    let late = now.saturating_duration_since(due).as_nanos();
-    let into_period = late.checked_rem(period.as_nanos()).unwrap_or(0);
-    now + period.saturating_sub(Duration::from_nanos(u64::try_from(into_period).unwrap_or(u64::MAX)))
+    now + period.saturating_sub(remainder(now.saturating_duration_since(due), period))
+}
+
+/// What is left of `time` after a whole number of steps.
+fn remainder(time: Duration, step: Duration) -> Duration {
+    let nanos = time.as_nanos().checked_rem(step.as_nanos()).unwrap_or(0);
+    Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+
+    /// The aligned ticks with these periods of a room that begins at `now`.
+    fn aligned(periods: &[Duration], origin: Instant, now: Instant) -> Ticks<()> {
+        let mut hooks = Hooks::default();
+        periods.iter().for_each(|period| hooks.add_tick(*period, ()));
+        let mut ticks = Ticks::begin(&hooks, now);
+        ticks.align(origin);
+        ticks
+    }
+
+    #[test]
+    fn rooms_that_begin_at_any_time_tick_on_a_few_beats_and_are_less_than_a_beat_late() {
+        let origin = Instant::now();
+        for (period_us, beat_us, beats) in [(50_000, 5_000, 10), (16_000, 1_600, 10), (102_000, 5_000, 21)] {
+            let (period, beat) = (Duration::from_micros(period_us), Duration::from_micros(beat_us));
+            let phase = |room: u64| {
+                let now = origin + Duration::from_micros(room * 7_919);
+                let due = aligned(&[period], origin, now).due().unwrap();
+                assert!((period..period + beat).contains(&(due - now)), "{:?} of {period:?}", due - now);
+                remainder(due - origin, period)
+            };
+            assert_eq!((0..2_000).map(phase).collect::<BTreeSet<_>>().len(), beats, "{period:?}");
+        }
+    }
+
+    #[test]
+    fn the_ticks_of_one_room_keep_their_distances() {
+        let origin = Instant::now();
+        let now = origin + Duration::from_millis(1);
+        let ticks = aligned(&[Duration::from_secs(1), Duration::from_millis(20)], origin, now);
+        assert_eq!(ticks.waits(now).collect::<Vec<_>>(), [1_001, 21].map(Duration::from_millis));
+    }
 
     #[test]
     fn a_late_tick_keeps_its_rhythm_and_skips_missed_ticks() {

@@ -153,7 +153,9 @@ impl<S> Syncer<S> {
     fn run(&mut self, value: &S, reach: Reach) {
         let events = self.room.take_sync_events();
         if self.rounds.members().len() > 0 {
+            let began = Instant::now();
             self.run_round(value, reach);
+            self.room.table().count_busy(began.elapsed());
         }
         self.room.broadcast_all(events);
     }

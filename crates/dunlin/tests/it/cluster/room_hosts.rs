@@ -316,3 +316,41 @@ async fn a_call_counts_as_forwarded_if_another_node_has_its_room() {
         assert_eq!(forwarded() - before, u64::from(node != gate), "from {gate} to {node}");
     }
 }
+
+/// The ticks of the room `heavy` take most of their period.
+#[derive(Default)]
+struct Arena;
+
+#[service(room)]
+impl Arena {
+    #[request(enter)]
+    async fn join(&mut self, State(name): State<NodeName>, Msg(_key): Msg<String>) -> Result<String> {
+        Ok(name.0.to_owned())
+    }
+
+    #[every("1s")]
+    async fn tick(&mut self, room: Room) {
+        if room.key() == "heavy" {
+            sleep(Duration::from_millis(800)).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_ticks_take_long_gets_fewer_new_rooms() {
+    let mut cluster = TestCluster::new();
+    for name in ["one", "two"] {
+        cluster.start(name, App::new().rooms::<Arena>().state(NodeName(name))).await.unwrap();
+    }
+    let player = cluster.connect("one").await.unwrap();
+    let busy_node: String = player.request("Arena.join", "heavy").await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    let mut count = 0;
+    for key in 0..200 {
+        let client = cluster.connect("one").await.unwrap();
+        let node: String = client.request("Arena.join", key.to_string()).await.unwrap();
+        count += usize::from(node == busy_node);
+    }
+    // It is both of two random nodes for a quarter of the rooms.
+    assert!(count < 80, "the busy node has got {count} of 200 rooms");
+}

@@ -163,7 +163,7 @@ async fn rooms_compute_in_parallel_while_clients_and_health_checks_are_answered(
     }
     for (wire, key) in &mut members {
         call(wire, "Mill.join", json!(key)).await;
-        // Timers that are due together wake several threads in any case.
+        // Timers that are due together, as those on one beat, wake several threads in any case.
         sleep(Duration::from_millis(20)).await;
     }
     // The runtime of the application has this one thread.
