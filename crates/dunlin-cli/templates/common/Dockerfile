@@ -4,10 +4,10 @@
 FROM rust:1-slim-trixie AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --no-default-features
+RUN cargo build --profile dist --no-default-features
 
 FROM debian:trixie-slim
-COPY --from=build /src/target/release/{{name}} /usr/local/bin/{{name}}
+COPY --from=build /src/target/dist/{{name}} /usr/local/bin/{{name}}
 COPY dunlin.toml /etc/dunlin.toml
 USER 10001
 EXPOSE 3250
