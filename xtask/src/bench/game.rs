@@ -16,6 +16,8 @@ use super::sides::Side::{self, Centrifugo, Colyseus, SocketIo};
 use super::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
 
 const COST: Metric = ("server_cpu_us_per_op", "us");
+/// The figures of a row. Ticks have no percentile.
+const METRICS: &[Metric] = &[COST, RATE, P99, LOST];
 
 /// 70 rooms with 20 ticks a second, less 1 % for the edges of the measurement.
 const BUSY_TICKS_MIN: f64 = 1_386.0;
@@ -57,26 +59,26 @@ impl Area for Game {
                 setting: Setting::default(),
                 sides: [&[Side::Ours, Side::Bun], peers].concat(),
                 load: words(&format!("{times} {load}")),
-                figures: figures(&name, &[COST, RATE, LOST]),
+                figures: figures(&name, METRICS),
                 name,
                 runs,
                 limit: Duration::from_secs(90),
             }
         };
         let all = &[Centrifugo, SocketIo, Colyseus];
-        let mut application = row("application/64", "calls application", 5, &[Centrifugo]);
+        let mut application = row("application/64", "calls application", 7, &[Centrifugo]);
         application.setting.has_application = true;
         // A longer measurement has smaller edges.
         let duration = if is_quick { "" } else { "--duration-ms 3000" };
         let load = format!("{duration} ticks --rooms 70 --members 1 --busy --callers 4");
         let mut busy = row("busy/70", &load, 3, &[SocketIo, Colyseus]);
         busy.figures = figures(&busy.name, &[RATE, P50, P99, LOST]);
-        let request = row("request/64", "calls handler", 5, &[SocketIo, Colyseus]);
-        let room = row("room/64", "calls room", 5, &[Colyseus]);
-        let play = row("play/50x10", "ticks --rooms 50 --members 10 --inputs", 5, &[SocketIo, Colyseus]);
-        let broadcast = row("broadcast/1000", "broadcast --members 1000", 5, all);
-        let push = row("push/1", "push --members 1", 5, &[Centrifugo]);
-        let tls = [(&request, 5), (&room, 3), (&play, 3), (&broadcast, 3), (&push, 3)].map(over_tls);
+        let request = row("request/64", "calls handler", 7, &[SocketIo, Colyseus]);
+        let room = row("room/64", "calls room", 7, &[Colyseus]);
+        let play = row("play/50x10", "ticks --rooms 50 --members 10 --inputs", 7, &[SocketIo, Colyseus]);
+        let broadcast = row("broadcast/1000", "broadcast --members 1000", 7, all);
+        let push = row("push/1", "push --members 1", 7, &[Centrifugo]);
+        let tls = [(&request, 7), (&room, 3), (&play, 3), (&broadcast, 3), (&push, 3)].map(over_tls);
         let plain = [
             request,
             room,
@@ -85,7 +87,7 @@ impl Area for Game {
             row("ticks/500x10", "ticks --rooms 500 --members 10", 3, all),
             busy,
             broadcast,
-            row("broadcast/10000", "broadcast --members 10000", 5, all),
+            row("broadcast/10000", "broadcast --members 10000", 7, all),
             push,
             row("push/10", "push --members 10", 3, &[Centrifugo]),
             application,
@@ -118,7 +120,7 @@ fn over_tls((trial, runs): (&Trial<Setting>, usize)) -> Trial<Setting> {
     Trial {
         setting: Setting { has_tls: true, ..trial.setting },
         sides: trial.sides.iter().copied().filter(|side| *side != Colyseus).collect(),
-        figures: figures(&name, &[COST, RATE, LOST]),
+        figures: figures(&name, METRICS),
         name,
         runs,
         ..trial.clone()

@@ -78,7 +78,7 @@ pub(crate) struct Line {
     pub(crate) peer: Option<&'static str>,
     /// Its median.
     pub(crate) theirs: Option<f64>,
-    /// dunlin's median divided by the peer's.
+    /// Median of dunlin's value divided by the peer's in the same turn.
     pub(crate) ratio: Option<f64>,
     /// Number of runs: the smaller one, if both sides were measured and differ.
     pub(crate) runs: usize,
@@ -111,14 +111,11 @@ impl Results {
             (0, theirs) => theirs,
             (ours, theirs) => ours.min(theirs),
         };
+        let ratio = median_ratio(&ours, &theirs);
         // For lost messages dunlin's worst run counts, and the peer's median.
         let our_value =
             if figure.metric == "lost" { ours.iter().copied().reduce(f64::max) } else { median(ours) };
         let their_value = median(theirs);
-        let ratio = our_value
-            .zip(their_value)
-            .filter(|(_, theirs)| *theirs > 0.0)
-            .map(|(ours, theirs)| ours / theirs);
         Line {
             name: figure.name.clone(),
             metric: figure.metric,
@@ -146,6 +143,12 @@ pub(super) fn median(mut values: Vec<f64>) -> Option<f64> {
         return Some(upper);
     }
     Some(f64::midpoint(values[middle - 1], upper))
+}
+
+/// The median of the ratios within the turns. A shared host changes its speed between turns, so the two medians may be from different speeds.
+fn median_ratio(ours: &[f64], theirs: &[f64]) -> Option<f64> {
+    let turns = ours.iter().zip(theirs).filter(|(_, theirs)| **theirs > 0.0);
+    median(turns.map(|(ours, theirs)| ours / theirs).collect())
 }
 
 /// Rounds to three decimals.
@@ -215,6 +218,13 @@ mod tests {
         assert_eq!(median(vec![4.0, 1.0, 3.0, 2.0]), Some(2.5));
         assert_eq!(median(vec![3.0, 1.0, 2.0]), Some(2.0));
         assert_eq!(median(Vec::new()), None);
+    }
+
+    #[test]
+    fn a_host_that_becomes_slow_within_one_turn_does_not_change_the_ratio() {
+        assert_eq!(median_ratio(&[10.0, 10.0, 20.0], &[10.0, 20.0, 20.0]), Some(1.0));
+        assert_eq!(median_ratio(&[1.0], &[0.0]), None);
+        assert_eq!(median_ratio(&[1.0], &[]), None);
     }
 
     #[test]
