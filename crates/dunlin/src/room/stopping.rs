@@ -27,7 +27,7 @@ impl AppParts {
             return;
         }
         let (service, key) = (&**room.service(), room.key());
-        tracing::error!(service, ?key, cause, "a room is lost, with any changes that were not saved");
+        tracing::error!(service, key, cause, "a room is lost, with any changes that were not saved");
         if self.losses.is_stopping() {
             self.losses.count(|losses| losses.rooms += 1);
         }

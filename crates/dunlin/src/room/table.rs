@@ -223,7 +223,7 @@ impl Table {
             let (service, key) = (&*self.name, room.key());
             tracing::warn!(
                 service,
-                ?key,
+                key,
                 left_out,
                 "a room gets more calls than it can handle, and refuses some"
             );
@@ -237,14 +237,14 @@ impl Table {
         }
         if let Some(left_out) = self.unwritable.admit() {
             let (service, key) = (&*self.name, room.key());
-            tracing::error!(service, ?key, %error, left_out, "cannot write a room as JSON, so it neither moves nor is saved");
+            tracing::error!(service, key, %error, left_out, "cannot write a room as JSON, so it neither moves nor is saved");
         }
     }
 
     /// Logs that a room cannot be loaded.
     pub(super) fn log_unloadable(&self, room: &Room, error: &str) {
         if let Some(left_out) = self.unloadable.admit() {
-            tracing::error!(service = &*self.name, key = ?room.key(), error, left_out, "cannot load a room from the store");
+            tracing::error!(service = &*self.name, key = room.key(), error, left_out, "cannot load a room from the store");
         }
     }
 
@@ -256,10 +256,10 @@ impl Table {
         let service = &*self.name;
         if !unread.unknown.is_empty() {
             let hint = "for a renamed field add #[serde(alias)], or give the service a `version`";
-            tracing::warn!(service, ?key, fields = ?unread.unknown, hint, left_out, "a room drops stored fields that its type does not have");
+            tracing::warn!(service, key, fields = ?unread.unknown, hint, left_out, "a room drops stored fields that its type does not have");
         }
         if !unread.null_floats.is_empty() {
-            tracing::warn!(service, ?key, fields = ?unread.null_floats, left_out, "floats of a room were stored as null, and are NaN now");
+            tracing::warn!(service, key, fields = ?unread.null_floats, left_out, "floats of a room were stored as null, and are NaN now");
         }
     }
 
@@ -269,7 +269,7 @@ impl Table {
         let (service, key) = (&*self.name, room.key());
         tracing::error!(
             service,
-            ?key,
+            key,
             part,
             error,
             left_out,

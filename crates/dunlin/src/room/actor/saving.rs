@@ -126,7 +126,7 @@ async fn raise_tokens(storage: &Storage, room: &Room) -> Result<()> {
     };
     room.app()?.raise_room_tokens(raise).await?;
     let (service, key, token) = (&**room.service(), room.key(), room.token());
-    tracing::warn!(service, ?key, %token, ?stored, "the store has a room with a greater token, so it is opened again with a new one");
+    tracing::warn!(service, key, %token, ?stored, "the store has a room with a greater token, so it is opened again with a new one");
     Ok(())
 }
 
@@ -229,7 +229,7 @@ impl<S: Send + 'static> Actor<S> {
         let room = &self.instance.room;
         if saver.storage.change_last(room, &saver.storage.next_change(None)).await == Saved::Failed {
             let (service, key) = (&*self.host.table.name, room.key());
-            tracing::error!(service, ?key, "a room that was closed is still in the store");
+            tracing::error!(service, key, "a room that was closed is still in the store");
         }
     }
 }

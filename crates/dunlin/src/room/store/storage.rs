@@ -111,7 +111,7 @@ impl Storage {
             && let Some(left_out) = self.failures.admit()
         {
             let (service, error) = (&**service, chain(&error));
-            tracing::warn!(service, ?key, error, left_out, "could not change a room in its store");
+            tracing::warn!(service, key, error, left_out, "could not change a room in its store");
         }
         saved
     }
