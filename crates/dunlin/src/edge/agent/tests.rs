@@ -336,6 +336,19 @@ fn a_client_that_answers_every_heartbeat_gets_a_bounded_number_of_answers() {
 }
 
 #[test]
+fn a_client_of_dunlin_may_measure_its_round_trip_many_times_a_second() {
+    let mut harness = Harness::new();
+    harness.feed(b"\x01\x00\x00\x1b{\"sys\":{\"caps\":[\"away/1\"]}}");
+    harness.feed(&dunlin_wire::ACK_PACKET);
+    harness.out.clear();
+    for number in 1..100 {
+        harness.now = Millis(number * 20);
+        harness.feed(&dunlin_wire::HEARTBEAT_PACKET);
+        assert_eq!(harness.received(), ["Heartbeat"], "heartbeat {number}");
+    }
+}
+
+#[test]
 fn a_client_that_measures_its_round_trip_each_second_is_always_answered() {
     let mut harness = Harness::open(App::new());
     for second in 1..30 {

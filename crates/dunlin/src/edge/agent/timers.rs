@@ -86,8 +86,11 @@ impl Agent {
     }
 
     /// Answers a heartbeat, unless it seems to be the answer to one of ours and there were too many of those.
+    ///
+    /// Clients that were written for dunlin, as their capability `away/1` shows, do not answer heartbeats. They may measure at any rate.
     pub(super) fn answer_heartbeat(&mut self, ctx: &mut AgentContext<'_>) {
-        if ctx.now.since(self.protocol.last_heartbeat()) < ANSWERED_HEARTBEAT_PAUSE_MS {
+        let is_soon = ctx.now.since(self.protocol.last_heartbeat()) < ANSWERED_HEARTBEAT_PAUSE_MS;
+        if is_soon && !self.protocol.abilities().takes_away() {
             if self.answered_heartbeats >= ANSWERED_HEARTBEATS_MAX {
                 return;
             }
