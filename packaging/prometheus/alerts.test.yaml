@@ -122,6 +122,19 @@ tests:
       - { eval_time: 20m, alertname: DunlinEventsWait, exp_alerts: [] }
       - { eval_time: 20m, alertname: DunlinEventsLost, exp_alerts: [] }
 
+  - name: Long ticks block the rooms of one node for ten minutes, and those of another one once.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_room_threads_blocked_seconds_total{instance="g1"}', values: "0x10 0+6x20 120x20" }
+      - { series: 'dunlin_room_threads_blocked_seconds_total{instance="g2"}', values: "0x16 14x34" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: DunlinRoomsBlocked
+        exp_alerts:
+          - exp_labels: { instance: g1, severity: page }
+            exp_annotations: { summary: "all threads of rooms on g1 are blocked" }
+      - { eval_time: 20m, alertname: DunlinRoomsBlocked, exp_alerts: [] }
+
   - name: One node loses its database for ten minutes. Another one fails in one poll and one save.
     interval: 30s
     input_series:

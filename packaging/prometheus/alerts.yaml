@@ -108,6 +108,12 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "at least 1 % of the handlers of {{ $labels.node }} exceed their time limit"
+      - alert: DunlinRoomsBlocked
+        expr: rate(dunlin_room_threads_blocked_seconds_total[2m]) > 0.05
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "all threads of rooms on {{ $labels.instance }} are blocked"
       - alert: DunlinErrors
         expr: |
           sum by (route) (rate(dunlin_calls_total{outcome="error"}[5m])) / sum by (route) (rate(dunlin_calls_total[5m])) > 0.05

@@ -17,7 +17,7 @@ use crate::families::{Kind, write_head, write_sample};
 use crate::limits::SECONDS;
 
 /// The metrics. Their counters and gauges only change by whole steps.
-const NAMES: [(&str, Kind); 9] = [
+const NAMES: [(&str, Kind); 10] = [
     ("dunlin_api_requests_total", Kind::Counter),
     ("dunlin_api_seconds", Kind::Histogram),
     ("dunlin_call_seconds", Kind::Histogram),
@@ -26,6 +26,7 @@ const NAMES: [(&str, Kind); 9] = [
     ("dunlin_http_service_calls_total", Kind::Counter),
     ("dunlin_http_service_running", Kind::Gauge),
     ("dunlin_http_service_seconds", Kind::Histogram),
+    ("dunlin_room_tick_seconds", Kind::Histogram),
     ("dunlin_room_turn_seconds", Kind::Histogram),
 ];
 

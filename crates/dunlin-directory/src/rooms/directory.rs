@@ -27,6 +27,9 @@ pub struct RoomDirectory {
 }
 
 impl RoomDirectory {
+    /// The [load](Self::set_load) of a node that cannot run a further room now. It gets none while another node can.
+    pub const LOAD_BLOCKED: u32 = u32::MAX;
+
     /// A node without a view. Searches wait for one.
     #[must_use]
     pub fn new(node: NodeId) -> Self {

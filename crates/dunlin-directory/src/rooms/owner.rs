@@ -3,8 +3,9 @@
 //! Invariants: a token is greater than all tokens that this node has given or seen; a room is opened when all hosts have reported their rooms of its
 //! partition, or have had enough time for it; an entry ends with its room, with the record of its host, or with the partition.
 //!
-//! `owner/moves.rs`: rooms that move to another host.
+//! `owner/choice.rs`: which host gets a room. `owner/moves.rs`: rooms that move to another host.
 
+mod choice;
 mod moves;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -405,21 +406,16 @@ impl Owner {
         hosts.map(|(host, _)| *host).filter(|host| self.tenure.reporters.is_linked(*host))
     }
 
-    /// Selects one of two random hosts: the one with less load.
+    /// Selects the host of a new room, or the next one of a room that moves.
     fn choose(&mut self, service: &Arc<str>, avoided: Option<NodeId>) -> Option<NodeId> {
         let hosts: Vec<NodeId> = self.takers(service).filter(|host| Some(*host) != avoided).collect();
         // The counter of tokens makes each choice another one.
         let random = mix(u128::from_be_bytes(self.newest.to_bytes()) as u64);
-        let pick = |random: u64| {
-            let place = random.checked_rem(hosts.len() as u64)?;
-            hosts.get(usize::try_from(place).ok()?).copied()
+        let with_load = |host: NodeId| {
+            let data = &self.tenure.reporters.get_mut(host).data;
+            (host, data.load.saturating_add(data.given))
         };
-        let weight = |owner: &mut Self, host: NodeId| {
-            let data = &owner.tenure.reporters.get_mut(host).data;
-            data.load.saturating_add(data.given)
-        };
-        let (one, other) = (pick(random)?, pick(mix(random))?);
-        Some(if weight(self, one) <= weight(self, other) { one } else { other })
+        choice::less_loaded(hosts.into_iter().map(with_load).collect(), random)
     }
 
     /// A host has not opened a room, and must not do so later. One other host is tried.

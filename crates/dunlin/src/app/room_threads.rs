@@ -1,16 +1,29 @@
 //! The threads on which rooms and serial services run. However long they compute, shards, links between nodes and health checks have their own.
 
 use std::io;
+use std::time::Duration;
 
-use tokio::runtime::{Builder, Runtime};
+use dunlin_net::LogLimit;
+use metrics::counter;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
 
 use crate::service::Tasks;
 
+/// Time between two checks whether a thread is free.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The threads are blocked when an empty task has waited for them this long. It is the unit of their metric.
+const BLOCKED_TIME: Duration = Duration::from_secs(1);
+
 /// The threads end when this is dropped.
-pub(super) struct RoomThreads(Option<Runtime>);
+pub(super) struct RoomThreads {
+    runtime: Option<Runtime>,
+    watch: JoinHandle<()>,
+}
 
 impl RoomThreads {
-    /// Starts the threads for the rooms and serial services among these tasks.
+    /// Starts the threads for the rooms and serial services among these tasks. The current runtime watches them.
     pub(super) fn start(count: usize, tasks: &Tasks) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(count)
@@ -18,13 +31,38 @@ impl RoomThreads {
             .enable_all()
             .build()?;
         tasks.set_room_runtime(runtime.handle().clone());
-        Ok(Self(Some(runtime)))
+        let watch = tokio::spawn(watch(runtime.handle().clone(), count, tasks.clone()));
+        Ok(Self { runtime: Some(runtime), watch })
     }
 }
 
 impl Drop for RoomThreads {
     fn drop(&mut self) {
+        self.watch.abort();
         // Dropping the runtime would block, which panics inside a task.
-        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+/// Reports the times in which no thread is free. A tick or a call reports its own time only when it has ended.
+async fn watch(runtime: Handle, threads: usize, tasks: Tasks) {
+    let (blocked_seconds, lines) =
+        (counter!("dunlin_room_threads_blocked_seconds_total"), LogLimit::<10>::default());
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let (mut check, mut seconds) = (runtime.spawn(async {}), 0_u64);
+        while timeout(BLOCKED_TIME, &mut check).await.is_err() {
+            seconds += 1;
+            blocked_seconds.increment(1);
+            tasks.set_room_threads_blocked(true);
+            if lines.admit().is_some() {
+                tracing::warn!(
+                    threads,
+                    seconds,
+                    "ticks or handlers block all threads of rooms, so other rooms cannot run, open or move"
+                );
+            }
+        }
+        tasks.set_room_threads_blocked(false);
     }
 }

@@ -401,20 +401,22 @@ impl<S: Send + 'static> Actor<S> {
             self.parts.tasks.spawn(call).ok();
         }
         let now = Instant::now();
-        while let Some((index, tick)) = self.ticks.next_due(now) {
+        let mut began = now;
+        while let Some((index, period, tick)) = self.ticks.next_due(now) {
             let Instance { value, room } = &mut self.instance;
             let work = room.within_lease(tick(value, room, &self.parts));
             let outcome = run_limited("tick", &self.parts, work).await;
-            log_tick(&self.host.table.name, outcome.and_then(|outcome| outcome));
-            self.ticks.done(index, Instant::now());
+            let (table, ended) = (&self.host.table, Instant::now());
+            log_tick(&table.name, outcome.and_then(|outcome| outcome));
+            self.ticks.done(index, ended);
+            table.finished_tick(ended - began);
+            self.parts.long_ticks.check(&table.name, Some(room.key()), period, ended - began);
+            began = ended;
             self.changed();
-            if let Some(syncer) = &mut self.syncer
-                && let Some(period) = self.ticks.period(index)
-            {
+            if let Some(syncer) = &mut self.syncer {
                 syncer.handle_tick(period);
             }
         }
-        self.host.table.count_busy(now.elapsed());
     }
 
     /// The value may have changed.

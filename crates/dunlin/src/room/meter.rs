@@ -1,6 +1,6 @@
 //! Metrics of the rooms of one service. Keys are not labels, because clients choose them.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
@@ -16,6 +16,8 @@ pub(super) struct RoomMeter {
     opened: Counter,
     refused: Counter,
     turn_seconds: Histogram,
+    /// Only services that tick have this metric.
+    tick_seconds: OnceLock<Histogram>,
 }
 
 impl RoomMeter {
@@ -29,6 +31,7 @@ impl RoomMeter {
             opened: opened("ok"),
             refused: opened("error"),
             turn_seconds: histogram!("dunlin_room_turn_seconds", &labels),
+            tick_seconds: OnceLock::new(),
         }
     }
 
@@ -80,6 +83,12 @@ impl RoomMeter {
     /// Records the duration of a call.
     pub(super) fn finished_call(&self, time: Duration) {
         self.turn_seconds.record(time);
+    }
+
+    /// Records the duration of a tick.
+    pub(super) fn finished_tick(&self, time: Duration) {
+        let register = || histogram!("dunlin_room_tick_seconds", "service" => self.service.to_string());
+        self.tick_seconds.get_or_init(register).record(time);
     }
 }
 

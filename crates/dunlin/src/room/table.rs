@@ -209,7 +209,13 @@ impl Table {
         self.count_busy(time);
     }
 
-    /// Adds the time of a call, of ticks or of a round to the load of this node.
+    /// Records how long a tick has had its room.
+    pub(super) fn finished_tick(&self, time: Duration) {
+        self.count(|meter| meter.finished_tick(time));
+        self.count_busy(time);
+    }
+
+    /// Adds the time of a call, of a tick or of a round to the load of this node.
     pub(super) fn count_busy(&self, time: Duration) {
         if let Some(started) = self.started.get() {
             started.parts.rooms.count_busy(time);
@@ -244,7 +250,13 @@ impl Table {
     /// Logs that a room cannot be loaded.
     pub(super) fn log_unloadable(&self, room: &Room, error: &str) {
         if let Some(left_out) = self.unloadable.admit() {
-            tracing::error!(service = &*self.name, key = room.key(), error, left_out, "cannot load a room from the store");
+            tracing::error!(
+                service = &*self.name,
+                key = room.key(),
+                error,
+                left_out,
+                "cannot load a room from the store"
+            );
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::losses::LossCounter;
 use super::tasks::Tasks;
+use super::ticks::LongTicks;
 use crate::group::Groups;
 use crate::room::RoomHosts;
 use crate::timer::{APP_TIMERS_MAX, Timers};
@@ -23,13 +24,23 @@ pub struct AppParts {
     pub(crate) call_timeout: Duration,
     pub(crate) rooms: RoomHosts,
     pub(crate) losses: LossCounter,
+    pub(crate) long_ticks: LongTicks,
 }
 
 impl AppParts {
     pub(super) fn new(states: States, groups: Groups, call_timeout: Duration, rooms: RoomHosts) -> Self {
         let tasks = Tasks::default();
         let timers = Timers::new(APP_TIMERS_MAX, Some(tasks.clone()));
-        Self { states, groups, timers, tasks, call_timeout, rooms, losses: LossCounter::default() }
+        Self {
+            states,
+            groups,
+            timers,
+            tasks,
+            call_timeout,
+            rooms,
+            losses: LossCounter::default(),
+            long_ticks: LongTicks::default(),
+        }
     }
 
     /// Ends all timers and background tasks at once.

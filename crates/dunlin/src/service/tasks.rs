@@ -4,6 +4,7 @@
 use std::any::Any;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use futures_util::FutureExt as _;
@@ -34,6 +35,8 @@ struct TasksInner {
     runtime: OnceLock<Handle>,
     /// Runtime of the room threads with the time of their start, if the application has them.
     room_threads: OnceLock<(Handle, Instant)>,
+    /// Whether none of those threads has been free for a while.
+    are_room_threads_blocked: AtomicBool,
     set: Mutex<Set>,
     all_ended: Notify,
 }
@@ -67,6 +70,15 @@ impl Tasks {
     /// When the threads of rooms have started. An application inside the process has none.
     pub(crate) fn room_threads_began(&self) -> Option<Instant> {
         self.0.room_threads.get().map(|(_, began)| *began)
+    }
+
+    pub(crate) fn set_room_threads_blocked(&self, are_blocked: bool) {
+        self.0.are_room_threads_blocked.store(are_blocked, Ordering::Relaxed);
+    }
+
+    #[cfg(feature = "cluster")]
+    pub(crate) fn are_room_threads_blocked(&self) -> bool {
+        self.0.are_room_threads_blocked.load(Ordering::Relaxed)
     }
 
     /// Whether this thread belongs to the application's runtime, which serves links and health checks, while rooms have their own.

@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
+use dunlin_net::LogLimit;
 use tokio::time::Instant;
 
 use super::hooks::Hooks;
@@ -12,6 +13,8 @@ use super::hooks::Hooks;
 const BEATS_MIN: u32 = 10;
 /// Longest time between two beats. The first tick of a room is delayed by less than that.
 const BEAT_MAX: Duration = Duration::from_millis(5);
+/// Shorter ticks are not logged, whatever their period: on a busy machine a thread can wait that long for a core.
+const LONG_TICK_MIN: Duration = Duration::from_millis(20);
 
 /// The ticks of one value, each with its method.
 pub(crate) struct Ticks<H>(Vec<Tick<H>>);
@@ -62,21 +65,39 @@ impl<H: Copy> Ticks<H> {
         self.0.iter().map(|tick| tick.due).min()
     }
 
-    /// A tick that is due, with its index for [`done`](Self::done).
-    pub(crate) fn next_due(&self, now: Instant) -> Option<(usize, H)> {
+    /// A tick that is due, with its index for [`done`](Self::done) and its period.
+    pub(crate) fn next_due(&self, now: Instant) -> Option<(usize, Duration, H)> {
         let (index, tick) = self.0.iter().enumerate().find(|(_, tick)| tick.due <= now)?;
-        Some((index, tick.work))
-    }
-
-    /// The period of a tick.
-    pub(crate) fn period(&self, index: usize) -> Option<Duration> {
-        self.0.get(index).map(|tick| tick.period)
+        Some((index, tick.period, tick.work))
     }
 
     /// A tick has finished.
     pub(crate) fn done(&mut self, index: usize, now: Instant) {
         if let Some(tick) = self.0.get_mut(index) {
             tick.due = following(tick.due, tick.period, now);
+        }
+    }
+}
+
+/// Logs ticks that take longer than their period.
+#[derive(Debug, Default)]
+pub(crate) struct LongTicks(LogLimit);
+
+impl LongTicks {
+    /// A tick has taken this time. Only rooms have a key.
+    pub(crate) fn check(&self, service: &str, key: Option<&str>, period: Duration, time: Duration) {
+        if time > period.max(LONG_TICK_MIN)
+            && let Some(left_out) = self.0.admit()
+        {
+            let (took_ms, period_ms) = (time.as_millis(), period.as_millis());
+            tracing::warn!(
+                service,
+                key,
+                took_ms,
+                period_ms,
+                left_out,
+                "a tick took longer than its period, so ticks are skipped"
+            );
         }
     }
 }

@@ -112,8 +112,9 @@ impl RoomNode {
 
     fn send_load(&self) {
         let app = self.cluster.upgrade().and_then(|cluster| cluster.app.upgrade());
-        let busy = app.and_then(|app| Some(app.own_routes().ok()?.parts().rooms.take_busy()));
-        let load = u32::try_from(busy.unwrap_or_default().as_millis()).unwrap_or(u32::MAX);
+        let Some(parts) = app.as_ref().and_then(|app| Some(app.own_routes().ok()?.parts())) else { return };
+        let busy = u32::try_from(parts.rooms.take_busy().as_millis()).unwrap_or(u32::MAX);
+        let load = if parts.tasks.are_room_threads_blocked() { RoomDirectory::LOAD_BLOCKED } else { busy };
         self.with(|state, now| state.directory.set_load(now, load));
     }
 

@@ -123,11 +123,15 @@ impl<S: Send + 'static> Actor<S> {
     async fn tick(&mut self) {
         hand_over_timers().await;
         let now = Instant::now();
-        while let Some((index, tick)) = self.ticks.next_due(now) {
+        let mut began = now;
+        while let Some((index, period, tick)) = self.ticks.next_due(now) {
             let work = tick(&mut self.service, &self.parts);
             let outcome = run_limited("tick", &self.parts, work).await;
             log_tick(&self.name, outcome.and_then(|outcome| outcome));
-            self.ticks.done(index, Instant::now());
+            let ended = Instant::now();
+            self.ticks.done(index, ended);
+            self.parts.long_ticks.check(&self.name, None, period, ended - began);
+            began = ended;
         }
     }
 }

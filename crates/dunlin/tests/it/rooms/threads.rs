@@ -9,6 +9,7 @@ use tokio::task::{block_in_place, try_id};
 use tokio::time::sleep;
 
 use crate::health::ECHO_TIME;
+use crate::logs::Lines;
 use crate::support::{Journal, Wire, echo, eventually, serve};
 
 /// Notes in which task its calls begin and end.
@@ -176,6 +177,19 @@ async fn rooms_compute_in_parallel_while_clients_and_health_checks_are_answered(
     assert!(node.stop().await.is_clean);
 }
 
+#[tokio::test]
+async fn the_log_says_that_all_threads_of_rooms_are_blocked_while_they_are() {
+    let (lines, _guard) = Lines::caught();
+    let end = Arc::new(Barrier::new(2));
+    let (node, addr) = serve(mills(&Journal::default(), &end).configure(|gate| gate.room_threads = 1)).await;
+    let mut wire = Wire::tcp(addr).await;
+    wire.shake_hands("{}").await;
+    call(&mut wire, "Mill.join", json!("a")).await;
+    eventually("the log has the cause", || !lines.with("block all threads of rooms").is_empty()).await;
+    end.wait();
+    assert!(node.stop().await.is_clean);
+}
+
 /// A node, and a member of its room `a`, whose tick does not block.
 async fn member_of_mill() -> (Node, Wire) {
     let (node, addr) = serve(mills(&Journal::default(), &Arc::new(Barrier::new(1)))).await;
@@ -234,4 +248,35 @@ async fn the_panic_of_a_tick_is_counted() {
     client.request::<()>("Clock.create", ()).await.unwrap();
     sleep(Duration::from_secs(3)).await;
     assert_eq!(app.local().await.unwrap().stats().panics, 1);
+}
+
+/// The ticks of each room take as many milliseconds as its key says.
+#[derive(Default)]
+struct Press;
+
+#[service(room)]
+impl Press {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[every("50ms")]
+    async fn tick(&mut self, room: Room) {
+        sleep(Duration::from_millis(room.key().parse().unwrap())).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_names_a_room_whose_tick_takes_longer_than_its_period() {
+    let (lines, _guard) = Lines::caught();
+    let app = App::new().rooms::<Press>();
+    let clients = [app.connect().await.unwrap(), app.connect().await.unwrap()];
+    for (client, key) in clients.iter().zip(["45", "60"]) {
+        client.request::<()>("Press.join", key).await.unwrap();
+    }
+    sleep(Duration::from_secs(5)).await;
+    let long = lines.with("a tick took longer than its period");
+    assert_eq!(long.len(), 1, "{long:?}");
+    assert!(long[0].contains(r#"service="Press" key="60" took_ms=60 period_ms=50"#), "{long:?}");
 }
