@@ -121,9 +121,11 @@ impl Directory {
     }
 
     /// Takes over the login of a session that has moved to this gate. It has no outcome: the session stays logged in while its owner cannot be reached, also
-    /// if it is strict, and is reported with its token.
+    /// if it is strict, and is reported with its token. If the user has logged in elsewhere during the move, the session ends.
     pub fn take_over(&mut self, now: Time, login: Login, options: LoginOptions, token: LoginToken) {
         self.now = now;
+        // A move is a reconnect. As the first connection of its client it would displace the later login.
+        let login = Login { connection: login.connection.max(2), ..login };
         self.logins.begin(now, login, options, Some(token));
     }
 

@@ -44,3 +44,30 @@ fn a_hundred_thousand_logins_and_logouts_leave_no_entry() {
     assert_eq!((directory.sessions().count(), directory.session_count(), directory.repairs()), (0, 0, 0));
     assert_eq!(directory.next_timeout(), None);
 }
+
+#[test]
+fn a_session_that_moves_does_not_displace_a_later_login() {
+    let mut directory = alone();
+    let login = |number| Login {
+        key: LoginKey::new("ada", ""),
+        session: SessionId::of(number),
+        client: number,
+        connection: 1,
+    };
+    let log_in = |directory: &mut Directory, number| {
+        directory.log_in(Time::from_secs(number), login(number), OPTIONS);
+        match directory.poll_output() {
+            Some(Output::Finished { outcome: Outcome::LoggedIn(Some(token)), .. }) => token,
+            other => panic!("{other:?}"),
+        }
+    };
+    let token = log_in(&mut directory, 1);
+    directory.forget(SessionId::of(1));
+    log_in(&mut directory, 2);
+
+    directory.take_over(Time::from_secs(3), login(1), OPTIONS, token);
+
+    assert_eq!(directory.poll_output(), Some(Output::End { session: SessionId::of(1) }));
+    assert_eq!(directory.poll_output(), None);
+    assert!(directory.sessions().map(|(_, place)| place.session).eq([SessionId::of(2)]));
+}
