@@ -19,7 +19,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_wire::resume::{Returned, missed_kick};
+use dunlin_wire::resume::{ResumeOutcome, Returned, missed_kick};
 use dunlin_wire::ws::code;
 use dunlin_wire::{ClientEvent, ClientProtocol, HandshakeResponse, Millis};
 use tokio::sync::mpsc;
@@ -175,6 +175,11 @@ impl Connection {
     /// The server's answer about the session, if the connection continues one.
     pub(crate) const fn resumed(&self) -> Option<Returned> {
         self.resumed
+    }
+
+    /// Whether the connection continues a session that has missed nothing.
+    pub(crate) fn has_missed_nothing(&self) -> bool {
+        self.resumed.is_some_and(|returned| returned.outcome == ResumeOutcome::Resumed)
     }
 
     /// Time from the client's handshake to the server's answer.

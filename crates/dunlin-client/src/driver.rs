@@ -12,7 +12,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_wire::KickReason;
-use dunlin_wire::resume::ResumeOutcome;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -53,7 +52,7 @@ impl Driver {
         shared.set_resumed(connection.resumed());
         shared.set_kick_code(None);
         shared.set_round_trip(connection.handshake_round_trip());
-        if connection.resumed().is_none_or(|returned| returned.outcome != ResumeOutcome::Resumed) {
+        if !connection.has_missed_nothing() {
             shared.places.repeat_all();
         }
         shared.state.send_replace(State::Connected { connection: number });
@@ -93,6 +92,9 @@ impl Driver {
             };
             number += u64::from(connection.resumed().is_none());
             Self::announce(&self.shared, &connection, number);
+            if !connection.has_missed_nothing() && !self.queues.commands.is_empty() {
+                connection.enter_first(self.shared.places.count(), &mut self.queues.commands).await;
+            }
         }
     }
 

@@ -46,6 +46,9 @@ pub(crate) const STAY_PAUSES: Reconnect =
 /// Temporary errors of `stay` are reported when they last this long, which is more than a cluster needs to replace a node.
 pub(crate) const STAY_REPORT_AFTER: Duration = Duration::from_secs(10);
 
+/// Longest wait of other calls for those of `stay` in a new session. It only passes if a `stay` still waits for an earlier answer.
+pub(crate) const STAY_FIRST_WAIT: Duration = Duration::from_millis(100);
+
 /// Longest delay that a refused login can ask for, so that a wrong value does not keep a client away permanently.
 pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 

@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use dunlin_wire::SendError;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::{Connection, SentAway};
 use crate::command::{Command, FlushReply, Request};
 use crate::error::{NotifyError, RequestError};
+use crate::limits::STAY_FIRST_WAIT;
 use crate::session::{PendingRequest, remove_cancelled};
 use crate::state::CloseReason;
 
@@ -16,19 +17,45 @@ impl Connection {
     pub(super) fn handle_commands(&mut self, first: Option<Command>, commands: &mut mpsc::Receiver<Command>) {
         let mut next = first;
         while let Some(command) = next {
-            match command {
-                Command::Request(request) => self.handle_request(request),
-                Command::Notify { route, payload } => {
-                    // The handle has checked length and state, so this fails only if the server has just kicked the client or sent it away.
-                    if let Err(error) = self.protocol.notify(&route, &payload) {
-                        tracing::debug!(%route, %error, "failed to send a notification");
-                    }
-                }
-                Command::Flush { reply } => self.handle_flush(reply),
-            }
-            self.link.transmit(&mut self.protocol);
+            self.handle_command(command);
             next = if self.link.has_room() { commands.try_recv().ok() } else { None };
         }
+    }
+
+    /// Handles the calls of so many stays before the other commands in the queue, which may need their rooms.
+    pub(crate) async fn enter_first(&mut self, mut stays: usize, commands: &mut mpsc::Receiver<Command>) {
+        // The call of a stay can be behind a full queue, and behind callers that wait for it.
+        let (deadline, others_max) =
+            (Instant::now() + STAY_FIRST_WAIT, commands.max_capacity().saturating_mul(2));
+        let mut others = Vec::new();
+        while stays > 0
+            && others.len() < others_max
+            && let Ok(Some(command)) = timeout_at(deadline, commands.recv()).await
+        {
+            if matches!(command, Command::Request(Request { place: Some(_), .. })) {
+                stays -= 1;
+                self.handle_command(command);
+            } else {
+                others.push(command);
+            }
+        }
+        for command in others {
+            self.handle_command(command);
+        }
+    }
+
+    fn handle_command(&mut self, command: Command) {
+        match command {
+            Command::Request(request) => self.handle_request(request),
+            Command::Notify { route, payload } => {
+                // The handle has checked length and state, so this fails only if the server has just kicked the client or sent it away.
+                if let Err(error) = self.protocol.notify(&route, &payload) {
+                    tracing::debug!(%route, %error, "failed to send a notification");
+                }
+            }
+            Command::Flush { reply } => self.handle_flush(reply),
+        }
+        self.link.transmit(&mut self.protocol);
     }
 
     fn handle_request(&mut self, request: Request) {

@@ -160,6 +160,11 @@ impl Places {
         }
     }
 
+    /// Number of places whose repetition continues.
+    pub(crate) fn count(&self) -> usize {
+        self.open_places().len()
+    }
+
     /// The client is closed.
     pub(crate) fn close(&self) {
         self.lock().is_closed = true;
