@@ -14,7 +14,7 @@ use dunlin_files::chain;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use self::idle::Cause;
-pub(super) use self::idle::try_turn;
+pub(super) use self::idle::{Turn, Turned};
 use self::saving::{NotLoaded, Saver};
 use super::handle::Room;
 use super::host::OnStopped;

@@ -89,7 +89,7 @@ where
         RoomTarget::Enter(_) | RoomTarget::Join(_) | RoomTarget::New => Access::Enter,
     };
     let needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New | RoomTarget::Open);
-    let mut room_call = Box::new(RoomCall::new(call, access, needs_room, work));
+    let mut room_call = RoomCall::new(call, access, needs_room, work);
     if let Some(due) = due_call(&session) {
         due.queue();
         let room = due.room.clone();
@@ -111,7 +111,7 @@ where
         match room_call.make(&room).await? {
             CallOutcome::Done(outcome) => return outcome,
             // The room has ended before the call started.
-            CallOutcome::NotRun(again) => room_call = again,
+            CallOutcome::NotRun(again) => room_call = *again,
         }
     }
 }

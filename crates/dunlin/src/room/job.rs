@@ -4,9 +4,10 @@
 //! else runs in the room; a call that has not started when the room ends is returned to its caller unchanged.
 
 use tokio::sync::oneshot;
+use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
-use super::actor::try_turn;
+use super::actor::{Turn, Turned};
 use super::handle::{DueCall, Room, is_of_node};
 use super::refusal;
 use super::state::Left;
@@ -72,24 +73,50 @@ impl<F> RoomCall<F> {
     }
 
     /// Runs a quick call at once if the room is idle, or adds the call to the mailbox. Waits for its end.
-    pub(super) async fn make<S>(mut self: Box<Self>, room: &Room) -> Result<CallOutcome<F>>
+    pub(super) async fn make<S>(mut self, room: &Room) -> Result<CallOutcome<F>>
     where
         S: Send + 'static,
         F: Work<S>,
     {
+        let stopping = |_| refusal::no_host("the node is stopping");
+        // A new member and a change of the schedule are work for the room's task in any case.
+        let is_quick =
+            self.access != Access::Enter && self.due.is_none() && self.call.entry().pace.is_quick();
+        if is_quick && let Some(turn) = Turn::<S>::begin(room) {
+            return match turn.run(self) {
+                Turned::Done(outcome) => {
+                    // Otherwise a task that calls in a loop would never yield.
+                    consume_budget().await;
+                    Ok(CallOutcome::Done(outcome))
+                }
+                Turned::Waits(outcome) => outcome.await.map(CallOutcome::Done).map_err(stopping),
+            };
+        }
         let (answer, outcome) = oneshot::channel();
         self.answer = Some(answer);
-        // A new member is work for the room's task in any case.
-        let is_quick = self.access != Access::Enter && self.call.entry().pace.is_quick();
-        let waiting: Option<Box<dyn Job<_>>> = if is_quick { try_turn(room, self).err() } else { Some(self) };
-        if let Some(job) = waiting {
-            let mailbox = room.mailbox::<Mailbox<Instance<S>>>();
-            mailbox
-                .ok_or_else(|| Error::internal("internal error").with_cause("a room of another service"))?
-                .send(job)
-                .inspect_err(|_| room.table().log_overload(room))?;
-        }
-        outcome.await.map_err(|_| refusal::no_host("the node is stopping"))
+        room.mailbox::<Mailbox<Instance<S>>>()
+            .ok_or_else(|| Error::internal("internal error").with_cause("a room of another service"))?
+            .send(Box::new(self))
+            .inspect_err(|_| room.table().log_overload(room))?;
+        outcome.await.map_err(stopping)
+    }
+
+    /// Runs the handler, if the session may call it. Returns the call with its outcome.
+    pub(super) async fn handle<S>(self, instance: &mut Instance<S>, parts: &AppParts) -> (Call, Result<Reply>)
+    where
+        F: Work<S>,
+    {
+        let (Self { call, access, needs_room, work, .. }, Instance { value, room }) = (self, instance);
+        let began = Instant::now();
+        let outcome = match check(room, &call, access, needs_room) {
+            Ok(()) => {
+                let work = async { room.within_lease(work(value, room, &call)).await };
+                run_limited("room handler", parts, work).await.and_then(|outcome| outcome)
+            }
+            Err(refusal) => Err(refusal),
+        };
+        call.entry().pace.record(room.finish_call(outcome.is_ok(), began));
+        (call, outcome)
     }
 
     fn answer(mut self: Box<Self>, answer: impl FnOnce(Box<Self>) -> CallOutcome<F>) {
@@ -109,26 +136,17 @@ impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
         Some(self.call.session()).filter(|session| self.access == Access::Enter && !is_of_node(session))
     }
 
-    fn run<'a>(self: Box<Self>, instance: &'a mut Instance<S>, parts: &'a AppParts) -> BoxFuture<'a, ()>
+    fn run<'a>(mut self: Box<Self>, instance: &'a mut Instance<S>, parts: &'a AppParts) -> BoxFuture<'a, ()>
     where
         Self: 'a,
     {
-        let Self { call, access, needs_room, work, due, answer } = *self;
+        let (access, due, answer) = (self.access, self.due.take(), self.answer.take());
         Box::pin(async move {
             if due.is_some_and(|due| !due.start()) {
                 return;
             }
-            let Instance { value, room } = instance;
-            let began = Instant::now();
-            let outcome = match check(room, &call, access, needs_room) {
-                Ok(()) => {
-                    let work = async { room.within_lease(work(value, room, &call)).await };
-                    run_limited("room handler", parts, work).await
-                }
-                Err(refusal) => Err(refusal),
-            };
-            let outcome = outcome.and_then(|outcome| outcome);
-            call.entry().pace.record(room.finish_call(outcome.is_ok(), began));
+            let (call, outcome) = self.handle(instance, parts).await;
+            let room = &instance.room;
             let session = call.session();
             let enters = access == Access::Enter && outcome.is_ok() && !is_of_node(session);
             // Another gate gets an answer to every call that it has sent.

@@ -51,10 +51,11 @@ impl Attributes {
         &mut self,
         make: impl FnOnce() -> T,
     ) -> Option<&mut T> {
-        if self.get::<T>().is_none() {
-            self.set(make());
-        }
-        let value: &mut dyn Any = &mut *self.0.iter_mut().find(|(id, _)| *id == TypeId::of::<T>())?.1;
+        let at = self.0.iter().position(|(id, _)| *id == TypeId::of::<T>()).unwrap_or_else(|| {
+            push_tight(&mut self.0, (TypeId::of::<T>(), Box::new(make())));
+            self.0.len() - 1
+        });
+        let value: &mut dyn Any = &mut *self.0.get_mut(at)?.1;
         value.downcast_mut()
     }
 

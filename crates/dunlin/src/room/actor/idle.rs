@@ -10,13 +10,15 @@ use std::task::{Context, Poll, Waker};
 use futures_util::FutureExt as _;
 use futures_util::future::OptionFuture;
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, Sleep};
 
 use super::{Actor, OWN_ROOM};
+use crate::error::Result;
 use crate::room::handle::Room;
-use crate::room::job::Instance;
+use crate::room::job::{Instance, RoomCall, Work};
 use crate::room::parking::{Parked, Returned};
-use crate::service::{BoxFuture, Job, Mailbox};
+use crate::service::{BoxFuture, Mailbox, Reply};
 
 /// What has ended the wait of a room.
 pub(super) enum Cause {
@@ -26,7 +28,7 @@ pub(super) enum Cause {
 }
 
 /// A call that has begun on another thread. It returns the actor.
-type Turn<S> = BoxFuture<'static, Box<Actor<S>>>;
+type Rest<S> = BoxFuture<'static, Box<Actor<S>>>;
 
 impl<S: Send + 'static> Actor<S> {
     /// Waits for the next work of the room.
@@ -50,7 +52,7 @@ impl<S: Send + 'static> Actor<S> {
         match parked.downcast() {
             // A turn may have run since the wait has ended, and may have ended the room.
             Ok(actor) => (actor, room.changed().now_or_never().map_or(cause, |()| Cause::Change)),
-            Err(turn) => (turn.downcast::<Turn<S>>().expect("a turn has the actor").await, Cause::Change),
+            Err(rest) => (rest.downcast::<Rest<S>>().expect("a turn has the actor").await, Cause::Change),
         }
     }
 
@@ -72,29 +74,55 @@ impl<S: Send + 'static> Actor<S> {
     }
 }
 
-/// Starts a call on this thread, if the room has nothing else to do. Otherwise the call is returned.
-pub(in crate::room) fn try_turn<S: Send + 'static>(
-    room: &Room,
-    job: Box<dyn Job<Instance<S>>>,
-) -> Result<(), Box<dyn Job<Instance<S>>>> {
-    let Ok(tasks) = room.table().started().map(|started| &started.parts.tasks) else { return Err(job) };
-    // Turns of rooms that call each other would pile up on one stack. And one unexpectedly long call on the thread of a link would cut the node off.
-    if OWN_ROOM.try_with(|_| ()).is_ok() || tasks.is_reserved_thread() {
-        return Err(job);
+/// The actor of an idle room, lent to this thread for one call.
+pub(in crate::room) struct Turn<'a, S> {
+    room: &'a Room,
+    actor: Box<Actor<S>>,
+    runtime: Option<&'a Handle>,
+}
+
+/// A call after its first poll.
+pub(in crate::room) enum Turned {
+    Done(Result<Reply>),
+    /// It continues in the task of the room.
+    Waits(oneshot::Receiver<Result<Reply>>),
+}
+
+impl<'a, S: Send + 'static> Turn<'a, S> {
+    /// `None`: the room has other work, or this thread must not run its calls.
+    pub(in crate::room) fn begin(room: &'a Room) -> Option<Self> {
+        let tasks = &room.table().started().ok()?.parts.tasks;
+        // Turns of rooms that call each other would pile up on one stack. And one unexpectedly long call on the thread of a link would cut the node off.
+        if OWN_ROOM.try_with(|_| ()).is_ok() || tasks.is_reserved_thread() {
+            return None;
+        }
+        Some(Self { room, actor: room.borrow_actor()?, runtime: tasks.room_runtime() })
     }
-    let Some(mut actor) = room.borrow_actor::<S>() else { return Err(job) };
-    let mut turn: Turn<S> = Box::pin(async move {
-        job.run(&mut actor.instance, &actor.parts).await;
-        actor.changed_elsewhere();
-        actor
-    });
-    // The handler's timers, sockets and tasks belong to the runtime on which it would continue.
-    let _runtime = tasks.room_runtime().map(Handle::enter);
-    match OWN_ROOM.sync_scope(room.clone(), || turn.poll_unpin(&mut Context::from_waker(Waker::noop()))) {
-        Poll::Ready(actor) => room.return_actor(actor, false),
-        Poll::Pending => room.return_actor(Box::new(turn), true),
+
+    /// Starts the call, and returns the actor to its room.
+    pub(in crate::room) fn run(self, call: RoomCall<impl Work<S>>) -> Turned {
+        let Self { room, mut actor, runtime } = self;
+        let mut turn = Box::pin(async move {
+            let (_, outcome) = call.handle(&mut actor.instance, &actor.parts).await;
+            actor.changed_elsewhere();
+            (actor, outcome)
+        });
+        // The handler's timers, sockets and tasks belong to the runtime on which it would continue.
+        let _runtime = runtime.map(Handle::enter);
+        let poll = || turn.poll_unpin(&mut Context::from_waker(Waker::noop()));
+        if let Poll::Ready((actor, outcome)) = OWN_ROOM.sync_scope(room.clone(), poll) {
+            room.return_actor(actor, false);
+            return Turned::Done(outcome);
+        }
+        let (answer, outcome) = oneshot::channel();
+        let rest: Rest<S> = Box::pin(turn.map(|(actor, outcome)| {
+            // The caller may have gone, so a failed send is not an error.
+            drop(answer.send(outcome));
+            actor
+        }));
+        room.return_actor(Box::new(rest), true);
+        Turned::Waits(outcome)
     }
-    Ok(())
 }
 
 impl Room {

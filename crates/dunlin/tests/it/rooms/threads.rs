@@ -49,6 +49,11 @@ impl Desk {
         Ok(())
     }
 
+    #[request(to)]
+    async fn peek(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
     #[request]
     async fn fail(&mut self) -> Result<()> {
         panic!("on purpose")
@@ -85,6 +90,19 @@ async fn calls_of_a_quick_route_run_in_the_caller_s_task_until_they_wait() {
         work(&client, 0).await;
     }
     assert_eq!(work(&client, 0).await, [false, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_makes_quick_calls_in_a_loop_lets_other_tasks_run() {
+    let (app, _clients) = desk(&Journal::default()).await;
+    let cluster = app.local().await.unwrap().cluster();
+    // The first call of a route goes to the mailbox.
+    cluster.call::<()>("Desk.peek", "a").await.unwrap();
+    let other = tokio::spawn(async {});
+    for _ in 0..1_000 {
+        cluster.call::<()>("Desk.peek", "a").await.unwrap();
+    }
+    assert!(other.is_finished());
 }
 
 #[tokio::test(start_paused = true)]
