@@ -28,7 +28,7 @@ use super::state::{EndReason, Left, Next};
 use super::stay::RemoteRoom;
 use super::sync::Syncer;
 use crate::error::{Error, Result};
-use crate::service::{AppParts, Job, Stage, Ticks, contain, hand_over_timers, log_tick, run_limited};
+use crate::service::{AppParts, EndedTick, Job, Stage, Ticks, contain, hand_over_timers, run_limited};
 use crate::session::Session;
 
 /// Cause of a loss in the log.
@@ -405,12 +405,12 @@ impl<S: Send + 'static> Actor<S> {
         while let Some((index, period, tick)) = self.ticks.next_due(now) {
             let Instance { value, room } = &mut self.instance;
             let work = room.within_lease(tick(value, room, &self.parts));
-            let outcome = run_limited("tick", &self.parts, work).await;
+            let outcome = run_limited("tick", &self.parts, work).await.and_then(|outcome| outcome);
             let (table, ended) = (&self.host.table, Instant::now());
-            log_tick(&table.name, outcome.and_then(|outcome| outcome));
             self.ticks.done(index, ended);
             table.finished_tick(ended - began);
-            self.parts.long_ticks.check(&table.name, Some(room.key()), period, ended - began);
+            let tick = EndedTick { service: &table.name, key: Some(room.key()), period, time: ended - began };
+            self.parts.tick_log.report(tick, outcome);
             began = ended;
             self.changed();
             if let Some(syncer) = &mut self.syncer {

@@ -1,12 +1,8 @@
 //! The hooks and ticks of one service, shared or serial.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_files::chain;
-
 use super::lifecycle::Stage;
-use crate::error::Result;
 
 /// Minimum period of ticks, so that they leave time for other work.
 const PERIOD_MIN: Duration = Duration::from_millis(1);
@@ -37,12 +33,5 @@ impl<H: Copy> Hooks<H> {
 impl<H> Default for Hooks<H> {
     fn default() -> Self {
         Self { stages: Vec::new(), ticks: Vec::new() }
-    }
-}
-
-/// Logs the error of a tick, which has no caller to return it to.
-pub(crate) fn log_tick(service: &Arc<str>, outcome: Result<()>) {
-    if let Err(error) = outcome {
-        tracing::error!(service = &**service, error = %chain(&error), "a tick failed");
     }
 }

@@ -59,7 +59,7 @@ pub(crate) use entry::is_ack_route;
 pub(crate) use entry::{RouteEntry, service_name};
 pub use entry::{RouteInfo, RouteKind};
 pub use extract::{Extract, FromApp, Route, State, Uid};
-pub(crate) use hooks::{Hooks, log_tick};
+pub(crate) use hooks::Hooks;
 pub use layer::CallService;
 pub(crate) use lifecycle::{Component, Lifecycle};
 pub use lifecycle::{Stage, StartError};
@@ -83,7 +83,7 @@ pub use set::{BuildError, ServiceSet};
 pub use shared::{SharedHook, SharedMount};
 pub(crate) use start::{Started, Starters, route_fn};
 pub(crate) use tasks::{Tasks, TasksEnded, contain, panic_text};
-pub(crate) use ticks::{Ticks, hand_over_timers};
+pub(crate) use ticks::{EndedTick, Ticks, hand_over_timers};
 #[cfg(feature = "cluster")]
 pub(crate) use trace::carried_span;
 pub use trace::{TraceLayer, Traced, traceparent};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::losses::LossCounter;
 use super::tasks::Tasks;
-use super::ticks::LongTicks;
+use super::ticks::TickLog;
 use crate::group::Groups;
 use crate::room::RoomHosts;
 use crate::timer::{APP_TIMERS_MAX, Timers};
@@ -24,7 +24,7 @@ pub struct AppParts {
     pub(crate) call_timeout: Duration,
     pub(crate) rooms: RoomHosts,
     pub(crate) losses: LossCounter,
-    pub(crate) long_ticks: LongTicks,
+    pub(crate) tick_log: TickLog,
 }
 
 impl AppParts {
@@ -39,7 +39,7 @@ impl AppParts {
             call_timeout,
             rooms,
             losses: LossCounter::default(),
-            long_ticks: LongTicks::default(),
+            tick_log: TickLog::default(),
         }
     }
 

@@ -4,11 +4,14 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::BoxFuture;
-use super::hooks::{Hooks, log_tick};
+use super::hooks::Hooks;
 use super::lifecycle::{Component, Stage};
 use super::mount::{Mount, RouteOwner, RouteSpec, Service};
 use super::parts::{AppParts, Needs};
+use super::ticks::EndedTick;
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
 use crate::timer::Timer;
@@ -134,7 +137,14 @@ impl<S: Send + Sync + 'static> SharedComponent<S> {
             let (name, service, app) = (self.name.clone(), self.service.clone(), parts.clone());
             let timer = parts.timers.every(period, move || {
                 let (name, service, app) = (name.clone(), service.clone(), app.clone());
-                async move { log_tick(&name, tick(&service, &app).await) }
+                async move {
+                    let began = Instant::now();
+                    let outcome = tick(&service, &app).await;
+                    app.tick_log.report(
+                        EndedTick { service: &name, key: None, period, time: began.elapsed() },
+                        outcome,
+                    );
+                }
             })?;
             self.ticking.push(timer);
         }

@@ -4,10 +4,12 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
+use dunlin_files::chain;
 use dunlin_net::LogLimit;
 use tokio::time::Instant;
 
 use super::hooks::Hooks;
+use crate::error::Result;
 
 /// Least number of beats in the period of a tick.
 const BEATS_MIN: u32 = 10;
@@ -79,15 +81,33 @@ impl<H: Copy> Ticks<H> {
     }
 }
 
-/// Logs ticks that take longer than their period.
+/// Logs ticks that fail, which have no caller to tell, and ticks that take longer than their period.
 #[derive(Debug, Default)]
-pub(crate) struct LongTicks(LogLimit);
+pub(crate) struct TickLog {
+    long_lines: LogLimit,
+}
 
-impl LongTicks {
-    /// A tick has taken this time. Only rooms have a key.
-    pub(crate) fn check(&self, service: &str, key: Option<&str>, period: Duration, time: Duration) {
+/// A tick that has ended.
+#[derive(Clone, Copy)]
+pub(crate) struct EndedTick<'a> {
+    pub(crate) service: &'a str,
+    /// Only rooms have one.
+    pub(crate) key: Option<&'a str>,
+    pub(crate) period: Duration,
+    pub(crate) time: Duration,
+}
+
+impl TickLog {
+    pub(crate) fn report(
+        &self,
+        EndedTick { service, key, period, time }: EndedTick<'_>,
+        outcome: Result<()>,
+    ) {
+        if let Err(error) = outcome {
+            tracing::error!(service, key, error = %chain(&error), "a tick failed");
+        }
         if time > period.max(LONG_TICK_MIN)
-            && let Some(left_out) = self.0.admit()
+            && let Some(left_out) = self.long_lines.admit()
         {
             let (took_ms, period_ms) = (time.as_millis(), period.as_millis());
             tracing::warn!(

@@ -9,10 +9,10 @@ use tokio::time::{Instant, sleep_until};
 use super::{Job, Jobs, SerialHook, Unstarted, run_limited};
 use crate::error::{Error, Result};
 use crate::service::contain;
-use crate::service::hooks::{Hooks, log_tick};
+use crate::service::hooks::Hooks;
 use crate::service::lifecycle::Stage;
 use crate::service::parts::AppParts;
-use crate::service::ticks::{Ticks, hand_over_timers};
+use crate::service::ticks::{EndedTick, Ticks, hand_over_timers};
 
 /// A control message from the application.
 pub(super) struct Control {
@@ -126,11 +126,11 @@ impl<S: Send + 'static> Actor<S> {
         let mut began = now;
         while let Some((index, period, tick)) = self.ticks.next_due(now) {
             let work = tick(&mut self.service, &self.parts);
-            let outcome = run_limited("tick", &self.parts, work).await;
-            log_tick(&self.name, outcome.and_then(|outcome| outcome));
+            let outcome = run_limited("tick", &self.parts, work).await.and_then(|outcome| outcome);
             let ended = Instant::now();
             self.ticks.done(index, ended);
-            self.parts.long_ticks.check(&self.name, None, period, ended - began);
+            let tick = EndedTick { service: &self.name, key: None, period, time: ended - began };
+            self.parts.tick_log.report(tick, outcome);
             began = ended;
         }
     }

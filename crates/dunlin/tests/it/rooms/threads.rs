@@ -285,6 +285,28 @@ impl Press {
     }
 }
 
+/// Its tick is slow, and fails.
+struct Census;
+
+#[service]
+impl Census {
+    #[every("1s")]
+    async fn tick(&self) -> Result<()> {
+        sleep(Duration::from_millis(1_500)).await;
+        Err(dunlin::Error::internal("on purpose"))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_names_a_shared_service_whose_tick_is_long_or_fails() {
+    let (lines, _guard) = Lines::caught();
+    let app = App::new().service(Census);
+    let _client = app.connect().await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(lines.with(r#"service="Census" took_ms=1500 period_ms=1000"#).len(), 1);
+    assert_eq!(lines.with(r#"a tick failed service="Census""#).len(), 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_log_names_a_room_whose_tick_takes_longer_than_its_period() {
     let (lines, _guard) = Lines::caught();
