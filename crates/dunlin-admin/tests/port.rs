@@ -3,8 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a test that meets what it rules out fails")]
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use dunlin::service::MeterLayer;
@@ -447,6 +447,44 @@ async fn the_page_shows_on_which_node_rooms_are_and_users_log_in() {
     assert_eq!(metric(&state, "dunlin_directory_entries", &of[..1]), Some(0.0));
     let is_it = |node: &&Value| node["name"] == "hosting";
     assert_eq!(state["nodes"].as_array().unwrap().iter().find(is_it).unwrap()["decides_logins"], true);
+    node.stop().await;
+}
+
+/// Its first tick blocks its thread until the test joins it.
+#[derive(Default)]
+struct Mill {
+    has_ground: bool,
+}
+
+#[dunlin::service(room)]
+impl Mill {
+    #[request(enter)]
+    async fn join(&mut self, dunlin::Msg(_mill): dunlin::Msg<String>) -> dunlin::Result<()> {
+        Ok(())
+    }
+
+    #[every("500ms")]
+    async fn grind(&mut self, dunlin::State(end): dunlin::State<Arc<Barrier>>) {
+        if !std::mem::replace(&mut self.has_ground, true) {
+            end.wait();
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn metrics_show_blocked_threads_of_rooms_at_once_and_the_time_of_the_tick_at_its_end() {
+    let (port, end) = (Port::new(loopback()).await, Arc::new(Barrier::new(2)));
+    let app = App::new().rooms::<Mill>().state(end.clone()).configure(|gate| gate.room_threads = 1);
+    let node = app.listen("127.0.0.1:0").start().await.unwrap();
+    let client = client(&node).await;
+    client.request::<_, Value>("Mill.join", &"old").await.unwrap();
+    let tick_seconds = |state: &Value| metric(state, "dunlin_room_tick_seconds_sum", &[("service", "Mill")]);
+    let blocked_seconds = |state: &Value| metric(state, "dunlin_room_threads_blocked_seconds_total", &[]);
+    let blocked = port.until(|state| blocked_seconds(state) >= Some(2.0)).await;
+    end.wait();
+    assert_eq!(tick_seconds(&blocked), None);
+    port.until(|state| tick_seconds(state) >= Some(1.0)).await;
     node.stop().await;
 }
 

@@ -208,6 +208,44 @@ async fn the_log_says_that_all_threads_of_rooms_are_blocked_while_they_are() {
     assert!(node.stop().await.is_clean);
 }
 
+#[cfg(feature = "cluster")]
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn a_node_whose_threads_of_rooms_are_blocked_gets_no_new_rooms() {
+    use tokio::time::timeout;
+
+    let (network, registry) = (dunlin_cluster::MemoryNetwork::new(), dunlin_registry::MemoryRegistry::new());
+    let start = |name: &str, end| {
+        let config = dunlin::ClusterConfig::new(name, network.addr_of(name));
+        let config = config.registry(registry.clone()).network(network.clone());
+        serve(mills(&Journal::default(), end).configure(|gate| gate.room_threads = 1).cluster(config))
+    };
+    let enter = async |addr, key: u32| {
+        let mut wire = Wire::tcp(addr).await;
+        wire.shake_hands("{}").await;
+        let answer = timeout(Duration::from_secs(1), call(&mut wire, "Mill.join", json!(key.to_string())));
+        answer.await.is_ok_and(|answer| answer.get("code").is_none()).then_some(wire)
+    };
+    let (end, no_wait) = (Arc::new(Barrier::new(2)), Arc::new(Barrier::new(1)));
+    let (_blocked, addr) = start("blocked", &end).await;
+    let mut member = Wire::tcp(addr).await;
+    member.shake_hands("{}").await;
+    call(&mut member, "Mill.join", json!("a")).await;
+    let (_free, addr) = start("free", &no_wait).await;
+
+    // The first rooms can come before the report of the block. Without it, at least half of all rooms would wait.
+    let (mut key, mut members) = (0, Vec::new());
+    while members.len() < 30 && key < 120 {
+        key += 1;
+        match enter(addr, key).await {
+            Some(member) => members.push(member),
+            None => members.clear(),
+        }
+    }
+    end.wait();
+    assert_eq!(members.len(), 30, "rooms in a row that have opened at once");
+}
+
 /// A node, and a member of its room `a`, whose tick does not block.
 async fn member_of_mill() -> (Node, Wire) {
     let (node, addr) = serve(mills(&Journal::default(), &Arc::new(Barrier::new(1)))).await;
