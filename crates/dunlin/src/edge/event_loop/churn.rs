@@ -24,7 +24,9 @@ impl<N: Net> EventLoop<N> {
         let outcome = loop {
             events.clear();
             let polled = self.net.poll_events(cx, &mut events, EVENTS_MAX);
-            served += events.iter().filter(|event| self.handle_event(event, now)).count();
+            events.retain_mut(|event| self.handle_event(event, now));
+            served += events.len();
+            self.read(events.iter().map(|event| event.key), now);
             match polled {
                 Poll::Pending => break Ok(if polls > 0 { Turn::Done } else { Turn::Idle }),
                 Poll::Ready(Err(error)) => break Err(error),
@@ -39,10 +41,10 @@ impl<N: Net> EventLoop<N> {
         outcome
     }
 
-    /// Handles one event. `false`: the connection was only queued.
-    fn handle_event(&mut self, event: &Event, now: Millis) -> bool {
+    /// Handles one event, and puts the key of its slot into it. `true`: the connection is to be read now.
+    fn handle_event(&mut self, event: &mut Event, now: Millis) -> bool {
         let Some(key) = self.table.slot_of(event.key) else { return false };
-        let event = &Event { key, ..*event };
+        event.key = key;
         if event.is_writable
             && let Some(slot) = self.table.get_mut(key)
         {
@@ -57,7 +59,6 @@ impl<N: Net> EventLoop<N> {
             slot.queue_read(event.key, &mut self.churn_queue);
             return false;
         }
-        self.read(event.key, now);
         true
     }
 

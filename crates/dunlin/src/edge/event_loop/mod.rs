@@ -6,7 +6,7 @@
 //! other tasks before the next turn, see `shard.rs`.
 //!
 //! Whatever happens to a connection goes through [`EventLoop::run_agent`]: the agent handles it, its output is
-//! written, and its new state decides what the connection does next.
+//! written, and its new state decides what the connection does next. `batch.rs` takes these steps for several connections at a time.
 //!
 //! `table.rs` holds the connections, `read.rs` and `write.rs` move their bytes, `close.rs` ends them, `timers.rs` runs
 //! their deadlines. `resume.rs` gives a session the new connection of its client, `claims.rs` moves sessions between
@@ -17,6 +17,7 @@
 //! written at once is kept in the slot and counts against the session's send queue; a connection with such output is not read;
 //! a panic while one connection is served ends only that connection.
 
+mod batch;
 mod churn;
 #[cfg(feature = "cluster")]
 mod claims;
@@ -40,6 +41,7 @@ use std::task::Context;
 use dunlin_wire::Millis;
 use tokio::time::Instant;
 
+use self::batch::{BATCH_LEN, HeldOutput};
 use self::shutdown::DrainQueue;
 use self::table::{Slot, Table};
 use self::unsent::WRITE_LEN_MAX;
@@ -68,7 +70,7 @@ const PACKET_BUDGET: u32 = 1024;
 const BYTES_PER_PACKET: usize = 512;
 /// Ended sessions that are remembered for clients that still try to resume them, on all shards together.
 const TOMBSTONES_MAX: usize = 65_536;
-/// Length of the read buffer of a shard, and initial capacity of its write buffer.
+/// Length of one read, and initial capacity of the write buffer of a shard.
 const BUFFER_LEN: usize = 64 * 1024;
 
 /// Result of a turn, or of one part of it. The greatest result of its parts is that of the turn.
@@ -95,8 +97,11 @@ pub(crate) struct EventLoop<N: Net> {
     wheel: Wheel,
     /// Shared by all connections, so that an idle one has no buffer.
     read_buffer: Box<[u8]>,
+    /// The connections whose input is in the read buffer, each with its length.
+    inputs: Vec<(SlotKey, usize)>,
     /// Output of the agent that runs.
     write_buffer: Output,
+    held: HeldOutput,
     events: Vec<Event>,
     /// Timers that have expired, as slot index and the tick they were set for.
     due_timers: VecDeque<(u32, Tick)>,
@@ -139,8 +144,10 @@ impl<N: Net> EventLoop<N> {
             detached: DetachedSessions::new(tombstones_max, grace_ms),
             clock: ShardClock::new(),
             wheel: Wheel::new(),
-            read_buffer: vec![0; BUFFER_LEN].into_boxed_slice(),
+            read_buffer: vec![0; BATCH_LEN + BUFFER_LEN].into_boxed_slice(),
+            inputs: Vec::new(),
             write_buffer: Vec::with_capacity(BUFFER_LEN).into(),
+            held: HeldOutput::default(),
             events: Vec::with_capacity(EVENTS_MAX),
             due_timers: VecDeque::new(),
             budget: PACKET_BUDGET,
@@ -272,9 +279,10 @@ impl<N: Net> EventLoop<N> {
             let Some(slot) = self.table.get_mut(key) else { continue };
             // The output may have left with an answer already.
             if slot.agent.session().is_some_and(Session::has_output) {
-                self.run_agent(key, now, |_, _| {});
+                self.run_in_batch(key, now, |_, _| {});
             }
         }
+        self.write_held(now);
         if self.flush_queue.is_empty() && self.flush_queue.capacity() > 16 * FLUSHES_MAX {
             self.flush_queue = VecDeque::new();
         }
@@ -283,9 +291,23 @@ impl<N: Net> EventLoop<N> {
 
     /// Runs `work` on an agent, writes its output and that of its session, and acts on the agent's new state.
     fn run_agent(&mut self, key: SlotKey, now: Millis, work: impl FnOnce(&mut Agent, &mut AgentContext<'_>)) {
-        let Some(slot) = self.table.get_mut(key) else { return };
+        debug_assert!(self.held.is_empty(), "a batch has not ended");
         let mut out = std::mem::take(&mut self.write_buffer);
+        self.step_agent(key, now, &mut out, work);
+        self.finish_step(key, now, &mut out);
+        self.write_buffer = out;
+    }
+
+    /// Runs `work` on an agent, and puts its output and that of its session into `out`.
+    fn step_agent(
+        &mut self,
+        key: SlotKey,
+        now: Millis,
+        out: &mut Output,
+        work: impl FnOnce(&mut Agent, &mut AgentContext<'_>),
+    ) {
         out.clear();
+        let Some(slot) = self.table.get_mut(key) else { return };
         let wake_at = {
             let Slot { conn, agent, unsent, .. } = slot;
             let mut ctx = AgentContext {
@@ -294,7 +316,7 @@ impl<N: Net> EventLoop<N> {
                 shard: &self.shard,
                 user: &mut self.user,
                 detached: &mut self.detached,
-                out: &mut out,
+                out,
                 is_blocked: unsent.is_some() || agent.is_output_held(),
                 budget: &mut self.budget,
                 wake_at: None,
@@ -315,15 +337,19 @@ impl<N: Net> EventLoop<N> {
         if let Some(wake_at) = wake_at {
             self.schedule_timer(key, wake_at.0);
         }
+    }
+
+    /// Writes and clears the output of an agent, and acts on the agent's new state.
+    fn finish_step(&mut self, key: SlotKey, now: Millis, out: &mut Output) {
         if !out.is_empty() {
             let len = out.len().min(out.bytes.len() + WRITE_LEN_MAX);
             self.budget = self.budget.saturating_sub(transfer_cost(len));
-            self.write(key, now, &out);
+            self.write(key, now, out);
+            out.clear();
         }
         if out.bytes.capacity() > 4 * BUFFER_LEN {
-            out = Vec::with_capacity(BUFFER_LEN).into();
+            *out = Vec::with_capacity(BUFFER_LEN).into();
         }
-        self.write_buffer = out;
         self.apply_state(key, now);
     }
 

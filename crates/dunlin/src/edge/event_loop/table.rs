@@ -43,6 +43,11 @@ impl<C> Slot<C> {
         self.agent.is_closing() || (self.unsent.is_none() && self.agent.accepts_input(app))
     }
 
+    /// Whether the connection is open, and neither closes nor leaves its session.
+    pub(super) fn goes_on(&self) -> bool {
+        self.agent.is_opened() && !self.agent.is_closing() && !self.agent.is_detached()
+    }
+
     /// Time at which a blocked connection is closed unless its socket accepts output before; `None` if it is
     /// not blocked.
     pub(super) fn write_deadline(&self, write_timeout_ms: u64) -> Option<Millis> {

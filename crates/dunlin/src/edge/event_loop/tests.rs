@@ -1,6 +1,7 @@
 //! Tests of the event loop without sockets: with any behaviour of the network, bytes arrive complete and in
 //! order, and no client is starved.
 
+mod batches;
 mod budgets;
 mod endings;
 mod floods;

@@ -71,7 +71,7 @@ impl<N: Net> EventLoop<N> {
     /// other connections. `false`: there is more to read.
     fn catch_up(&mut self, key: SlotKey, now: Millis) -> bool {
         self.write_unsent(key, now);
-        self.read(key, now);
+        self.read([key], now);
         self.table.get_mut(key).is_none_or(|slot| !slot.is_read_queued)
     }
 

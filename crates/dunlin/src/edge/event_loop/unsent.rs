@@ -67,6 +67,7 @@ pub(super) fn front(bytes: &[u8], len_max: usize) -> &[u8] {
 }
 
 /// Writes until all is written or the socket is full. Returns the number of bytes written.
+#[inline]
 pub(super) fn write_all_now(conn: &mut impl Conn, bytes: &[u8]) -> io::Result<usize> {
     let mut written = 0;
     while let Some(rest) = bytes.get(written..).filter(|rest| !rest.is_empty()) {

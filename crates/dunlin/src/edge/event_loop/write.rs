@@ -13,6 +13,7 @@ use crate::session::CloseReason;
 
 impl<N: Net> EventLoop<N> {
     /// Writes as much as the turn allows and the socket accepts, and keeps the rest.
+    #[inline]
     pub(super) fn write(&mut self, key: SlotKey, now: Millis, out: &Output) {
         let Some(slot) = self.table.get_mut(key) else { return };
         if let Some(unsent) = slot.unsent.as_mut() {
@@ -115,6 +116,7 @@ impl<N: Net> EventLoop<N> {
 }
 
 /// Writes the first piece of an output. Returns what is left; `None` if nothing is, in the connection's own buffer neither.
+#[inline]
 fn begin_write(conn: &mut impl Conn, now: Millis, out: &Output) -> io::Result<Option<Unsent>> {
     let first = front(out.front(), WRITE_LEN_MAX);
     let written = write_all_now(conn, first)?;

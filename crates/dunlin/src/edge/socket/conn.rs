@@ -55,6 +55,7 @@ impl Conn for SocketConn {
         }
     }
 
+    #[inline]
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Plain(stream) => stream.write(bytes),

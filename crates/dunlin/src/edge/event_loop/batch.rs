@@ -1,0 +1,75 @@
+//! Batches: the agents of several connections run one after another, and their output is written afterwards.
+//!
+//! A system call displaces the code of agents and handlers from the processor's caches, and a write can wake a thread that takes the core.
+//!
+//! Invariants: output is only held for a connection that goes on as it is; a part of a turn writes all held output before it ends, and before it
+//! does anything else with a connection.
+
+use dunlin_wire::Millis;
+
+use super::super::SlotKey;
+use super::super::agent::{Agent, AgentContext};
+use super::super::net::Net;
+use super::super::output::Output;
+use super::EventLoop;
+
+/// Connections in one batch. Larger batches save no more.
+pub(super) const BATCH_MAX: usize = 32;
+/// Bytes of input, and of output, after which a batch ends.
+pub(super) const BATCH_LEN: usize = 16 * 1024;
+
+/// The output of a batch that is not written yet.
+#[derive(Debug, Default)]
+pub(super) struct HeldOutput {
+    bytes: Vec<u8>,
+    /// The connections, each with the length of its part.
+    parts: Vec<(SlotKey, usize)>,
+    /// The part that is being written.
+    current: Output,
+}
+
+impl HeldOutput {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.parts.is_empty()
+    }
+}
+
+impl<N: Net> EventLoop<N> {
+    /// Like [`run_agent`](Self::run_agent), but short output may wait for [`write_held`](Self::write_held).
+    pub(super) fn run_in_batch(
+        &mut self,
+        key: SlotKey,
+        now: Millis,
+        work: impl FnOnce(&mut Agent, &mut AgentContext<'_>),
+    ) {
+        let mut out = std::mem::take(&mut self.write_buffer);
+        self.step_agent(key, now, &mut out, work);
+        let goes_on = self.table.get_mut(key).is_some_and(|slot| slot.goes_on());
+        let fits = self.held.parts.len() < BATCH_MAX && self.held.bytes.len() + out.len() <= BATCH_LEN;
+        if goes_on && fits && out.front().len() == out.len() {
+            self.held.parts.push((key, out.bytes.len()));
+            self.held.bytes.append(&mut out.bytes);
+        } else {
+            self.write_held(now);
+            self.finish_step(key, now, &mut out);
+        }
+        self.write_buffer = out;
+    }
+
+    /// Ends a batch: writes its output, and acts on the states of its agents.
+    pub(super) fn write_held(&mut self, now: Millis) {
+        if self.held.is_empty() {
+            return;
+        }
+        let mut held = std::mem::take(&mut self.held);
+        let mut rest = held.bytes.as_slice();
+        for (key, len) in held.parts.drain(..) {
+            let bytes;
+            (bytes, rest) = rest.split_at(len);
+            held.current.bytes.extend_from_slice(bytes);
+            self.finish_step(key, now, &mut held.current);
+        }
+        held.bytes.clear();
+        self.held = held;
+    }
+}
