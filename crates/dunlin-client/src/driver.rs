@@ -92,7 +92,7 @@ impl Driver {
             };
             number += u64::from(connection.resumed().is_none());
             Self::announce(&self.shared, &connection, number);
-            if !connection.has_missed_nothing() && !self.queues.commands.is_empty() {
+            if !connection.has_missed_nothing() {
                 connection.enter_first(self.shared.places.count(), &mut self.queues.commands).await;
             }
         }

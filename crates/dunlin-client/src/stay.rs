@@ -4,14 +4,17 @@
 
 mod places;
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::task::JoinHandle;
+use tokio::task::coop::unconstrained;
+use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{Instant, sleep};
 
 pub use self::places::StayEnd;
@@ -57,7 +60,7 @@ impl Drop for Stay {
 impl Client {
     /// Makes a call that enters a room of a dunlin server, or subscribes to something else. The call is repeated when a new session begins, when pushes
     /// may be missing, and when the room is lost or ends with its node. The repetition [ends](Stay::ended) when the service closes the room or removes the
-    /// session.
+    /// session. A connected client sends the call before its later ones.
     ///
     /// `entered` gets the answer each time. It also gets permanent errors, such as code 403; the call is then repeated with the next session. Temporary
     /// errors are retried after a growing pause: code 503 for example, and 401, 404 or 409 `full` after an earlier success. `entered` gets one of them if they
@@ -132,14 +135,23 @@ impl Client {
     ) -> Stay {
         let mut visit = Visit::new(self, Arc::clone(&place));
         let route = route.to_owned();
-        let task = tokio::spawn(async move {
-            match payload {
-                Ok(payload) => visit.run(route, payload, report).await,
-                Err(error) => drop(report(&route, Err(error))),
-            }
-        });
+        let task = match payload {
+            Ok(payload) => spawn_started(async move { visit.run(route, payload, report).await }),
+            Err(error) => tokio::spawn(async move { drop(report(&route, Err(error))) }),
+        };
         Stay { task, place }
     }
+}
+
+/// Runs a task up to its first wait before it is spawned, so that its call is queued before the caller's next one.
+fn spawn_started(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    let mut task = Box::pin(task);
+    let first = pin!(unconstrained(&mut task)).poll(&mut Context::from_waker(Waker::noop()));
+    tokio::spawn(async move {
+        if first.is_pending() {
+            task.await;
+        }
+    })
 }
 
 /// Encodes a request in JSON.
@@ -175,6 +187,8 @@ impl Visit {
     ) {
         let mut failures: Option<Failures> = None;
         while let Some(outcome) = self.call(&route, &payload).await {
+            // The first call begins in the caller of `stay`, which may hold a lock that `report` needs.
+            yield_now().await;
             match outcome {
                 Err(error) if is_repeated(&error, self.place.was_entered()) => {
                     let failures = failures.get_or_insert_with(Failures::new);
