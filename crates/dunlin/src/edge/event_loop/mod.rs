@@ -306,7 +306,7 @@ impl<N: Net> EventLoop<N> {
         out: &mut Output,
         work: impl FnOnce(&mut Agent, &mut AgentContext<'_>),
     ) {
-        out.clear();
+        debug_assert!(out.is_empty(), "the output of an earlier step was not written");
         let Some(slot) = self.table.get_mut(key) else { return };
         let wake_at = {
             let Slot { conn, agent, unsent, .. } = slot;

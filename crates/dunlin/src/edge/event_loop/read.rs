@@ -1,23 +1,18 @@
 //! Reading: one buffer of a connection at a time, so that no connection can occupy the shard.
 
 use std::io;
-use std::time::Duration;
 
 use dunlin_wire::Millis;
-use tokio::time::Instant;
 
 use super::super::SlotKey;
 use super::super::net::{Conn, Event, Net};
-use super::batch::{BATCH_LEN, BATCH_MAX};
 use super::table::Slot;
 use super::unsent::Unsent;
-use super::{BUFFER_LEN, EventLoop, PACKET_BUDGET, Turn, transfer_cost};
+use super::{EventLoop, PACKET_BUDGET, Turn, transfer_cost};
 use crate::session::CloseReason;
 
 /// Connections in the read queue that are read in one turn.
 const QUEUED_READS_MAX: usize = 128;
-/// Time after which the answers of a batch no longer wait for its other handlers.
-const BATCH_TIME: Duration = Duration::from_micros(250);
 
 impl<N: Net> EventLoop<N> {
     /// Reads connections of the read queue.
@@ -54,34 +49,8 @@ impl<N: Net> EventLoop<N> {
         }
     }
 
-    /// Reads each connection once and passes the bytes to its agent, in batches. If there may be more to read, the
-    /// connection is queued for the next turn.
-    pub(super) fn read(&mut self, keys: impl IntoIterator<Item = SlotKey>, now: Millis) {
-        let (mut buffer, mut inputs) =
-            (std::mem::take(&mut self.read_buffer), std::mem::take(&mut self.inputs));
-        let mut start = 0;
-        for key in keys {
-            // Whether a connection may be read again depends on what its agent makes of the first input.
-            let is_repeated = inputs.iter().any(|(earlier, _)| *earlier == key);
-            if is_repeated || inputs.len() == BATCH_MAX || start > BATCH_LEN {
-                self.handle_inputs(&mut inputs, &mut buffer, now);
-                start = 0;
-            }
-            let space = buffer.get_mut(start..start + BUFFER_LEN);
-            match space.and_then(|space| self.receive(key, space, now)) {
-                Some(len) => {
-                    inputs.push((key, len));
-                    start += len;
-                }
-                None => self.keep_own_output(key, now),
-            }
-        }
-        self.handle_inputs(&mut inputs, &mut buffer, now);
-        (self.read_buffer, self.inputs) = (buffer, inputs);
-    }
-
     /// Reads a connection once. Returns the number of bytes, if there are any.
-    fn receive(&mut self, key: SlotKey, buffer: &mut [u8], now: Millis) -> Option<usize> {
+    pub(super) fn receive(&mut self, key: SlotKey, buffer: &mut [u8], now: Millis) -> Option<usize> {
         let slot = self.table.get_mut(key)?;
         if !slot.can_read(&self.shard.app) {
             slot.has_unread_input = true;
@@ -122,27 +91,8 @@ impl<N: Net> EventLoop<N> {
         None
     }
 
-    /// Passes the inputs of a batch to their agents, and writes the answers. `bytes` has the inputs one after another.
-    fn handle_inputs(&mut self, inputs: &mut Vec<(SlotKey, usize)>, mut bytes: &mut [u8], now: Millis) {
-        let began = (inputs.len() > 1).then(Instant::now);
-        for &(key, len) in &*inputs {
-            let input;
-            (input, bytes) = bytes.split_at_mut(len);
-            // Each connection that was read gets a packet handled.
-            self.budget = self.budget.max(1);
-            self.run_in_batch(key, now, |agent, ctx| agent.handle_bytes(input, ctx));
-            if began.is_some_and(|began| began.elapsed() > BATCH_TIME) {
-                self.write_held(now);
-            }
-        }
-        self.write_held(now);
-        for (key, _) in inputs.drain(..) {
-            self.keep_own_output(key, now);
-        }
-    }
-
     /// Keeps output that a read has made, as in a TLS handshake.
-    fn keep_own_output(&mut self, key: SlotKey, now: Millis) {
+    pub(super) fn keep_own_output(&mut self, key: SlotKey, now: Millis) {
         let has_output = |slot: &mut Slot<N::Conn>| {
             slot.unsent.is_none() && slot.conn.as_ref().is_some_and(Conn::has_buffered_output)
         };
