@@ -25,7 +25,7 @@ use super::calls::gate_link::{self, GateLink};
 use super::handover::Handovers;
 use super::keys::Keys;
 use super::operators;
-use super::rooms::{self, Leaves, RoomNode};
+use super::rooms::{self, Leaves, NextAddresses, RoomNode};
 use super::subsystem::SUBSYSTEMS;
 use crate::context::AppContext;
 use crate::error::Error;
@@ -57,6 +57,7 @@ pub(crate) struct ClusterHost {
     /// The directory of rooms. Unset while the node joins, and on a node without rooms.
     pub(super) rooms: OnceLock<Arc<RoomNode>>,
     pub(super) leaves: Leaves,
+    pub(super) next_addresses: NextAddresses,
     notices: Notices,
     /// Time in which a new link may continue one that has ended.
     comeback: Duration,
@@ -87,6 +88,7 @@ impl ClusterHost {
             has_reached_all: AtomicBool::new(false),
             rooms: OnceLock::new(),
             leaves: Leaves::default(),
+            next_addresses: NextAddresses::default(),
             notices: Notices::default(),
             comeback: timing.comeback,
             lease_ttl: timing.lease_ttl,

@@ -20,6 +20,7 @@ mod stays;
 mod subsystem;
 
 pub(super) use self::calls::{TakesAddress, distribute, forward_fn};
+pub(super) use self::follow::NextAddresses;
 pub(super) use self::leaves::Leaves;
 pub(super) use self::node::RoomNode;
 pub(super) use self::stays::lose_rooms;

@@ -176,19 +176,26 @@ impl<S: Send + 'static> RoomHost<S> {
                 Some(RoomAddress::Key(key)) => self.locate(&room_key(&*key)?, session, FindMode::Enter).await,
                 _ => Err(refusal::no_room()),
             },
-            RoomTarget::OfSession => {
-                let stay = with_session_rooms(session, |rooms| rooms.room_of(&self.table.name).cloned());
-                match stay.flatten() {
-                    Some(Stay::Here(room)) if !room.is_ending() => Ok(Located::Here(room)),
-                    // It has moved since the call was sent.
-                    Some(Stay::Away(room)) => Ok(Located::At(room.host)),
-                    _ => Err(refusal::not_in_room()),
-                }
-            }
+            RoomTarget::OfSession => self.room_of(session).await,
             RoomTarget::Join(key) | RoomTarget::To(key) => self.locate(key, session, FindMode::Look).await,
             RoomTarget::Enter(key) => self.locate(key, session, FindMode::Enter).await,
             RoomTarget::New => self.locate(&self.new_key(session)?, session, FindMode::Create).await,
         }
+    }
+
+    /// The room of which the session is a member.
+    async fn room_of(&self, session: &Session) -> Result<Located> {
+        for _ in 0..ATTEMPTS_MAX {
+            match with_session_rooms(session, |rooms| rooms.room_of(&self.table.name).cloned()).flatten() {
+                Some(Stay::Here(room)) if !room.is_ending() => return Ok(Located::Here(room)),
+                // Its task is giving the next address to one member after another.
+                Some(Stay::Here(room)) if room.has_moved() => room.over().await,
+                // It has moved since the call was sent.
+                Some(Stay::Away(room)) => return Ok(Located::At(room.host)),
+                _ => break,
+            }
+        }
+        Err(refusal::not_in_room())
     }
 
     /// Returns an error if the session would be in too many rooms. Its gate knows all of them, another node only its own.

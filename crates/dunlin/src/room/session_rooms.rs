@@ -74,6 +74,7 @@ impl<R: PartialEq> SessionRooms<R> {
     }
 
     /// Replaces a room that has moved. `false`: the session is not in it.
+    #[cfg(any(feature = "cluster", test))]
     pub(crate) fn replace(&mut self, room: &R, next: R) -> bool {
         let entered = self.rooms.iter_mut().find(|(_, entered)| entered == room);
         entered.map(|(_, entered)| *entered = next).is_some()

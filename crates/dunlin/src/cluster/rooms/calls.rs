@@ -78,7 +78,10 @@ impl ClusterHost {
             rooms.find(service, key.as_deref()).or_else(|| rooms.room_of(service))?.host()
         });
         let mut node = match (stay.flatten(), &here) {
-            (Some(host), _) if !names_room => host,
+            (Some(host), _) if !names_room => {
+                self.next_addresses.wait_for_step();
+                host
+            }
             (_, Some(_)) => self.id(),
             // It has passed no layers, so only that of a member goes to another node.
             (None, None) if call.entry().is_ack() => return Ok(Reply::empty()),
@@ -96,11 +99,12 @@ impl ClusterHost {
                 _ if self.takes_address(call.session()) => return Ok(Reply::address(node)),
                 _ => self.call_host(&call, node).await?,
             };
-            match reply.host() {
-                Some(_) if self.takes_address(call.session()) => return Ok(reply),
-                Some(host) => node = host,
-                None => return Ok(reply),
+            let Some(host) = reply.host() else { return Ok(reply) };
+            self.next_addresses.wait_for_step();
+            if self.takes_address(call.session()) {
+                return Ok(reply);
             }
+            node = host;
         }
         Err(room_refusal::moved())
     }

@@ -2,9 +2,9 @@
 //!
 //! The host sends the next address to the gate of each member, after all pushes of the room. The gate calls [`FOLLOW`] on the next host, which makes the
 //! session a member there. It runs at once, ahead of the session's other calls on that node: the room waits for its members only briefly, and those calls
-//! may wait for the room. Later calls of the session arrive behind it.
+//! may wait for the room. Later calls of the session arrive behind it, see [`NextAddresses`].
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
 use dunlin_cluster::frame::{self, RoomState, StayState};
 
@@ -22,10 +22,32 @@ use crate::session::{RemoteGate as _, Session, SessionId};
 /// Route of the call with which a session follows its room.
 pub(in crate::cluster) const FOLLOW: &str = "$room.follow";
 
+/// Makes one step of two: a session gets the next address of its room, and the message that lets it follow is sent. Otherwise a call on another thread
+/// could take the address, and reach the room before the session is a member there.
+#[derive(Default)]
+pub(in crate::cluster) struct NextAddresses(RwLock<()>);
+
+impl NextAddresses {
+    /// The step lasts as long as the result.
+    pub(super) fn begin_step(&self) -> RwLockWriteGuard<'_, ()> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Is called between reading the address of a session's room and using it.
+    pub(super) fn wait_for_step(&self) {
+        drop(self.0.read());
+    }
+}
+
 impl ClusterHost {
     /// Lets a member of a room of this node follow it to the next one.
     pub(super) fn lead_to_next(&self, session: &Session, room: &Room, next: &RemoteRoom) {
         let _hold = Self::hold_rooms(session);
+        let _step = self.next_addresses.begin_step();
+        let (here, away) = (Stay::Here(room.clone()), Stay::Away(next.clone()));
+        if with_session_rooms(session, |rooms| rooms.replace(&here, away)) != Some(true) {
+            return;
+        }
         let Some(gate) = session.gate().filter(|_| !self.routes_calls_of(session)) else {
             return self.follow_room(session, next);
         };

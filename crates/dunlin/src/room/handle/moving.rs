@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::listing::Listing;
-use super::{Locked, Room, with_session_rooms};
+use super::{Locked, Room};
 use crate::error::Result;
 use crate::room::host::OnStopped;
 use crate::room::meter::RoomMeter;
@@ -22,7 +22,7 @@ use crate::room::packed::{PackedCall, PackedMember, PackedRoom};
 use crate::room::refusal;
 use crate::room::schedule::ScheduledCall;
 use crate::room::state::{EndReason, Left};
-use crate::room::stay::{RemoteRoom, Stay};
+use crate::room::stay::RemoteRoom;
 use crate::session::Session;
 
 /// Interval between two checks whether the answers of entering calls were sent.
@@ -139,11 +139,7 @@ impl Room {
             self.0.table.count(RoomMeter::left);
             // A member whose session has ended is not in the group, so an error is expected.
             self.0.group.remove(&member).ok();
-            let (here, away) = (Stay::Here(self.clone()), Stay::Away(next.clone()));
-            let is_member = with_session_rooms(&member, |rooms| rooms.replace(&here, away));
-            if let Some(cluster) = app.as_ref().and_then(|app| app.room_cluster.get())
-                && is_member == Some(true)
-            {
+            if let Some(cluster) = app.as_ref().and_then(|app| app.room_cluster.get()) {
                 cluster.send_moved(&member, self, next);
             }
         }

@@ -1,6 +1,8 @@
 //! Rooms move to another node when their node stops.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use dunlin::{
@@ -93,11 +95,14 @@ impl Sum {
     }
 }
 
+fn host(name: &'static str, journal: &Journal) -> App {
+    App::new().rooms::<Sum>().state(NodeName(name)).state(journal.clone())
+}
+
 async fn hosts(names: &[&'static str], journal: &Journal) -> TestCluster {
     let mut cluster = TestCluster::new();
     for name in names {
-        let app = App::new().rooms::<Sum>().state(NodeName(name)).state(journal.clone());
-        cluster.start(name, app).await.unwrap();
+        cluster.start(name, host(name, journal)).await.unwrap();
     }
     for gate in ["gate-1", "gate-2"] {
         cluster.start(gate, App::new()).await.unwrap();
@@ -162,6 +167,34 @@ async fn rooms_move_when_their_node_stops_and_no_call_push_or_member_is_lost() {
     left.sort();
     left.dedup();
     assert_eq!(left.len(), 60, "each member leaves once");
+}
+
+/// Threads let calls run between the steps of a move.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow: runs in CI"]
+async fn calls_that_cross_the_move_of_their_room_on_other_threads_succeed() {
+    let mut cluster = hosts(&["one"], &Journal::default()).await;
+    let (is_over, mut players) = (Arc::new(AtomicBool::new(false)), Vec::new());
+    for number in 0..100 {
+        let (client, is_over) =
+            (cluster.connect(["gate-1", "gate-2"][number % 2]).await.unwrap(), is_over.clone());
+        client.request::<u32>("Sum.join", format!("room-{}", number % 5)).await.unwrap();
+        players.push(tokio::spawn(async move {
+            while !is_over.load(Ordering::Relaxed) {
+                client.request::<Status>("Sum.status", ()).await.unwrap();
+                sleep(Duration::from_millis(fastrand::u64(..30))).await;
+            }
+        }));
+    }
+    let names = ["one", "two", "three", "four", "five", "six", "seven"];
+    for (name, next) in names.into_iter().zip(&names[1..]) {
+        cluster.start(next, host(next, &Journal::default())).await.unwrap();
+        cluster.stop(name).await;
+    }
+    is_over.store(true, Ordering::Relaxed);
+    for player in players {
+        player.await.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]
