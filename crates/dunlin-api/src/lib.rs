@@ -127,7 +127,7 @@ impl ServerApi for App {
     }
 }
 
-/// The running server API of a node, until it is stopped or dropped.
+/// The running server API of a node, until it is stopped or dropped, or the node is about to leave its cluster.
 ///
 /// ```no_run
 /// use dunlin::App;
@@ -142,7 +142,7 @@ impl ServerApi for App {
 /// # }
 /// ```
 #[derive(Debug)]
-pub struct Api(Port);
+pub struct Api(Arc<Port>);
 
 impl Api {
     /// Starts the API of a node whose application has [`ServerApi::server_api`].
@@ -163,7 +163,14 @@ impl Api {
         let bound = bound.map_err(|source| ApiError::Bind { addr: listen, source })?;
         let (bound, server) =
             (bound.idle_timeout(http::IDLE_TIMEOUT).on_shards(node.shards()), Server::new(runner, keys));
-        Ok(Self(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().answer(request))))
+        let port = Arc::new(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().answer(request)));
+        let open = Arc::downgrade(&port);
+        node.before_leaving(async move {
+            if let Some(port) = open.upgrade() {
+                port.stop().await;
+            }
+        });
+        Ok(Self(port))
     }
 
     /// URL of the API.

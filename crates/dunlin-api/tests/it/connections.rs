@@ -62,23 +62,48 @@ async fn connection_without_a_request_or_key_or_whole_body_is_closed() {
 }
 
 #[tokio::test]
-async fn connections_on_shards_are_served_after_the_node_has_stopped_until_the_api_stops() {
+async fn stop_of_a_node_answers_running_requests_and_closes_the_port_before_the_node_leaves() {
+    let rig = Rig::start(&["one", "two"], gate).await;
+    let (_ann, _) = rig.client("two", "ann").await;
+    let (mut idle, mut running) = (connect(&rig).await, connect(&rig).await);
+    for stream in [&mut idle, &mut running] {
+        send(stream, &rig.key, "{}").await;
+        assert!(receive(stream).await.contains("pond"));
+    }
+    send(&mut running, &rig.key, "{").await;
+    let finish = async {
+        assert_eq!(receive(&mut idle).await, "");
+        running.write_all(b"}").await.unwrap();
+        receive(&mut running).await
+    };
+    let (stopped, response) = tokio::join!(rig.cluster.node("one").stop(), finish);
+    assert!(stopped.is_clean);
+    assert!(response.contains("pond"), "the other node has this group: {response}");
+    assert!(TcpStream::connect(rig.apis[0].url().trim_start_matches("http://")).await.is_err());
+}
+
+#[tokio::test]
+async fn request_on_a_shard_is_answered_after_the_clients_of_the_shard_have_gone() {
     let rig = Rig::start(&[], gate).await;
     let node = gate().server_api().listen("127.0.0.1:0").start().await.unwrap();
     let api = Api::start(rig.config(), &node).await.unwrap();
     let connect = async || TcpStream::connect(api.url().trim_start_matches("http://")).await.unwrap();
-    let ask = async |stream: &mut TcpStream| {
+    let (mut running, mut idle) = (connect().await, connect().await);
+    for stream in [&mut running, &mut idle] {
         send(stream, &rig.key, "{}").await;
-        receive(stream).await
+        assert!(receive(stream).await.starts_with("HTTP/1.1 200"));
+    }
+    send(&mut running, &rig.key, "{").await;
+    let finish = async {
+        assert_eq!(receive(&mut idle).await, "");
+        running.write_all(b"}").await.unwrap();
+        receive(&mut running).await
     };
-    let mut early = connect().await;
-    assert!(ask(&mut early).await.starts_with("HTTP/1.1 200"));
-    assert!(node.stop().await.is_clean);
-    // The next shard has had no connection, so its thread has ended.
-    let mut late = connect().await;
-    assert!(ask(&mut early).await.starts_with("HTTP/1.1 ") && ask(&mut late).await.starts_with("HTTP/1.1 "));
-    api.stop().await;
-    assert_eq!([receive(&mut early).await, receive(&mut late).await], [""; 2]);
+    let (stopped, response) = tokio::join!(node.stop(), finish);
+    assert!(stopped.is_clean && response.starts_with("HTTP/1.1 200"), "{response}");
+    let (done, is_done) = tokio::sync::oneshot::channel();
+    node.shards().run(Box::pin(async { done.send(()).unwrap() })).await;
+    assert!(is_done.await.is_ok(), "a task for the shards runs after their end, too");
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::local::{ConnectError, LocalClient};
 use super::room_threads::RoomThreads;
 use super::start::StartError;
-use super::stop::{Ending, Stopped};
+use super::stop::{Ending, LastWork, Stopped};
 use super::{Shards, StopSignals};
 use crate::context::{AppContext, Cluster, GateStats};
 use crate::edge::{ConnectionLimiter, MemoryConnector, ServerTls, TlsError};
@@ -56,6 +56,7 @@ pub struct Node {
     parts: NodeParts,
     services: Arc<AppParts>,
     ending: tokio::sync::Mutex<Ending>,
+    last_work: LastWork,
     /// Whether the node is stopping, or code of this process has asked it to.
     is_stop_asked: watch::Sender<bool>,
     _room_threads: Option<RoomThreads>,
@@ -85,6 +86,7 @@ impl Node {
             parts,
             services,
             ending: tokio::sync::Mutex::new(ending),
+            last_work: LastWork::default(),
             is_stop_asked,
             _room_threads: room_threads,
         }
@@ -248,7 +250,13 @@ impl Node {
         for inbox in &self.shared().inboxes {
             inbox.stop_accepting();
         }
-        self.ending.lock().await.run(self.shared(), self.parts.stop_timeout).await
+        self.ending.lock().await.run(self.shared(), &self.last_work, self.parts.stop_timeout).await
+    }
+
+    /// Adds work to the [stop](Self::stop), for the time when the clients have gone and the other nodes can still be reached. A port whose requests need
+    /// those nodes closes then. The work is dropped when the time of the stop is over, but not within its first second.
+    pub fn before_leaving(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.last_work.lock().push(Box::pin(work));
     }
 
     /// Stops without waiting: connections, ticks and background tasks end at once, and the shutdown hooks of services do not run.

@@ -5,6 +5,7 @@
 //! | other nodes learn of the stop, rooms move, forwarded calls end | see `cluster/stop.rs` |
 //! | `before_shutdown` hooks run; the remaining rooms end and are saved | a half; what takes longer continues during the next step |
 //! | clients leave, their sessions move, running calls end | all |
+//! | the work of [`Node::before_leaving`](super::Node::before_leaving) | all, and at least a second |
 //! | the node leaves its cluster | limits of its own |
 //! | `shutdown` hooks run | all, and at least a fifth of `stop_timeout` |
 //!
@@ -12,16 +13,17 @@
 
 use std::fmt;
 use std::pin::pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::maybe_done;
+use futures_util::future::{join_all, maybe_done};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::context::{AppContext, deadline_in};
-use crate::service::{AppParts, Lifecycle, Losses};
+use crate::service::{AppParts, BoxFuture, Lifecycle, Losses};
 
-/// Time that shards get after the deadline of a stop, and the least time for `shutdown` hooks.
+/// Time that shards get after the deadline of a stop, and the least time for later steps.
 const GRACE_TIME: Duration = Duration::from_secs(1);
 
 /// The result of a stop. `Display` lists what was lost; the log has the details.
@@ -36,6 +38,16 @@ pub struct Stopped {
 impl fmt::Display for Stopped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.losses, f)
+    }
+}
+
+/// Work for the moment before the node leaves its cluster.
+#[derive(Default)]
+pub(super) struct LastWork(Mutex<Vec<BoxFuture<'static, ()>>>);
+
+impl LastWork {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Vec<BoxFuture<'static, ()>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -54,7 +66,12 @@ impl Ending {
     }
 
     /// Takes the steps that are left.
-    pub(super) async fn run(&mut self, app: &AppContext, stop_timeout: Duration) -> Stopped {
+    pub(super) async fn run(
+        &mut self,
+        app: &AppContext,
+        last_work: &LastWork,
+        stop_timeout: Duration,
+    ) -> Stopped {
         if let Some(stopped) = self.stopped {
             return stopped;
         }
@@ -65,6 +82,8 @@ impl Ending {
             cluster.drain(deadline).await;
         }
         self.end_rooms_and_clients(app, &parts, deadline).await;
+        let work = join_all(std::mem::take(&mut *last_work.lock()));
+        timeout_at(deadline.max(deadline_in(GRACE_TIME)), work).await.ok();
         #[cfg(feature = "cluster")]
         if let Some(cluster) = app.cluster.get() {
             cluster.leave(deadline).await;
