@@ -22,10 +22,15 @@ use crate::service::{BoxFuture, Reply, Router, Starters};
 use crate::session::altered;
 use crate::session::{
     BindError, CloseReason, Home, PushContent, PushError, REMOTE_SESSIONS_MAX, RemoteGate, Session,
-    SessionChange, SessionClosed, SessionId, SessionSeed, Transport,
+    SessionChange, SessionId, SessionSeed, Transport,
 };
 
 const _: () = assert!(REMOTE_SESSIONS_MAX <= FRAME_SESSIONS_MAX, "a push to many sessions is one frame");
+
+/// The answer to a call of a session that may go on, although its copy on this node has ended.
+pub(super) fn copy_lost() -> Error {
+    Error::unavailable("the node has lost its copy of the session")
+}
 
 /// A gate whose clients' calls are answered on this node. It outlives single links.
 pub(in crate::cluster) struct GateLink {
@@ -158,8 +163,7 @@ impl GateLink {
         client: Option<&Client>,
     ) -> Result<Session> {
         let session = self.known_session(id).or_else(|| self.first_session(id, client));
-        let session =
-            session.ok_or_else(|| Error::unavailable("the node has lost its copy of the session"))?;
+        let session = session.ok_or_else(copy_lost)?;
         // While a session moves, the state of its other gate may be older.
         if let Some(client) = client.filter(|_| self.is_home_of(&session)) {
             session.refresh(client);
@@ -212,7 +216,7 @@ impl GateLink {
         let mut removed = self.sessions().remove(&id)?;
         for call in removed.take_waiting() {
             // A gate that has given the session away waits for this answer, also in its stop.
-            self.answer(call, Err(SessionClosed.into()));
+            self.answer(call, Err(copy_lost()));
             self.end_call();
         }
         Some(removed.session)

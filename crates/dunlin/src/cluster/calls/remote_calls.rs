@@ -11,7 +11,7 @@ use dunlin_wire::RouteBytes;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
-use super::gate_link::GateLink;
+use super::gate_link::{GateLink, copy_lost};
 use crate::cluster::rooms::TakesAddress;
 use crate::cluster::subsystem::SUBSYSTEMS;
 use crate::context::{printable, who};
@@ -223,6 +223,10 @@ impl Runner {
     fn answer(&self, session: &Session, label: &Label, outcome: RunResult<Result<Reply>>) {
         let Label { entry, reply_to } = label;
         let result = outcome.into_result(entry.name(), reply_to.kind, self.gate.app(), || who(session));
+        let goes_on =
+            || matches!(session.close_reason(), Some(CloseReason::GateLost | CloseReason::BackendStopped));
+        let result = result
+            .map_err(|error| if error.code() == Error::CLOSED && goes_on() { copy_lost() } else { error });
         // The session of a call without a client ends with the call. Its handler may have bound it, or added it to groups.
         if session.id() == SessionId::NONE {
             session.finish(&CloseReason::ByServer, || {});
