@@ -256,6 +256,13 @@ impl Cluster {
         self.peers.get(id.into())
     }
 
+    /// Whether there is no link to a node that goes on or may be continued. For one that has left the registry in its stop it is `false` until
+    /// [`Host::lost`](crate::Host::lost) tells how its link has ended.
+    #[must_use]
+    pub fn is_lost(&self, id: NodeId) -> bool {
+        self.peers.is_lost(id)
+    }
+
     /// The other node with this ID, with or without services. This node dials it if it does not already. `None` if there is no link and an attempt to connect has
     /// failed.
     ///

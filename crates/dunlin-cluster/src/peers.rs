@@ -51,6 +51,12 @@ impl SharedPeers {
         self.read().by_id.get(&id).cloned()
     }
 
+    pub(crate) fn is_lost(&self, id: NodeId) -> bool {
+        let peers = self.read();
+        let stopping = peers.leaving.get(&id).filter(|peer| peer.record().state() != NodeState::Up);
+        peers.by_id.get(&id).or(stopping).is_none_or(|peer| peer.is_lost())
+    }
+
     /// The peer of a node, which is dialed from now on until it leaves the registry. `None` if the node stops.
     pub(crate) async fn request(&self, id: NodeId) -> Option<Arc<Peer>> {
         let mut updates = self.updates.subscribe();

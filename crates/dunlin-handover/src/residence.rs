@@ -241,10 +241,13 @@ impl Residence {
         was_awaited && self.passing.is_empty()
     }
 
-    /// No ordered call of the session runs at this gate. Returns the gate that waits for that, once.
+    /// No ordered call of the session runs at this gate. Returns the gate that waits for that, once, and not before the move to this gate is complete:
+    /// otherwise a node would confirm the next move on a shorter way than its pushes take.
     pub const fn handle_idle(&mut self) -> Option<NodeId> {
         match &mut self.place {
-            Place::Moved { to, is_done } if self.previous.is_none() && !*is_done => {
+            Place::Moved { to, is_done }
+                if self.previous.is_none() && self.passing.is_empty() && !*is_done =>
+            {
                 *is_done = true;
                 Some(*to)
             }
@@ -367,6 +370,18 @@ mod tests {
         assert!(session.handle_previous_done(ONE));
         assert_eq!((session.handle_idle(), session.handle_idle()), (Some(THREE), None));
         assert!(session.may_claim());
+    }
+
+    #[test]
+    fn a_gate_gives_a_session_away_when_all_nodes_have_confirmed_its_arrival() {
+        let mut session = Residence::installed(2, ONE);
+        session.handle_previous_done(ONE);
+        session.await_nodes(vec![FOUR]);
+        session.handle_claim(Time::ZERO, THREE);
+        session.handle_installed(THREE, 3);
+        assert_eq!(session.handle_idle(), None);
+        assert!(session.handle_passed(FOUR));
+        assert_eq!(session.handle_idle(), Some(THREE));
     }
 
     #[test]

@@ -40,6 +40,7 @@ use self::pushes::Transits;
 pub use self::pushes::{Audience, ClusterPush};
 pub(super) use self::subsystem::HandoverSubsystem;
 use super::ClusterHost;
+use super::calls::convert::{reason_of_text, reason_text};
 use super::calls::forward::lost;
 use super::calls::gate_link::GateLink;
 use super::calls::requests::Requests;
@@ -188,7 +189,7 @@ impl ClusterHost {
     fn revoke(&self, id: SessionId, revoked: Option<Revocation>, reason: Option<&CloseReason>) {
         let Some(Revocation { gate, epoch }) = revoked else { return };
         if let Some(gate) = self.gate(gate) {
-            let reason = reason.map(ToString::to_string).unwrap_or_default();
+            let reason = reason.map(reason_text).unwrap_or_default();
             // Without a link, the gate reports the session when it has one.
             gate.send(Revoke { session: id.get(), epoch, reason }).ok();
         }
@@ -401,7 +402,7 @@ impl ClusterHost {
     }
 
     /// Another gate has a newer copy of a session, or has ended it.
-    pub(super) fn handle_revoke(&self, peer: &Peer, revoke: Revoke) {
+    pub(super) fn handle_revoke(&self, peer: &Peer, revoke: &Revoke) {
         let id = SessionId::of(revoke.session);
         let (session, agent) = {
             let mut sessions = self.handovers.sessions();
@@ -413,7 +414,7 @@ impl ClusterHost {
         };
         if !revoke.reason.is_empty() {
             // It may have ended in the meantime.
-            session.end(CloseReason::Kicked { reason: revoke.reason }).ok();
+            session.end(reason_of_text(&revoke.reason)).ok();
             return;
         }
         if let Some(logins) = self.logins() {

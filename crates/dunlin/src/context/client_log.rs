@@ -24,6 +24,7 @@ pub(crate) struct ClientLog {
     floods: LogLimit<1>,
     slow_clients: LogLimit<1>,
     unhandled_calls: LogLimit<1>,
+    absent_clients: LogLimit<1>,
     #[cfg(feature = "cluster")]
     refused_claims: LogLimit<1>,
     #[cfg(feature = "cluster")]
@@ -80,9 +81,15 @@ impl ClientLog {
     /// Logs a client that returns from another gate and gets a new session.
     #[cfg(feature = "cluster")]
     #[cold]
-    pub(crate) fn refused_claim(&self, reason: &str, gate: Option<&str>) {
+    pub(crate) fn refused_claim(&self, reason: &str, gate: Option<&str>, session: u64) {
         let Some(left_out) = self.refused_claims.admit() else { return };
-        tracing::info!(reason, gate, left_out, "a client cannot continue its session of another gate");
+        tracing::info!(
+            reason,
+            gate,
+            session,
+            left_out,
+            "a client cannot continue its session of another gate"
+        );
     }
 
     /// Logs a session that cannot move to another gate, because this one has a part of it. `name` is the type of a value or closure.
@@ -115,6 +122,15 @@ impl ClientLog {
             left_out,
             "dropped calls at the end of their session: earlier ones took too long"
         );
+    }
+
+    /// Logs a session that a stop ends while it waits for its client.
+    #[cold]
+    pub(crate) fn absent_client(&self, session: &Session) {
+        let Some(left_out) = self.absent_clients.admit() else { return };
+        let (session, user) = who(session);
+        let user = user.map(display);
+        tracing::info!(session, user, left_out, "the stop ends a session whose client is away");
     }
 
     /// Logs the end of a connection, if its reason is a fault of the client's program or network.

@@ -25,6 +25,11 @@ const REPLACED: u32 = 12;
 const EXPIRED: u32 = 13;
 const BACKEND_STOPPED: u32 = 14;
 
+/// Reasons in frames that have only a text. A text never changes either.
+const KICKED_TEXT: &str = "kicked: ";
+const REPLACED_TEXT: &str = "logged in elsewhere";
+const EXPIRED_TEXT: &str = "the login has expired";
+
 /// The result of a call, for the node that has sent it.
 pub(in crate::cluster) fn outcome(result: Result<Reply>) -> Outcome {
     match result {
@@ -125,7 +130,27 @@ pub(in crate::cluster) fn close(session: SessionId, reason: &CloseReason) -> Clo
     let session = session.get();
     match reason {
         CloseReason::Kicked { reason } => Close { session, is_kick: true, reason: reason.clone() },
-        _ => Close { session, is_kick: false, reason: String::new() },
+        _ => Close { session, is_kick: false, reason: reason_text(reason) },
+    }
+}
+
+/// Why another node ends a session, in the frames `Close` and `Revoke`. Never empty.
+pub(in crate::cluster) fn reason_text(reason: &CloseReason) -> String {
+    match reason {
+        CloseReason::Kicked { reason } => format!("{KICKED_TEXT}{reason}"),
+        CloseReason::Replaced => REPLACED_TEXT.to_owned(),
+        CloseReason::Expired => EXPIRED_TEXT.to_owned(),
+        other => other.to_string(),
+    }
+}
+
+/// The reverse of [`reason_text`], for the reasons that a client gets as a kick. After any other one it may connect again.
+pub(in crate::cluster) fn reason_of_text(text: &str) -> CloseReason {
+    match (text, text.strip_prefix(KICKED_TEXT)) {
+        (_, Some(reason)) => CloseReason::Kicked { reason: reason.to_owned() },
+        (REPLACED_TEXT, _) => CloseReason::Replaced,
+        (EXPIRED_TEXT, _) => CloseReason::Expired,
+        _ => CloseReason::ByServer,
     }
 }
 

@@ -234,7 +234,11 @@ impl ClusterHost {
             Some(Said::Close(close)) => {
                 let Close { session, is_kick, reason } = close;
                 if let Some(session) = self.session(SessionId::of(session)) {
-                    let reason = if is_kick { CloseReason::Kicked { reason } } else { CloseReason::ByServer };
+                    let reason = if is_kick {
+                        CloseReason::Kicked { reason }
+                    } else {
+                        convert::reason_of_text(&reason)
+                    };
                     // It may have ended in the meantime.
                     session.end(reason).ok();
                 }

@@ -28,7 +28,7 @@ use crate::session::{RemoteGate as _, Session, SessionId};
 pub(crate) enum SessionGate {
     Own,
     Other(NodeId),
-    /// Calls of a session that has left still run here, so it cannot come back yet.
+    /// Calls of a session that has left still run here, or its pushes pass through, so it cannot come back yet.
     Changing,
 }
 
@@ -135,14 +135,14 @@ impl ClusterHost {
         match self.handovers.sessions().get(&token.session) {
             None if is_own => SessionGate::Own,
             None => SessionGate::Other(issuer),
-            Some(Entry { residence, agent, .. }) => match residence.moved_to() {
+            Some(entry @ Entry { residence, agent, .. }) => match residence.moved_to() {
                 None => {
                     if let Some(agent) = agent {
                         agent.put_into(token);
                     }
                     SessionGate::Own
                 }
-                Some(_) if !residence.may_claim() => SessionGate::Changing,
+                Some(_) if entry.is_departing() => SessionGate::Changing,
                 Some(gate) if is_own => SessionGate::Other(gate),
                 // The gate that has issued the token is ahead of what this one knows.
                 Some(_) => SessionGate::Other(issuer),
@@ -173,7 +173,7 @@ impl ClusterHost {
         let (host, abilities, id) = (self.clone(), claim.abilities(), claim.token.session);
         let was_here = self.session_here(id).is_some();
         Box::pin(async move {
-            let mut outcome = host.search(Search::new(host.id(), gate), frame.clone(), abilities).await;
+            let mut outcome = host.search(id, gate, frame.clone(), abilities).await;
             if matches!(outcome, ClaimOutcome::Refused(_)) && !host.has_node(gate) {
                 outcome = host.ask_all(&frame, abilities).await.unwrap_or(outcome);
             }
@@ -187,13 +187,24 @@ impl ClusterHost {
                     ClaimOutcome::Busy
                 };
             }
-            host.count_claim(gate, &outcome);
+            host.count_claim(gate, id, &outcome);
             outcome
         })
     }
 
-    async fn search(&self, mut search: Search, claim: Claim, abilities: ClientAbilities) -> ClaimOutcome {
+    /// Asks `first` for a session, and then the gates to which the session has moved.
+    async fn search(
+        &self,
+        id: SessionId,
+        first: NodeId,
+        claim: Claim,
+        abilities: ClientAbilities,
+    ) -> ClaimOutcome {
+        let mut search = Search::new(self.id(), first);
         loop {
+            if self.handovers.sessions().get(&id).is_some_and(Entry::is_departing) {
+                return ClaimOutcome::Busy;
+            }
             let answer = timeout(CLAIM_TIMEOUT, self.ask(search.gate(), claim.clone())).await;
             let (from, claimed) = match answer {
                 Ok(Some(answer)) => answer,
@@ -201,6 +212,11 @@ impl ClusterHost {
                 _ => return ClaimOutcome::Refused(ResumeReason::GateLost.into()),
             };
             let Claimed { status, reason, node, state, kick, .. } = claimed;
+            let mut next = NodeId(node);
+            if next == self.id() {
+                // An earlier attempt of the client has brought the session here, and a later one may have taken it on.
+                next = self.gate_for(id, true).unwrap_or(next);
+            }
             match (ClaimStatus::try_from(status), state) {
                 (Ok(ClaimStatus::Ok), Some(state)) => {
                     return match Arrival::read(*state, from, abilities, &claim.resume_token) {
@@ -208,8 +224,8 @@ impl ClusterHost {
                         None => ClaimOutcome::Refused(ResumeReason::Invalid.into()),
                     };
                 }
-                (Ok(ClaimStatus::Moved), _) if search.handle_moved(NodeId(node)) => {}
-                (Ok(ClaimStatus::Moved), _) if NodeId(node) == self.id() => {
+                (Ok(ClaimStatus::Moved), _) if search.handle_moved(next) => {}
+                (Ok(ClaimStatus::Moved), _) if next == self.id() => {
                     return ClaimOutcome::Refused(ResumeReason::Unknown.into());
                 }
                 (Ok(ClaimStatus::Moved | ClaimStatus::Busy), _) => return ClaimOutcome::Busy,
@@ -270,7 +286,7 @@ impl ClusterHost {
         self.handovers.claims.finish(claimed.id, (peer.clone(), claimed));
     }
 
-    fn count_claim(&self, gate: NodeId, outcome: &ClaimOutcome) {
+    fn count_claim(&self, gate: NodeId, id: SessionId, outcome: &ClaimOutcome) {
         let result = match outcome {
             ClaimOutcome::Granted(_) => "ok",
             ClaimOutcome::Busy => "busy",
@@ -279,7 +295,7 @@ impl ClusterHost {
         metrics::counter!("dunlin_claims_total", "result" => result).increment(1);
         let (ClaimOutcome::Refused(_), Some(app)) = (outcome, self.app.upgrade()) else { return };
         let gate = self.nodes().get(gate).map(|node| node.name.clone());
-        app.client_log.refused_claim(result, gate.as_deref());
+        app.client_log.refused_claim(result, gate.as_deref(), id.get());
     }
 
     /// Passes the claim of another gate to the shard of the session.

@@ -56,6 +56,11 @@ impl Entry {
         }
     }
 
+    /// Whether the session has left, and this gate still has its calls or passes its pushes on. If it returned now, later pushes would overtake those.
+    pub(super) fn is_departing(&self) -> bool {
+        self.residence.moved_to().is_some() && (!self.residence.may_claim() || self.is_passed_through())
+    }
+
     /// Whether a node has a copy of the session, and has not confirmed that the session has left this gate.
     pub(super) fn passes_pushes_of(&self, node: NodeId) -> bool {
         match &self.leaving.passing {

@@ -3,7 +3,8 @@
 //! Until then they send through the previous gate. Each one then holds its pushes back, and sends a confirmation the old way; when that arrives, so have its
 //! earlier pushes. The new gate does the same with its own pushes if it has answered calls of the session before: they take a *detour* through the previous gate.
 //!
-//! Invariant: a node whose confirmation is missing sends its next push only after the client was notified of a gap.
+//! Invariants: a node whose confirmation is missing sends its next push only after the client was notified of a gap; a gate collects the confirmations of
+//! its move also if the session has moved on, and the next gate announces its move after that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,11 +59,14 @@ impl ClusterHost {
 impl ClusterHost {
     /// A node confirms that a session has moved: all that it has sent through the old gate has arrived there.
     pub(super) fn handle_passed(&self, id: SessionId, late: Late) {
-        let place = self.handovers.sessions().get(&id).map(|entry| entry.residence.moved_to());
+        let node = NodeId(late.passed_by);
+        let next_gate = |entry: &Entry| {
+            entry.residence.moved_to().filter(|_| !entry.residence.awaited_nodes().contains(&node))
+        };
+        let place = self.handovers.sessions().get(&id).map(next_gate);
         match place {
             // Behind the node's earlier messages.
             Some(Some(gate)) => {
-                let node = NodeId(late.passed_by);
                 if let Some(gate) = self.gate(gate) {
                     // If the link has ended, the new gate stops waiting.
                     gate.send(late).ok();
@@ -71,7 +75,7 @@ impl ClusterHost {
                     entry.leaving.handle_passed(node);
                 }
             }
-            Some(None) => self.end_passing(id, NodeId(late.passed_by)),
+            Some(None) => self.end_passing(id, node),
             None => {}
         }
     }
@@ -88,6 +92,8 @@ impl ClusterHost {
             }
             if node == self.id() && entry.residence.awaited_nodes().contains(&node) {
                 entry.session.end_detour();
+                // A session that has moved on has no detour.
+                entry.session.release_pushes();
             }
             entry.residence.handle_passed(node)
         };
@@ -133,7 +139,8 @@ impl ClusterHost {
     }
 
     fn give_up_passing(&self, id: SessionId, node: NodeId) {
-        if let Some(session) = self.session_here(id) {
+        let session = self.handovers.sessions().get(&id).map(|entry| entry.session.clone());
+        if let Some(session) = session {
             self.report_missed(&session, Some(node));
         }
         self.end_passing(id, node);
@@ -196,7 +203,7 @@ impl ClusterHost {
         let unreached = self.handovers.sessions().get(&id).map(|entry| entry.known_to.clone());
         for node in unreached.into_iter().flatten().filter(|node| only.is_none() && may_push(*node)) {
             // A node whose link may still return is handled when that is decided.
-            if links.peer(node).is_none_or(|peer| peer.is_lost()) {
+            if links.is_lost(node) {
                 self.report_unreached(id, node);
                 self.report_state_lost(std::slice::from_ref(&session), node, nodes.get(node));
             }
@@ -290,6 +297,19 @@ impl ClusterHost {
     pub(in crate::cluster) fn handle_rehome(&self, gate: &Arc<GateLink>, rehome: &Rehome) {
         let id = SessionId::of(rehome.session);
         let passed = Late { session: rehome.session, passed_by: self.id().0, ..Late::default() };
+        let is_later = |entry: &&Entry| entry.residence.installed_since() > rehome.epoch;
+        let moved_here =
+            self.handovers.sessions().get(&id).filter(is_later).map(|entry| entry.session.clone());
+        if let Some(session) = moved_here {
+            // The session has gone on to this node. Pushes that are held back follow when that move is complete.
+            if rehome.waits {
+                let earlier =
+                    session.replace_detour(gate.clone()).and_then(|detour| self.gate(detour.node()));
+                // If the link has ended, the gate stops waiting.
+                earlier.as_ref().unwrap_or(gate).send(passed).ok();
+            }
+            return;
+        }
         let holder = self.remote_copy(id).and_then(|session| Some((self.gate(session.gate()?)?, session)));
         let Some((holder, session)) = holder else {
             gate.add_unknown_session(id, rehome);

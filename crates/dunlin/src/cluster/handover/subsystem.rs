@@ -37,7 +37,7 @@ impl Subsystem for HandoverSubsystem {
             (Sender::Gate(_), Said::Gap(gap)) => host.handle_unreached(&gap),
             (Sender::Peer(peer), Said::Claimed(claimed)) => host.handle_claimed(peer, claimed),
             (Sender::Peer(peer), Said::Late(late)) => host.handle_late(peer, late),
-            (Sender::Peer(peer), Said::Revoke(revoke)) => host.handle_revoke(peer, revoke),
+            (Sender::Peer(peer), Said::Revoke(revoke)) => host.handle_revoke(peer, &revoke),
             (_, said) => return Some(said),
         }
         None

@@ -2,7 +2,9 @@
 
 mod groups;
 mod player;
+mod races;
 mod rooms;
+mod twice;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

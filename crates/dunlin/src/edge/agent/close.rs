@@ -144,6 +144,9 @@ impl Agent {
         }
         if *reason == CloseReason::Shutdown {
             self.give_up_backlog(ctx);
+            if let (ConnState::Detached, Some(session)) = (self.state, &self.session) {
+                ctx.app().client_log.absent_client(session);
+            }
         }
         self.backlog = None;
         self.protocol.refuse();

@@ -125,8 +125,7 @@ impl Agent {
     /// Whether the client can continue its session on another gate.
     #[cfg(feature = "cluster")]
     fn can_move(&mut self, ctx: &AgentContext<'_>) -> bool {
-        let has_session = self.is_opened && (self.protocol.is_working() || self.is_detached());
-        let session = self.session.clone().filter(|session| has_session && !session.is_closed());
+        let session = self.session.clone().filter(|session| self.is_opened && !session.is_closed());
         let cluster = ctx.app().cluster.get();
         self.resumable().is_some()
             && session.zip(cluster).is_some_and(|(session, cluster)| cluster.can_hand_over(&session))
@@ -139,7 +138,8 @@ impl Agent {
             return;
         }
         self.drain_phase = DrainPhase::SessionKept;
-        if !self.protocol.abilities().takes_away() {
+        // A client in the middle of its return reads no packets yet.
+        if !self.protocol.abilities().takes_away() || !self.protocol.is_working() {
             return self.close(&CloseReason::ByClient, ctx);
         }
         let mut packet = Vec::new();

@@ -89,6 +89,7 @@ impl<N: Net> EventLoop<N> {
                 claim.token.slot = owner;
                 return self.resume_claim(key, claim, now);
             }
+            _ if !self.awaits_answer(key) => return,
             RunResult::Returned(ClaimOutcome::Busy) => {
                 return self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
             }

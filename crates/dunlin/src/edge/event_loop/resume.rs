@@ -79,7 +79,19 @@ impl<N: Net> EventLoop<N> {
         }
     }
 
+    /// Whether a client that has asked for its session still waits for the answer.
+    pub(super) fn awaits_answer(&mut self, key: SlotKey) -> bool {
+        self.table.get_mut(key).is_some_and(|slot| !slot.agent.is_closing())
+    }
+
+    /// Gives a client its session of this shard, or a new one. A session does not get a connection that is about to end, since it would end with it.
     pub(super) fn resume_claim(&mut self, key: SlotKey, claim: ResumeClaim, now: Millis) {
+        if self.stop_by.is_some() {
+            return self.run_agent(key, now, |agent, ctx| agent.close(&CloseReason::Shutdown, ctx));
+        }
+        if !self.awaits_answer(key) {
+            return;
+        }
         #[cfg(feature = "cluster")]
         let Some(claim) = self.take_back(key, claim, now) else { return };
         let (token, is_other_page) = (claim.token, claim.is_other_page());

@@ -125,6 +125,14 @@ impl Session {
         }
     }
 
+    /// Lets a detour, if there is one, lead through a later gate, and holds pushes back until it ends. Returns the earlier gate.
+    pub(crate) fn replace_detour(&self, gate: Arc<dyn RemoteGate>) -> Option<Arc<dyn RemoteGate>> {
+        let earlier = self.detour()?;
+        self.hold_pushes();
+        self.out().set_detour(Some(gate));
+        Some(earlier)
+    }
+
     /// All pushes have arrived that took the detour. Those that were held back follow.
     pub(crate) fn end_detour(&self) {
         let mut out = self.out();

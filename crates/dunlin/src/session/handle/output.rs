@@ -39,8 +39,10 @@ struct Rare {
 #[derive(Default)]
 struct Held {
     packets: Outbox,
-    /// Those to a client of another gate, which encodes them.
+    /// Those to a client of another gate, which encodes them. They are later than the packets.
     contents: Vec<PushContent<'static>>,
+    /// Whether there are or were contents. Later pushes then join them, also if the session has moved here.
+    has_contents: bool,
 }
 
 impl Out {
@@ -126,13 +128,21 @@ impl Session {
             return (Err(PushError::Closed), false);
         }
         match &*self.home() {
-            Home::Shard { .. } => {}
+            Home::Shard { .. } => match self.hold_back(outgoing, true) {
+                Some(held) => (held, false),
+                None => self.queue_outgoing(outgoing),
+            },
             Home::Gate(gate) => {
-                let held = self.hold_back(outgoing);
-                return (held.unwrap_or_else(|| outgoing.send_to_gate(&**gate, self)), false);
+                let held = self.hold_back(outgoing, false);
+                (held.unwrap_or_else(|| outgoing.send_to_gate(&**gate, self)), false)
             }
-            Home::NoClient(_) => return (Err(PushError::Closed), false),
+            Home::NoClient(_) => (Err(PushError::Closed), false),
         }
+    }
+
+    /// Encodes a push for a client of this gate, and queues it.
+    #[inline]
+    fn queue_outgoing(&self, outgoing: &mut Outgoing<'_>) -> (Result<Pushed, PushError>, bool) {
         let packet = match outgoing.packet_for(self) {
             Ok(Some(packet)) => packet,
             Ok(None) => return (Ok(Pushed::Queued), false),
@@ -211,13 +221,15 @@ impl Session {
         self.0.is_holding.load(Ordering::Acquire)
     }
 
-    /// Holds a push to a client of another gate back, if that is necessary.
-    fn hold_back(&self, outgoing: &Outgoing<'_>) -> Option<Result<Pushed, PushError>> {
-        if !self.is_holding() {
+    /// Holds a push back before it is encoded, if that is necessary. `is_here`: the client is connected to this gate.
+    fn hold_back(&self, outgoing: &Outgoing<'_>, is_here: bool) -> Option<Result<Pushed, PushError>> {
+        if !self.is_holding() || (is_here && outgoing.is_relayed()) {
             return None;
         }
         let mut out = self.out();
-        let held = &mut out.rare.as_mut()?.held.as_mut()?.contents;
+        let held = out.rare.as_mut()?.held.as_mut().filter(|held| held.has_contents || !is_here)?;
+        held.has_contents = true;
+        let held = &mut held.contents;
         let len_max = self.app().gate.send_queue.packets_max as usize;
         if held.len() == len_max
             && let Ok(gap) = Outgoing::event(self.app(), &SessionGap::counted(SessionGap::LINK))
@@ -248,7 +260,8 @@ impl Session {
                 // The gate notifies the client of a push that the link refuses.
                 match &*self.home() {
                     Home::Gate(gate) => drop(outgoing.send_to_gate(&**gate, self)),
-                    Home::Shard { .. } | Home::NoClient(_) => drop(self.send(&mut outgoing)),
+                    Home::Shard { .. } => drop(self.queue_outgoing(&mut outgoing)),
+                    Home::NoClient(_) => {}
                 }
             }
         }
@@ -275,7 +288,7 @@ impl Session {
             self.0.is_holding.store(false, Ordering::Release);
             return None;
         }
-        out.rare.get_or_insert_default().held = Some(Held::default());
+        out.rare.get_or_insert_default().held = Some(Held { has_contents: true, ..Held::default() });
         Some(held.contents)
     }
 

@@ -32,13 +32,24 @@ impl Player {
 
     /// Loses the connection, and connects to a gate. Returns the gate's answer about the session.
     pub(super) async fn return_to(&mut self, gate: &Node) -> ClientEvent {
-        self.protocol.disconnect();
-        let now = self.now();
-        self.protocol.reconnect(now).unwrap();
-        self.pipe = gate.pipe();
+        self.reconnect(gate.pipe());
         let event = self.event().await;
         self.flush().await;
         event
+    }
+
+    /// Sends the handshake of a return, followed by `more`, and does not read the answer.
+    pub(super) async fn begin_return(&mut self, pipe: MemoryPipe, more: &[u8]) {
+        self.reconnect(pipe);
+        let mut bytes = Vec::new();
+        while self.protocol.poll_transmit(&mut bytes) {}
+        self.pipe.write_all(&[&bytes, more].concat()).await.unwrap();
+    }
+
+    fn reconnect(&mut self, pipe: MemoryPipe) {
+        self.protocol.disconnect();
+        self.protocol.reconnect(self.now()).unwrap();
+        self.pipe = pipe;
     }
 
     pub(super) async fn resume_at(&mut self, gate: &Node) {

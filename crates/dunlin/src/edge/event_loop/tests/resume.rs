@@ -549,6 +549,22 @@ async fn page_that_was_loaded_again_keeps_its_login_and_groups_and_gets_no_answe
 }
 
 #[tokio::test(start_paused = true)]
+async fn stop_logs_the_sessions_that_it_ends_while_their_clients_are_away() {
+    let lines_of_stop = |is_away: bool| {
+        let mut rig = Rig::with(with_resume);
+        let player = Player::open(&mut rig);
+        if is_away {
+            rig.script.finish(player.line);
+        }
+        rig.settle();
+        rig.event_loop.shard.inbox.stop(tokio::time::Instant::now());
+        let lines = lines_of(|| assert_eq!(rig.turn(), super::super::Turn::Stopped));
+        lines.iter().filter(|line| line.contains("whose client is away") && line.contains("session=")).count()
+    };
+    assert_eq!([lines_of_stop(true), lines_of_stop(false)], [1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn revoked_token_opens_nothing_and_no_token_is_in_the_logs() {
     let mut tokens = Vec::new();
     let lines = lines_of(|| {

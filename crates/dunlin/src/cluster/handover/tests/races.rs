@@ -1,0 +1,168 @@
+//! Connections, gates and sessions that end in the middle of a return.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use dunlin_wire::{ClientEvent, KickReason, PacketKind};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::sleep;
+
+use super::player::Player;
+use super::{gate, two_gates};
+use crate::Error;
+use crate::app::{App, CallError, Node, TestCluster};
+use crate::session::{CloseReason, Session};
+
+const MOMENT: Duration = Duration::from_millis(100);
+/// A packet of no known kind, after which the gate closes the connection.
+const VIOLATION: &[u8] = b"\x09\x00\x00\x00";
+
+fn stop(gate: &Arc<Node>) -> tokio::task::JoinHandle<bool> {
+    let gate = gate.clone();
+    tokio::spawn(async move { gate.stop().await.is_clean })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_outlives_a_connection_that_closes_during_the_claim() {
+    let (cluster, _) = two_gates().await;
+    let (one, two) = (cluster.node("one"), cluster.node("two"));
+    let mut player = Player::connect(one).await;
+    player.link_gates(one, two).await;
+    cluster.cut_one_way("one", "two");
+    player.begin_return(two.pipe(), b"").await;
+    sleep(MOMENT).await;
+    player.pipe.write_all(VIOLATION).await.unwrap();
+    sleep(MOMENT).await;
+    cluster.heal();
+    sleep(MOMENT).await;
+    player.resume_at(one).await;
+    assert_eq!(player.request("Keep.me", "hi").await, "hi");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_outlives_a_connection_that_closes_right_after_its_handshake() {
+    let (cluster, _) = two_gates().await;
+    let one = cluster.node("one");
+    let mut player = Player::connect(one).await;
+    player.begin_return(one.pipe(), VIOLATION).await;
+    sleep(MOMENT).await;
+    player.resume_at(one).await;
+    assert_eq!(player.request("Keep.me", "hi").await, "hi");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_finds_its_session_after_it_has_missed_the_answers_of_two_gates() {
+    for last in ["one", "two", "three", "four"] {
+        let (mut cluster, _) = two_gates().await;
+        cluster.start("three", gate()).await.unwrap();
+        cluster.start("four", gate()).await.unwrap();
+        let mut player = Player::connect(cluster.node("one")).await;
+        for gate in ["two", "three"] {
+            player.begin_return(cluster.node(gate).pipe(), b"").await;
+            sleep(MOMENT).await;
+        }
+        player.resume_at(cluster.node(last)).await;
+        assert_eq!(player.request("Keep.me", last).await, last);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_moves_from_a_gate_that_stops_before_the_return_is_acknowledged() {
+    let (cluster, _) = two_gates().await;
+    let (one, two) = (cluster.node("one"), cluster.node("two"));
+    let mut player = Player::connect(one).await;
+    player.begin_return(one.pipe(), b"").await;
+    sleep(MOMENT).await;
+    let stopping = stop(one);
+    player.pipe.read_to_end(&mut Vec::new()).await.unwrap();
+    player.resume_at(two).await;
+    assert!(stopping.await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_returns_to_a_stopping_gate_is_sent_on_with_its_session() {
+    let (cluster, _) = two_gates().await;
+    let (one, two) = (cluster.node("one"), cluster.node("two"));
+    let mut player = Player::connect(one).await;
+    // The gate drains its connections in batches, and these delay the last one.
+    let mut others = Vec::new();
+    for _ in 0..300 {
+        others.push(Player::connect(one).await);
+    }
+    let late = one.pipe();
+    sleep(MOMENT).await;
+    let stopping = stop(one);
+    assert!(matches!(player.event().await, ClientEvent::SentAway { .. }));
+    player.begin_return(late, b"").await;
+    sleep(MOMENT).await;
+    assert_eq!(player.pipe.read_u8().await.unwrap(), PacketKind::Kick as u8);
+    player.resume_at(two).await;
+    assert!(stopping.await.unwrap());
+}
+
+/// Each reason with the code and the text of its kick.
+fn kicks() -> [(CloseReason, (Option<&'static str>, &'static str)); 4] {
+    let kicked = |reason: &str| CloseReason::Kicked { reason: reason.to_owned() };
+    [
+        (CloseReason::Replaced, (Some(KickReason::REPLACED), "logged in elsewhere")),
+        (CloseReason::Expired, (Some(KickReason::EXPIRED), "the login has expired")),
+        (kicked("cheat"), (None, "cheat")),
+        (kicked("logged in elsewhere"), (None, "logged in elsewhere")),
+    ]
+}
+
+async fn assert_kick(player: &mut Player, expected: (Option<&str>, &str)) {
+    match player.event().await {
+        ClientEvent::Kicked { reason } => assert_eq!((reason.code(), reason.as_str()), expected),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_ends_at_its_old_gate_during_the_move_gets_the_same_kick() {
+    for (reason, kick) in kicks() {
+        let (mut cluster, opened) = (TestCluster::new(), Arc::new(Mutex::new(None::<Session>)));
+        let noted = opened.clone();
+        let note = move |session: &Session| *noted.lock().unwrap() = Some(session.clone());
+        cluster.start("one", gate().on_opened(note)).await.unwrap();
+        cluster.start("two", gate()).await.unwrap();
+        let (one, two) = (cluster.node("one"), cluster.node("two"));
+        Player::connect(one).await.link_gates(one, two).await;
+        let mut player = Player::connect(one).await;
+        cluster.cut_one_way("one", "two");
+        player.begin_return(two.pipe(), b"").await;
+        sleep(MOMENT).await;
+        cluster.heal();
+        // The other gate gets the session, and its confirmation is late.
+        cluster.cut_one_way("two", "one");
+        assert!(matches!(player.event().await, ClientEvent::Resumed { .. }));
+        player.flush().await;
+        sleep(MOMENT).await;
+        opened.lock().unwrap().take().unwrap().end(reason).unwrap();
+        assert_kick(&mut player, kick).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_another_node_ends_gets_the_same_kick() {
+    for (reason, kick) in kicks() {
+        let (cluster, kept) = two_gates().await;
+        let mut player = Player::connect(cluster.node("one")).await;
+        player.request("Keep.me", "hi").await;
+        kept.lock().unwrap().take().unwrap().end(reason).unwrap();
+        assert_kick(&mut player, kick).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_fails_because_a_node_has_lost_its_copy_may_be_repeated() {
+    let lose = async |session: Session| {
+        session.finish(&CloseReason::GateLost, || {});
+        session.bind("ann").await?;
+        Ok(())
+    };
+    let (mut cluster, _) = two_gates().await;
+    cluster.start("other", App::new().route("Lose.me", lose)).await.unwrap();
+    let error = cluster.connect("one").await.unwrap().request::<()>("Lose.me", ()).await.unwrap_err();
+    assert!(matches!(error, CallError::Server { code: Error::UNAVAILABLE, .. }), "{error:?}");
+}
