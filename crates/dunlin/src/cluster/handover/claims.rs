@@ -350,6 +350,10 @@ impl ClusterHost {
         session: &Session,
         shard: &Arc<ShardHandle>,
     ) -> ClaimDecision {
+        // Pushes of this node are on their way through an earlier gate, and later ones would reach the next gate before them.
+        if session.detour().is_some() {
+            return ClaimDecision::Busy;
+        }
         let agent =
             AgentPlace { shard: claim.token.shard, slot: claim.token.slot, inbox: shard.inbox.clone() };
         let (may_start, decision) = {

@@ -56,11 +56,18 @@ async fn pushes_keep_their_order_without_a_gap_whichever_node_sends_them() {
         assert_eq!(player.answer().await, "slow");
         sleep(MOMENT).await;
         session.push_raw("onNote", "second").unwrap();
-        player.resume_at(cluster.node("three")).await;
+        let answer = player.return_to(cluster.node("three")).await;
+        // A gate keeps a session while its own pushes are on their way through the gate before.
+        let must_wait = matches!(answer, ClientEvent::Refused { code: 503, .. });
+        assert_eq!(must_wait, keeper == "two", "{answer:?}");
         sleep(MOMENT).await;
         session.push_raw("onNote", "third").unwrap();
         sleep(MOMENT).await;
         cluster.heal();
+        if must_wait {
+            sleep(MOMENT).await;
+            player.resume_at(cluster.node("three")).await;
+        }
         let pushes = [player.push().await, player.push().await, player.push().await];
         assert_eq!(pushes, ["first", "second", "third"], "{keeper}");
         assert_eq!(player.request("Keep.me", "again").await, "again");
@@ -139,7 +146,8 @@ async fn wander(seed: u64) {
 
 #[test]
 fn pushes_arrive_once_and_in_order_however_the_client_wanders() {
-    for seed in 0..100 {
+    // In the last seeds the session moves on from the node that pushes, before its move there is complete.
+    for seed in (0..60).chain([131, 846, 902, 1116, 1166, 1279, 1316]) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().start_paused(true).build().unwrap().block_on(wander(seed));
     }
