@@ -98,6 +98,8 @@ export interface Options {
   user?: unknown | (() => unknown | Promise<unknown>);
   /** `API_ID` of the generated types. The server counts its clients by it. */
   api?: string;
+  /** Whether listeners of `gap` get the event `$gap`, besides pushes of the route `gap`. Default `true`. */
+  gapAlias?: boolean;
   /** WebSocket class, for runtimes without one. Default `globalThis.WebSocket`. */
   WebSocket?: new (url: string) => SocketLike;
   /** Reconnects after the loss of a connection, with random delays. Not after a kick, or a refusal that is not `isTemporary`. Default: off. */
@@ -187,6 +189,8 @@ export interface ClientEvents {
   /** The client reconnected with a new session, so it has to join its rooms again. */
   reconnect: { attempts: number; downtime: number };
   /** The session continues, but pushes may be missing. Each `stay` repeats its call. */
+  $gap: { reason: string | null };
+  /** The earlier name of `$gap`, unless the option `gapAlias` is `false`. */
   gap: { reason: string | null };
   /** The server kicked this client, which is closed permanently. */
   kick: { reason: string; [key: string]: unknown };
@@ -201,6 +205,10 @@ export interface Handshake {
 }
 
 type Key<T> = Extract<keyof T, string>;
+
+/** The value of an event. `gap` may also be a route of pushes, and a listener can be written for either. */
+type EventValue<A extends Api, E extends keyof ClientEvents> = ClientEvents[E] &
+  (E extends "gap" & keyof A["pushes"] ? A["pushes"][E] : unknown);
 
 /** Whether `A` is from `gen ts`. `any` is not. */
 type IsGenerated<A> = 0 extends 1 & A ? false : A extends { rooms: object; channels: object } ? true : false;
@@ -275,6 +283,13 @@ export class Client<A extends Api = Api> {
     route: R,
     body: A["requests"][R]["in"] | Uint8Array | ArrayBuffer,
     entered: (answer: A["requests"][R]["out"]) => void,
+    // An optional `any` can be called, and a variable of this type still accepts a plain function.
+  ): { (): void; repeat?: any };
+  /** Makes a call and repeats it, with options. */
+  stay<R extends StayRoute<A>>(
+    route: R,
+    body: A["requests"][R]["in"] | Uint8Array | ArrayBuffer,
+    entered: (answer: A["requests"][R]["out"]) => void,
     options?: StayOptions<A["requests"][R]["out"]>,
   ): { (): void; repeat(): void };
 
@@ -292,7 +307,7 @@ export class Client<A extends Api = Api> {
    * Adds a listener for an event of the client or for the pushes of a route. Returns a function that removes it.
    * `push:ROUTE` works for all routes, and is necessary for those with the name of an event.
    */
-  on<E extends keyof ClientEvents>(event: E, fn: (value: ClientEvents[E]) => void): () => void;
+  on<E extends keyof ClientEvents>(event: E, fn: (value: EventValue<A, E>) => void): () => void;
   on(route: Key<A["pushes"]>, fn: (body: Uint8Array) => void, options: { binary: true }): () => void;
   on(route: `push:${Key<A["pushes"]>}`, fn: (body: Uint8Array) => void, options: { binary: true }): () => void;
   on<R extends Key<A["pushes"]> & `push:${string}`>(route: R, fn: (body: A["pushes"][R]) => void, options?: ListenOptions): () => void;

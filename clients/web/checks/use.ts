@@ -69,3 +69,14 @@ export function Online() {
   exactly<string | undefined>()(useSynced(usePresence(channel), (s) => s.members?.ann.name));
   return [useSyncStatus(channel).state, items[0].position];
 }
+
+// Programs of earlier releases.
+const race = connect<{ requests: {}; notifies: {}; pushes: { gap: { seconds: number } } }>("/", { gapAlias: false });
+race.on("gap", ({ seconds }) => exactly<number>()(seconds));
+race.on("$gap", ({ reason }) => exactly<string | null>()(reason));
+client.on("gap", ({ reason }) => exactly<string | null>()(reason));
+untyped.on("gap", ({ seconds, reason }) => [seconds, reason]);
+let stop = client.stay("Table.join", { table: "pond" }, ({ seat }) => exactly<number>()(seat));
+stop.repeat();
+stop = () => {};
+exactly<() => void>()(client.stay("Table.join", { table: "pond" }, () => {}, {}).repeat);
