@@ -57,7 +57,9 @@ class Rendering(unittest.TestCase):
         installed = render(installed=[])
         self.assertEqual(render(installed=installed), installed)
         self.assertNotEqual(find(render(installed=[]), "Secret", "admin"), find(installed, "Secret", "admin"))
-        for objects, name in [(installed, "admin"), (render(), "admin-token")]:
+        random = render("--set=admin.randomToken=true")
+        self.assertIn("token", find(random, "Secret", "admin")["data"])
+        for objects, name in [(installed, "admin"), (random, "admin"), (render(), "admin-token")]:
             volume = pod(objects, "Deployment", "gate")["spec"]["volumes"][1]
             self.assertEqual(volume["secret"]["secretName"], find(objects, "Secret", name)["metadata"]["name"])
 

@@ -26,6 +26,8 @@ settings: {}
 admin:
   # A Secret with the admin token as `token`. Default: a random token that upgrades keep.
   existingSecret: ""
+  # Also `helm template` and Argo CD write a random token to NAME-admin. It changes with each rendering.
+  randomToken: false
 
 tls:
   # A Secret with ca.pem, node.pem and node.key for TLS between nodes, such as `dunlin certs` makes them. Default: plain text.

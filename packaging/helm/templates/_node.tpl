@@ -16,10 +16,15 @@ app.kubernetes.io/component: {{ .role }}
 {{ if lookup "v1" "Secret" .Release.Namespace "" }}true{{ end }}
 {{- end }}
 
+{{/* Not empty if the chart draws the admin token itself. The argument is the chart's scope. */}}
+{{- define "dunlin.hasRandomToken" -}}
+{{ if or .Values.admin.randomToken (include "dunlin.hasLookup" .) }}true{{ end }}
+{{- end }}
+
 {{/* The two Secrets of admin.yaml have different names, because the type of a Secret cannot change. */}}
 {{- define "dunlin.adminSecret" -}}
 {{- if .root.Values.admin.existingSecret }}{{ .root.Values.admin.existingSecret }}
-{{- else }}{{ .root.Release.Name }}-admin{{ if not (include "dunlin.hasLookup" .root) }}-token{{ end }}
+{{- else }}{{ .root.Release.Name }}-admin{{ if not (include "dunlin.hasRandomToken" .root) }}-token{{ end }}
 {{- end }}
 {{- end }}
 

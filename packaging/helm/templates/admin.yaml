@@ -1,6 +1,6 @@
 {{- if not .Values.admin.existingSecret -}}
 {{- $name := include "dunlin.adminSecret" (dict "root" .) -}}
-{{- if include "dunlin.hasLookup" . -}}
+{{- if include "dunlin.hasRandomToken" . -}}
 apiVersion: v1
 kind: Secret
 metadata:
