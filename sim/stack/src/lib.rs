@@ -5,8 +5,9 @@
 //! gets only what clients, the store and an operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests
 //! Raft.
 //!
-//! A seed does not determine the order of hash maps or the choices of `tokio::select!`. So a report has the trace of the run that failed, and a rare error
-//! may need several runs of its seed.
+//! A seed gives the same run each time: it has a process of its own (`worker`), with simulated clocks and
+//! randomness (`system`). That holds for one build of the program, since addresses determine the order of
+//! some hash maps. Replay a seed before you rebuild; `RUST_LOG` adds logs without changing the run.
 //!
 //! A new feature gets a service in `application`, its calls in `player`, and its promises in `checker`.
 
@@ -22,9 +23,12 @@ mod run;
 mod seat;
 mod store;
 mod subscriber;
+mod system;
 mod tokens;
 mod trace;
+mod worker;
 mod world;
 
 pub use checker::Totals;
-pub use run::{Report, run};
+pub use run::{Job, Report};
+pub use worker::{check_repeatable, run_in_worker, work};

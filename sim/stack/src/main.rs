@@ -1,11 +1,14 @@
 //! The simulation of the whole stack on the command line. `cargo xtask sim --stack` runs it.
 
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "it is the output of this program")]
+
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
+use std::{env, io, thread};
 
 use clap::Parser;
-use dunlin_sim_stack::{Totals, run};
+use dunlin_sim_stack::{Job, Report, Totals, check_repeatable, run_in_worker, work};
 
 /// Simulate clusters with sessions, logins, rooms and channels.
 #[derive(Debug, Parser)]
@@ -22,26 +25,46 @@ struct Arguments {
     /// Stop after this many seeds with an error.
     #[arg(long, default_value_t = 1)]
     errors: u64,
-    /// Number of threads; by default one for each core.
+    /// Number of seeds that run at the same time; by default one for each core.
     #[arg(long)]
     threads: Option<usize>,
+    /// Run the job on the standard input in this process.
+    #[arg(long, hide = true, exclusive = true)]
+    worker: bool,
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    let is_well = arguments.seed.map_or_else(|| run_seeds(&arguments), replay);
-    if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    match execute(&Arguments::parse()).inspect_err(|error| eprintln!("error: {error}")) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) | Err(_) => ExitCode::FAILURE,
+    }
 }
 
-#[expect(clippy::print_stdout, reason = "it is the output of this program")]
-fn replay(seed: u64) -> bool {
-    let report = run(seed, true);
+/// Returns whether all is well.
+fn execute(arguments: &Arguments) -> io::Result<bool> {
+    if arguments.worker {
+        return work().map(|()| true);
+    }
+    if let Err(error) = check_repeatable() {
+        eprintln!("warning: seeds do not repeat here: cannot turn off address randomization: {error}");
+    }
+    match arguments.seed {
+        Some(seed) => replay(Job::new(seed).traced()),
+        None => Ok(run_seeds(arguments)),
+    }
+}
+
+fn run(job: Job) -> io::Result<Report> {
+    run_in_worker(&env::current_exe()?, job)
+}
+
+fn replay(job: Job) -> io::Result<bool> {
+    let report = run(job)?;
     report.trace.iter().for_each(|line| println!("{line}"));
-    println!("seed {seed}: {}", report.error.as_deref().unwrap_or("no error"));
-    report.error.is_none()
+    println!("seed {}: {}", job.seed, report.error.as_deref().unwrap_or("no error"));
+    Ok(report.error.is_none())
 }
 
-#[expect(clippy::print_stdout, reason = "it is the output of this program")]
 fn run_seeds(arguments: &Arguments) -> bool {
     let (begin, next, errors) = (Instant::now(), AtomicU64::new(0), AtomicU64::new(0));
     let work = || {
@@ -52,19 +75,21 @@ fn run_seeds(arguments: &Arguments) -> bool {
                 break;
             }
             let seed = arguments.from.wrapping_add(index);
-            let report = run(seed, false);
             count += 1;
-            totals += report.totals;
-            if let Some(error) = report.error {
-                errors.fetch_add(1, Ordering::Relaxed);
-                println!("seed {seed}: {error}\n  {}", save(seed, &report.trace));
+            match run(Job::new(seed)).inspect(|report| totals += report.totals) {
+                Ok(Report { error: None, .. }) => continue,
+                Ok(Report { error: Some(error), trace, .. }) => {
+                    println!("seed {seed}: {error}\n  {}", save(seed, &trace));
+                }
+                Err(error) => println!("seed {seed}: {error}"),
             }
+            errors.fetch_add(1, Ordering::Relaxed);
         }
         (count, totals)
     };
-    let cores = || std::thread::available_parallelism().map_or(1, usize::from);
+    let cores = || thread::available_parallelism().map_or(1, usize::from);
     let (mut count, mut totals) = (0, Totals::default());
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         let threads: Vec<_> =
             (0..arguments.threads.unwrap_or_else(cores)).map(|_| scope.spawn(work)).collect();
         for thread in threads {
@@ -85,7 +110,7 @@ fn run_seeds(arguments: &Arguments) -> bool {
 
 /// Writes a trace to a file, and returns a sentence that names it.
 fn save(seed: u64, trace: &[String]) -> String {
-    let path = std::env::temp_dir().join(format!("dunlin-sim-stack-{seed}.txt"));
+    let path = env::temp_dir().join(format!("dunlin-sim-stack-{seed}.txt"));
     match std::fs::write(&path, trace.join("\n") + "\n") {
         Ok(()) => format!("the trace is in {}", path.display()),
         Err(error) => format!("cannot write the trace to {}: {error}", path.display()),

@@ -10,6 +10,7 @@ use dunlin_registry::{Consistency, MemoryRegistry, Registry as _, RegistryExt as
 use fastrand::Rng;
 use futures_util::FutureExt as _;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -26,8 +27,30 @@ const PATIENCE: Duration = Duration::from_secs(45);
 /// Time after the last change by which each client has the value of its rooms: 5 s to detect a lost push, three slow rounds, and the comparison.
 const SYNC_PATIENCE: Duration = Duration::from_secs(10);
 
+/// The input of a run.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Job {
+    /// Source of all choices in the run.
+    pub seed: u64,
+    keeps_trace: bool,
+}
+
+impl Job {
+    /// A run that reports its trace only after an error.
+    #[must_use]
+    pub const fn new(seed: u64) -> Self {
+        Self { seed, keeps_trace: false }
+    }
+
+    /// Asks for the trace also without an error.
+    #[must_use]
+    pub const fn traced(self) -> Self {
+        Self { keeps_trace: true, ..self }
+    }
+}
+
 /// The result of a run.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Report {
     /// The first broken promise.
@@ -38,9 +61,8 @@ pub struct Report {
     pub totals: Totals,
 }
 
-/// Runs the simulation of a seed on this thread. The first call installs a subscriber of `tracing` and a panic hook.
-#[must_use]
-pub fn run(seed: u64, keeps_trace: bool) -> Report {
+/// Runs a job on this thread, once in a process.
+pub(crate) fn run(Job { seed, keeps_trace }: Job) -> Report {
     let mut rng = Rng::with_seed(seed);
     // The generator of this thread, which nodes and clients use.
     fastrand::seed(rng.u64(..));

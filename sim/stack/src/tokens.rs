@@ -1,7 +1,6 @@
 //! The login service of the simulation: tokens that expire several times in a run.
 
 use std::io::Write as _;
-use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
@@ -10,9 +9,10 @@ use dunlin_jwt::{Algorithm, JwtAuth};
 use jsonwebtoken::{EncodingKey, Header};
 use serde_json::json;
 
+use crate::machine::Machine;
+
 const SECRET: &[u8] = b"a secret that only the simulation uses";
 
-/// A gate compares the expiry with the real clock once, and waits for the difference on the simulated one.
 const LIFETIME: Duration = Duration::from_secs(20);
 
 /// The name of a user.
@@ -35,13 +35,15 @@ pub(crate) fn issue(user: usize) -> String {
 
 /// The check of tokens on a node.
 pub(crate) fn auth() -> JwtAuth {
-    // The file lives as long as the process, since the keys are read again when it changes.
-    static KEYS: LazyLock<tempfile::NamedTempFile> = LazyLock::new(|| {
-        let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
-        let key = json!({ "kty": "oct", "k": URL_SAFE_NO_PAD.encode(SECRET) });
-        write!(file, "{key}").expect("space for a key");
-        file
-    });
-    let builder = JwtAuth::builder(KEYS.path()).algorithms([Algorithm::Hs256]);
+    // Workers with the same seed draw the same random names.
+    let prefix = format!("dunlin-sim-stack-{}-", std::process::id());
+    let mut file = tempfile::NamedTempFile::with_prefix(prefix).expect("a temporary file");
+    let key = json!({ "kty": "oct", "k": URL_SAFE_NO_PAD.encode(SECRET) });
+    write!(file, "{key}").expect("space for a key");
+    // A real thread would check the file for changes. With a first check in the future, no other one is due.
+    let mut tomorrow = Machine::new(Duration::ZERO);
+    tomorrow.step(Duration::from_secs(24 * 3_600));
+    let _tomorrow = tomorrow.handle().enter();
+    let builder = JwtAuth::builder(file.path()).algorithms([Algorithm::Hs256]);
     builder.leeway(Duration::ZERO).ends_sessions().build().expect("a valid key")
 }

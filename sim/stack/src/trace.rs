@@ -2,10 +2,11 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::sync::Once;
 use std::time::Duration;
 
-use tracing_subscriber::EnvFilter;
+use tracing::Level;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
 
 use crate::checker::Checker;
 use crate::observation::Observation;
@@ -42,26 +43,21 @@ impl Trace {
     }
 }
 
-/// Begins the record of a run.
+/// Begins the record of the run. It installs a subscriber of `tracing` and a panic hook.
 pub(crate) fn begin(checker: Checker) {
-    static HOOKS: Once = Once::new();
-    HOOKS.call_once(|| {
-        let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("dunlin=info"));
-        tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_ansi(false)
-            .without_time()
-            .with_writer(|| Log)
-            .init();
-        let report = std::panic::take_hook();
-        // The framework and tokio catch panics of tasks, so only the hook has all of them.
-        std::panic::set_hook(Box::new(move |panic| {
-            if with(|_| ()).is_some() {
-                fail(panic.to_string());
-            }
-            report(panic);
-        }));
-    });
+    // `EnvFilter` creates hash maps, and so would change the keys of all later ones.
+    let filter = std::env::var("RUST_LOG").ok().and_then(|targets| targets.parse().ok());
+    let filter = filter.unwrap_or_else(|| Targets::new().with_target("dunlin", Level::INFO));
+    let lines = tracing_subscriber::fmt::layer().with_ansi(false).without_time().with_writer(|| Log);
+    tracing_subscriber::registry().with(lines).with(filter).init();
+    let report = std::panic::take_hook();
+    // The framework and tokio catch panics of tasks, so only the hook has all of them.
+    std::panic::set_hook(Box::new(move |panic| {
+        if with(|_| ()).is_some() {
+            fail(panic.to_string());
+        }
+        report(panic);
+    }));
     TRACE.set(Some(Trace { now: Duration::ZERO, machine: "", entries: Vec::new(), checker, error: None }));
 }
 

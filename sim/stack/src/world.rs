@@ -17,7 +17,7 @@ use crate::machine::{Machine, STEP};
 use crate::node::SimulatedNode;
 use crate::plan::{Fault, Plan};
 use crate::store::Store;
-use crate::trace;
+use crate::{system, trace};
 
 /// The longest time between two steps of a machine. Its timers are late by that much at most.
 const LAG_MAX: Duration = Duration::from_millis(25);
@@ -119,6 +119,7 @@ impl<'a> World<'a> {
         let mut running = self.nodes.iter_mut().filter_map(|node| node.running(now));
         let has_input = self.outside.is_woken() || running.any(|machine| machine.is_woken());
         self.now += if has_input { STEP } else { LAG_MAX };
+        system::set_time(self.now);
         let (now, rng, latency_ms) = (self.now, &mut self.rng, self.plan.latency_ms);
         let mut step = |name, machine: &mut Machine| {
             if machine.lag(now) >= LAG_MAX || (machine.is_woken() && rng.u32(..latency_ms) == 0) {

@@ -1,9 +1,21 @@
 //! The quick part of the simulation. `cargo xtask sim --stack --seeds 5000` runs more.
 
-fn assert_clean(seeds: std::ops::Range<u64>) {
-    let mut totals = dunlin_sim_stack::Totals::default();
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::process::Command;
+
+use dunlin_sim_stack::{Job, Report, Totals, run_in_worker};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_dunlin-sim-stack");
+
+fn run(job: Job) -> Report {
+    run_in_worker(PROGRAM.as_ref(), job).expect("a report")
+}
+
+fn assert_clean(seeds: Range<u64>) {
+    let mut totals = Totals::default();
     for seed in seeds {
-        let report = dunlin_sim_stack::run(seed, false);
+        let report = run(Job::new(seed));
         assert_eq!(report.error, None, "seed {seed}:\n{}", report.trace.join("\n"));
         totals += report.totals;
     }
@@ -29,4 +41,31 @@ fn all_promises_hold_for_the_first_seeds() {
 #[ignore = "slow: runs in CI"]
 fn all_promises_hold_for_further_seeds() {
     assert_clean(10..20);
+}
+
+/// Compares each run of a series with the replay of its seed by a command with another environment.
+fn assert_repeated(seeds: Range<u64>) {
+    let mut traces = BTreeSet::new();
+    for seed in seeds {
+        let trace = run(Job::new(seed).traced()).trace.join("\n");
+        let mut replay = Command::new(PROGRAM);
+        replay.arg(format!("--seed={seed}")).env("PADDING", "x".repeat(5_000));
+        let replay = String::from_utf8(replay.output().expect("a replay").stdout).expect("a text");
+        let (replay, _result) = replay.rsplit_once("\nseed ").expect("a trace and a result");
+        let difference = trace.lines().zip(replay.lines()).find(|(first, second)| first != second);
+        assert!(trace == replay, "seed {seed} does not repeat: {difference:#?}");
+        assert!(trace.lines().count() > 100 && traces.insert(trace), "seed {seed} has no run of its own");
+    }
+}
+
+#[test]
+#[cfg_attr(not(seeds_repeat), ignore = "seeds do not repeat on this system")]
+fn a_seed_gives_the_same_trace_twice() {
+    assert_repeated(100..103);
+}
+
+#[test]
+#[ignore = "slow: runs in CI"]
+fn a_hundred_seeds_give_the_same_trace_twice() {
+    assert_repeated(0..100);
 }

@@ -108,6 +108,7 @@ const ARROWS: [Arrows; 41] = [
         "dunlin-dev",
         &[
             "dunlin",
+            "dunlin-admin",
             "dunlin-channels",
             "dunlin-client",
             "dunlin-files",
@@ -147,6 +148,7 @@ const ARROWS: [Arrows; 41] = [
         "dunlin-cli",
         &[
             "dunlin",
+            "dunlin-admin",
             "dunlin-api",
             "dunlin-bridge",
             "dunlin-channels",
@@ -413,8 +415,9 @@ fn unlinted(metadata: &Metadata) -> Vec<Finding> {
     findings
 }
 
-/// Whether a manifest inherits the lints. `dunlin-poll` has the only unsafe code, so it lowers `forbid` to `deny`.
+/// Whether a manifest inherits the lints. The two crates with unsafe code lower `forbid` to `deny`.
 fn takes_lints(name: &str, manifest: &str) -> bool {
-    let denies = name == "dunlin-poll" && manifest.contains("unsafe_code = \"deny\"");
+    let has_unsafe_code = matches!(name, "dunlin-poll" | "dunlin-sim-stack");
+    let denies = has_unsafe_code && manifest.contains("unsafe_code = \"deny\"");
     denies || manifest.contains("[lints]\nworkspace = true")
 }

@@ -9,8 +9,8 @@ mod tests;
 /// Longer files need a reason in the list of allowances.
 const LINES_MAX: usize = 800;
 
-/// The only file with `unsafe` code.
-const UNSAFE_HOME: &str = "crates/dunlin-poll/src/register.rs";
+/// The only files with `unsafe` code: one of the product, and one of a simulation that is not published.
+const UNSAFE_HOMES: [&str; 2] = ["crates/dunlin-poll/src/register.rs", "sim/stack/src/system.rs"];
 
 /// Source files. Other text is only checked for paths of one machine and tracker numbers.
 const SOURCE_EXTENSIONS: [&str; 9] = ["rs", "js", "mjs", "ts", "go", "css", "sh", "cs", "jslib"];
@@ -18,10 +18,6 @@ const SOURCE_EXTENSIONS: [&str; 9] = ["rs", "js", "mjs", "ts", "go", "css", "sh"
 /// Marks of unfinished work, in halves so that this file has no findings.
 const UNFINISHED: [&str; 4] =
     [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("dbg", "!("), concat!("#[ign", "ore")];
-
-/// The ways to leave a test out of `cargo test`. `.ci/run` runs such tests.
-const LEFT_TO_CI: [&str; 2] =
-    [concat!("#[ign", r#"ore = "slow: runs in CI"]"#), concat!("#[ign", r#"ore = "measures: runs in CI"]"#)];
 
 /// File names that do not describe the content.
 const REFUSED_NAMES: [&str; 8] = ["manager", "helper", "helpers", "util", "utils", "common", "misc", "stuff"];
@@ -104,9 +100,16 @@ fn refused_name(file: &Source) -> Option<Finding> {
     })
 }
 
+/// Whether the line leaves a test out of `cargo test` for an accepted reason. `.ci/run` runs such tests.
+fn is_left_to_ci(line: &str) -> bool {
+    let rest = line.trim().strip_prefix(concat!("#[ign", r#"ore = ""#));
+    let reason = rest.and_then(|rest| rest.strip_suffix(r#": runs in CI"]"#));
+    reason.is_some_and(|reason| matches!(reason, "slow" | "measures") || reason.starts_with("needs "))
+}
+
 fn unfinished(file: &Source) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (line_number, line) in numbered(&file.text).filter(|(_, line)| !LEFT_TO_CI.contains(&line.trim())) {
+    for (line_number, line) in numbered(&file.text).filter(|(_, line)| !is_left_to_ci(line)) {
         for mark in UNFINISHED.iter().filter(|mark| line.contains(**mark)) {
             findings.push(Finding::at_line(&file.path, line_number, format!("`{mark}` is unfinished work")));
         }
@@ -116,7 +119,7 @@ fn unfinished(file: &Source) -> Vec<Finding> {
 
 /// The lints of the workspace forbid unsafe code; this rule finds exemptions from them.
 fn unsafe_code(file: &Source) -> Vec<Finding> {
-    if file.path == UNSAFE_HOME {
+    if UNSAFE_HOMES.contains(&&*file.path) {
         return Vec::new();
     }
     let faulty = numbered(&file.text).filter(|(_, line)| {
@@ -125,7 +128,8 @@ fn unsafe_code(file: &Source) -> Vec<Finding> {
     });
     faulty
         .map(|(line_number, _)| {
-            Finding::at_line(&file.path, line_number, format!("unsafe code is only allowed in {UNSAFE_HOME}"))
+            let homes = UNSAFE_HOMES.join(" and ");
+            Finding::at_line(&file.path, line_number, format!("unsafe code is only allowed in {homes}"))
         })
         .collect()
 }

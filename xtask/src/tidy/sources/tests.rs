@@ -51,7 +51,9 @@ fn allowance_for_a_short_file_is_found() {
 fn unsafe_block_outside_its_home_is_found() {
     let block = format!("//! Some file of ours.\nlet x = {} {{ y }};\n", concat!("uns", "afe"));
     assert_eq!(unsafe_code(&source("src/a.rs", &block)).len(), 1);
-    assert_eq!(unsafe_code(&source(UNSAFE_HOME, &block)), []);
+    for home in UNSAFE_HOMES {
+        assert_eq!(unsafe_code(&source(home, &block)), []);
+    }
 }
 
 #[test]
