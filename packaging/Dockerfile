@@ -25,6 +25,8 @@ RUN case "$TARGETARCH" in \
  && rustup target add "$(cat /target-triple)"
 WORKDIR /src
 COPY . .
+# For `--version`, since the build has no .git: --build-arg DUNLIN_COMMIT=$(git rev-parse HEAD)
+ARG DUNLIN_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target,id=target-$TARGETARCH \
     cargo build --locked --profile dist --package "$PACKAGE" --bin "$BINARY" --features "$FEATURES" --target "$(cat /target-triple)" \

@@ -53,7 +53,7 @@ export function nodes(table, state, now, before) {
       committed === null ? "–" : String(committed),
       lag === null ? "–" : String(lag),
       time(now.sum("dunlin_raft_sync_seconds", of)),
-      node.look?.version,
+      node.look?.commit ? `${node.look.version} (${node.look.commit.slice(0, 7)})` : node.look?.version,
       actions(node, isAmbiguous(node.name) ? node.id : node.name),
     ];
     return { attributes: { "data-key": node.id || node.name, "data-node": node.name, "data-role": node.is_leader ? "leader" : "follower", "data-state": node.state }, cells };

@@ -3,6 +3,10 @@
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 
+/// The module that the page of the playground uses as well.
+#[doc(hidden)]
+pub const UPDATE_SCRIPT: &str = include_str!("../page/update.js");
+
 /// Name after `/admin/`, type and content of each file.
 const FILES: [(&str, &str, &str); 8] = [
     ("", "text/html; charset=utf-8", include_str!("../page/index.html")),
@@ -11,7 +15,7 @@ const FILES: [(&str, &str, &str); 8] = [
     ("feed.js", "text/javascript; charset=utf-8", include_str!("../page/feed.js")),
     ("graph.js", "text/javascript; charset=utf-8", include_str!("../page/graph.js")),
     ("tables.js", "text/javascript; charset=utf-8", include_str!("../page/tables.js")),
-    ("update.js", "text/javascript; charset=utf-8", include_str!("../page/update.js")),
+    ("update.js", "text/javascript; charset=utf-8", UPDATE_SCRIPT),
     ("figures.js", "text/javascript; charset=utf-8", include_str!("../page/figures.js")),
 ];
 

@@ -49,7 +49,7 @@ mod linux {
     }
 
     /// Reads the line of a process in the format of `proc_pid_stat(5)`.
-    fn of_stat(stat: &str) -> Option<[(&'static str, Kind, f64); 5]> {
+    pub(super) fn of_stat(stat: &str) -> Option<[(&'static str, Kind, f64); 5]> {
         // The second field is the name of the program, which can contain spaces and parentheses.
         let (_, fields) = stat.rsplit_once(") ")?;
         let fields: Vec<&str> = fields.split_whitespace().collect();
@@ -68,15 +68,6 @@ mod linux {
             ("process_threads", Gauge, threads as f64),
             ("process_virtual_memory_bytes", Gauge, memory as f64),
         ])
-    }
-
-    #[test]
-    fn the_name_of_the_program_can_contain_anything() {
-        let rest: Vec<String> = (4..=52).map(|number: u32| number.to_string()).collect();
-        let values = of_stat(&format!("7 (a) b) S {}\n", rest.join(" "))).unwrap();
-        let values = values.map(|(name, _, value)| (name, value));
-        assert_eq!(values[3..], [("process_threads", 20.0), ("process_virtual_memory_bytes", 23.0)]);
-        assert!(of_stat("7 (a) S 4 5").is_none());
     }
 }
 
@@ -100,5 +91,14 @@ mod tests {
             - value("process_start_time_seconds");
         assert!((-1.0..3600.0).contains(&age), "{age}");
         assert!(value("process_cpu_seconds_total") < 3600.0 * value("process_threads"));
+    }
+
+    #[test]
+    fn the_name_of_the_program_can_contain_anything() {
+        let rest: Vec<String> = (4..=52).map(|number: u32| number.to_string()).collect();
+        let values = linux::of_stat(&format!("7 (a) b) S {}\n", rest.join(" "))).unwrap();
+        let values = values.map(|(name, _, value)| (name, value));
+        assert_eq!(values[3..], [("process_threads", 20.0), ("process_virtual_memory_bytes", 23.0)]);
+        assert!(linux::of_stat("7 (a) S 4 5").is_none());
     }
 }

@@ -79,6 +79,8 @@ pub(crate) struct NodeStatus {
     id: String,
     name: String,
     version: &'static str,
+    /// The commit of dunlin, if the build has recorded it. Reports of 0.1.0 lack the field.
+    commit: Option<&'static str>,
     addrs: Vec<String>,
     is_stopping: bool,
     /// The reason if it is not ready for clients.
@@ -267,6 +269,7 @@ fn node_status(shared: &PortState, name: &str, node: &Node) -> NodeStatus {
         id: node.record().map(|record| record.node_id().to_string()).unwrap_or_default(),
         name: name.to_owned(),
         version: env!("CARGO_PKG_VERSION"),
+        commit: crate::commit(),
         addrs: node.addrs().iter().map(ToString::to_string).collect(),
         is_stopping: node.is_stopping(),
         not_ready: node.check_state().err().map(|reason| not_ready(node, reason)),

@@ -559,6 +559,17 @@ async fn channels_are_found_with_their_node_and_an_exact_name_comes_before_large
 }
 
 #[tokio::test]
+async fn a_node_reports_its_version_and_commit() {
+    dunlin_admin::set_commit("1a2b3c4d");
+    let (port, node) =
+        (Port::new(loopback()).await, Arc::new(App::new().listen("127.0.0.1:0").start().await.unwrap()));
+    port.admin.watch("built", &node);
+    let state = port.until(|state| state["nodes"][0]["name"] == "built").await;
+    assert_eq!(state["nodes"][0]["look"]["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(state["nodes"][0]["look"]["commit"], "1a2b3c4d");
+}
+
+#[tokio::test]
 async fn a_node_that_misses_polls_keeps_its_figures_and_is_not_shown_as_dead_while_it_is_linked() {
     let (port, other, registry) =
         (Port::new(loopback()).await, Port::new(loopback()).await, MemoryRegistry::new());

@@ -1,6 +1,7 @@
 //! The demo as a program of its own. It builds faster than the command `dunlin`, which has the same demo beside its other tools.
 
 use std::io::{IsTerminal as _, stdout};
+use std::process::Command;
 
 use clap::Parser;
 use dunlin_demo::DemoArgs;
@@ -14,5 +15,17 @@ struct Cli {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
+    if let Some(commit) = commit() {
+        dunlin_admin::set_commit(commit.trim());
+    }
     dunlin_demo::run(&Cli::parse().demo, stdout().is_terminal()).await
+}
+
+/// The commit of the clone in which `cargo run` has just built this program, for the cluster page.
+fn commit() -> Option<String> {
+    let folder =
+        std::env::var("CARGO_MANIFEST_DIR").ok().filter(|path| path == env!("CARGO_MANIFEST_DIR"))?;
+    let args = ["-C", &folder, "--git-dir=../../.git", "rev-parse", "HEAD"];
+    let output = Command::new("git").args(args).output().ok().filter(|output| output.status.success())?;
+    String::from_utf8(output.stdout).ok()
 }

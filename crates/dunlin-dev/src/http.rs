@@ -20,7 +20,7 @@ use crate::view::{ViewQuery, view};
 const BODY_LEN_MAX: usize = 1 << 20;
 
 /// The files below `/dev/`.
-const FILES: [(&str, &str); 17] = [
+const FILES: [(&str, &str); 18] = [
     ("index.html", include_str!("../page/index.html")),
     ("theme.css", include_str!("../page/theme.css")),
     ("style.css", include_str!("../page/style.css")),
@@ -37,7 +37,8 @@ const FILES: [(&str, &str); 17] = [
     ("schema.js", include_str!("../page/schema.js")),
     ("snippets.js", include_str!("../page/snippets.js")),
     ("state.js", include_str!("../page/state.js")),
-    ("update.js", include_str!("../../dunlin-admin/page/update.js")),
+    ("text.js", include_str!("../page/text.js")),
+    ("update.js", dunlin_admin::UPDATE_SCRIPT),
 ];
 
 pub(crate) fn router(playground: Arc<Playground>) -> Router {

@@ -48,11 +48,11 @@ use std::process::ExitCode;
 use clap::Parser;
 use dunlin::App;
 
-use crate::cli::{Command, NAME, parse};
+use crate::cli::{Command, NAME, dunlin_version, parse};
 
 /// A dunlin server
 #[derive(Debug, Parser)]
-#[command(name = NAME, version, arg_required_else_help = true, subcommand_required = true)]
+#[command(name = NAME, version = dunlin_version(), arg_required_else_help = true, subcommand_required = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -124,8 +124,14 @@ fn without_secrets(mut error: clap::Error) -> clap::Error {
 }
 
 fn named(command: clap::Command, name: String, version: &str) -> clap::Command {
-    let own = env!("CARGO_PKG_VERSION");
-    command.name(name).version(format!("{version} with {NAME} {own}"))
+    command.name(name).version(format!("{version} with {NAME} {}", dunlin_version()))
+}
+
+/// The version of dunlin, with its [commit](dunlin_admin::commit) if that is known: `0.1.1 (1a2b3c4)`.
+#[must_use]
+pub fn dunlin_version() -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    dunlin_admin::commit().map_or_else(|| version.to_owned(), |commit| format!("{version} ({commit:.7})"))
 }
 
 /// The name of the program's file, without its extension.
@@ -178,7 +184,8 @@ mod tests {
     #[test]
     fn programs_show_their_own_name_and_version() {
         let without = |name| Cli::try_parse_from([name, "--version"]).unwrap_err().to_string();
-        let own = env!("CARGO_PKG_VERSION");
+        dunlin_admin::set_commit("1a2b3c4d5e6f");
+        let own = concat!(env!("CARGO_PKG_VERSION"), " (1a2b3c4)");
         assert_eq!(without("dunlin"), format!("dunlin {own}\n"));
         assert_eq!(without("pond-chat"), format!("dunlin {own}\n"), "scripts may read it");
         let with = named(Cli::command(), "pond-chat".to_owned(), "1.2.0").render_version();
