@@ -2,6 +2,7 @@
 //
 // A value without a simple expression, such as a union, is read from JSON by the nearest named type around it.
 import { fits, isNull, shapeOf, withoutNull } from "./schema.js";
+import { text } from "./text.js";
 
 /**
  * @import { Call, Project } from "./api.js"
@@ -84,7 +85,7 @@ function typeName(shape) {
     case "boolean":
       return "bool";
     case "number":
-      return type === "integer" ? (INTEGERS[format] ?? "long") : format === "float" ? "float" : "double";
+      return type === "integer" ? (Object.hasOwn(INTEGERS, format) ? INTEGERS[format] : "long") : format === "float" ? "float" : "double";
     case "list":
       return joined("", [typeName(shape.item())], "[]");
     case "object":
@@ -97,9 +98,6 @@ function typeName(shape) {
 
 /** @type {(open: string, items: (string | undefined)[], close: string) => string | undefined} */
 const joined = (open, items, close) => (items.includes(undefined) ? undefined : `${items.length ? open : open.trimEnd()}${items.join(", ")}${close}`);
-
-/** @type {(value: string) => string} C# ends a line at three characters that JSON does not escape. */
-const text = (value) => JSON.stringify(value).replace(/[\u0085\u2028\u2029]/g, (end) => `\\u${end.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 /** @type {(json: string) => string} */
 const parsed = (json) => `JsonValue.Parse(${text(json)})`;

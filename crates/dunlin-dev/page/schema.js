@@ -42,6 +42,10 @@ export function shapeOf(written, defs, depth = 0) {
   const schema = typeof written === "object" && depth < DEPTH_MAX ? written : {};
   const { $ref, allOf, oneOf, anyOf, ...rest } = schema;
   const again = (/** @type {Schema} */ next) => shapeOf(next, defs, depth + 1);
+  if (schema.nullable === true) {
+    const { description, examples } = schema;
+    return again({ description, examples, default: schema.default, anyOf: [{ ...schema, nullable: false }, { type: "null" }] });
+  }
   if ($ref) {
     const name = decodeURIComponent($ref.split("/").at(-1));
     return { ...again(merge(Object(defs[name]), { ...schema, $ref: Object(defs[name]).$ref })), name };
@@ -115,7 +119,7 @@ export function example(shape, text = "text", depth = 0) {
     case "number":
       return Math.min(Math.max(1, schema.minimum ?? 1, (schema.exclusiveMinimum ?? 0) + 1), schema.maximum ?? Infinity);
     case "string":
-      return TEXTS[schema.format] ?? text.padEnd(schema.minLength ?? 0, "x").slice(0, schema.maxLength);
+      return Object.hasOwn(TEXTS, schema.format) ? TEXTS[schema.format] : text.padEnd(schema.minLength ?? 0, "x").slice(0, schema.maxLength);
     case "list":
       return Array.from({ length: schema.minItems ?? 0 }, () => inner(shape.item()));
     case "tuple":

@@ -1,5 +1,6 @@
 // snippets.js: writes a call as code for the typed clients of `gen`, or as a command. No DOM.
 import { csharp } from "./csharp.js";
+import { text, word } from "./text.js";
 
 /** @import { Call, Project } from "./api.js" */
 
@@ -17,7 +18,7 @@ export function snippet(language, call, project) {
 /** @type {(call: Call, project: Project) => string} */
 function typescript({ mode, route, body = "null", room }) {
   const value = JSON.parse(body);
-  const call = `${JSON.stringify(route)}${value === null && ["request", "notify"].includes(mode) ? "" : `, ${literal(value)}`}`;
+  const call = `${text(route)}${value === null && ["request", "notify"].includes(mode) ? "" : `, ${literal(value)}`}`;
   switch (mode) {
     case "notify":
       return `client.notify(${call});`;
@@ -32,16 +33,20 @@ function typescript({ mode, route, body = "null", room }) {
 
 /** @type {(value: unknown) => string} */
 function literal(value) {
+  if (typeof value === "string") return text(value);
   if (typeof value !== "object" || value === null) return JSON.stringify(value);
   if (Array.isArray(value)) return `[${value.map(literal).join(", ")}]`;
-  const fields = Object.entries(value).map(([key, item]) => `${/^[a-z]\w*$/i.test(key) ? key : JSON.stringify(key)}: ${literal(item)}`);
+  // Without brackets, `__proto__` would set the prototype.
+  const name = (/** @type {string} */ key) => (/^[a-z]\w*$/i.test(key) ? key : key === "__proto__" ? `[${text(key)}]` : text(key));
+  const fields = Object.entries(value).map(([key, item]) => `${name(key)}: ${literal(item)}`);
   return fields.length ? `{ ${fields.join(", ")} }` : "{}";
 }
 
 /** @type {(call: Call, project: Project) => string} */
 function shell({ mode, route, body = "null", room }, { url }) {
-  const quoted = (/** @type {string} */ word) => (/^\w[\w./:-]*$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
   const flags = mode === "sync" && room !== undefined ? [`--room=${room}`] : [];
-  const words = [url, mode === "stay" ? "request" : mode, ...flags, route, ...(body.startsWith("-") ? ["--"] : []), body.replace(/\n */g, " ")];
-  return `dunlin client ${words.map(quoted).join(" ")}`;
+  const values = [route, body.replace(/\n */g, " ")];
+  const endOfFlags = values.some((value) => value.startsWith("-")) ? ["--"] : [];
+  const words = [url, mode === "stay" ? "request" : mode, ...flags, ...endOfFlags, ...values];
+  return `dunlin client ${words.map(word).join(" ")}`;
 }

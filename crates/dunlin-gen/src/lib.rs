@@ -3,7 +3,8 @@
 //! The command `gen` of `dunlin-node` calls it. The guide is `docs/types.md` in the repository, the format `docs/protocol/api.md`.
 //!
 //! - `document.rs` reads the document. `shape.rs` is the model of its schemas, and `shape/read.rs` reads JSON Schema into it.
-//! - `typescript.rs` and `csharp.rs` write clients.
+//! - `typescript.rs` and `csharp.rs` write clients. A document may be hostile: its text reaches them only as
+//!   identifiers, escaped literals, and comments (`text.rs`).
 //! - `changes.rs` compares two documents.
 //!
 //! The server in `interop/typed` has every kind of type, and its `api.json` is the input of the tests of generated clients.
@@ -12,6 +13,7 @@ mod changes;
 mod csharp;
 mod document;
 mod shape;
+mod text;
 mod typescript;
 
 pub use self::changes::{Change, changes};

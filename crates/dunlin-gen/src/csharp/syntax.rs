@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::text::comment_lines;
+
 /// A declaration with braces. An empty line separates members if one of them has several lines.
 pub(super) fn block(head: &str, members: &[String]) -> String {
     let is_long = |member: &String| member.lines().nth(1).is_some();
@@ -25,22 +27,15 @@ pub(super) fn initializer(head: &str, assignments: impl IntoIterator<Item = Stri
 
 /// A documentation comment with its line break; nothing for an empty text.
 pub(super) fn docs(text: &str) -> String {
-    let text =
-        text.trim().replace("\r\n", "\n").replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    let lines: Vec<_> = text.split(is_line_break).map(|line| line.replace(char::is_control, " ")).collect();
+    let lines = comment_lines(&text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"));
     match lines.as_slice() {
-        [line] if line.is_empty() => String::new(),
+        [] => String::new(),
         [line] => format!("/// <summary>{line}</summary>\n"),
         _ => {
             let lines = lines.iter().map(|line| format!("/// {line}").trim_end().to_owned() + "\n");
             format!("/// <summary>\n{}/// </summary>\n", lines.collect::<String>())
         }
     }
-}
-
-/// Whether the character ends a comment of C#.
-pub(super) const fn is_line_break(letter: char) -> bool {
-    matches!(letter, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}')
 }
 
 /// A string literal in ASCII.

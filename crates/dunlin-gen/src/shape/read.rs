@@ -66,6 +66,10 @@ impl<'a> Reader<'a> {
             let variants = list(schema, key).iter().map(|variant| inner.variant(variant));
             shape = inner.both(shape, union(variants.collect::<Result<_>>()?))?;
         }
+        // OpenAPI 3.0 has no type `null`.
+        if schema.get("nullable") == Some(&Value::Bool(true)) {
+            shape = union([shape, Shape::Null].map(|shape| Variant { shape, docs: String::new() }).into());
+        }
         Ok(shape)
     }
 

@@ -1,0 +1,6 @@
+//! Tests of both generators with documents that dunlin did not write.
+
+#![expect(clippy::unwrap_used, reason = "a failed test panics")]
+
+mod hostile;
+mod nullable;
