@@ -4,14 +4,17 @@
 //! large (`docs/design/005-tls-records.md`). It has no socket and no buffer.
 //!
 //! Invariants: a key never encrypts two records with the same number, nor more records than its suite allows; input causes no output,
-//! except one key update before the next application data; after an error of [`Records::decrypt`] the caller passes no more input.
+//! except one key update before the next application data and one refusal of a renegotiation; after an error
+//! of [`Records::decrypt`] the caller passes no more input.
 
 use rustls::crypto::cipher::{
     InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundPlainMessage,
 };
 use rustls::kernel::KernelConnection;
 use rustls::server::ServerConnectionData;
-use rustls::{AlertDescription, ContentType, Error, ExtractedSecrets, PeerMisbehaved, ProtocolVersion};
+use rustls::{
+    AlertDescription, ContentType, Error, ExtractedSecrets, InvalidMessage, PeerMisbehaved, ProtocolVersion,
+};
 
 use super::ciphers;
 
@@ -29,6 +32,8 @@ const FATAL: u8 = 2;
 /// The message `KeyUpdate`. Its last byte is 1 if the sender asks for an update in return.
 const KEY_UPDATE: [u8; 5] = [24, 0, 0, 1, 0];
 const KEY_UPDATE_REQUEST: [u8; 5] = [24, 0, 0, 1, 1];
+/// Type of the message that starts a renegotiation in TLS 1.2.
+const CLIENT_HELLO: u8 = 1;
 
 /// The keys and record numbers of both directions.
 pub(super) struct Records {
@@ -40,12 +45,21 @@ pub(super) struct Records {
     received: u64,
     /// Records that were encrypted with the current key.
     sent: u64,
-    /// The first bytes of a key update that is split over records.
+    /// The first bytes of a handshake message that is split over records.
     fragment: Vec<u8>,
     /// The client has asked for a key update. One answers any number of requests.
     is_update_requested: bool,
+    renegotiation: Renegotiation,
     /// Records since the last one with application data.
     without_data: u8,
+}
+
+/// As in rustls, the first request of a client gets a warning, and a second one ends the connection.
+#[derive(PartialEq)]
+enum Renegotiation {
+    NotRequested,
+    Requested,
+    Refused,
 }
 
 /// Result of [`Records::decrypt`].
@@ -74,6 +88,7 @@ impl Records {
             sent,
             fragment: Vec::new(),
             is_update_requested: false,
+            renegotiation: Renegotiation::NotRequested,
             without_data: 0,
         })
     }
@@ -87,15 +102,22 @@ impl Records {
 
     /// Appends the records of application data.
     pub(super) fn encrypt(&mut self, plaintext: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
-        let records_max = ciphers::records_max(self.schedule.negotiated_cipher_suite());
         for part in plaintext.chunks(PLAINTEXT_LEN_MAX) {
-            // The last record of a key is its update, or an alert.
-            if self.is_update_requested || self.sent + 1 >= records_max {
+            if self.is_update_requested || self.is_key_exhausted() {
                 self.update_own_key(out)?;
             }
             self.append(ContentType::ApplicationData, part, out)?;
         }
         Ok(())
+    }
+
+    /// Appends the warning `NoRenegotiation`, if the client waits for it.
+    pub(super) fn refuse_renegotiation(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
+        if self.renegotiation != Renegotiation::Requested || self.is_key_exhausted() {
+            return Ok(());
+        }
+        self.renegotiation = Renegotiation::Refused;
+        self.append(ContentType::Alert, &[WARNING, AlertDescription::NoRenegotiation.into()], out)
     }
 
     /// Appends the last record: the alert for this error of the client, or `CloseNotify`.
@@ -107,6 +129,9 @@ impl Records {
             Some(Error::AlertReceived(_)) => return Ok(()),
             Some(Error::DecryptError) => (FATAL, AlertDescription::BadRecordMac),
             Some(Error::PeerSentOversizedRecord) => (FATAL, AlertDescription::RecordOverflow),
+            Some(Error::InvalidMessage(InvalidMessage::InvalidKeyUpdate)) => {
+                (FATAL, AlertDescription::IllegalParameter)
+            }
             Some(_) => (FATAL, AlertDescription::UnexpectedMessage),
         };
         self.append(ContentType::Alert, &[level, description.into()], out)
@@ -148,6 +173,7 @@ impl Records {
         self.received += 1;
         match (plain.typ, plain.payload) {
             (ContentType::Handshake, part @ [_, ..]) if self.is_tls13() => self.handle_key_update(part)?,
+            (ContentType::Handshake, part @ [_, ..]) => self.handle_client_hello(part)?,
             _ if !self.fragment.is_empty() => {
                 return Err(PeerMisbehaved::MessageInterleavedWithHandshakeMessage.into());
             }
@@ -157,7 +183,6 @@ impl Records {
                 return Ok(data);
             }
             (ContentType::Alert, &[level, description]) => self.check_alert(level, description.into())?,
-            // Among these is a renegotiation in TLS 1.2.
             (kind, _) => return Err(unexpected(kind)),
         }
         if self.without_data == WITHOUT_DATA_MAX {
@@ -167,7 +192,7 @@ impl Records {
         Ok(&[])
     }
 
-    /// Handles a part of a handshake message. Only a key update is valid, and it has to end with its record.
+    /// Handles a part of a handshake message of TLS 1.3. Only a key update that ends with its record is valid.
     fn handle_key_update(&mut self, part: &[u8]) -> Result<(), Error> {
         let message = [&std::mem::take(&mut self.fragment), part].concat();
         if message == KEY_UPDATE || message == KEY_UPDATE_REQUEST {
@@ -177,8 +202,32 @@ impl Records {
             self.is_update_requested |= message == KEY_UPDATE_REQUEST;
         } else if KEY_UPDATE.starts_with(&message) {
             self.fragment = message;
+        } else if let [24, 0, 0, 1, _] = message[..] {
+            return Err(InvalidMessage::InvalidKeyUpdate.into());
         } else {
             return Err(unexpected(ContentType::Handshake));
+        }
+        Ok(())
+    }
+
+    /// The same for TLS 1.2, where only one `ClientHello` is valid. Its content is ignored.
+    fn handle_client_hello(&mut self, part: &[u8]) -> Result<(), Error> {
+        if self.renegotiation != Renegotiation::NotRequested {
+            return Err(PeerMisbehaved::TooManyRenegotiationRequests.into());
+        }
+        let message = [&std::mem::take(&mut self.fragment), part].concat();
+        let len = match message[..] {
+            [CLIENT_HELLO, 0, high, low, ..] => 4 + usize::from(u16::from_be_bytes([high, low])),
+            [CLIENT_HELLO, ..] if message.len() < 4 => 4,
+            _ => return Err(unexpected(ContentType::Handshake)),
+        };
+        if !(message.len()..=PLAINTEXT_LEN_MAX).contains(&len) {
+            return Err(unexpected(ContentType::Handshake));
+        }
+        if message.len() == len {
+            self.renegotiation = Renegotiation::Requested;
+        } else {
+            self.fragment = message;
         }
         Ok(())
     }
@@ -216,6 +265,11 @@ impl Records {
             out.extend_from_slice(&record);
         }
         Ok(())
+    }
+
+    /// Whether the key has only one record left, which is for its update or for the last alert.
+    fn is_key_exhausted(&self) -> bool {
+        self.sent + 1 >= ciphers::records_max(self.schedule.negotiated_cipher_suite())
     }
 
     fn is_tls13(&self) -> bool {

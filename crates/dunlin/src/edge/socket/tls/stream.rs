@@ -95,7 +95,7 @@ impl<S: Read + Write> TlsStream<S> {
                 Ok(len) => len,
                 Err(error) => return self.finish(error),
             };
-            // The handshake has output. Plaintext still counts if the socket refuses that.
+            // Input can cause output. Plaintext still counts if the socket refuses that.
             let flushed = self.flush();
             if plaintext_len > 0 {
                 return Ok(plaintext_len);
@@ -157,7 +157,9 @@ impl<S: Read + Write> TlsStream<S> {
         }
         let Stage::Open(records) = &mut self.stage else { return Ok(0) };
         let Decrypted { plaintext_len, records_len, end } = records.decrypt(input);
-        match end {
+        let refused =
+            if self.is_write_closed { Ok(()) } else { records.refuse_renegotiation(&mut self.unsent) };
+        match end.or(refused.err()) {
             Some(end) => self.end = Some(Box::new(end)),
             None => self.partial = input.split_at(records_len).1.to_vec(),
         }

@@ -5,12 +5,14 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use rustls::crypto::cipher::{MessageEncrypter, OutboundPlainMessage};
+use rustls::crypto::cipher::{
+    InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundPlainMessage,
+};
 use rustls::crypto::ring::{ALL_CIPHER_SUITES, cipher_suite, default_provider};
 use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
 use rustls::{
-    AlertDescription, ClientConfig, ClientConnection, ContentType, Error, ProtocolVersion, RootCertStore,
-    ServerConfig, SupportedCipherSuite as Suite, Tls12CipherSuite, Tls13CipherSuite,
+    AlertDescription, ClientConfig, ClientConnection, ContentType, Error, ExtractedSecrets, ProtocolVersion,
+    RootCertStore, ServerConfig, SupportedCipherSuite as Suite, Tls12CipherSuite, Tls13CipherSuite,
 };
 use rustls_pki_types::PrivateKeyDer;
 
@@ -159,21 +161,38 @@ impl Pair {
 }
 
 /// A client that encrypts any record.
-struct RawClient(Box<dyn MessageEncrypter>, u64);
+struct RawClient {
+    encrypter: Box<dyn MessageEncrypter>,
+    sent: u64,
+    decrypter: Box<dyn MessageDecrypter>,
+    received: u64,
+}
 
 impl RawClient {
     fn open(suite: Suite) -> (Self, Server) {
         let Pair { client, server } = Pair::open(suite);
-        let (number, secrets) = client.dangerous_extract_secrets().unwrap().tx;
-        (Self(ciphers::encrypter(suite, secrets).unwrap(), number), server)
+        let ExtractedSecrets { tx: (sent, tx), rx: (received, rx) } =
+            client.dangerous_extract_secrets().unwrap();
+        let encrypter = ciphers::encrypter(suite, tx).unwrap();
+        (Self { encrypter, sent, decrypter: ciphers::decrypter(suite, rx).unwrap(), received }, server)
+    }
+
+    /// Level and description of the alert that is the whole output of the server.
+    fn alert(&mut self, server: &mut Server) -> (u8, AlertDescription) {
+        let mut output = server.output();
+        let record = InboundOpaqueMessage::new(output[0].into(), ProtocolVersion::TLSv1_2, &mut output[5..]);
+        let plain = self.decrypter.decrypt(record, self.received).unwrap();
+        self.received += 1;
+        assert_eq!(plain.typ, ContentType::Alert);
+        (plain.payload[0], plain.payload[1].into())
     }
 
     fn records(&mut self, records: &[(ContentType, &[u8])]) -> Vec<u8> {
         let encrypt = |&(typ, plaintext): &(ContentType, &[u8])| {
-            self.1 += 1;
+            self.sent += 1;
             let message =
                 OutboundPlainMessage { typ, version: ProtocolVersion::TLSv1_2, payload: plaintext.into() };
-            self.0.encrypt(message, self.1 - 1).unwrap().encode()
+            self.encrypter.encrypt(message, self.sent - 1).unwrap().encode()
         };
         records.iter().flat_map(encrypt).collect()
     }
@@ -276,6 +295,27 @@ fn key_update_may_be_split_over_records() {
 }
 
 #[test]
+fn key_update_with_an_unknown_value_is_an_illegal_parameter() {
+    let (mut client, mut server) = RawClient::open(tls13());
+    let records = client.records(&[(ContentType::Handshake, &[24, 0, 0, 1, 2])]);
+    assert_eq!(server.receive(&records), (Vec::new(), INVALID));
+    assert_eq!(client.alert(&mut server), (2, AlertDescription::IllegalParameter));
+}
+
+#[test]
+fn first_renegotiation_gets_a_warning_and_a_second_ends_the_connection() {
+    for part_len in [1, 5, 7] {
+        let (mut client, mut server) = RawClient::open(tls12());
+        let hello = [1, 0, 0, 3, 3, 3, 0].chunks(part_len).map(|part| (ContentType::Handshake, part));
+        let records: Vec<_> = hello.chain([(DATA, &b"ping"[..])]).collect();
+        assert_eq!(server.receive(&client.records(&records)), (b"ping".to_vec(), None));
+        assert_eq!(client.alert(&mut server), (1, AlertDescription::NoRenegotiation));
+        assert_eq!(server.receive(&client.records(&records)), (Vec::new(), INVALID));
+        assert_eq!(client.alert(&mut server), (2, AlertDescription::UnexpectedMessage));
+    }
+}
+
+#[test]
 fn key_is_replaced_at_the_limit_of_its_suite() {
     let mut pair = Pair::open(with_records_max(tls13(), 8));
     (0..70).for_each(|byte| assert_eq!(pair.server.0.write(&[byte]).unwrap(), 1));
@@ -360,7 +400,7 @@ fn only_harmless_records_may_come_between_data() {
         ((Alert, &[1, 90, 1]), [false, false]),
         ((ChangeCipherSpec, &[1]), [false, false]),
         ((Handshake, b""), [false, false]),
-        ((Handshake, &[1, 0, 0, 0]), [false, false]),
+        ((Handshake, &[1, 0, 0, 0]), [true, false]),
         ((Handshake, &[24, 0]), [false, false]),
         ((Handshake, &[24, 0, 0, 1, 2]), [false, false]),
         ((Handshake, &[24, 0, 0, 1, 0, 24]), [false, false]),
