@@ -1,5 +1,6 @@
 //! The room of one channel: its routes, hooks and parts. `channel/items.rs`: how it gets and pushes items. `channel/presence.rs`: how it shows
-//! its members. `channel/packed.rs`: what moves and is saved.
+//! its members. `channel/packed.rs`: what moves and is saved. `channel/rechecks.rs`: a channel that may
+//! have missed a removal.
 //!
 //! Invariants: only the room's turn adds items, so a subscriber gets each one either in its answer or as a push; the sessions with a subscription
 //! are the members of the room.
@@ -7,33 +8,38 @@
 mod items;
 mod packed;
 mod presence;
+mod rechecks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use dunlin::service::Reply;
 use dunlin::{
-    Cluster, Deferred, Error, Json, Left, Msg, Result, Room, Route, Session, State, Timers, service,
+    Cluster, Deferred, Error, Json, Left, Msg, Result, Room, Route, Session, State, Timers, Users, service,
 };
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use self::presence::may_return;
-use crate::channels::MembersPage;
+pub(crate) use self::presence::report_logout;
+use self::rechecks::Rechecks;
+use crate::channels::{Channels, MembersPage};
 use crate::history::History;
 use crate::host::{Namespace, Namespaces};
 use crate::info::Info;
 use crate::item::{Body, Item};
-use crate::limits::{CATCH_UP_PAGES_MAX, DOUBT_CHECK, KEY_LEN_MAX, POSITION_DELAY, REMOVAL_TIME};
+use crate::limits::{CATCH_UP_PAGES_MAX, DOUBT_CHECK, KEPT_DATA_LEN_MAX, KEY_LEN_MAX, POSITION_DELAY};
 use crate::members::{Members, Subscription};
 use crate::name::check_label;
 use crate::open::{SharedHistory, lock};
 use crate::payloads::{
-    Append, At, ItemPush, Key, Outdate, Publish, ReadHistory, ReadMembers, Remove, Removed, SendItem,
+    Append, At, ItemPush, Key, Logout, Outdate, Publish, ReadHistory, ReadMembers, Remove, Removed, SendItem,
     SetInfo, Subscribe, with_items,
 };
 use crate::position::Position;
 use crate::refusal;
+use crate::removal::Removal;
+use crate::rules::Basis;
 
 #[derive(Default)]
 pub(crate) struct Channel {
@@ -49,8 +55,10 @@ pub(crate) struct Channel {
     read_failed_at: Option<Instant>,
     /// Whether it has taken an item while another node may have had the channel.
     has_stray_items: bool,
-    /// Users that were removed recently, with the time.
-    removals: BTreeMap<String, Instant>,
+    /// A time at which all members had their permission; `None` if there is no such time.
+    checked_at: Option<Instant>,
+    /// Set while items wait for a check of the members.
+    rechecks: Option<Box<Rechecks>>,
 }
 
 /// A channel's name and namespace on this node.
@@ -58,6 +66,7 @@ pub(crate) struct Channel {
 struct Place {
     name: Arc<str>,
     namespace: Arc<Namespace>,
+    cluster: Cluster,
 }
 
 /// The result of a permission check.
@@ -68,10 +77,29 @@ struct Permit {
     began: Instant,
 }
 
+impl Permit {
+    /// Fails if the permission may have ended since its check began.
+    fn check(&self, place: &Place, session: &Session) -> Result<()> {
+        let Some(uid) = self.subscription.uid.as_deref() else { return Ok(()) };
+        if session.uid().as_deref() != Some(uid) {
+            return Err(refusal::again("the user logged out while the permission was checked"));
+        }
+        if place.namespace.host.removals.has_since(&Removal::new(&place.name, uid), self.began) {
+            return Err(refusal::again("the user was removed while the permission was checked"));
+        }
+        Ok(())
+    }
+}
+
 #[service(room, many, unlisted, serializer = Json)]
 impl Channel {
     #[after_init]
-    async fn open(&mut self, room: Room, State(namespaces): State<Namespaces>) -> Result<()> {
+    async fn open(
+        &mut self,
+        room: Room,
+        cluster: Cluster,
+        State(namespaces): State<Namespaces>,
+    ) -> Result<()> {
         let namespace = namespaces.of_service(room.service())?.clone();
         let (name, now) = (Arc::<str>::from(format!("{}:{}", namespace.name, room.key())), Instant::now());
         let has_begun = lock(&self.history).has_begun();
@@ -86,7 +114,7 @@ impl Channel {
         self.members.resume(now + namespace.rules.linger);
         let is_due = self.position_due.is_some() && self.members.session_count() > 0;
         self.position_due = is_due.then_some(now + POSITION_DELAY);
-        self.place = Some(Place { name, namespace });
+        self.place = Some(Place { name, namespace, cluster });
         self.keep_items(&room);
         self.settle(&room)
     }
@@ -100,6 +128,10 @@ impl Channel {
     ) -> Result<Permit> {
         check_label("key of a channel", &ask.key, KEY_LEN_MAX)?;
         let (namespace, began) = (namespaces.of_service(&route)?, Instant::now());
+        let user = session.uid();
+        let keeps_data = namespace.rules.basis == Basis::Application && !ask.data.is_null();
+        let data = keeps_data.then(|| ask.data.to_string().into_boxed_str());
+        let data = data.filter(|data| data.len() <= KEPT_DATA_LEN_MAX);
         let grant = (namespace.rules.check)(session.clone(), ask.key, ask.data).await;
         let grant = grant.map_err(|error| {
             namespace.count_subscription("refused");
@@ -110,11 +142,12 @@ impl Channel {
                 error
             }
         })?;
-        let uid = session.uid().map(|uid| Box::from(&*uid));
+        // The check may log a guest in.
+        let uid = user.or_else(|| session.uid()).map(|uid| Box::from(&*uid));
         let is_listed = namespace.rules.has_presence && uid.is_some() && !grant.is_hidden;
         let info = grant.info.as_ref().filter(|_| is_listed).map(Info::new).transpose()?;
         let may_send = grant.may_send.unwrap_or(namespace.rules.may_send);
-        Ok(Permit { subscription: Subscription { uid, is_listed, may_send }, info, began })
+        Ok(Permit { subscription: Subscription { uid, is_listed, may_send, data }, info, began })
     }
 
     /// Subscribes to a channel. The answer has its position, and the items after `since` or the `last` ones.
@@ -126,14 +159,11 @@ impl Channel {
         Msg(ask): Msg<Subscribe>,
         permit: Permit,
     ) -> Result<Reply> {
-        let removed_at = permit.subscription.uid.as_deref().and_then(|uid| self.removals.get(uid));
-        if removed_at.is_some_and(|at| *at >= permit.began) {
-            return Err(refusal::again("the user was removed while the permission was checked"));
-        }
         self.load().await?;
         if let Some(since) = ask.since {
             self.reach(&room, since, CATCH_UP_PAGES_MAX).await?;
         }
+        permit.check(self.place()?, &session)?;
         let (answer, result) = self.current(|history| {
             let missed = ask.since.map(|since| history.count_after(since));
             let (recovered, result) = match missed {
@@ -149,6 +179,10 @@ impl Channel {
             return Err(refusal::again("the earlier subscription is ending"));
         }
         self.place()?.namespace.count_subscription(result);
+        self.checked_at = match self.members.session_count() {
+            0 => Some(permit.began),
+            _ => self.checked_at.min(Some(permit.began)),
+        };
         self.members.handle_subscribe(session.id(), permit.subscription, permit.info);
         self.settle(&room).map(|()| answer)
     }
@@ -161,8 +195,12 @@ impl Channel {
 
     /// Changes what presence shows of the user.
     #[request(to = key)]
-    async fn set_info(&mut self, session: Session, Msg(ask): Msg<SetInfo>) -> Result<()> {
-        self.subscription(&session)?;
+    async fn set_info(&mut self, room: Room, session: Session, Msg(ask): Msg<SetInfo>) -> Result<()> {
+        // This call can overtake that of `log_out`.
+        if self.subscription(&session)?.uid.as_deref() != session.uid().as_deref() {
+            self.members.handle_logout(session.id());
+            self.settle(&room)?;
+        }
         self.check_presence()?;
         self.members.handle_info(session.id(), ask.info)
     }
@@ -173,7 +211,7 @@ impl Channel {
         &mut self,
         room: Room,
         session: Session,
-        cluster: Cluster,
+        channels: Channels,
         Msg(ask): Msg<SendItem>,
     ) -> Result<Deferred<At>> {
         let subscription = self.subscription(&session)?;
@@ -184,14 +222,30 @@ impl Channel {
         let from = subscription.uid.as_deref().filter(|uid| session.uid().as_deref() == Some(uid));
         let from = from.ok_or_else(refusal::no_user)?.to_owned();
         let body = Body::Json(ask.body.unwrap_or_else(|| RawValue::NULL.to_owned()));
-        self.publish_item(&room, cluster, Item { from: Some(from), ..Item::new(ask.event, body) })
+        let item = Item { from: Some(from), ..Item::new(ask.event, body) };
+        if !self.is_in_doubt() {
+            return self.publish_item(&room, item);
+        }
+        let (recheck, name) = (self.recheck(&room, session)?, self.place()?.name.clone());
+        Ok(Deferred::new(async move {
+            recheck.run().await?;
+            Ok(At { position: channels.publish_item(&name, item).await? })
+        }))
     }
 
     /// Reads a page of items.
     #[request(to = key, deferred)]
-    async fn history(&mut self, session: Session, Msg(ask): Msg<ReadHistory>) -> Result<Deferred<Reply>> {
-        self.subscription(&session)?;
-        self.history_page(ask)
+    async fn history(
+        &mut self,
+        room: Room,
+        session: Session,
+        Msg(ask): Msg<ReadHistory>,
+    ) -> Result<Deferred<Reply>> {
+        let (recheck, page) = (self.recheck(&room, session)?, self.history_page(ask)?);
+        Ok(Deferred::new(async move {
+            let page = page.await?;
+            recheck.run().await.map(|()| page)
+        }))
     }
 
     /// Reads a page of users.
@@ -204,13 +258,8 @@ impl Channel {
     }
 
     #[request(internal, enter = key, deferred)]
-    async fn publish(
-        &mut self,
-        room: Room,
-        cluster: Cluster,
-        Msg(ask): Msg<Publish>,
-    ) -> Result<Deferred<At>> {
-        self.publish_item(&room, cluster, ask.item)
+    async fn publish(&mut self, room: Room, Msg(ask): Msg<Publish>) -> Result<Deferred<At>> {
+        self.publish_item(&room, ask.item)
     }
 
     #[request(internal, enter = key)]
@@ -222,7 +271,7 @@ impl Channel {
 
     #[request(internal, enter = key, deferred)]
     async fn read_history(&mut self, Msg(ask): Msg<ReadHistory>) -> Result<Deferred<Reply>> {
-        self.history_page(ask)
+        self.history_page(ask).map(Deferred::new)
     }
 
     #[request(internal, to = key)]
@@ -233,22 +282,31 @@ impl Channel {
     /// Returns the number of ended subscriptions.
     #[request(internal, to = key)]
     async fn remove(&mut self, room: Room, Msg(ask): Msg<Remove>) -> Result<usize> {
-        let (removed, now) = (Removed { channel: &self.place()?.name }, Instant::now());
+        let Place { name, namespace, .. } = self.place()?;
+        // A node of version 0.1.0 makes only this call.
+        namespace.host.removals.add(Removal::new(name, &ask.uid));
         let mut sessions = room.members();
         sessions.retain(|session| {
-            self.subscription(session).is_ok_and(|of| of.uid.as_deref() == Some(&*ask.uid))
+            // A member may have subscribed as a guest, and logged in later.
+            session.uid().as_deref() == Some(&*ask.uid)
         });
         for session in &sessions {
             // A client that misses it gets no further item all the same.
-            session.push(&removed).ok();
+            session.push(&Removed { channel: name }).ok();
             room.remove(session);
         }
         self.members.drop_lingering(&ask.uid);
-        if self.removals.len().is_power_of_two() {
-            self.removals.retain(|_, at| now - *at < REMOVAL_TIME);
-        }
-        self.removals.insert(ask.uid, now);
         self.settle(&room).map(|()| sessions.len())
+    }
+
+    /// Keeps a member of a channel for anyone as a guest, unless its user has logged in again.
+    #[request(internal, to = key)]
+    async fn log_out(&mut self, room: Room, users: Users, Msg(ask): Msg<Logout>) -> Result<()> {
+        let uid = self.members.subscription(ask.session).and_then(|of| of.uid.as_deref());
+        if uid.is_some_and(|uid| users.sessions(uid).iter().all(|session| session.id() != ask.session)) {
+            self.members.handle_logout(ask.session);
+        }
+        self.settle(&room)
     }
 
     /// Takes an item that a node has just added to the store.
@@ -339,7 +397,7 @@ impl Channel {
 
 impl Drop for Channel {
     fn drop(&mut self) {
-        if let Some(Place { name, namespace }) = &self.place {
+        if let Some(Place { name, namespace, .. }) = &self.place {
             namespace.host.open.remove(name, &self.history);
         }
     }

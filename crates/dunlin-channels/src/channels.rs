@@ -11,12 +11,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::channel::Channel;
-use crate::host::{Namespace, Namespaces, call, limited};
+use crate::host::{Namespace, Namespaces, call, call_if_open, limited};
 use crate::item::{Item, Published};
 use crate::name::split_name;
-use crate::payloads::{At, Key, Publish, ReadHistory, ReadMembers, Remove};
+use crate::payloads::{At, Key, Publish, ReadHistory, ReadMembers};
 use crate::position::Position;
 use crate::refusal;
+use crate::removal::Removal;
 use crate::store::HistoryStore;
 
 /// The channels of all nodes. Handlers, hooks and ticks take it as an argument; other code gets it by [`Node::extract`](dunlin::Node::extract).
@@ -138,7 +139,8 @@ impl Channels {
     /// Those of all methods.
     pub async fn members(&self, channel: &str, after: Option<&str>) -> Result<MembersPage> {
         let (namespace, key) = split_name(channel)?;
-        self.call_if_open(
+        call_if_open(
+            &self.cluster,
             namespace,
             "read_members",
             &ReadMembers { key: key.to_owned(), after: after.map(str::to_owned) },
@@ -151,10 +153,10 @@ impl Channels {
     ///
     /// # Errors
     ///
-    /// Those of all methods.
+    /// Those of all methods; code 503 also if a node with channels or the registry cannot be reached for 6 s.
+    /// The nodes that were reached have removed the user then; repeat the call for the others.
     pub async fn remove(&self, channel: &str, uid: &str) -> Result<usize> {
-        let (namespace, key) = split_name(channel)?;
-        self.call_if_open(namespace, "remove", &Remove { key: key.to_owned(), uid: uid.to_owned() }).await
+        Box::pin(Removal::new(channel, uid).run(&self.cluster, self.namespaces.as_deref())).await
     }
 
     /// A namespace of this node.
@@ -175,16 +177,6 @@ impl Channels {
         payload: &(impl Serialize + Sync),
     ) -> Result<T> {
         call(&self.cluster, namespace, method, payload, &CallOptions::default()).await
-    }
-
-    async fn call_if_open<T: DeserializeOwned + Default>(
-        &self,
-        namespace: &str,
-        method: &str,
-        payload: &(impl Serialize + Sync),
-    ) -> Result<T> {
-        let result = self.call(namespace, method, payload).await;
-        result.or_else(|error| if refusal::is(&error, "no_room") { Ok(T::default()) } else { Err(error) })
     }
 }
 

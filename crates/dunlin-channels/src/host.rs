@@ -9,18 +9,22 @@ use dunlin::{CallOptions, Cluster, Result, Room};
 use metrics::{Counter, counter};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::channel::Channel;
 use crate::event::ChannelEvent;
 use crate::history::Entry;
 use crate::item::{Item, Published};
-use crate::limits::{APPEND_TIMEOUT, DOUBT_CHECK, IDLE, OUTDATE_ATTEMPTS_MAX, PAGE_LEN_MAX, STORE_TIMEOUT};
+use crate::limits::{
+    APPEND_TIMEOUT, DOUBT_CHECK, IDLE, OUTDATE_ATTEMPTS_MAX, PAGE_LEN_MAX, RECHECKS_MAX, STORE_TIMEOUT,
+};
 use crate::name::{self, SERVICE_PREFIX};
 use crate::open::OpenChannels;
 use crate::payloads::{Append, Outdate, ReadHistory, history_page};
 use crate::position::Position;
 use crate::refusal;
+use crate::removal::RecentRemovals;
 use crate::rules::ChannelRules;
 use crate::store::{Appended, HistoryStore, StoreFuture};
 
@@ -40,6 +44,9 @@ impl Namespaces {
 /// The parts that all namespaces of a node share.
 pub(crate) struct Host {
     pub(crate) open: OpenChannels,
+    pub(crate) removals: RecentRemovals,
+    /// Turns of the permissions that are checked again.
+    pub(crate) rechecks: Semaphore,
     hooks: Vec<Hook>,
     /// The start of the node by both clocks.
     started: (Instant, SystemTime),
@@ -47,7 +54,13 @@ pub(crate) struct Host {
 
 impl Host {
     pub(crate) fn new(open: OpenChannels, hooks: Vec<Hook>) -> Self {
-        Self { open, hooks, started: (Instant::now(), SystemTime::now()) }
+        Self {
+            open,
+            removals: RecentRemovals::default(),
+            rechecks: Semaphore::new(RECHECKS_MAX),
+            hooks,
+            started: (Instant::now(), SystemTime::now()),
+        }
     }
 
     /// Runs the hooks. One that panics must not keep a subscription from being recorded.
@@ -204,4 +217,15 @@ pub(crate) async fn call<T: DeserializeOwned>(
         }
         Err(error) => Err(error),
     }
+}
+
+/// Like [`call`], with the default as the answer of a channel that is not open.
+pub(crate) async fn call_if_open<T: DeserializeOwned + Default>(
+    cluster: &Cluster,
+    namespace: &str,
+    method: &str,
+    payload: &(impl Serialize + Sync),
+) -> Result<T> {
+    let result = call(cluster, namespace, method, payload, &CallOptions::default()).await;
+    result.or_else(|error| if refusal::is(&error, "no_room") { Ok(T::default()) } else { Err(error) })
 }

@@ -22,6 +22,7 @@
 //! - For programs: `rules.rs`, `setup.rs`, `channels.rs`, `event.rs`; their values are in `item.rs`, `position.rs` and `name.rs`.
 //! - State machines without IO or clock: `history.rs`, `members.rs`, `info.rs`. `limits.rs` has all limits.
 //! - `channel.rs`: the room. `payloads.rs`: its calls and pushes. `host.rs`: what the channels of a node share. `open.rs`: their histories.
+//! - `removal.rs`: removes a user from a channel on all nodes.
 //! - `store.rs`: the interface of a database. `follower.rs`: brings its items to the channels of this node.
 
 /// The guide, whose example is compiled as a test.
@@ -49,6 +50,7 @@ mod open;
 mod payloads;
 mod position;
 mod refusal;
+mod removal;
 mod rules;
 mod setup;
 mod store;

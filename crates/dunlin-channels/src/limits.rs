@@ -53,7 +53,7 @@ pub(crate) const IDLE: Duration = Duration::from_secs(30);
 pub(crate) const SAVE_EVERY: Duration = Duration::from_secs(5);
 /// Time after the last item of a burst at which members get the position, and notice if that item was dropped.
 pub(crate) const POSITION_DELAY: Duration = Duration::from_secs(5);
-/// Time for which a channel remembers a removed user, whose permission may have been checked just before: more than a call may take by default.
+/// Time for which a node remembers a removed user, whose permission may have been checked just before: more than a call may take by default.
 pub(crate) const REMOVAL_TIME: Duration = Duration::from_secs(60);
 /// Time after a failed read in which a channel does not ask the store again, so that its waiting calls fail together.
 pub(crate) const STORE_PAUSE: Duration = Duration::from_secs(1);
@@ -71,3 +71,15 @@ pub(crate) const DOUBT_CHECK: Duration = Duration::from_millis(500);
 pub(crate) const OUTDATE_ATTEMPTS_MAX: usize = 10;
 /// Changes of members that such a channel holds back. Beyond it they are reported all the same.
 pub(crate) const HELD_CHANGES_MAX: usize = 100_000;
+/// How long a removal waits for all nodes: a dead one leaves the registry within 5 s.
+pub(crate) const CONFIRM_TIME: Duration = Duration::from_secs(6);
+/// Time limit of one attempt to reach them.
+pub(crate) const CONFIRM_ATTEMPT_TIME: Duration = Duration::from_secs(1);
+/// Time between two such attempts.
+pub(crate) const CONFIRM_PAUSE: Duration = Duration::from_millis(200);
+/// Permissions that a node checks again at the same time, so that the application has capacity for others.
+pub(crate) const RECHECKS_MAX: usize = 16;
+/// Time limit of such a check, for which the next items of its channel wait.
+pub(crate) const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Length of a client's `data` that is kept for it: enough for a token.
+pub(crate) const KEPT_DATA_LEN_MAX: usize = 4 << 10;

@@ -15,12 +15,15 @@ use crate::limits::{LISTED_LEN_MAX, LISTED_USERS_MAX};
 use crate::refusal;
 
 /// What a session was permitted when it subscribed.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Subscription {
     pub(crate) uid: Option<Box<str>>,
     /// Whether presence lists the user for this session.
     pub(crate) is_listed: bool,
     pub(crate) may_send: bool,
+    /// The client's `data` as JSON, for another check. It does not move, so that large channels can.
+    #[serde(skip)]
+    pub(crate) data: Option<Box<str>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -93,6 +96,14 @@ impl Members {
         if self.subscriptions.is_empty() {
             self.changes.push(Change::Empty);
         }
+    }
+
+    /// Makes a subscription anonymous, because its user has logged out.
+    pub(crate) fn handle_logout(&mut self, session: SessionId) {
+        let Some(subscription) = self.subscriptions.get_mut(&session) else { return };
+        let anonymous = Subscription { may_send: subscription.may_send, ..Subscription::default() };
+        let old = std::mem::replace(subscription, anonymous);
+        self.remove_session(old, None);
     }
 
     /// Changes the information of the session's user, if it is listed.

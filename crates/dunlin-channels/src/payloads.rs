@@ -1,8 +1,8 @@
 //! The payloads of a channel's routes, and its pushes. All are JSON with every serializer.
 
-use dunlin::Event;
 use dunlin::serializer::{SerializeError, SerializerKind};
 use dunlin::service::Reply;
+use dunlin::{Event, SessionId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -81,6 +81,13 @@ pub(crate) struct Append {
 pub(crate) struct Remove {
     pub(crate) key: String,
     pub(crate) uid: String,
+}
+
+/// The user of a member has logged out.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Logout {
+    pub(crate) key: String,
+    pub(crate) session: SessionId,
 }
 
 /// An earlier channel with this token has taken items.

@@ -55,6 +55,10 @@ pub(crate) fn again(message: &'static str) -> Error {
     refused(Error::UNAVAILABLE, message, "again")
 }
 
+pub(crate) fn unconfirmed(cause: &str) -> Error {
+    refused(Error::UNAVAILABLE, format!("cannot confirm the removal, because {cause}; repeat it"), "again")
+}
+
 pub(crate) fn internal(cause: impl Into<StoreError>) -> Error {
     Error::internal("internal error").with_cause(cause)
 }

@@ -16,11 +16,22 @@ use crate::refusal;
 
 type Check = Arc<dyn Fn(Session, String, Value) -> BoxFuture<'static, Result<Grant>> + Send + Sync>;
 
+/// What the permission to subscribe depends on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Basis {
+    Nothing,
+    /// The session's user.
+    User,
+    /// A decision of the application, which can revoke it.
+    Application,
+}
+
 /// The rules of a namespace, for [`WithChannels::channels`](crate::WithChannels::channels). They begin with who may subscribe.
 #[derive(Clone)]
 #[must_use]
 pub struct ChannelRules {
     pub(crate) check: Check,
+    pub(crate) basis: Basis,
     pub(crate) history_count: usize,
     pub(crate) history_age: Duration,
     pub(crate) has_presence: bool,
@@ -45,7 +56,8 @@ pub struct Grant {
 
 impl ChannelRules {
     /// `check` decides each subscription, on the channel's node. It gets the session, the key of the channel and the client's `data`. Its error is
-    /// the client's answer. It delays no other client.
+    /// the client's answer. It delays no other client. A node that may have missed a
+    /// [removal](crate::Channels::remove) runs it again for its subscribers.
     ///
     /// ```
     /// use dunlin::{Error, Result, Session};
@@ -70,6 +82,7 @@ impl ChannelRules {
     {
         Self {
             check: Arc::new(move |session, key, data| Box::pin(check(session, key, data))),
+            basis: Basis::Application,
             history_count: 0,
             history_age: HISTORY_AGE_DEFAULT,
             has_presence: false,
@@ -84,25 +97,27 @@ impl ChannelRules {
         }
     }
 
-    /// Every client may subscribe.
+    /// Every client may subscribe. Only these subscriptions outlast a logout.
     pub fn anyone() -> Self {
-        Self::allow(async |_, _, _| Ok(Grant::new()))
+        Self { basis: Basis::Nothing, ..Self::allow(async |_, _, _| Ok(Grant::new())) }
     }
 
     /// Clients that are logged in may subscribe.
     pub fn users() -> Self {
-        Self::allow(async |session: Session, _, _| {
+        let rules = Self::allow(async |session: Session, _, _| {
             session.uid().map(|_| Grant::new()).ok_or_else(refusal::no_user)
-        })
+        });
+        Self { basis: Basis::User, ..rules }
     }
 
     /// The key of a channel is the ID of the only user who may subscribe.
     pub fn owner() -> Self {
-        Self::allow(async |session: Session, key: String, _| match session.uid() {
+        let rules = Self::allow(async |session: Session, key: String, _| match session.uid() {
             Some(uid) if *uid == *key => Ok(Grant::new()),
             Some(_) => Err(Error::forbidden("the channel belongs to another user")),
             None => Err(refusal::no_user()),
-        })
+        });
+        Self { basis: Basis::User, ..rules }
     }
 
     /// Keeps the newest `count` items of a channel for recovery, 256 KiB at most, until they have this age. Default: none.

@@ -5,9 +5,9 @@ use std::error::Error;
 use std::sync::Arc;
 
 use dunlin::service::RoomMount;
-use dunlin::{App, Extension};
+use dunlin::{App, Extension, RouteOptions};
 
-use crate::channel::Channel;
+use crate::channel::{Channel, report_logout};
 use crate::event::ChannelEvent;
 use crate::follower::Follower;
 use crate::host::{Hook, Host, Namespace, Namespaces};
@@ -16,7 +16,8 @@ use crate::limits::{
 };
 use crate::name::{SERVICE_PREFIX, check_namespace};
 use crate::open::OpenChannels;
-use crate::rules::ChannelRules;
+use crate::removal;
+use crate::rules::{Basis, ChannelRules};
 use crate::store::HistoryStore;
 
 /// The methods of [`App`] for channels, which can be called in any order.
@@ -85,6 +86,7 @@ impl Extension for Setup {
         if let Some(store) = namespaces.values().find_map(|namespace| namespace.store.clone()) {
             app = app.service(Follower::new(host, store));
         }
+        let app = app.route_with(removal::ROUTE, RouteOptions::default().internal(), removal::answer);
         Ok(app.state(Namespaces(namespaces)))
     }
 }
@@ -101,5 +103,7 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Namespace) -> RoomMoun
         .mailbox(MAILBOX_LEN)
         .idle(namespace.idle())
         .sync_every(PRESENCE_EVERY);
+    let rooms =
+        if rules.basis == Basis::Nothing { rooms.on_logout(report_logout) } else { rooms.leaves_at_logout() };
     if namespace.is_saved() { rooms.saved(SAVE_EVERY).expires(rules.history_age) } else { rooms.moves() }
 }

@@ -42,6 +42,7 @@ pub struct Cluster {
     nodes: Nodes,
     announced: tokio::sync::Mutex<Option<Announced>>,
     renewals: watch::Receiver<Instant>,
+    absences: watch::Receiver<Option<Instant>>,
     peers: SharedPeers,
     bridge: Option<Arc<dyn ForeignNodes>>,
     voter: Option<Voter>,
@@ -169,9 +170,22 @@ impl Cluster {
         let up = patiently(config, || announced.change(|record| record.set_state(NodeState::Up)));
         up.await.map_err(AnnounceError::from)?;
         stop_guard.disarm();
-        let (record, renewals) = (announced.record(), announced.renewals());
+        let (record, renewals, absences) = (announced.record(), announced.renewals(), announced.absences());
         let announced = tokio::sync::Mutex::new(Some(announced));
-        Ok(Self { record, registry, nodes, announced, renewals, peers, bridge, voter, tls, stop, tasks })
+        Ok(Self {
+            record,
+            registry,
+            nodes,
+            announced,
+            renewals,
+            absences,
+            peers,
+            bridge,
+            voter,
+            tls,
+            stop,
+            tasks,
+        })
     }
 
     /// ID of this node, which is another one after each start.
@@ -197,6 +211,12 @@ impl Cluster {
     #[must_use]
     pub fn renewals(&self) -> watch::Receiver<Instant> {
         self.renewals.clone()
+    }
+
+    /// The last time at which this node's record was missing from the registry; `None` if it never was.
+    #[must_use]
+    pub fn absent_at(&self) -> Option<Instant> {
+        *self.absences.borrow()
     }
 
     /// The registry of the cluster.

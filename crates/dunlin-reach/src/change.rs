@@ -53,12 +53,24 @@ impl Request for Kick {
     type Answer = usize;
 
     fn run(&self, local: &LocalClients) -> usize {
-        let sessions = self.client.sessions(local).into_iter();
-        sessions.filter(|session| session.kick(self.reason.clone()).is_ok()).count()
+        let sessions = match self.client {
+            Client::User(_) => self.client.sessions(local),
+            // Also one that has just left for a gate which has answered already.
+            Client::Session(id) => local.sessions.find(id).into_iter().collect(),
+        };
+        sessions.iter().filter(|session| session.kick(self.reason.clone()).is_ok()).count()
+    }
+
+    /// The kick of a user is repeated in another way, which spares later logins.
+    fn notice(&self) -> Option<Self> {
+        matches!(self.client, Client::Session(_)).then(|| self.clone())
     }
 
     fn add(&self, sum: &mut usize, other: usize) {
-        *sum += other;
+        *sum = match self.client {
+            Client::User(_) => *sum + other,
+            Client::Session(_) => other.max(*sum),
+        };
     }
 }
 

@@ -110,7 +110,11 @@ impl Clients {
             let answer = self.0.users.kick(uid, &kick.reason).await?;
             return Ok(Reached { answer, missing: Vec::new() });
         }
-        self.on_all_nodes(kick).await
+        let reached = self.on_all_nodes(kick).await?;
+        if let Client::User(uid) = &kick.client {
+            self.0.cluster.complete_kick(uid, &kick.reason).await;
+        }
+        Ok(reached)
     }
 
     /// Sets attributes of sessions. Each session gets all of them, or none.

@@ -2,8 +2,10 @@
 //!
 //! Reads of new items run in the room's turn: until they end, the channel has nothing else to push.
 
-use dunlin::service::Reply;
-use dunlin::{Cluster, Deferred, Result, Room};
+use std::future::ready;
+
+use dunlin::service::{BoxFuture, Reply};
+use dunlin::{Deferred, Result, Room};
 use tokio::time::Instant;
 
 use super::{Channel, Place};
@@ -37,11 +39,11 @@ impl Channel {
         }
     }
 
-    pub(super) fn publish_item(&mut self, room: &Room, cluster: Cluster, item: Item) -> Result<Deferred<At>> {
+    pub(super) fn publish_item(&mut self, room: &Room, item: Item) -> Result<Deferred<At>> {
         item.check()?;
-        let namespace = &self.place()?.namespace;
+        let Place { namespace, cluster, .. } = self.place()?;
         if let Some(store) = namespace.store.clone() {
-            let (namespace, key) = (namespace.clone(), room.key().to_owned());
+            let (namespace, cluster, key) = (namespace.clone(), cluster.clone(), room.key().to_owned());
             return Ok(Deferred::new(async move {
                 Ok(At { position: namespace.append(&*store, &cluster, &key, item).await? })
             }));
@@ -74,9 +76,13 @@ impl Channel {
 
     /// Adds the next item to the history, and pushes it.
     pub(super) fn add(&mut self, room: &Room, item: &Published) -> Result<()> {
-        let (Place { name, namespace }, entry) = (self.place()?, Entry::new(item));
-        // A member that does not get it notices that by the next position.
-        room.broadcast(&ItemPush { channel: name, json: &entry.json }).ok();
+        let entry = Entry::new(item);
+        let is_held = self.hold(&entry.json);
+        let Place { name, namespace, .. } = self.place()?;
+        if !is_held {
+            // A member that does not get it notices that by the next position.
+            room.broadcast(&ItemPush { channel: name, json: &entry.json }).ok();
+        }
         namespace.items.increment(1);
         let was_empty = namespace.host.open.change(&self.history, |history| {
             let was_empty = history.is_empty();
@@ -90,21 +96,22 @@ impl Channel {
         self.settle(room)
     }
 
-    pub(super) fn history_page(&self, ask: ReadHistory) -> Result<Deferred<Reply>> {
+    pub(super) fn history_page(&self, ask: ReadHistory) -> Result<BoxFuture<'static, Result<Reply>>> {
         let namespace = self.place()?.namespace.clone();
         if let Some(store) = namespace.store.clone() {
-            return Ok(Deferred::new(async move { namespace.read_history(&*store, &ask).await }));
+            return Ok(Box::pin(async move { namespace.read_history(&*store, &ask).await }));
         }
         let (number, count_max) = ask.range();
-        self.current(|history| {
+        let page = self.current(|history| {
             let (entries, has_older) = history.newest_below(number, count_max);
-            Deferred::ready(history_page(entries, has_older))
-        })
+            history_page(entries, has_older)
+        });
+        Ok(Box::pin(ready(page)))
     }
 
     /// Reads the newest items from the store, unless that was done. The channel has no members before.
     pub(super) async fn load(&mut self) -> Result<()> {
-        let Place { name, namespace } = self.place()?.clone();
+        let Place { name, namespace, .. } = self.place()?.clone();
         let Some(store) = namespace.store.as_ref().filter(|_| !lock(&self.history).has_begun()) else {
             return Ok(());
         };
@@ -133,7 +140,7 @@ impl Channel {
 
     /// Adds the next page of the store's items. Returns whether there were any. Ends the channel if the store lacks its last item.
     pub(super) async fn read_page(&mut self, room: &Room) -> Result<bool> {
-        let Place { name, namespace } = self.place()?.clone();
+        let Place { name, namespace, .. } = self.place()?.clone();
         let (has_begun, last) = self.current(|history| (history.has_begun(), history.last()))?;
         let Some(store) = namespace.store.as_ref().filter(|_| has_begun) else { return Ok(false) };
         let Some(items) = self.read(store.read_after(&name, last)).await? else {

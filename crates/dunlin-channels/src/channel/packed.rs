@@ -18,6 +18,9 @@ struct Packed<H, M> {
     /// Whether the members of a channel that moves have got the position after its last item.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_quiet: bool,
+    /// Whether the next node has to check the permissions of the members again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_in_doubt: bool,
 }
 
 impl Serialize for Channel {
@@ -25,16 +28,19 @@ impl Serialize for Channel {
         let is_saved = self.place.as_ref().is_some_and(|place| place.namespace.is_saved());
         let (members, is_quiet) =
             ((!is_saved).then_some(&self.members), !is_saved && self.position_due.is_none());
-        Packed { history: &*lock(&self.history), members, is_quiet }.serialize(serializer)
+        let is_in_doubt = !is_saved && self.is_in_doubt();
+        Packed { history: &*lock(&self.history), members, is_quiet, is_in_doubt }.serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Channel {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let Packed::<History, Members> { history, members, is_quiet } = Packed::deserialize(deserializer)?;
+        let Packed::<History, Members> { history, members, is_quiet, is_in_doubt } =
+            Packed::deserialize(deserializer)?;
         let mut channel = Self::default();
         (channel.history, channel.members) = (Arc::new(Mutex::new(history)), members.unwrap_or_default());
         channel.position_due = (!is_quiet).then(Instant::now);
+        channel.checked_at = (!is_in_doubt).then(Instant::now);
         Ok(channel)
     }
 }

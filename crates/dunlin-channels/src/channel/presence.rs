@@ -1,13 +1,17 @@
 //! How a channel shows its members, and reports their changes to the application.
 
-use dunlin::{CloseReason, Left, Result, Room, Session};
+use dunlin::service::BoxFuture;
+use dunlin::{CloseReason, Cluster, Left, Result, Room, Session};
+use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
 use super::{Channel, Place};
 use crate::channels::MembersPage;
 use crate::event::ChannelEvent;
+use crate::host::call_if_open;
 use crate::limits::{DOUBT_CHECK, HELD_CHANGES_MAX, PAGE_COUNT_MAX, PAGE_LEN_MAX};
 use crate::members::{Change, Subscription};
+use crate::payloads::Logout;
 use crate::{name, refusal};
 
 impl Channel {
@@ -48,7 +52,7 @@ impl Channel {
             return Ok(false);
         }
         let changes = self.members.take_changes();
-        let Place { name, namespace } = self.place()?;
+        let Place { name, namespace, .. } = self.place()?;
         for change in &changes {
             let event = match change {
                 Change::Occupied => ChannelEvent::Occupied,
@@ -64,7 +68,9 @@ impl Channel {
     /// Reports the changes of members, and schedules `alarm` if it is needed earlier than before.
     pub(super) fn settle(&mut self, room: &Room) -> Result<()> {
         let report_due = (!self.report_changes(room)?).then(|| Instant::now() + DOUBT_CHECK);
-        let due = [self.members.due(), self.position_due, report_due].into_iter().flatten().min();
+        let recheck_due = self.advance_rechecks(room)?;
+        let due =
+            [self.members.due(), self.position_due, report_due, recheck_due].into_iter().flatten().min();
         if let Some(due) = due.filter(|due| self.alarm_at.is_none_or(|at| *due < at)) {
             let route = name::route(&self.place()?.namespace.name, "alarm");
             // It fails only if many alarms are scheduled, each of which settles again.
@@ -73,6 +79,18 @@ impl Channel {
         }
         Ok(())
     }
+}
+
+/// Notifies a channel for anyone that the user of a member has logged out. As a call, it follows a move.
+pub(crate) fn report_logout(room: Room, session: Session) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let Ok(cluster) = session.extract::<Cluster>() else { return };
+        let namespace = room.service().trim_start_matches(name::SERVICE_PREFIX);
+        let logout = Logout { key: room.key().to_owned(), session: session.id() };
+        if let Err(error) = call_if_open::<IgnoredAny>(&cluster, namespace, "log_out", &logout).await {
+            tracing::debug!(namespace, %error, "cannot take a user who has logged out from a channel's presence");
+        }
+    })
 }
 
 /// Whether the user of a member that has left may be back in a moment.

@@ -28,7 +28,7 @@ fn users_are_those_with_a_session_or_lingering_and_their_changes_alternate() {
                     let granted = rng.bool().then(|| Info::new(&json!({"name": rng.u8(..)})).unwrap());
                     members.handle_subscribe(
                         session,
-                        Subscription { uid: Some(uid.as_str().into()), is_listed, may_send: false },
+                        Subscription { uid: Some(uid.as_str().into()), is_listed, ..Subscription::default() },
                         granted,
                     );
                     absent_until.retain(|absent, _| !is_listed || *absent != uid);

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::support::{Events, HOUR, Line, Member, channels, chat, pause, publish};
 
-const NAMES: [&str; 3] = ["a", "b", "c"];
+pub(crate) const NAMES: [&str; 3] = ["a", "b", "c"];
 
 pub(crate) async fn three(app: impl Fn() -> App) -> (TestCluster, Vec<Arc<Node>>) {
     let mut cluster = TestCluster::new();

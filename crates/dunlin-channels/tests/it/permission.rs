@@ -18,13 +18,13 @@ async fn as_asked(_: Session, _: String, data: Value) -> Result<Grant> {
 }
 
 /// Asserts that a client can read and change nothing of `chat:pond`.
-async fn assert_is_outside(member: &mut Member) {
+pub(crate) async fn assert_is_outside(member: &mut Member) {
     assert_eq!(member.items().await, [0; 0]);
     for method in ["history", "members", "set_info", "send", "unsubscribe", "$sync"] {
         let payload = json!({"room": "pond", "info": {}, "event": "onLine"});
         assert_eq!(member.call(method, payload).await, Err(409), "{method}");
     }
-    for method in ["publish", "read_history", "read_members", "position", "append", "remove"] {
+    for method in ["publish", "read_history", "read_members", "position", "append", "remove", "log_out"] {
         assert_eq!(member.call(method, json!({})).await, Err(404), "{method}");
     }
 }
@@ -98,7 +98,7 @@ async fn only_a_permitted_user_sends_and_the_item_names_that_user() {
     let former = Member::connect(&node, "eve", false).await;
     former.call("subscribe", json!({"data": {"send": true}})).await.unwrap();
     node.users().sessions("eve")[0].unbind();
-    assert_eq!(former.call("send", line.clone()).await, Err(401));
+    assert_eq!(former.call("send", line.clone()).await, Err(409));
     let items = reader.pushed("$channel.item").await;
     assert_eq!((items.len(), &items[0]["from"], &items[0]["body"]), (1, &json!("ann"), &line["body"]));
 }

@@ -49,6 +49,8 @@ struct Announcer {
     sender: watch::Sender<NodeRecord>,
     /// See [`Announced::renewals`].
     renewals: watch::Sender<Instant>,
+    /// See [`Announced::absences`].
+    absences: watch::Sender<Option<Instant>>,
 }
 
 impl Announced {
@@ -76,6 +78,7 @@ impl Announced {
             lease: watch::Sender::default(),
             sender,
             renewals: watch::Sender::new(Instant::now()),
+            absences: watch::Sender::default(),
         });
         announcer.while_renewing(announcer.announce()).await?;
         let alive = CancellationToken::new();
@@ -103,6 +106,12 @@ impl Announced {
     #[must_use]
     pub fn renewals(&self) -> watch::Receiver<Instant> {
         self.announcer.renewals.subscribe()
+    }
+
+    /// The last time at which the record was missing from the registry; `None` if it never was.
+    #[must_use]
+    pub fn absences(&self) -> watch::Receiver<Option<Instant>> {
+        self.announcer.absences.subscribe()
     }
 
     /// Changes the record, here and in the registry. If the registry cannot be reached, the change is written later.
@@ -242,7 +251,9 @@ impl Announcer {
             node = announced.name,
             "the node's record is no longer in the registry; announcing the node again"
         );
-        self.announce().await
+        let announced = self.announce().await;
+        self.absences.send_replace(Some(Instant::now()));
+        announced
     }
 }
 

@@ -257,6 +257,10 @@ impl ClusterHost {
         session.set_client_id(ClientId { client: state.client_object, connection });
         session.set_expires_ms(state.expires_ms);
         if let Some(client) = &state.client {
+            // A request that still runs may have logged this copy in since the claim.
+            if client.uid.is_some() || state.running.is_empty() {
+                session.drop_earlier_user(client);
+            }
             session.restore(client);
         }
         session

@@ -24,6 +24,7 @@ use super::calls::forward;
 use super::calls::gate_link::{self, GateLink};
 use super::handover::Handovers;
 use super::keys::Keys;
+use super::kicks::Kicks;
 use super::operators;
 use super::rooms::{self, Leaves, NextAddresses, RoomNode};
 use super::subsystem::SUBSYSTEMS;
@@ -50,6 +51,7 @@ pub(crate) struct ClusterHost {
     pub(super) copied: CopiedSessions,
     pub(super) handovers: Handovers,
     pub(super) keys: Keys,
+    pub(super) kicks: Kicks,
     /// Routes of other nodes, by name.
     routes: RwLock<HashMap<Arc<str>, Arc<RouteEntry>>>,
     /// Whether each service that other nodes announce has been reached since the start. Stays `true`.
@@ -84,6 +86,7 @@ impl ClusterHost {
             copied: CopiedSessions::default(),
             handovers: Handovers::default(),
             keys: Keys::default(),
+            kicks: Kicks::default(),
             routes: RwLock::default(),
             has_reached_all: AtomicBool::new(false),
             rooms: OnceLock::new(),
@@ -298,7 +301,7 @@ impl Host for ClusterHost {
     fn linked(&self, peer: &Peer) {
         SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_link(self, peer, true));
         let copied: Vec<_> = self.copied.known_to(peer.node_id()).into_iter().map(SessionId::of).collect();
-        self.copied.get_all(&copied).iter().for_each(|session| session.send_absence(peer));
+        self.copied.get_all(&copied).iter().for_each(|session| session.update_copy(peer));
         self.notices.add_node(peer);
         if let Some(peer) = self.links().and_then(|links| links.peer(peer.node_id())) {
             self.notices.send(&peer);

@@ -9,6 +9,7 @@ use dunlin_registry::Registry;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::ClusterHost;
 use super::owners::{self, HasOwners};
 
 /// A directory that works only under the lease.
@@ -76,5 +77,16 @@ impl Standing {
     pub(super) fn is_in_doubt(&self) -> bool {
         let time = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         time.as_ref().is_some_and(|time| !time.contains(&Instant::now()))
+    }
+}
+
+impl ClusterHost {
+    /// See [`Cluster::may_have_been_absent`](crate::Cluster::may_have_been_absent).
+    pub(crate) fn may_have_been_absent(&self, since: Instant) -> bool {
+        let Some(links) = self.links() else { return true };
+        let is_leased = links.renewals().borrow().elapsed() < self.lease_ttl * 4 / 5;
+        // The other nodes need a moment to notice that this one is back.
+        let was_absent = links.absent_at().is_some_and(|at| since < at + DOUBT_TIME);
+        was_absent || !is_leased || !self.has_node(self.id())
     }
 }

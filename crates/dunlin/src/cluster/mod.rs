@@ -5,7 +5,7 @@
 //! - Features: `handover/` moves sessions from gate to gate, `rooms/` has rooms on several nodes, `keys/` keeps the keys of calls on their nodes, and
 //!   `logins/` has one login for each user on all gates. Each plugs in by the trait of `subsystem.rs`.
 //! - `owners.rs`: the lists of the nodes that own rooms, keys and logins. `lease.rs`: the lease of strict rooms and logins.
-//! - `operators.rs`: requests of operators.
+//! - `kicks.rs`: repeats kicks to gates that have missed them. `operators.rs`: requests of operators.
 //!
 //! `dunlin-cluster` has the links between nodes, and knows which nodes are in the cluster.
 //!
@@ -17,6 +17,7 @@ mod handover;
 mod health;
 mod host;
 mod keys;
+mod kicks;
 mod lease;
 mod logins;
 mod operators;
@@ -32,4 +33,6 @@ pub(crate) use handover::{
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};
 pub(crate) use host::ClusterHost;
+pub(crate) use kicks::KICKS_FEATURE;
 pub use operators::{MovedRooms, Operator, RunningRoom};
+pub(crate) use rooms::logout_feature;

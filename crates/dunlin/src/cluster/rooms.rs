@@ -22,6 +22,7 @@ mod subsystem;
 pub(super) use self::calls::{TakesAddress, distribute, forward_fn};
 pub(super) use self::follow::NextAddresses;
 pub(super) use self::leaves::Leaves;
+pub(crate) use self::leaves::logout_feature;
 pub(super) use self::node::RoomNode;
 pub(super) use self::stays::lose_rooms;
 pub(super) use self::subsystem::RoomSubsystem;

@@ -12,14 +12,15 @@ use super::ClusterHost;
 use super::calls::gate_link::GateLink;
 use super::handover::HandoverSubsystem;
 use super::keys::KeySubsystem;
+use super::kicks::KickSubsystem;
 use super::logins::LoginSubsystem;
 use super::rooms::RoomSubsystem;
 use crate::error::Result;
 use crate::service::{Reply, RouteEntry, Router};
 
 /// All features. A session's move is announced on a new link before its other frames, so handovers are first.
-pub(super) const SUBSYSTEMS: [&dyn Subsystem; 4] =
-    [&HandoverSubsystem, &RoomSubsystem, &KeySubsystem, &LoginSubsystem];
+pub(super) const SUBSYSTEMS: [&dyn Subsystem; 5] =
+    [&HandoverSubsystem, &RoomSubsystem, &KeySubsystem, &LoginSubsystem, &KickSubsystem];
 
 /// The node that has sent a frame, by the link on which it came.
 #[derive(Clone, Copy)]

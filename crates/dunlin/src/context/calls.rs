@@ -209,6 +209,21 @@ impl Cluster {
         Ok(answers.into_iter().map(raw).collect())
     }
 
+    /// Whether this node may have been missing from the registry at any time from `since` on, so that calls
+    /// to all nodes have left it out. A node that is paused, cut off or without a quorum cannot exclude that
+    /// until it renews its record. Always `false` without a cluster.
+    #[must_use]
+    #[cfg_attr(not(feature = "cluster"), expect(unused_variables, reason = "there is no registry"))]
+    pub fn may_have_been_absent(&self, since: Instant) -> bool {
+        #[cfg(feature = "cluster")]
+        if let Some(app) = self.0.upgrade()
+            && let Some(cluster) = app.cluster.get()
+        {
+            return cluster.may_have_been_absent(since);
+        }
+        false
+    }
+
     pub(crate) fn app(&self) -> Result<Arc<AppContext>> {
         self.0.upgrade().ok_or_else(|| Error::unavailable("the node has stopped"))
     }

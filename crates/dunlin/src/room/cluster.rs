@@ -52,6 +52,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Removes a session of this gate from a room of another node.
     fn leave_room(&self, session: &Session, room: &RemoteRoom);
 
+    /// Whether this node has to remove a session from a room of another node when its user logs out.
+    fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool;
+
     /// The other nodes with rooms of a service, each with the number of the current link to it.
     fn room_hosts(&self, service: &str) -> BTreeMap<NodeId, u64>;
 

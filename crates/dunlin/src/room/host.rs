@@ -11,6 +11,7 @@ use dunlin_directory::{RoomChange, RoomId, RoomToken};
 use super::call::Origin;
 use super::handle::Room;
 use super::lobby::lists::Lists;
+use super::logout::OnLogout;
 use super::mount::{Arriving, RoomHost};
 use super::refusal;
 use super::state::EndReason;
@@ -34,6 +35,9 @@ pub(crate) type OnStopped = Box<dyn FnOnce(Option<Bytes>) + Send>;
 pub(crate) trait HostsRooms: Send + Sync {
     /// Whether two rooms with one key never run at the same time.
     fn is_strict(&self) -> bool;
+
+    /// Whether a member leaves when its user logs out.
+    fn leaves_at_logout(&self) -> bool;
 
     /// Opens a room. `on_opened` is called when its hooks have run, unless this fails.
     fn open(self: Arc<Self>, key: &Arc<str>, token: RoomToken, on_opened: OnOpened) -> Result<()>;
@@ -89,6 +93,10 @@ impl<S: Send + 'static> RoomHost<S> {
 impl<S: Send + 'static> HostsRooms for RoomHost<S> {
     fn is_strict(&self) -> bool {
         self.table.options.is_strict
+    }
+
+    fn leaves_at_logout(&self) -> bool {
+        matches!(self.table.options.on_logout, OnLogout::Leave)
     }
 
     fn open(self: Arc<Self>, key: &Arc<str>, token: RoomToken, on_opened: OnOpened) -> Result<()> {

@@ -145,6 +145,7 @@ impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
             if due.is_some_and(|due| !due.start()) {
                 return;
             }
+            let user = (access == Access::Enter).then(|| self.call.session().uid()).flatten();
             let (call, outcome) = self.handle(instance, parts).await;
             let room = &instance.room;
             let session = call.session();
@@ -155,6 +156,9 @@ impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
                 session.hold_pushes();
             }
             let is_new = enters && room.accept(session);
+            if is_new {
+                room.check_user(session, user.as_ref());
+            }
             if is_of_other_gate && room.contains(session) {
                 session.with_scratch(|| None, |entered| *entered = Some(EnteredRoom(room.clone())));
             }

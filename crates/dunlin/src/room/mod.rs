@@ -14,6 +14,7 @@
 //! - `packed.rs`: a room on its way to another node or in a store. `codec.rs`: writes and reads it, and converts earlier versions.
 //! - `store.rs`: the interface of stores. `store/files.rs`: a store in files. `store/storage.rs`: the store as rooms use it, with time limits.
 //!   `store/saves.rs`: the state machine that decides when a room is saved.
+//! - `logout.rs`: members whose user logs out. `channel_pushes.rs`: what a gate needs of channels for that.
 //! - `sync.rs`: state that members see and keep up to date.
 //! - `mount.rs`: adds a service to the application. `rooms.rs`: calls from other services. `stopping.rs`: reports of lost rooms.
 //!
@@ -22,6 +23,7 @@
 mod actor;
 mod arguments;
 mod call;
+pub(crate) mod channel_pushes;
 mod cluster;
 mod codec;
 mod event;
@@ -30,6 +32,7 @@ mod host;
 mod job;
 mod limits;
 mod lobby;
+mod logout;
 mod meter;
 mod mount;
 mod outside;

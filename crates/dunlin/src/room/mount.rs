@@ -12,6 +12,7 @@ use super::codec::{Codec, EarlierRoom, Version};
 use super::handle::Room;
 use super::limits::EXPIRE_EVERY;
 use super::lobby::seats;
+use super::logout::OnLogout;
 use super::packed::PackedRoom;
 use super::state::Left;
 use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn, routes};
@@ -158,6 +159,22 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     #[must_use]
     pub fn keeps_sessions(mut self) -> Self {
         self.options.replaces_sessions = false;
+        self
+    }
+
+    /// Removes a member when its user logs out. Only for `dunlin-channels`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leaves_at_logout(mut self) -> Self {
+        self.options.on_logout = OnLogout::Leave;
+        self
+    }
+
+    /// Runs a task on the room's node when the user of a member logs out. Only for `dunlin-channels`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_logout(mut self, task: fn(Room, Session) -> BoxFuture<'static, ()>) -> Self {
+        self.options.on_logout = OnLogout::Run(task);
         self
     }
 

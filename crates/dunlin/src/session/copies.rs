@@ -12,6 +12,7 @@ use dunlin_cluster::limits::SHARED_ATTRIBUTES_LEN_MAX;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 use prost::Message as _;
+use tokio::time::Instant;
 
 use super::frames::{altered, login_of, token_bytes};
 use super::handle::State;
@@ -201,6 +202,7 @@ impl Session {
         if copy == CopyState::Current {
             return Ok(send(copy, None));
         }
+        self.send_logout(state, peer);
         let client = self.describe(state);
         let sent = send(copy, Some(client));
         drop(guard);
@@ -208,9 +210,30 @@ impl Session {
         Ok(sent)
     }
 
+    /// Sends a node on a new link what must not wait for the session's next call.
+    pub(crate) fn update_copy(&self, peer: &Peer) {
+        self.send_logout(self.state().get_or_insert_default(), peer);
+        self.send_absence(peer);
+    }
+
+    /// Sends the current user to a node that may have missed a logout. It would take the whole state without
+    /// a user for one that lacks its own login, and log the earlier user in again.
+    fn send_logout(&self, state: &State, peer: &Peer) {
+        if state.has_logged_out {
+            let uid = Some(state.uid.as_deref().unwrap_or_default().to_owned());
+            // It is repeated on the next link.
+            peer.send(Altered { session: self.id().get(), uid, ..Altered::default() }).ok();
+        }
+    }
+
+    /// Whether this node got the session's user by this time.
+    pub(crate) fn was_bound_by(&self, time: Instant) -> bool {
+        self.state().as_ref().and_then(|state| state.bound_at).is_some_and(|at| at <= time)
+    }
+
     /// Sends whether the session is detached to a node whose copy is new, or may have missed a change. Otherwise a copy could stay detached, and its rooms
     /// would skip it permanently.
-    pub(crate) fn send_absence(&self, peer: &Peer) {
+    fn send_absence(&self, peer: &Peer) {
         let send = |is_detached| {
             // A node that is not reached gets the whole state with the session's next call.
             peer.send(altered(self, SessionChange::Detached(is_detached))).ok();
@@ -288,6 +311,13 @@ impl Session {
         self.take_login(login_of(&client.login_token, &client.login_class, client.login_since_us));
     }
 
+    /// Logs out a user whom the session no longer has after a move. This copy has missed the logout.
+    pub(crate) fn drop_earlier_user(&self, client: &Client) {
+        if self.uid().is_some_and(|uid| client.uid.as_deref() != Some(&uid)) {
+            self.set_uid(None);
+        }
+    }
+
     /// Notes the login that the gate has sent. On the gate itself only the directory of logins sets it.
     fn take_login(&self, login: Option<SessionLogin>) {
         if let (Home::Gate(_), Some(login)) = (&*self.home(), login) {
@@ -308,7 +338,11 @@ impl Session {
             state.login =
                 login_of(&client.login_token, &client.login_class, client.login_since_us).map(Box::new);
             state.is_bound_by_validator = !client.is_bound_by_handler;
-            state.uid.replace(uid.clone()).is_none()
+            let is_new = state.uid.replace(uid.clone()).is_none();
+            if is_new {
+                state.bound_at = Some(Instant::now());
+            }
+            is_new
         };
         if is_new {
             self.app().sessions.insert(uid.clone(), self.clone());
@@ -319,10 +353,15 @@ impl Session {
     }
 
     fn set_uid(&self, uid: Option<&str>) {
-        let uid: Option<Arc<str>> = uid.map(Arc::from);
-        if self.uid().is_some_and(|before| Some(before) != uid) {
+        if self.uid().is_some_and(|before| Some(&*before) != uid) {
             self.clear_login();
+            self.replace_uid(None);
+            self.log_out_of_rooms();
         }
+        self.replace_uid(uid.map(Arc::from));
+    }
+
+    fn replace_uid(&self, uid: Option<Arc<str>>) {
         let logins = self.own_logins();
         if let (None, Some(logins)) = (&uid, logins) {
             logins.log_out(self.id());
@@ -339,6 +378,7 @@ impl Session {
             sessions.remove(&before, self.id());
         }
         if let Some(uid) = uid {
+            state.bound_at = Some(Instant::now());
             sessions.insert(uid.clone(), self.clone());
             drop(guard);
             if let Some(logins) = logins {

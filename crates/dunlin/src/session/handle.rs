@@ -111,6 +111,10 @@ struct Inner {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) uid: Option<Arc<str>>,
+    /// When this node got the uid. It stays after a logout.
+    pub(super) bound_at: Option<Instant>,
+    /// A user has logged out, which a copy on another node may have missed.
+    pub(super) has_logged_out: bool,
     /// Set with [`App::logins`](crate::App::logins). Boxed, because most applications do not use it.
     pub(super) login: Option<Box<SessionLogin>>,
     /// The client object and its connection. Set with [`App::logins`](crate::App::logins).

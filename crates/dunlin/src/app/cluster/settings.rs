@@ -10,7 +10,7 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, RoomService};
 
 use crate::app::{App, StartError};
-use crate::cluster::{ClusterHost, Dispatch, GROUPS_FEATURE};
+use crate::cluster::{ClusterHost, Dispatch, GROUPS_FEATURE, KICKS_FEATURE, logout_feature};
 use crate::context::AppContext;
 use crate::service::{Call, RouteInfo, Router, service_name};
 use crate::session::Session;
@@ -123,8 +123,9 @@ impl ClusterSettings {
             offer.features.push(NodeRecord::BY_KEY.to_owned());
         }
         for service in &mut offer.rooms {
-            let rooms = router.parts().rooms.get(&service.name);
-            service.is_strict = rooms.is_some_and(|rooms| rooms.is_strict());
+            let Some(rooms) = router.parts().rooms.get(&service.name) else { continue };
+            service.is_strict = rooms.is_strict();
+            offer.features.extend(rooms.leaves_at_logout().then(|| logout_feature(&service.name)));
         }
         let options = StartOptions { bridge: BRIDGE, ..StartOptions::default() };
         let links = Links::start_with(&config, offer, options, host.clone());
@@ -145,10 +146,11 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
     let rooms = room_services(routes);
     let logins = has_logins.then_some([NodeRecord::DIRECTORY, NodeRecord::OWNER]);
     let rooms_feature = (!rooms.is_empty()).then_some(NodeRecord::ROOMS);
-    let features = [NodeRecord::MOVE, NodeRecord::MOVE_IN_ORDER, NodeRecord::KEYS, GROUPS_FEATURE]
-        .into_iter()
-        .chain(logins.into_iter().flatten())
-        .chain(rooms_feature);
+    let features =
+        [NodeRecord::MOVE, NodeRecord::MOVE_IN_ORDER, NodeRecord::KEYS, GROUPS_FEATURE, KICKS_FEATURE]
+            .into_iter()
+            .chain(logins.into_iter().flatten())
+            .chain(rooms_feature);
     Offer {
         services,
         idempotent_routes: idempotent.map(|route| route.name.to_string()).collect(),

@@ -245,8 +245,15 @@ impl ClusterHost {
             }
             Some(Said::Altered(change)) => {
                 if let Some(session) = self.copied.get(SessionId::of(change.session)) {
-                    session.apply_change(&change);
-                    session.forward_change(&change, Some(peer.node_id()));
+                    if change.attributes.is_some() {
+                        // The values are forwarded as this gate has merged them.
+                        session.apply_change(&change);
+                        session.forward_change(&change, Some(peer.node_id()));
+                    } else {
+                        // Other nodes get a logout before the calls that it causes.
+                        session.forward_change(&change, Some(peer.node_id()));
+                        session.apply_change(&change);
+                    }
                     session.relay_change(&change);
                 }
             }
@@ -266,6 +273,7 @@ impl ClusterHost {
             sessions.extend(others.filter_map(|id| self.session(*id)));
         }
         sessions.retain(|session| !session.is_remote() || !self.is_unreached(session.id(), from));
+        self.leaves.exclude_leavers(push, &mut sessions);
         // Sessions that have ended in the meantime.
         let missing = ids.len() - sessions.len();
         let mut outgoing = Outgoing::relayed(&app, convert::content(push));

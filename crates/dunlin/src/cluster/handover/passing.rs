@@ -343,6 +343,7 @@ impl ClusterHost {
             gate.send(passed).ok();
         }
         if let Some(client) = &rehome.client {
+            session.drop_earlier_user(client);
             session.refresh(client);
         }
     }

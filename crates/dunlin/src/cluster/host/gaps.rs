@@ -214,6 +214,7 @@ impl ClusterHost {
         gate.end_all(&CloseReason::GateLost, |_| true);
         let others: Vec<Arc<GateLink>> = self.gates().values().cloned().collect();
         for session in &sessions {
+            self.kicks.handle_lost_copy(session);
             if session.detour().is_some_and(|detour| detour.node() == gate.node()) {
                 self.report_missed(session, Some(self.id()));
                 session.end_detour();

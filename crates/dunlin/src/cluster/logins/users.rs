@@ -43,6 +43,9 @@ impl ClusterHost {
             UserAction::Kick(reason) => request.kick = Some(reason.to_owned()),
         }
         let result = self.reach(&app, &logins, &request).await?;
+        if let Some(reason) = &request.kick {
+            Box::pin(self.complete_kick(uid, reason)).await;
+        }
         Ok(ReachedUser {
             sessions: result.sessions.into_iter().map(SessionId::of).collect(),
             refused: usize::try_from(result.refused).unwrap_or(usize::MAX),

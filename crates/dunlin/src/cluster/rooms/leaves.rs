@@ -1,25 +1,32 @@
-//! A gate removes a session from a room of another node, because the session has entered another room.
+//! A gate removes a session from a room of another node, because the session has entered another room
+//! or logged out.
 //!
 //! Invariant: the call is repeated on the next link until it is answered, and before later calls of the session. Otherwise the session would stay a member
 //! of a room that its gate has forgotten.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dunlin_cluster::Peer;
+use dunlin_cluster::frame::Push;
 use dunlin_directory::{RoomId, RoomKey};
 use dunlin_ids::NodeId;
 
 use super::frames::{call_body, named_room};
 use crate::cluster::ClusterHost;
 use crate::error::Result;
-use crate::room::{RemoteRoom, Stay, with_session_rooms};
+use crate::room::{RemoteRoom, Stay, channel_pushes, with_session_rooms};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, Reply};
 use crate::session::Session;
 
 /// Route of the call with which a gate removes a session from a room. As a call it keeps its place among those of the session.
 pub(super) const LEAVE: &str = "$room.leave";
+
+/// The feature with which a node announces that members leave the rooms of a service at a logout.
+pub(crate) fn logout_feature(service: &str) -> String {
+    format!("logout/1:{service}")
+}
 
 /// Calls of [`LEAVE`] without an answer.
 #[derive(Default, Clone)]
@@ -34,6 +41,23 @@ struct Unanswered {
 impl Leaves {
     fn lock(&self) -> MutexGuard<'_, Unanswered> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Removes the receivers of a channel's push that have left the channel, which its node does not know yet.
+    /// Such a session may have another user by now.
+    pub(in crate::cluster) fn exclude_leavers(&self, push: &Push, receivers: &mut Vec<Session>) {
+        if !channel_pushes::is_of_channel(&push.route) || self.lock().by_number.is_empty() {
+            return;
+        }
+        let Some((service, key)) = channel_pushes::room_of(&push.body) else { return };
+        let leaver = |(session, room): &(Session, RemoteRoom)| {
+            (*room.key == *key && *room.service == *service).then(|| session.id())
+        };
+        let leavers: HashSet<_> = self.lock().by_number.values().filter_map(leaver).collect();
+        let is_back = |session: &Session| {
+            with_session_rooms(session, |rooms| rooms.find(&service, Some(&key)).is_some()) == Some(true)
+        };
+        receivers.retain(|session| !leavers.contains(&session.id()) || is_back(session));
     }
 
     /// Removes and returns the calls for a node.
@@ -68,11 +92,13 @@ impl ClusterHost {
         let leaves = self.leaves.clone();
         match sent {
             Ok(Ok(answering)) => {
-                tokio::spawn(async move {
+                let waiting = async move {
                     if answering.await.is_ok() {
                         leaves.lock().by_number.remove(&number);
                     }
-                });
+                };
+                // A logout can come from a thread without a runtime. Only a node that has stopped refuses.
+                self.router.parts().tasks.spawn(waiting).ok();
             }
             Ok(Err(_)) => {}
             // The session has ended, and with it its membership.

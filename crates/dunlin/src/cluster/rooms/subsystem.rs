@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::follow::FOLLOW;
 use super::frames::{message_of, refusal};
-use super::leaves::{LEAVE, leave};
+use super::leaves::{LEAVE, leave, logout_feature};
 use super::stays::state_of;
 use super::{RoomNode, lists};
 use crate::cluster::calls::convert;
@@ -163,6 +163,14 @@ impl RoomCluster for ClusterHost {
 
     fn leave_room(&self, session: &Session, room: &RemoteRoom) {
         self.send_leave(session, room);
+    }
+
+    fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool {
+        // The host may be of an earlier version, or missing from the registry.
+        let (feature, host) = (logout_feature(&room.service), self.peer_of(session, room.host));
+        let is_announced = host.is_some_and(|host| host.record().can(&feature))
+            || self.nodes().iter().any(|node| node.can(&feature));
+        is_announced && !self.takes_address(session)
     }
 
     fn room_hosts(&self, service: &str) -> BTreeMap<NodeId, u64> {

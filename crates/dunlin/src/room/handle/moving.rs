@@ -179,7 +179,8 @@ impl Room {
             return Err(refusal::not_in_room());
         }
         self.accept(session);
-        self.lock().moving().expected.remove(&session.id());
+        let user = self.lock().moving().expected.remove(&session.id()).flatten();
+        self.check_user(session, user.map(Arc::from).as_ref());
         self.0.changes.notify_one();
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dunlin_directory::LoginToken;
 use dunlin_directory::limits::NAME_LEN_MAX;
+use tokio::time::Instant;
 
 use super::{Home, Session, SessionChange, State};
 use crate::context::UpgradeHeaders;
@@ -122,7 +123,7 @@ impl Session {
             if state.is_bound_to(uid)? {
                 return Ok(());
             }
-            state.uid = Some(uid.clone());
+            (state.uid, state.bound_at) = (Some(uid.clone()), Some(Instant::now()));
             state.login = login.cloned().map(Box::new);
             self.app().sessions.insert(uid.clone(), self.clone());
         }
@@ -133,6 +134,7 @@ impl Session {
 
     /// Logs the user out: removes the uid from the session and returns it. The login's [`Claims`] and its [expiry](Self::expires_at) end with it.
     ///
+    /// Its subscriptions to channels end too, except for channels that admit anyone.
     /// Other values, groups and rooms stay with the session. Close the session instead if another user may follow.
     pub fn unbind(&self) -> Option<Arc<str>> {
         if let Some(trial) = self.trial() {
@@ -152,6 +154,7 @@ impl Session {
         };
         self.clear_login();
         self.announce(SessionChange::Unbound);
+        self.log_out_of_rooms();
         Some(uid)
     }
 
@@ -159,7 +162,7 @@ impl Session {
     pub(in crate::session) fn clear_login(&self) {
         if let Some(state) = self.state().as_mut() {
             state.attributes.remove::<Claims>();
-            state.is_bound_by_validator = false;
+            (state.is_bound_by_validator, state.has_logged_out) = (false, true);
         }
         self.clear_expiry();
     }

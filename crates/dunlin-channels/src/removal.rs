@@ -1,0 +1,113 @@
+//! Removes a user from a channel, on all nodes.
+//!
+//! The node that the directory names is not enough: after a pause or a split two nodes can have the channel,
+//! and any node can be checking a permission that was just revoked. So a removal succeeds only when each node
+//! in the registry has applied it. A node outside of the registry notices that (`channel/rechecks.rs`).
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use dunlin::{CallOptions, Cluster, Raw, Result, State};
+use futures_util::future::join;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use crate::host::{Namespaces, call_if_open};
+use crate::limits::{CONFIRM_ATTEMPT_TIME, CONFIRM_PAUSE, CONFIRM_TIME, REMOVAL_TIME};
+use crate::name::split_name;
+use crate::open::lock;
+use crate::payloads::Remove;
+use crate::refusal;
+
+/// Route of [`answer`], on each node with channels.
+pub(crate) const ROUTE: &str = "$removals.apply";
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Removal {
+    channel: String,
+    uid: String,
+}
+
+/// The removals that a running permission check may have missed, with their times.
+#[derive(Default)]
+pub(crate) struct RecentRemovals(Mutex<BTreeMap<Removal, Instant>>);
+
+impl RecentRemovals {
+    pub(crate) fn add(&self, removal: Removal) {
+        let (mut removals, now) = (lock(&self.0), Instant::now());
+        if removals.len().is_power_of_two() {
+            removals.retain(|_, at| now - *at < REMOVAL_TIME);
+        }
+        removals.insert(removal, now);
+    }
+
+    pub(crate) fn has_since(&self, removal: &Removal, since: Instant) -> bool {
+        lock(&self.0).get(removal).is_some_and(|at| *at >= since)
+    }
+}
+
+impl Removal {
+    pub(crate) fn new(channel: &str, uid: &str) -> Self {
+        Self { channel: channel.to_owned(), uid: uid.to_owned() }
+    }
+
+    /// Returns the number of ended subscriptions. `own` are the namespaces of this node.
+    pub(crate) async fn run(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
+        split_name(&self.channel)?;
+        let body = serde_json::to_vec(self).map_err(refusal::internal)?;
+        let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
+        let (deadline, mut count) = (Instant::now() + CONFIRM_TIME, 0);
+        loop {
+            let (began, mut failure) = (Instant::now(), None);
+            let others = cluster.call_others_raw(ROUTE, body.clone(), &options);
+            let (others, here) = join(others, self.apply(cluster, own)).await;
+            count += here?;
+            for node in others? {
+                match node.answer {
+                    Ok(answer) => {
+                        count += serde_json::from_slice::<usize>(&answer).map_err(refusal::internal)?
+                    }
+                    Err(error) => {
+                        failure = Some(refusal::unconfirmed("a node does not answer").with_cause(error))
+                    }
+                }
+            }
+            // For a channel that was between two nodes, or is on a node of version 0.1.0.
+            count += self.call_channel(cluster).await?;
+            if cluster.may_have_been_absent(began) {
+                // Its list of the other nodes may be outdated.
+                failure = Some(refusal::unconfirmed("this node has lost contact with the registry"));
+            }
+            match failure {
+                None => return Ok(count),
+                Some(error) if Instant::now() >= deadline => return Err(error),
+                Some(_) => sleep(CONFIRM_PAUSE).await,
+            }
+        }
+    }
+
+    /// Applies the removal on this node.
+    async fn apply(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
+        let (namespace, _) = split_name(&self.channel)?;
+        let Some(namespace) = own.and_then(|own| own.0.get(namespace)) else { return Ok(0) };
+        namespace.host.removals.add(self.clone());
+        if namespace.host.open.room(&self.channel).is_none() {
+            return Ok(0);
+        }
+        // A call prefers the room of its own node to the one in the directory.
+        self.call_channel(cluster).await
+    }
+
+    async fn call_channel(&self, cluster: &Cluster) -> Result<usize> {
+        let (namespace, key) = split_name(&self.channel)?;
+        call_if_open(cluster, namespace, "remove", &Remove { key: key.to_owned(), uid: self.uid.clone() })
+            .await
+    }
+}
+
+/// Applies the removal of another node. Payload and answer are JSON with every serializer.
+pub(crate) async fn answer(cluster: Cluster, State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
+    let removal: Removal = serde_json::from_slice(&body).map_err(refusal::internal)?;
+    let count = removal.apply(&cluster, Some(&own)).await?;
+    Ok(Raw(count.to_string().into()))
+}

@@ -1,0 +1,164 @@
+//! Makes the kick of a user hold: each gate gets it, also one that is paused or cut off at the time.
+//!
+//! A directory or a single call to all gates misses such a gate, and a session that is between two gates. So
+//! a kick also ends copies of sessions, which pass it on to their gate, and is repeated until each gate in the
+//! registry has confirmed it. `kicks/journal.rs` decides what to repeat.
+
+mod journal;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use dunlin_cluster::Peer;
+use dunlin_cluster::frame::{self, Said};
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::{NodeRecord, NodeRole};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use self::journal::{ATTEMPT_TIME, Journal, Kick};
+use super::ClusterHost;
+use super::calls::gate_link::GateLink;
+use super::calls::own::{self, Sent};
+use super::subsystem::{Sender, Subsystem};
+use crate::context::Cluster;
+use crate::error::{Error, Result};
+use crate::service::Reply;
+use crate::session::{CloseReason, Session};
+
+/// Feature of nodes that answer [`KICK`].
+pub(crate) const KICKS_FEATURE: &str = "kicks/1";
+/// Route of the call with a list of kicks, as JSON.
+const KICK: &str = "$users.kick";
+/// Time between two repetitions.
+const REPEAT_PAUSE: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(super) struct Kicks(Mutex<Journal>);
+
+impl Kicks {
+    fn lock(&self) -> MutexGuard<'_, Journal> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The link of a copy's gate is lost. If this node has kicked the session, the gate may have missed that.
+    pub(super) fn handle_lost_copy(&self, copy: &Session) {
+        if let (Some(uid), Some(CloseReason::Kicked { reason })) = (copy.uid(), copy.close_reason()) {
+            let kick = Kick { uid: uid.to_string(), session: Some(copy.id()), reason, age: Duration::ZERO };
+            self.lock().add(Instant::now(), kick);
+        }
+    }
+}
+
+impl Cluster {
+    /// Ends the sessions of a user that a kick on all gates has missed. Only for `dunlin-reach`.
+    ///
+    /// # Cancel safety
+    ///
+    /// After its first poll the kick is repeated, even if the future is dropped.
+    #[doc(hidden)]
+    pub async fn complete_kick(&self, uid: &str, reason: &str) {
+        if let Some(host) = self.app().ok().and_then(|app| app.cluster.get().cloned()) {
+            host.complete_kick(uid, reason).await;
+        }
+    }
+}
+
+impl ClusterHost {
+    /// Sends the kick of a user to all gates. It waits for them, so that a login after it is not affected.
+    pub(super) async fn complete_kick(&self, uid: &str, reason: &str) {
+        let kick =
+            Kick { uid: uid.to_owned(), session: None, reason: reason.to_owned(), age: Duration::ZERO };
+        self.apply_kick(&kick);
+        let (number, kick) = (self.kicks.lock().add(Instant::now(), kick.clone()), &kick);
+        let attempt = |gate| async move {
+            if self.send_kicks(gate, vec![kick.clone()]).await {
+                self.kicks.lock().handle_confirmed(gate, number);
+            }
+        };
+        join_all(self.gates_for_kicks().into_iter().map(attempt)).await;
+    }
+
+    async fn repeat_kicks(&self, gate: NodeId) {
+        let missed = self.kicks.lock().missed(Instant::now(), gate);
+        if let Some((kicks, last)) = missed
+            && (kicks.is_empty() || self.send_kicks(gate, kicks).await)
+        {
+            self.kicks.lock().handle_complete(gate, last);
+        }
+    }
+
+    fn gates_for_kicks(&self) -> Vec<NodeId> {
+        let is_meant = |node: &&NodeRecord| {
+            node.node_id() != self.id()
+                && node.can(KICKS_FEATURE)
+                && node.roles().any(|role| role == NodeRole::Gate)
+        };
+        self.nodes().iter().filter(is_meant).map(NodeRecord::node_id).collect()
+    }
+
+    /// Returns whether the gate has confirmed them.
+    async fn send_kicks(&self, gate: NodeId, mut kicks: Vec<Kick>) -> bool {
+        let (Some(links), began) = (self.links(), Instant::now()) else { return false };
+        let deadline = began + ATTEMPT_TIME;
+        let Ok(Some(peer)) = timeout_at(deadline, links.connect(gate)).await else { return false };
+        kicks.iter_mut().for_each(|kick| kick.age += began.elapsed());
+        let body = serde_json::to_vec(&kicks).expect("kicks have only texts and numbers").into();
+        let call = frame::Call { route: KICK.to_owned(), body, ..frame::Call::default() };
+        matches!(own::send(&peer, call, deadline).await, Sent::Answered(Ok(_)))
+    }
+
+    fn apply_kick(&self, kick: &Kick) {
+        let (Some(app), Some(at)) = (self.app.upgrade(), Instant::now().checked_sub(kick.age)) else {
+            return;
+        };
+        for session in app.sessions.of_uid(&kick.uid) {
+            if kick.session.map_or_else(|| session.was_bound_by(at), |id| id == session.id()) {
+                // Most have ended already.
+                session.kick(kick.reason.clone()).ok();
+            }
+        }
+    }
+}
+
+/// Repeats kicks until the node stops.
+async fn repeat(host: Weak<ClusterHost>) {
+    loop {
+        sleep(REPEAT_PAUSE).await;
+        let Some(host) = host.upgrade() else { return };
+        host.kicks.lock().handle_time(Instant::now());
+        join_all(host.gates_for_kicks().into_iter().map(|gate| host.repeat_kicks(gate))).await;
+    }
+}
+
+pub(super) struct KickSubsystem;
+
+impl Subsystem for KickSubsystem {
+    fn begin(&self, host: &Arc<ClusterHost>) {
+        if let Some(links) = host.links() {
+            links.spawn(repeat(Arc::downgrade(host)));
+        }
+    }
+
+    fn handle_link(&self, _: &ClusterHost, _: &Peer, _: bool) {}
+
+    fn handle_gate_link(&self, _: &ClusterHost, _: NodeId, _: bool) {}
+
+    fn handle_frame(&self, _: &ClusterHost, _: Sender<'_>, said: Said) -> Option<Said> {
+        Some(said)
+    }
+
+    fn answer_at_once(
+        &self,
+        host: &ClusterHost,
+        _: &Arc<GateLink>,
+        call: &frame::Call,
+    ) -> Option<Result<Reply>> {
+        (call.route == KICK && call.session == 0).then(|| {
+            let kicks: Vec<Kick> = serde_json::from_slice(&call.body)
+                .map_err(|error| Error::bad_request("malformed list of kicks").with_cause(error))?;
+            kicks.iter().for_each(|kick| host.apply_kick(kick));
+            Ok(Reply::empty())
+        })
+    }
+}

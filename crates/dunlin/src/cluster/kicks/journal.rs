@@ -1,0 +1,144 @@
+//! The recent kicks of this node, and which gates have confirmed them. Times are arguments.
+
+use std::collections::{HashMap, VecDeque};
+use std::time::Duration;
+
+use dunlin_ids::NodeId;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::session::SessionId;
+
+/// Time limit of an attempt to send kicks. The caller waits for the first one.
+pub(super) const ATTEMPT_TIME: Duration = Duration::from_secs(1);
+/// How long a kick waits for a gate that is paused or cut off.
+const KEEP_TIME: Duration = Duration::from_secs(600);
+/// Approximate memory of all kicks: about 100,000. Beyond it the oldest are dropped.
+const JOURNAL_LEN_MAX: usize = 16 << 20;
+/// Approximate length of the kicks in one call.
+const BATCH_LEN_MAX: usize = 256 << 10;
+
+/// A kick as nodes send it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Kick {
+    pub(super) uid: String,
+    /// Set if only this session of the user ends.
+    pub(super) session: Option<SessionId>,
+    pub(super) reason: String,
+    /// Time since the kick; later logins stay. Unlike a time of day, it needs no common clock.
+    pub(super) age: Duration,
+}
+
+struct Entry {
+    number: u64,
+    kick: Kick,
+    at: Instant,
+    /// Gates that have confirmed the first attempt.
+    confirmed: Vec<NodeId>,
+}
+
+impl Entry {
+    fn len(&self) -> usize {
+        size_of::<Self>() + self.kick.uid.len() + self.kick.reason.len()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Journal {
+    entries: VecDeque<Entry>,
+    len: usize,
+    last_number: u64,
+    /// For each gate, the number up to which it has all kicks.
+    complete: HashMap<NodeId, u64>,
+}
+
+impl Journal {
+    /// Adds a kick, and returns its number.
+    pub(super) fn add(&mut self, now: Instant, kick: Kick) -> u64 {
+        self.last_number += 1;
+        let entry = Entry { number: self.last_number, kick, at: now, confirmed: Vec::new() };
+        self.len += entry.len();
+        self.entries.push_back(entry);
+        self.handle_time(now);
+        self.last_number
+    }
+
+    /// Drops the kicks that are too old or too many.
+    pub(super) fn handle_time(&mut self, now: Instant) {
+        while let Some(oldest) = self.entries.front()
+            && (now - oldest.at > KEEP_TIME || self.len > JOURNAL_LEN_MAX)
+        {
+            self.len -= oldest.len();
+            self.complete.retain(|_, number| *number > oldest.number);
+            self.entries.pop_front();
+        }
+    }
+
+    /// A gate has confirmed the first attempt of a kick.
+    pub(super) fn handle_confirmed(&mut self, gate: NodeId, number: u64) {
+        if let Ok(index) = self.entries.binary_search_by_key(&number, |entry| entry.number) {
+            self.entries[index].confirmed.push(gate);
+        }
+    }
+
+    /// A gate has all kicks up to a number.
+    pub(super) fn handle_complete(&mut self, gate: NodeId, number: u64) {
+        self.complete.insert(gate, number);
+    }
+
+    /// The next kicks that a gate has missed, and the number up to which it has all kicks with them.
+    pub(super) fn missed(&self, now: Instant, gate: NodeId) -> Option<(Vec<Kick>, u64)> {
+        let complete = self.complete.get(&gate).copied().unwrap_or(0);
+        let later = self.entries.range(self.entries.partition_point(|entry| entry.number <= complete)..);
+        let (mut kicks, mut len, mut last) = (Vec::new(), 0, None);
+        for entry in later.take_while(|entry| now - entry.at > ATTEMPT_TIME) {
+            last = Some(entry.number);
+            if !entry.confirmed.contains(&gate) {
+                kicks.push(Kick { age: now - entry.at, ..entry.kick.clone() });
+                len += entry.len();
+            }
+            if len >= BATCH_LEN_MAX {
+                break;
+            }
+        }
+        Some((kicks, last?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GATE: NodeId = NodeId(1);
+
+    fn kick(uid: &str, reason_len: usize) -> Kick {
+        Kick { uid: uid.to_owned(), session: None, reason: "x".repeat(reason_len), age: Duration::ZERO }
+    }
+
+    #[test]
+    fn a_gate_gets_the_kicks_that_it_has_not_confirmed_until_they_expire() {
+        let (mut journal, start) = (Journal::default(), Instant::now());
+        journal.add(start, kick("ann", 1));
+        let second = journal.add(start, kick("bob", 1));
+        journal.handle_confirmed(GATE, second);
+        assert!(journal.missed(start + ATTEMPT_TIME, GATE).is_none(), "the first attempt still runs");
+        let (kicks, last) = journal.missed(start + KEEP_TIME, GATE).unwrap();
+        assert_eq!((kicks.len(), &*kicks[0].uid, kicks[0].age, last), (1, "ann", KEEP_TIME, second));
+        journal.handle_complete(GATE, last);
+        assert!(journal.missed(start + KEEP_TIME, GATE).is_none());
+        assert_eq!(journal.missed(start + KEEP_TIME, NodeId(2)).unwrap().0.len(), 2);
+        journal.handle_time(start + 2 * KEEP_TIME);
+        assert_eq!((journal.entries.len(), journal.len, journal.complete.len()), (0, 0, 0));
+    }
+
+    #[test]
+    fn the_journal_and_its_batches_are_bounded() {
+        let (mut journal, start) = (Journal::default(), Instant::now());
+        for _ in 0..200 {
+            journal.add(start, kick("ann", BATCH_LEN_MAX / 2));
+        }
+        assert_eq!(journal.entries.len(), 127);
+        let (kicks, last) = journal.missed(start + KEEP_TIME, GATE).unwrap();
+        assert_eq!((kicks.len(), last), (2, 75));
+    }
+}

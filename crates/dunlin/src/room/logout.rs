@@ -1,0 +1,68 @@
+//! The effect of a logout on the rooms of a session. Only channels have one; other rooms keep their members.
+//!
+//! Each node applies it when it gets the logout. The gate does not wait for the node of a room, which may be
+//! paused or cut off: it notifies the client itself, and drops the room's later items.
+
+use std::sync::Arc;
+
+use super::channel_pushes;
+use super::handle::{Room, with_session_rooms};
+use super::state::Left;
+use super::stay::{RemoteRoom, Stay};
+use crate::service::BoxFuture;
+use crate::session::Session;
+
+/// What happens to a member whose user logs out.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum OnLogout {
+    Stay,
+    Leave,
+    /// It stays, and this task runs.
+    Run(fn(Room, Session) -> BoxFuture<'static, ()>),
+}
+
+impl Session {
+    /// Ends what rooms have granted to the user who has just logged out.
+    pub(crate) fn log_out_of_rooms(&self) {
+        let stays = with_session_rooms(self, |rooms| rooms.all().cloned().collect::<Vec<_>>());
+        for stay in stays.iter().flatten() {
+            match stay {
+                Stay::Here(room) => room.handle_logout(self),
+                Stay::Away(room) => self.log_out_of_remote(room),
+            }
+        }
+    }
+
+    fn log_out_of_remote(&self, room: &RemoteRoom) {
+        let cluster = self.app().room_cluster.get();
+        let Some(cluster) = cluster.filter(|cluster| cluster.leaves_at_logout(self, room)) else { return };
+        with_session_rooms(self, |rooms| rooms.leave(&Stay::Away(room.clone())));
+        cluster.leave_room(self, room);
+        channel_pushes::push_removed(self, &room.service, &room.key);
+    }
+}
+
+impl Room {
+    /// Applies a logout that came while a session was entering as `user`, and so has not found this room.
+    pub(super) fn check_user(&self, session: &Session, user: Option<&Arc<str>>) {
+        if user.is_some() && session.uid().as_ref() != user {
+            self.handle_logout(session);
+        }
+    }
+
+    fn handle_logout(&self, session: &Session) {
+        match self.table().options.on_logout {
+            OnLogout::Stay => {}
+            OnLogout::Leave => {
+                channel_pushes::push_removed(session, self.service(), self.key());
+                self.leave(session, Left::Removed);
+            }
+            OnLogout::Run(task) => {
+                if let Ok(started) = self.table().started() {
+                    // It is refused only when the node has stopped.
+                    started.parts.tasks.spawn(task(self.clone(), session.clone())).ok();
+                }
+            }
+        }
+    }
+}
