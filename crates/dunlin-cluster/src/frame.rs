@@ -3,6 +3,10 @@
 //! The node whose sessions a link is about dials it. It sends [`Call`], [`Ended`] and [`Alive`]; the other end sends [`Answer`], [`Push`] and [`Close`].
 //! Both ends send [`Hello`] first, and [`Altered`], [`Ping`] and [`Pong`]. `docs/protocol/cluster.md` describes the protocol.
 //!
+//! **These types are internal to dunlin**, and grow with the protocol: any release may add fields and
+//! variants. Their bytes stay compatible. Other code compiles with all releases if it creates frames with
+//! `..Default::default()`, and matches them with `..` and a wildcard arm.
+//!
 //! - `frame/calls.rs`: calls and sessions
 //! - `frame/logins.rs`: logins
 //! - `frame/handover.rs`: sessions that move to another gate

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::message::{HostedRoom, RoomId, RoomKey};
+use super::message::{HostedRoom, MapKey, RoomId, RoomKey};
 use crate::token::RoomToken;
 
 /// Rooms of one service that are remembered: up to 3 MB.
@@ -15,34 +15,34 @@ const ENDED_MAX: usize = 8_192;
 /// The tokens of rooms that have ended, by their keys.
 #[derive(Debug, Default)]
 pub(super) struct Ended {
-    tokens: BTreeMap<RoomKey, RoomToken>,
+    tokens: BTreeMap<MapKey, RoomToken>,
     /// The rooms of each service, in the order in which they were added.
     order: BTreeMap<Arc<str>, VecDeque<RoomId>>,
 }
 
 impl Ended {
     pub(super) fn add(&mut self, room: &RoomId) {
-        if self.tokens.get(&room.key).is_some_and(|token| *token >= room.token) {
+        if self.tokens.get(&room.key.map_key()).is_some_and(|token| *token >= room.token) {
             return;
         }
-        self.tokens.insert(room.key.clone(), room.token);
+        self.tokens.insert(room.key.map_key(), room.token);
         let order = self.order.entry(room.key.service.clone()).or_default();
         order.push_back(room.clone());
         if order.len() > ENDED_MAX
             && let Some(oldest) = order.pop_front()
-            && self.tokens.get(&oldest.key) == Some(&oldest.token)
+            && self.tokens.get(&oldest.key.map_key()) == Some(&oldest.token)
         {
-            self.tokens.remove(&oldest.key);
+            self.tokens.remove(&oldest.key.map_key());
         }
     }
 
     /// Whether a later room with the key of this one has ended.
     pub(super) fn has_later(&self, key: &RoomKey, token: RoomToken) -> bool {
-        self.tokens.get(key).is_some_and(|ended| *ended > token)
+        self.tokens.get(&key.map_key()).is_some_and(|ended| *ended > token)
     }
 
     pub(super) fn rooms(&self) -> impl Iterator<Item = RoomId> {
-        self.tokens.iter().map(|(key, token)| RoomId { key: key.clone(), token: *token })
+        self.tokens.iter().map(|((_, key), token)| RoomId { key: key.clone(), token: *token })
     }
 }
 

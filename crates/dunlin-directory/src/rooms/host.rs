@@ -17,7 +17,7 @@ use super::ended::{self, Ended};
 use super::finder::Finder;
 use super::lease::{Lease, Period};
 use super::message::{
-    Find, FindMode, Found, Hosted, HostedRoom, Hosts, OpenError, RoomId, RoomKey, RoomMessage,
+    Find, FindMode, Found, Hosted, HostedRoom, Hosts, MapKey, OpenError, RoomId, RoomKey, RoomMessage,
 };
 use super::output::RoomOutput;
 use crate::limits::REPORT_ROOMS_MAX;
@@ -32,7 +32,7 @@ pub(super) struct Host {
     placement: Arc<Placement>,
     /// Nodes to which this one has a link, itself included.
     linked: BTreeSet<NodeId>,
-    rooms: BTreeMap<RoomKey, Room>,
+    rooms: BTreeMap<MapKey, Room>,
     ended: Ended,
     /// Services with strict rooms.
     strict: BTreeSet<Arc<str>>,
@@ -76,11 +76,11 @@ impl Host {
     }
 
     pub(super) fn rooms(&self) -> impl Iterator<Item = RoomId> {
-        self.rooms.iter().map(|(key, room)| RoomId { key: key.clone(), token: room.token })
+        self.rooms.iter().map(|((_, key), room)| RoomId { key: key.clone(), token: room.token })
     }
 
     fn room_mut(&mut self, id: &RoomId) -> Option<&mut Room> {
-        self.rooms.get_mut(&id.key).filter(|room| room.token == id.token)
+        self.rooms.get_mut(&id.key.map_key()).filter(|room| room.token == id.token)
     }
 
     /// A room was opened, or could not be.
@@ -104,7 +104,7 @@ impl Host {
 
     /// Whether no room has this key.
     pub(super) fn is_free(&self, key: &RoomKey) -> bool {
-        !self.rooms.contains_key(key)
+        !self.rooms.contains_key(&key.map_key())
     }
 
     /// Takes the list of all hosts. While this one is not in it, its services stay the same.
@@ -121,7 +121,7 @@ impl Host {
 
     /// Until when a strict room may run; `None` if it may not run now.
     pub(super) fn runs_until(&self, now: Time, id: &RoomId) -> Option<Time> {
-        let room = self.rooms.get(&id.key).filter(|room| room.token == id.token)?;
+        let room = self.rooms.get(&id.key.map_key()).filter(|room| room.token == id.token)?;
         self.lease.covers(now, room.confirmed)
     }
 
@@ -187,7 +187,7 @@ impl Host {
         let is_free = self.is_free(&id.key);
         if is_free {
             let room = Room { token: id.token, opener: None, is_called: true, confirmed: None, next: None };
-            self.rooms.insert(id.key.clone(), room);
+            self.rooms.insert(id.key.map_key(), room);
         } else {
             self.report_end(id, false);
         }
@@ -205,7 +205,7 @@ impl Host {
     /// A room has ended.
     pub(super) fn handle_ended(&mut self, now: Time, id: &RoomId) {
         let Some(Room { is_called, next, .. }) = self.room_mut(id).map(|room| *room) else { return };
-        self.rooms.remove(&id.key);
+        self.rooms.remove(&id.key.map_key());
         if is_called {
             self.ended.add(id);
         }
@@ -255,7 +255,7 @@ impl Host {
     pub(super) fn handle_open(&mut self, now: Time, owner: NodeId, id: RoomId) {
         let is_outdated = id.token.view() < self.placement.view();
         let period = self.lease.period(now);
-        match self.rooms.get_mut(&id.key) {
+        match self.rooms.get_mut(&id.key.map_key()) {
             _ if is_outdated || (period.is_none() && self.strict.contains(&id.key.service)) => {
                 let result = Err(OpenError::Refused);
                 self.send(owner, RoomMessage::Opened { room: id, result });
@@ -263,7 +263,7 @@ impl Host {
             None => {
                 let (token, opener) = (id.token, Some(owner));
                 let room = Room { token, opener, is_called: false, confirmed: period, next: None };
-                self.rooms.insert(id.key.clone(), room);
+                self.rooms.insert(id.key.map_key(), room);
                 self.out.push_back(RoomOutput::Open(id));
             }
             // The owner did not know of this room. It ends before the later one begins.
@@ -282,7 +282,7 @@ impl Host {
         if self.placement.owner(id.key.partition()) != Some(owner) {
             return;
         }
-        let Some(room) = self.rooms.get_mut(&id.key) else { return };
+        let Some(room) = self.rooms.get_mut(&id.key.map_key()) else { return };
         if room.token == id.token {
             self.out.push_back(RoomOutput::End(id));
         } else {
@@ -292,7 +292,7 @@ impl Host {
 
     /// Another node searches among the rooms of this one.
     pub(super) fn handle_find(&mut self, from: NodeId, find: &Find) {
-        let found = match self.rooms.get(&find.key).filter(|room| room.is_called) {
+        let found = match self.rooms.get(&find.key.map_key()).filter(|room| room.is_called) {
             Some(room) => Found::At { host: self.node, token: room.token },
             None => Found::NoRoom,
         };
@@ -303,8 +303,8 @@ impl Host {
     fn report(&mut self, owner: NodeId, is_meant: impl Fn(Partition) -> bool) {
         let is_meant =
             |partition: Partition| self.placement.owner(partition) == Some(owner) && is_meant(partition);
-        let rooms = self.rooms.iter().filter(|(key, _)| is_meant(key.partition()));
-        let rooms = rooms.map(|(key, room)| RoomId { key: key.clone(), token: room.token });
+        let rooms = self.rooms.iter().filter(|((_, key), _)| is_meant(key.partition()));
+        let rooms = rooms.map(|((_, key), room)| RoomId { key: key.clone(), token: room.token });
         let rooms = rooms.map(|room| HostedRoom { room, is_ended: false });
         // These come first, so that both entries of a room are in one message.
         const { assert!(REPORT_ROOMS_MAX.is_multiple_of(2)) };

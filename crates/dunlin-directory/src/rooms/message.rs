@@ -9,23 +9,29 @@ use dunlin_ids::NodeId;
 use crate::placement::Partition;
 use crate::token::RoomToken;
 
-/// The key of a room among those of its service.
+/// The key of a room among those of its service. Keys sort by their service, then by their text.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RoomKey {
-    // In this order most comparisons read no text.
-    partition: Partition,
-    /// The key.
-    pub key: Arc<str>,
     /// Name of the service.
     pub service: Arc<str>,
+    /// The key.
+    pub key: Arc<str>,
+    partition: Partition,
 }
+
+/// The key of a room in a large map. In this order most comparisons read no text.
+pub(super) type MapKey = (Partition, RoomKey);
 
 impl RoomKey {
     /// A key of a service.
     pub fn new(service: impl Into<Arc<str>>, key: impl Into<Arc<str>>) -> Self {
         let (service, key) = (service.into(), key.into());
         let partition = Partition::of_parts(&[&service, "/", &key]);
-        Self { partition, key, service }
+        Self { service, key, partition }
+    }
+
+    pub(super) fn map_key(&self) -> MapKey {
+        (self.partition, self.clone())
     }
 
     pub(super) const fn partition(&self) -> Partition {
