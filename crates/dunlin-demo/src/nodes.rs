@@ -249,6 +249,7 @@ const fn voter_id(index: usize) -> u64 {
 fn limited(app: App, origin: OriginPolicy) -> App {
     app.layer(RateLimit::per_session(CALLS_PER_SECOND_MAX, Duration::from_secs(1))).configure(|gate| {
         gate.shards = 1;
+        gate.room_threads_end_with_node = true;
         gate.heartbeat_interval = Duration::from_secs(5);
         gate.request_timeout = Duration::from_secs(5);
         gate.stop_timeout = Duration::from_secs(4);

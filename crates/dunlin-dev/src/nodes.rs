@@ -123,7 +123,10 @@ async fn start_voter(dir: &Path) -> Result<(Node, String)> {
     let url = format!("http://{addr}");
     let config = ClusterConfig::new("playground", &addr).voters([(1, url.as_str())]);
     let app = App::new().cluster(config.voter(VoterConfig::new(1, dir.join("voter"))));
-    let app = app.configure(|gate| (gate.shards, gate.room_threads) = (1, 1));
+    let app = app.configure(|gate| {
+        (gate.shards, gate.room_threads) = (1, 1);
+        gate.room_threads_end_with_node = true;
+    });
     Ok((Box::pin(app.start()).await.context("cannot start the voter")?, url))
 }
 

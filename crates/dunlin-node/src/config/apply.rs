@@ -117,6 +117,7 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
         gate.stop_timeout = config.node.stop_timeout.0;
         gate.shards = config.node.shards;
         gate.room_threads = config.node.room_threads;
+        gate.saves_format_1 = config.node.saves_format_1;
         set_gate(&config.clients, gate);
     });
     for addr in &config.clients.listen {
@@ -195,6 +196,9 @@ fn resume(clients: &ClientsSection) -> Option<Resume> {
     if let Some(url) = &clients.resume_url {
         resume = resume.public_url(url);
     }
+    if clients.resume_trust_reloads {
+        resume = resume.trust_reloads();
+    }
     Some(if clients.resume_validate { resume.validate_again() } else { resume })
 }
 
@@ -244,5 +248,12 @@ mod tests {
         assert_eq!(gate.origin, OriginPolicy::List(vec!["https://a.example".to_owned()]));
         assert_eq!(gate.connections_max, Some(3));
         assert_eq!(gate.send_queue.when_full, dunlin::WhenFull::DropOldest);
+    }
+
+    #[test]
+    fn reloads_are_trusted_only_by_their_setting() {
+        let of = |more| resume(&toml::from_str(&format!("resume_grace = '1m'\n{more}")).unwrap());
+        assert_eq!(of(""), Some(Resume::default()));
+        assert_eq!(of("resume_trust_reloads = true"), Some(Resume::default().trust_reloads()));
     }
 }

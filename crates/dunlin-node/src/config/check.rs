@@ -225,7 +225,12 @@ impl Checker {
         let is_set = [
             ("clients.resume_url", clients.resume_url.is_some()),
             ("clients.resume_validate", clients.resume_validate),
+            ("clients.resume_trust_reloads", clients.resume_trust_reloads),
         ];
+        if clients.resume_trust_reloads && clients.resume_validate {
+            let message = "has no effect with clients.resume_validate, which validates reloaded pages too";
+            self.problems.push(Problem::warning("clients.resume_trust_reloads", message));
+        }
         for (key, _) in is_set.into_iter().filter(|(_, is_set)| *is_set && clients.resume_grace.is_none()) {
             let message =
                 "has no effect without clients.resume_grace, since sessions end with their connections";

@@ -70,6 +70,8 @@ pub struct NodeSection {
     pub shards: usize,
     /// Threads for rooms and serial services; 0 is one for each core.
     pub room_threads: usize,
+    /// Whether rooms that need format 2 are saved in format 1 as well, for a rollback to release `b0d6e39`.
+    pub saves_format_1: bool,
     /// Threads for everything else, such as links between nodes; 0 is one for every two cores, since each core also has a shard.
     pub workers: usize,
 }
@@ -122,6 +124,8 @@ pub struct ClientsSection {
     pub resume_url: Option<String>,
     /// Whether a client that resumes its session is always validated again. Otherwise only a reloaded page is.
     pub resume_validate: bool,
+    /// Whether a reloaded page continues its session without a new login, for tickets that work once. The next user of the tab then gets that session.
+    pub resume_trust_reloads: bool,
     /// Path at which WebSockets are accepted. All paths unless set.
     pub websocket_path: Option<String>,
     /// Origins of web pages that may connect, such as `https://game.example`, or `*` for all. If empty, only pages from the same host.
@@ -370,6 +374,7 @@ impl Default for NodeSection {
             stop_timeout: Time(gate.stop_timeout),
             shards: gate.shards,
             room_threads: gate.room_threads,
+            saves_format_1: gate.saves_format_1,
             workers: 0,
         }
     }
@@ -400,6 +405,7 @@ impl Default for ClientsSection {
             resume_grace: None,
             resume_url: None,
             resume_validate: false,
+            resume_trust_reloads: false,
             websocket_path: gate.websocket_path,
             origins: Vec::new(),
             connections_max: Limit(gate.connections_max.and_then(|max| u32::try_from(max).ok())),

@@ -274,6 +274,13 @@ impl App {
         self.with(|parts| parts.validators.push(Arc::new(validator)))
     }
 
+    /// Removes the validators that [`validate`](Self::validate) has added so far, so that the next one
+    /// replaces them, for example in a test. The checks of [`validate_first`](Self::validate_first) stay.
+    #[must_use]
+    pub fn clear_validators(self) -> Self {
+        self.with(|parts| parts.validators.clear())
+    }
+
     /// Adds a check of handshakes that runs before the validators of [`validate`](Self::validate), whichever of the two is set first. A client is
     /// admitted if all checks admit it. Meant for checks that come with the deployment, such as the tokens of `clients.jwt`, in addition to the program's
     /// own rules.

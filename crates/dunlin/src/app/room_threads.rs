@@ -1,4 +1,7 @@
 //! The threads on which rooms and serial services run. However long they compute, shards, links between nodes and health checks have their own.
+//!
+//! Tasks, sockets and timers that a room creates belong to the runtime of these threads. A program may use
+//! them after its node has gone, so that runtime lives as long as the application's.
 
 use std::io;
 use std::time::Duration;
@@ -15,16 +18,24 @@ use crate::service::Tasks;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The threads are blocked when an empty task has waited for them this long. It is the unit of their metric.
 const BLOCKED_TIME: Duration = Duration::from_secs(1);
+/// Time for which the end of the application's runtime waits for these threads: enough for a write in
+/// `spawn_blocking`, while a handler that hangs does not prevent the exit.
+const END_TIME: Duration = Duration::from_secs(2);
 
-/// The threads end when this is dropped.
+/// The threads of a node.
 pub(super) struct RoomThreads {
     runtime: Option<Runtime>,
+    /// The runtime that keeps the threads when this is dropped; `None` if they end then.
+    next_owner: Option<Handle>,
     watch: JoinHandle<()>,
 }
 
+/// The threads of a node that was dropped. They end with the task that owns this.
+struct KeptThreads(Option<Runtime>);
+
 impl RoomThreads {
     /// Starts the threads for the rooms and serial services among these tasks. The current runtime watches them.
-    pub(super) fn start(count: usize, tasks: &Tasks) -> io::Result<Self> {
+    pub(super) fn start(count: usize, end_with_node: bool, tasks: &Tasks) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(count)
             .thread_name("dunlin-room")
@@ -32,15 +43,34 @@ impl RoomThreads {
             .build()?;
         tasks.set_room_runtime(runtime.handle().clone());
         let watch = tokio::spawn(watch(runtime.handle().clone(), count, tasks.clone()));
-        Ok(Self { runtime: Some(runtime), watch })
+        Ok(Self { runtime: Some(runtime), next_owner: (!end_with_node).then(Handle::current), watch })
     }
 }
 
 impl Drop for RoomThreads {
     fn drop(&mut self) {
         self.watch.abort();
-        // Dropping the runtime would block, which panics inside a task.
-        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+        let Some(owner) = &self.next_owner else {
+            // Dropping the runtime would block, which panics inside a task.
+            return self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+        };
+        let kept = KeptThreads(self.runtime.take());
+        owner.spawn(async move {
+            let _kept = kept;
+            std::future::pending::<()>().await;
+        });
+    }
+}
+
+impl Drop for KeptThreads {
+    fn drop(&mut self) {
+        // tokio lets no thread of a runtime wait for another runtime.
+        std::thread::scope(|scope| {
+            let end = || self.0.take().into_iter().for_each(|runtime| runtime.shutdown_timeout(END_TIME));
+            std::thread::Builder::new().spawn_scoped(scope, end).ok();
+        });
+        // It is still here if no thread could be started.
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }
 

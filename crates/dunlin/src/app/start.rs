@@ -93,6 +93,7 @@ impl PartialEq for StartError {
 pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, StartError> {
     let shard_count = if with_sockets { threads_or_cores(parts.config.shards) } else { 1 };
     let room_thread_count = threads_or_cores(parts.config.room_threads);
+    let end_with_node = parts.config.room_threads_end_with_node;
     let listens = std::mem::take(&mut parts.listens);
     warn_of_unbound(&listens, with_sockets);
     let (start_timeout, stop_timeout) = (parts.config.start_timeout, parts.config.stop_timeout);
@@ -108,7 +109,7 @@ pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, 
     let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count)?;
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
     let room_threads = (with_sockets && lifecycle.has_actors())
-        .then(|| RoomThreads::start(room_thread_count, &lifecycle.parts().tasks))
+        .then(|| RoomThreads::start(room_thread_count, end_with_node, &lifecycle.parts().tasks))
         .transpose()
         .map_err(|source| StartError::RoomThreads(Arc::new(source)))?;
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;

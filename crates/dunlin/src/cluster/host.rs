@@ -22,6 +22,7 @@ use super::calls::copied_sessions::CopiedSessions;
 use super::calls::dispatch::Dispatch;
 use super::calls::forward;
 use super::calls::gate_link::{self, GateLink};
+use super::downgrade::for_peer;
 use super::handover::Handovers;
 use super::keys::Keys;
 use super::kicks::Kicks;
@@ -206,7 +207,7 @@ impl ClusterHost {
     pub(super) fn send_directory(&self, to: NodeId, is_opener: bool, frame: Frame) {
         if is_opener {
             if let Some(peer) = self.links().and_then(|links| links.peer(to)) {
-                peer.send(frame).ok();
+                peer.send(for_peer(&peer, frame)).ok();
             }
         } else if let Some(gate) = self.gate(to) {
             gate.send(frame).ok();

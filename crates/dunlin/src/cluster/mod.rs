@@ -5,7 +5,7 @@
 //! - Features: `handover/` moves sessions from gate to gate, `rooms/` has rooms on several nodes, `keys/` keeps the keys of calls on their nodes, and
 //!   `logins/` has one login for each user on all gates. Each plugs in by the trait of `subsystem.rs`.
 //! - `owners.rs`: the lists of the nodes that own rooms, keys and logins. `lease.rs`: the lease of strict rooms and logins.
-//! - `kicks.rs`: repeats kicks to gates that have missed them. `operators.rs`: requests of operators.
+//! - `kicks.rs`: repeats kicks to gates that have missed them. `operators.rs`: requests of operators. `downgrade.rs`: values for nodes of earlier releases.
 //!
 //! `dunlin-cluster` has the links between nodes, and knows which nodes are in the cluster.
 //!
@@ -13,6 +13,7 @@
 //! with a copy of a session learns of its end once, and a session also ends there when its gate leaves the cluster.
 
 mod calls;
+mod downgrade;
 mod handover;
 mod health;
 mod host;

@@ -29,6 +29,13 @@ pub struct GateConfig {
     pub shards: usize,
     /// Number of threads for rooms and serial services. 0, the default, is one per core.
     pub room_threads: usize,
+    /// Whether those threads end when the [`Node`](crate::Node) is dropped, and with them the tasks, sockets
+    /// and timers that were created there. For a process that starts many nodes. Default `false`: they end
+    /// with the runtime on which the node was started.
+    pub room_threads_end_with_node: bool,
+    /// Whether rooms that need format 2 are saved in format 1 as well, which allows a rollback to release
+    /// `b0d6e39`. Default `false`: only while a node of that release has their service.
+    pub saves_format_1: bool,
     /// Number of this node in session ids, 0 to 1023. Default 0. A node in a cluster gets its number from the registry.
     pub node: u16,
     /// Interval of heartbeats. A client that sends nothing for two and a half intervals is disconnected. Clients get the interval in whole seconds, at
@@ -99,6 +106,8 @@ impl Default for GateConfig {
         Self {
             shards: 0,
             room_threads: 0,
+            room_threads_end_with_node: false,
+            saves_format_1: false,
             node: 0,
             heartbeat_interval: Duration::from_secs(30),
             handshake_timeout: Duration::from_secs(10),
@@ -175,6 +184,7 @@ pub(crate) struct EdgeLimits {
     pub(crate) compress_from: Option<usize>,
     pub(crate) unanswered_max: u16,
     pub(crate) rooms_per_minute_max: usize,
+    pub(crate) saves_format_1: bool,
     pub(crate) flood: FloodLimit,
     pub(crate) send_queue: SendQueue,
     pub(crate) resume: Option<ResumeLimits>,
@@ -204,6 +214,7 @@ impl EdgeLimits {
             compress_from: config.compress_from,
             unanswered_max: config.unanswered_max.max(1),
             rooms_per_minute_max: config.rooms_per_minute_max,
+            saves_format_1: config.saves_format_1,
             flood: FloodLimit::new(config.messages_per_second_max, config.messages_burst_max),
             send_queue: config.send_queue,
             resume: config.resume.as_ref().map(|resume| ResumeLimits::new(resume, shard_count)),

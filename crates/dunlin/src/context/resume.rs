@@ -29,6 +29,7 @@ pub struct Resume {
     detached_max: usize,
     detached_bytes_max: usize,
     validates_again: bool,
+    trusts_reloads: bool,
     public_url: Option<String>,
 }
 
@@ -40,6 +41,7 @@ impl Default for Resume {
             detached_max: 250_000,
             detached_bytes_max: 256 * 1024 * 1024,
             validates_again: false,
+            trusts_reloads: false,
             public_url: None,
         }
     }
@@ -84,6 +86,17 @@ impl Resume {
         self
     }
 
+    /// Lets a page that was loaded again continue its session with the token alone, without the validators.
+    /// For pages whose credential works once, such as a ticket in the URL.
+    ///
+    /// **The next user of the tab then gets the session of the previous one**, so a logout has to end the
+    /// session. It has no effect with [`validate_again`](Self::validate_again).
+    #[must_use]
+    pub const fn trust_reloads(mut self) -> Self {
+        self.trusts_reloads = true;
+        self
+    }
+
     /// The address of this gate without a load balancer, such as `wss://gate-2.game.example/`. Returning clients try it first and so reach the gate that
     /// has their sessions.
     #[must_use]
@@ -119,6 +132,7 @@ pub(crate) struct ResumeLimits {
     pub(crate) detached_max: usize,
     pub(crate) detached_bytes_max: u64,
     pub(crate) validates_again: bool,
+    trusts_reloads: bool,
 }
 
 impl ResumeLimits {
@@ -130,7 +144,13 @@ impl ResumeLimits {
             detached_max: resume.detached_max.div_ceil(shard_count),
             detached_bytes_max: resume.detached_bytes_max.div_ceil(shard_count) as u64,
             validates_again: resume.validates_again,
+            trusts_reloads: resume.trusts_reloads,
         }
+    }
+
+    /// Whether the validators decide on a client that returns.
+    pub(crate) const fn validates(self, is_other_page: bool) -> bool {
+        self.validates_again || (is_other_page && !self.trusts_reloads)
     }
 }
 

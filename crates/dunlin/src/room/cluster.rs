@@ -58,6 +58,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// The other nodes with rooms of a service, each with the number of the current link to it.
     fn room_hosts(&self, service: &str) -> BTreeMap<NodeId, u64>;
 
+    /// Whether a node with rooms of this service lacks format 2 of `serializer/exact.rs`.
+    fn needs_format_1(&self, service: &str) -> bool;
+
     /// Sends a message about lists. `false`: the receiver has lost its link to this node, and with it the list.
     fn send_list_message(&self, to: NodeId, message: ListMessage) -> bool;
 }

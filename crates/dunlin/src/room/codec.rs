@@ -14,7 +14,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::limits::{STATE_DEPTH_MAX, STATE_LEN_MAX};
-use super::packed::PackedRoom;
+use super::packed::{PackedRoom, downgrade_room};
 use crate::context::contain;
 use crate::error::{Error, Result};
 use crate::serializer::exact::{self, DEPTH_MAX, Document, ExactError, Format, Unread};
@@ -127,13 +127,22 @@ impl<S: Send> Codec<S> {
         room.version = self.version.as_ref().map(|version| version.number);
         let written = with_enough_stack(move |depth_max| {
             let write = |format| self.write_checked(&room, format, depth_max);
-            // Nodes that know only format 1 would ignore the version, and drop the fields that they do not know.
-            match room.version.is_none().then(|| write(Format::Plain)) {
+            match (!room.needs_format_2()).then(|| write(Format::Plain)) {
                 None | Some(Err(CodecError::Value(_) | CodecError::Unreadable(_))) => write(Format::Tagged),
                 Some(written) => written,
             }
         });
         written.map(Bytes::from)
+    }
+
+    /// A room of format 2 in format 1, with the original in a field. `None`: a node that lacks format 2
+    /// could not read it, or it would be too long.
+    pub(super) fn in_both_formats(&self, state: &[u8]) -> Option<Bytes> {
+        let plain = downgrade_room(state)?;
+        self.read(plain.as_bytes()).ok().filter(|(_, unread)| unread.null_floats.is_empty())?;
+        let mut room: PackedRoom<&RawValue> = serde_json::from_str(&plain).ok()?;
+        room.exact = Some(std::str::from_utf8(state).ok()?.to_owned());
+        serde_json::to_vec(&room).ok().filter(|both| both.len() <= STATE_LEN_MAX).map(Bytes::from)
     }
 
     fn write_checked(
@@ -161,6 +170,12 @@ impl<S: Send> Codec<S> {
     fn read_within(&self, state: &[u8], depth_max: usize) -> CodecResult<(PackedRoom<S>, Unread)> {
         let document = Document::new(state, depth_max)?;
         let room: PackedRoom<&RawValue> = document.read(&mut Unread::default())?;
+        if let Some(original) = room.exact.as_deref().map(str::as_bytes)
+            && exact::is_tagged(original)
+            && !exact::is_tagged(state)
+        {
+            return self.read_within(original, depth_max);
+        }
         let (value, unread) = (document.part(room.value), RefCell::new(Unread::default()));
         let (stored, own) = (room.version.unwrap_or(1), self.version.as_ref().map_or(1, |own| own.number));
         let value = match (stored.cmp(&own), &self.version) {

@@ -71,6 +71,8 @@ pub(crate) use job::EnteredRoom;
 pub use lobby::{ListedRoom, RoomList};
 pub use mount::{Leaver, LeftHook, RoomHook, RoomMount, RoomService};
 pub use outside::{AdmitFn, Deferred, admit, copy_call, deferral};
+#[cfg(feature = "cluster")]
+pub(crate) use packed::downgrade_room;
 pub use rooms::{RoomRef, Rooms};
 pub use state::Left;
 pub(crate) use stay::RemoteRoom;

@@ -155,7 +155,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// Keeps the earlier sessions of a user when a later one enters.
+    /// Keeps the earlier sessions of a user when a later one enters. A full room refuses the later one.
     #[must_use]
     pub fn keeps_sessions(mut self) -> Self {
         self.options.replaces_sessions = false;

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use dunlin_ids::SessionId;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::serializer::exact::{downgrade, is_tagged};
 
 /// The value of a room, and what the framework knows of it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,6 +35,9 @@ pub(super) struct PackedRoom<V> {
     /// Set for the next node, if the room has synchronized state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) sync: Option<PackedSync>,
+    /// The whole room in format 2, if it is saved in both formats. Earlier versions ignore and drop it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) exact: Option<String>,
 }
 
 /// The synchronized state of a room that moves. It has no bases, so the next node may have other parts.
@@ -70,7 +76,28 @@ pub(super) struct PackedCall {
     pub(super) body: Vec<u8>,
 }
 
+/// Converts a room of format 2 to format 1. `None`: it has format 1, or that cannot hold it.
+pub(crate) fn downgrade_room(state: &[u8]) -> Option<String> {
+    let plain = downgrade(state)?;
+    let mut room: PackedRoom<&RawValue> = serde_json::from_str(&plain).ok()?;
+    if let Some(entry) = room.entry.as_mut().filter(|entry| is_tagged(entry.info.as_bytes())) {
+        entry.info = downgrade(entry.info.as_bytes())?;
+    }
+    for call in room.scheduled.iter_mut().filter(|call| is_tagged(&call.body)) {
+        call.body = downgrade(&call.body)?.into();
+    }
+    if room.needs_format_2() { None } else { serde_json::to_string(&room).ok() }
+}
+
 impl<V> PackedRoom<V> {
+    /// Whether a node that lacks format 2 has to refuse the room. It would ignore a version and drop the
+    /// fields that it does not know, or read the tags in the information or in a scheduled call as data.
+    pub(super) fn needs_format_2(&self) -> bool {
+        self.version.is_some()
+            || self.entry.as_ref().is_some_and(|entry| is_tagged(entry.info.as_bytes()))
+            || self.scheduled.iter().any(|call| is_tagged(&call.body))
+    }
+
     /// The same room with another value.
     pub(super) fn with_value<W>(self, value: W) -> PackedRoom<W> {
         let Self {
@@ -84,6 +111,7 @@ impl<V> PackedRoom<V> {
             entry,
             save_wait,
             sync,
+            exact,
         } = self;
         PackedRoom {
             value,
@@ -96,6 +124,7 @@ impl<V> PackedRoom<V> {
             entry,
             save_wait,
             sync,
+            exact,
         }
     }
 }

@@ -12,7 +12,9 @@
 //!
 //! `exact/writer.rs` and `exact/reader.rs` handle both formats, and leave strings and numbers to `serde_json`. They exist because `serde_json` drops these
 //! values without an error, and has a fixed limit on the depth of those that it reads.
+//! `exact/downgrade.rs` converts format 2 for nodes that lack it.
 
+mod downgrade;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -23,6 +25,9 @@ use std::fmt::Display;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::downgrade::downgrade;
+#[cfg(feature = "cluster")]
+pub(crate) use self::downgrade::{UNREADABLE, downgrade_or_hide, reads_format_2};
 pub(crate) use self::reader::{Document, Unread};
 pub(crate) use self::writer::write_as;
 

@@ -14,11 +14,13 @@ use dunlin_registry::nodes::NodeRecord;
 use prost::Message as _;
 use tokio::time::Instant;
 
+use super::downgrade::{downgrade_shared, restore_exact};
 use super::frames::{altered, login_of, token_bytes};
 use super::handle::State;
 use super::home::SessionChange;
 use super::shared_values::SHARED_VALUES_LEN_MAX;
 use super::{Claims, Home, Session, SessionClosed, SessionLogin, Transport};
+use crate::serializer::exact::reads_format_2;
 
 const _: () = assert!(SHARED_VALUES_LEN_MAX <= SHARED_ATTRIBUTES_LEN_MAX, "other nodes refuse longer values");
 
@@ -203,7 +205,10 @@ impl Session {
             return Ok(send(copy, None));
         }
         self.send_logout(state, peer);
-        let client = self.describe(state);
+        let mut client = self.describe(state);
+        if !reads_format_2(&peer.record()) {
+            downgrade_shared(&mut client.attributes);
+        }
         let sent = send(copy, Some(client));
         drop(guard);
         self.send_absence(peer);
@@ -255,8 +260,18 @@ impl Session {
             None => return,
         };
         for peer in peers.iter().filter(|peer| Some(peer.node_id()) != from) {
+            let mut change = change.clone();
+            if let Some(values) = &mut change.attributes {
+                // The node that has made the change may lack the exact values.
+                if from.is_some() {
+                    *values = self.encoded_shared_values();
+                }
+                if !reads_format_2(&peer.record()) {
+                    downgrade_shared(values);
+                }
+            }
             // A node that is not reached gets the whole state with the session's next call.
-            peer.send(change.clone()).ok();
+            peer.send(change).ok();
         }
     }
 }
@@ -398,7 +413,7 @@ impl Session {
     }
 
     fn set_shared_values(&self, encoded: &Bytes) {
-        let values = match Attributes::read(encoded) {
+        let mut values = match Attributes::read(encoded) {
             Ok(attributes) => attributes.values,
             Err(error) => {
                 tracing::warn!(session = %self.id(), %error, "ignored malformed shared values of a session");
@@ -408,6 +423,7 @@ impl Session {
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
         if !state.is_forgotten {
+            restore_exact(&mut values, &state.shared);
             state.shared = values;
         }
     }

@@ -15,6 +15,8 @@ mod close;
 #[cfg(feature = "cluster")]
 mod copies;
 #[cfg(feature = "cluster")]
+mod downgrade;
+#[cfg(feature = "cluster")]
 mod frames;
 mod handle;
 mod home;
@@ -29,6 +31,8 @@ pub use claims::Claims;
 pub use close::CloseReason;
 #[cfg(feature = "cluster")]
 pub(crate) use copies::{Copies, CopyState};
+#[cfg(feature = "cluster")]
+pub(crate) use downgrade::downgrade_shared;
 pub use dunlin_ids::SessionId;
 #[cfg(feature = "cluster")]
 pub(crate) use frames::{altered, token_bytes, token_of};

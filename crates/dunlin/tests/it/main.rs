@@ -25,6 +25,7 @@ mod macros;
 mod order;
 mod proxies;
 mod proxy_headers;
+mod releases;
 mod restarts;
 mod resuming;
 mod rooms;

@@ -181,4 +181,6 @@ fn settings_for_resumed_sessions_warn_without_a_grace_period() {
     let expected = ["clients.resume_url", "clients.resume_validate"].map(|key| (key, Severity::Warning));
     assert_eq!(keys(set), expected);
     assert_eq!(keys(&format!("{set}resume_grace = '1m'")), []);
+    let both = format!("{set}resume_grace = '1m'\nresume_trust_reloads = true");
+    assert_eq!(keys(&both), [("clients.resume_trust_reloads", Severity::Warning)]);
 }

@@ -15,9 +15,11 @@ use dunlin_registry::nodes::NodeRecord;
 use super::convert;
 use super::remote_calls::{RemoteSession, Runner};
 use super::requests::Requests;
+use crate::cluster::downgrade::for_node;
 use crate::cluster::subsystem::{SUBSYSTEMS, Sender};
 use crate::context::{AppContext, contain};
 use crate::error::{Error, Result};
+use crate::serializer::exact::reads_format_2;
 use crate::service::{BoxFuture, Reply, Router, Starters};
 use crate::session::altered;
 use crate::session::{
@@ -112,7 +114,14 @@ impl GateLink {
 
     /// Queues a message to the gate.
     pub(in crate::cluster) fn send(&self, frame: impl Into<Frame>) -> Result<(), SendError> {
-        self.link().send(frame)
+        self.link().send(for_node(frame.into(), || self.reads_format_2()))
+    }
+
+    /// While the record of the gate is missing, its link shows this: resumable links came with format 2.
+    fn reads_format_2(&self) -> bool {
+        let by_record =
+            self.app.cluster.get().and_then(|host| host.nodes().get(self.node).map(reads_format_2));
+        by_record.unwrap_or_else(|| self.link().is_resumable())
     }
 
     /// Tells the gate that this node has lost what it kept for some sessions.

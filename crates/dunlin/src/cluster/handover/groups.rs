@@ -25,7 +25,7 @@ use crate::service::codegen::route_fn;
 use crate::service::{Call, Reply, RouteEntry, Router};
 use crate::session::{Session, SessionId};
 
-/// Feature of nodes that answer [`HAS_MEMBERS`].
+/// Feature of nodes that answer [`HAS_MEMBERS`]. It also shows that a node reads values in format 2.
 pub(crate) const GROUPS_FEATURE: &str = "groups/1";
 /// Route of the call that asks whether a node has members in the group whose name is the body. The answer is empty if it has none.
 const HAS_MEMBERS: &str = "$groups.has_members";

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::Entry;
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::gate_link::GateLink;
+use crate::cluster::downgrade::for_peer;
 use crate::session::{Home, RemoteGate as _, Session, SessionId};
 
 /// Interval between two checks whether pushes still pass through a stopping gate.
@@ -239,7 +240,7 @@ impl ClusterHost {
             };
             let waits = can_wait && is_in_order(*node);
             let rehome = Rehome { session: id.get(), epoch, client: Some(client.clone()), waits };
-            let is_sent = peer.send(rehome).is_ok();
+            let is_sent = peer.send(for_peer(&peer, rehome)).is_ok();
             if is_sent {
                 awaited.extend(Some(*node).filter(|_| waits));
                 session.add_copy(&peer);
@@ -266,7 +267,7 @@ impl ClusterHost {
             if session.with_copies(|copies| copies.peers().any(|peer| peer.node_id() == node)) == Some(true) {
                 let (epoch, waits) = (residence.installed_since(), residence.awaited_nodes().contains(&node));
                 let client = Some(session.description());
-                peer.send(Rehome { session: session.id().get(), epoch, client, waits }).ok();
+                peer.send(for_peer(peer, Rehome { session: session.id().get(), epoch, client, waits })).ok();
             }
         }
         let is_missing = |entry: &&Entry| entry.known_to.contains(&node) && entry.residence.is_settled();

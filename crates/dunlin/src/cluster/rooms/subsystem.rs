@@ -22,6 +22,7 @@ use crate::cluster::{ClusterHost, lease};
 use crate::context::Directory as _;
 use crate::error::Result;
 use crate::room::{RemoteRoom, Room, RoomCluster, refusal as room_refusal};
+use crate::serializer::exact::reads_format_2;
 use crate::service::codegen::route_fn;
 use crate::service::{BoxFuture, Reply, RouteEntry, Router};
 use crate::session::Session;
@@ -178,6 +179,10 @@ impl RoomCluster for ClusterHost {
         let peers = peers.iter().flat_map(|peers| peers.iter());
         let hosts = peers.filter(|peer| peer.is_up() && peer.record().room_service(service).is_some());
         hosts.map(|peer| (peer.node_id(), peer.links())).collect()
+    }
+
+    fn needs_format_1(&self, service: &str) -> bool {
+        self.nodes().iter().any(|node| node.room_service(service).is_some() && !reads_format_2(node))
     }
 
     fn send_list_message(&self, to: NodeId, message: ListMessage) -> bool {

@@ -2,6 +2,7 @@
 //! one that it asks for. The agent of that session continues in `resume.rs`.
 //!
 //! Invariant: a page that was loaded again gets a session only if the validators admit the user of that session; otherwise it learns nothing of it.
+//! `Resume::trust_reloads` turns that off.
 
 use std::sync::Arc;
 
@@ -34,8 +35,7 @@ impl ResumeClaim {
     /// The validator that has to accept the client first; `None` if the token is enough, or the validator has
     /// accepted it already.
     pub(crate) fn validator(&self, app: &AppContext) -> Option<Arc<dyn Validate>> {
-        let validates_all = app.gate.resume.is_some_and(|limits| limits.validates_again);
-        let is_wanted = validates_all || self.is_other_page();
+        let is_wanted = app.gate.resume.is_some_and(|limits| limits.validates(self.is_other_page()));
         app.validator.clone().filter(|_| is_wanted && self.admitted.is_none())
     }
 

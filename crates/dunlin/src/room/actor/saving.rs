@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use dunlin_directory::Raise;
 use dunlin_files::chain;
 use tokio::sync::oneshot;
@@ -21,6 +22,7 @@ use crate::room::state::EndReason;
 use crate::room::store::RoomStoreError;
 use crate::room::store::saves::{Saved, Saves};
 use crate::room::store::storage::Storage;
+use crate::serializer::exact::is_tagged;
 use crate::service::AppParts;
 
 /// Why a room was not loaded.
@@ -147,6 +149,18 @@ impl<S: Send + 'static> Actor<S> {
         self.host.table.options.is_strict && (is_refused() || self.instance.room.is_cut_off())
     }
 
+    /// Writes the room for all nodes that may load it; `None` if it cannot be written.
+    fn pack_for_store(&mut self) -> Option<Bytes> {
+        let state = self.pack(None)?;
+        let needs_both = is_tagged(&state)
+            && self.instance.room.app().is_ok_and(|app| {
+                let (cluster, service) = (app.room_cluster.get(), &self.host.table.name);
+                app.gate.saves_format_1 || cluster.is_some_and(|cluster| cluster.needs_format_1(service))
+            });
+        let codec = self.host.codec.as_ref().filter(|_| needs_both);
+        Some(codec.and_then(|codec| codec.in_both_formats(&state)).unwrap_or(state))
+    }
+
     /// Begins to save the room, if that is due. Returns when the next save is due.
     pub(super) fn save(&mut self, is_urgent: bool) -> Option<Instant> {
         let saver = self.saver.as_mut()?;
@@ -168,7 +182,7 @@ impl<S: Send + 'static> Actor<S> {
         if !self.instance.room.is_used() || self.instance.room.is_ending() {
             return None;
         }
-        let value = self.pack(None);
+        let value = self.pack_for_store();
         let saver = self.saver.as_mut()?;
         let Some(value) = value else {
             saver.saves.skip(now);
@@ -208,7 +222,7 @@ impl<S: Send + 'static> Actor<S> {
             return saver.saves.is_stored();
         }
         let storage = saver.storage.clone();
-        let cause = match self.pack(None) {
+        let cause = match self.pack_for_store() {
             None => "its value cannot be written as JSON",
             Some(value) => {
                 match storage.change_last(&self.instance.room, &storage.next_change(Some(value))).await {

@@ -100,6 +100,7 @@ impl Room {
             entry: Some(locked.listing.pack()),
             save_wait: None,
             sync: None,
+            exact: None,
         }
     }
 

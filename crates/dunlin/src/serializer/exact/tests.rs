@@ -159,3 +159,21 @@ fn unread_values_and_errors_name_their_fields_without_keys_of_maps() {
     let error = read_whole::<Race>(r#"{"players":{"ann":{"best":true}}}"#).unwrap_err();
     assert_eq!(error.to_string(), "field `players.best`: invalid type: boolean `true`, expected f32");
 }
+
+#[test]
+fn a_downgraded_value_has_the_text_that_serde_json_writes() {
+    for seed in 0..3_000 {
+        let rng = &mut Rng::with_seed(seed);
+        let value = any(rng, 3);
+        let mut text = write_as(&value, Format::Tagged, DEPTH_MAX).unwrap().into_bytes();
+        let earlier = serde_json::to_string(&value).ok().map(|text| format!(" {text}"));
+        assert_eq!(downgrade(&text), earlier, "seed {seed}");
+        let at = rng.usize(..text.len());
+        assert_eq!(downgrade(&text[..at]), None, "seed {seed}");
+        text[at] = rng.choice(*b"[]{},:\"$\\n0 ").unwrap();
+        if let Some(damaged) = downgrade(&text) {
+            assert!(!is_tagged(damaged.as_bytes()), "seed {seed}");
+        }
+    }
+    assert_eq!(downgrade(format!("{MARK},{}", "[".repeat(100_000)).as_bytes()), None);
+}

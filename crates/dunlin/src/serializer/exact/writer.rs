@@ -149,7 +149,9 @@ impl<'a> Serializer for &'a mut Writer {
         value.serialize(&mut *self)?;
         self.options -= 1;
         let written = self.since(start);
-        if written == b"null" || (self.format == Format::Tagged && written.starts_with(SOME)) {
+        if written == b"null"
+            || (self.format == Format::Tagged && written.trim_ascii_start().starts_with(SOME))
+        {
             self.check_tagged()?;
             self.insert(start, SOME);
             self.push("]");
@@ -254,10 +256,18 @@ impl Items<'_> {
 
     fn field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<()> {
         if let Some(raw_type) = self.raw_type {
+            let start = self.writer.out.len();
             let mut json = serde_json::Serializer::new(&mut self.writer.out);
             let mut raw = json.serialize_struct(raw_type, 1)?;
             raw.serialize_field(name, value)?;
-            return Ok(raw.end()?);
+            raw.end()?;
+            // The space shows `downgrade.rs` that the arrays in this text are not tagged.
+            if self.writer.format == Format::Tagged
+                && self.writer.since(start).windows(3).any(|part| part == b"[\"$")
+            {
+                self.writer.insert(start, b" ");
+            }
+            return Ok(());
         }
         self.item(name)?;
         self.writer.push(":");
