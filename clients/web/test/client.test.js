@@ -115,9 +115,11 @@ describe("the address", () => {
     assert.equal(WebSocket.last.url, "wss://gate.test/play?x=1");
   });
 
-  test("must be absolute without a page, and a WebSocket class is required", () => {
+  test("must be absolute without a page, and a WebSocket class is required", (t) => {
     assert.throws(() => connect("/play", { WebSocket }), TypeError);
-    if (globalThis.WebSocket) return;
+    const own = globalThis.WebSocket;
+    globalThis.WebSocket = undefined;
+    t.after(() => (globalThis.WebSocket = own));
     assert.throws(() => connect("ws://gate.test/"), TypeError);
   });
 });

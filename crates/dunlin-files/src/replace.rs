@@ -111,6 +111,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs access control lists: runs in CI"]
     fn an_existing_file_keeps_its_access_control_list() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("keys");
@@ -120,9 +121,7 @@ mod tests {
         for (tag, may, id) in [(1_u8, 6, !0), (2, 4, 1234_u32), (4, 0, !0), (16, 4, !0), (32, 0, !0)] {
             acl.extend([tag, 0, may, 0].into_iter().chain(id.to_le_bytes()));
         }
-        if rustix::fs::setxattr(&path, ACL, &acl, XattrFlags::empty()).is_err() {
-            return eprintln!("this file system has no access control lists: not run");
-        }
+        rustix::fs::setxattr(&path, ACL, &acl, XattrFlags::empty()).unwrap();
         replace_secret(&path, b"two").unwrap();
         let mut kept = [0; 64];
         let len = getxattr(&path, ACL, &mut kept).unwrap();

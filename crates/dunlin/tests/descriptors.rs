@@ -13,21 +13,21 @@ use std::time::{Duration, Instant};
 use dunlin::App;
 use rustix::process::{Resource, Rlimit, setrlimit};
 
-const ROLE: &str = "DUNLIN_TEST_ROLE";
+const CHILD: &str = "DUNLIN_TEST_CHILD";
 
-/// Runs this test binary with one of the roles below.
-fn spawn(role: &str) -> Child {
+/// Runs a test again in a child process, where it has the role of the server.
+fn spawn(test: &str) -> Child {
     Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", role, "--nocapture", "--test-threads", "1"])
-        .env(ROLE, role)
+        .args(["--exact", test, "--nocapture", "--test-threads", "1"])
+        .env(CHILD, "1")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
         .unwrap()
 }
 
-fn is_role(role: &str) -> bool {
-    std::env::var(ROLE).is_ok_and(|is| is == role)
+fn is_child() -> bool {
+    std::env::var_os(CHILD).is_some()
 }
 
 fn limit_descriptors(count: u64) {
@@ -54,11 +54,7 @@ fn cpu_ms(pid: u32) -> u64 {
 }
 
 /// The role of a server with few descriptors. It runs until its input ends.
-#[test]
 fn serve_with_few_descriptors() {
-    if !is_role("serve_with_few_descriptors") {
-        return;
-    }
     limit_descriptors(60);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -85,7 +81,10 @@ fn is_served(stream: &mut TcpStream, patience: Duration) -> bool {
 
 #[test]
 fn accepting_pauses_without_spinning_when_descriptors_run_out_and_recovers() {
-    let mut child = spawn("serve_with_few_descriptors");
+    if is_child() {
+        return serve_with_few_descriptors();
+    }
+    let mut child = spawn("accepting_pauses_without_spinning_when_descriptors_run_out_and_recovers");
     let mut output = BufReader::new(child.stdout.take().unwrap());
     let addr = line_with(&mut output, "serving on ");
     let mut waiting: Vec<TcpStream> = (0..100)
@@ -148,11 +147,7 @@ async fn the_table_of_descriptors_has_room_for_all_clients_before_the_first_one_
 }
 
 /// The role of a server without enough descriptors for all its shards.
-#[test]
 fn start_with_too_few_descriptors() {
-    if !is_role("start_with_too_few_descriptors") {
-        return;
-    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         // Enough for all listeners and some of the shards, however many are open already.
@@ -178,7 +173,10 @@ fn start_with_too_few_descriptors() {
 
 #[test]
 fn a_start_that_fails_half_way_leaves_no_shard_running() {
-    let child = spawn("start_with_too_few_descriptors");
+    if is_child() {
+        return start_with_too_few_descriptors();
+    }
+    let child = spawn("a_start_that_fails_half_way_leaves_no_shard_running");
     let output = child.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && said.contains("nothing is left"), "{said}");

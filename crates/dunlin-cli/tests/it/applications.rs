@@ -1,5 +1,6 @@
 //! A node with a web application that answers calls, decides on logins and receives events, and with the server API.
 
+#[cfg(target_os = "linux")]
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
@@ -161,6 +162,7 @@ impl Node {
 }
 
 /// The ports on which a process accepts connections.
+#[cfg(target_os = "linux")]
 fn listening(pid: u32) -> BTreeSet<u16> {
     let files = fs::read_dir(format!("/proc/{pid}/fd")).unwrap();
     let targets = files.filter_map(|file| fs::read_link(file.unwrap().path()).ok());
@@ -256,6 +258,7 @@ async fn node_without_these_settings_has_neither_their_ports_nor_their_metrics()
     for prefix in ["dunlin_http_service", "dunlin_api", "dunlin_webhook"] {
         assert!(!metrics.contains(prefix), "{metrics}");
     }
+    #[cfg(target_os = "linux")]
     assert_eq!(listening(node.process.id()), BTreeSet::from([node.ports[0], node.ports[1]]));
     node.stop();
 }

@@ -16,14 +16,16 @@ async fn claim_of(one: &EtcdRegistry, other: &EtcdRegistry) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd: runs in CI"]
 async fn a_server_alone_conforms() {
-    let Some(members) = Members::of(1, &[]).await else { return };
+    let members = Members::of(1, &[]).await;
     claim_of(&members.registry(), &members.registry()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd: runs in CI"]
 async fn a_cluster_conforms_after_member_crashes_and_watches_continue() {
-    let Some(mut members) = Members::of(3, &[]).await else { return };
+    let mut members = Members::of(3, &[]).await;
     let (one, other) = (members.registry(), members.registry());
     let mut watch = one.watch(KeyRange::key("held"), 0).await.unwrap();
     for round in 1..=3 {

@@ -1,4 +1,4 @@
-//! Tests of the public API. Those that need an etcd server run only if the variable `DUNLIN_ETCD` names its program.
+//! Tests of the public API. Those that need an etcd server run only with `--ignored`.
 #![cfg(test)]
 
 mod conformance;

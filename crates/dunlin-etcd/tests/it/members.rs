@@ -10,7 +10,7 @@ use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Consistency, Registry as _};
 use tokio::time::{sleep, timeout};
 
-/// Environment variable with the path of the server program.
+/// Environment variable with the path of the server program, unless that is `etcd` on the `PATH`.
 const PROGRAM: &str = "DUNLIN_ETCD";
 
 /// How long a cluster may take until it answers.
@@ -28,20 +28,17 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// A cluster that answers; `None` without a server program.
-    pub(crate) async fn of(count: usize, arguments: &[&str]) -> Option<Self> {
+    /// A cluster that answers.
+    pub(crate) async fn of(count: usize, arguments: &[&str]) -> Self {
         let arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        let members = Self::started(count, "http", arguments)?;
+        let members = Self::started(count, "http", arguments);
         until_it_answers(&members.registry()).await;
-        Some(members)
+        members
     }
 
     /// A cluster that was just started. `scheme` is that of the clients' URLs.
-    pub(crate) fn started(count: usize, scheme: &'static str, arguments: Vec<String>) -> Option<Self> {
-        let Some(program) = std::env::var_os(PROGRAM) else {
-            println!("skipped: {PROGRAM} does not name an etcd server");
-            return None;
-        };
+    pub(crate) fn started(count: usize, scheme: &'static str, arguments: Vec<String>) -> Self {
+        let program = std::env::var_os(PROGRAM).unwrap_or_else(|| "etcd".into());
         let addrs: Vec<_> = (0..2 * count).map(|_| dunlin_test_ports::reserve().unwrap()).collect();
         let (peers, clients) = addrs.split_at(count);
         let (peers, clients) = (peers.to_vec(), clients.to_vec());
@@ -51,7 +48,7 @@ impl Members {
             members.processes.push(None);
             members.start(place);
         }
-        Some(members)
+        members
     }
 
     /// Starts a member, for the first time or with its data.
@@ -67,7 +64,7 @@ impl Members {
         command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
         command.args(["--initial-cluster", &all, "--initial-cluster-state", "new"]).args(&self.arguments);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        self.processes[place] = Some(command.spawn().unwrap());
+        self.processes[place] = Some(command.spawn().expect("DUNLIN_ETCD or the PATH has an etcd server"));
     }
 
     /// Ends a member like a crash.

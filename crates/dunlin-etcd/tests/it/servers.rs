@@ -44,8 +44,9 @@ fn put(key: &str, value: Vec<u8>) -> TxnStep {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn a_watch_from_before_a_compaction_hears_of_it_and_from_where_it_may_go_on() {
-    let Some(members) = Members::of(1, &[]).await else { return };
+    let members = Members::of(1, &[]).await;
     let registry = members.registry();
     let mut revisions = Vec::new();
     for n in 0..10 {
@@ -62,9 +63,10 @@ async fn a_watch_from_before_a_compaction_hears_of_it_and_from_where_it_may_go_o
 
 /// A member that lost its directory begins again from revision 1, as one does from an older one that is restored from a backup.
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn a_watch_ends_when_the_cluster_comes_back_with_another_store() {
     for puts_after in [0, 30] {
-        let Some(mut members) = Members::of(1, &[]).await else { return };
+        let mut members = Members::of(1, &[]).await;
         let registry = members.registry();
         // Terms grow with each start, and tell the stores apart where revisions do not.
         members.kill(0);
@@ -94,8 +96,9 @@ async fn a_watch_ends_when_the_cluster_comes_back_with_another_store() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn others_in_the_same_cluster_see_nothing_of_ours_nor_we_of_theirs() {
-    let Some(members) = Members::of(1, &[]).await else { return };
+    let members = Members::of(1, &[]).await;
     let (ours, theirs) = (members.registry(), members.registry().with_prefix("/other/").unwrap());
     let (mut our_watch, mut their_watch) =
         (ours.watch(KeyRange::all(), 0).await.unwrap(), theirs.watch(KeyRange::all(), 0).await.unwrap());
@@ -118,8 +121,9 @@ async fn others_in_the_same_cluster_see_nothing_of_ours_nor_we_of_theirs() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn long_values_come_in_pieces_and_a_request_that_is_too_long_is_refused() {
-    let Some(members) = Members::of(1, &[]).await else { return };
+    let members = Members::of(1, &[]).await;
     let registry = members.registry();
     let value = |n: u8| vec![n; 1 << 20];
     let first = registry.put("00", value(0), 0).await.unwrap();
@@ -143,8 +147,9 @@ async fn long_values_come_in_pieces_and_a_request_that_is_too_long_is_refused() 
 }
 
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn a_cluster_without_space_says_how_full_it_is() {
-    let Some(members) = Members::of(1, &["--quota-backend-bytes", "4000000"]).await else { return };
+    let members = Members::of(1, &["--quota-backend-bytes", "4000000"]).await;
     let registry = members.registry();
     let put = |n: u8| Operation::Put(Put { key: vec![n].into(), value: vec![n; 1 << 20].into(), lease: 0 });
     let mut refused = None;
@@ -159,8 +164,9 @@ async fn a_cluster_without_space_says_how_full_it_is() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn a_member_that_never_answers_keeps_no_read_and_no_watch_and_one_command_at_most() {
-    let Some(members) = Members::of(1, &[]).await else { return };
+    let members = Members::of(1, &[]).await;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let urls = [format!("http://{}", silent.local_addr().unwrap()), members.urls().remove(0)];
     let client = || {
@@ -177,8 +183,9 @@ async fn a_member_that_never_answers_keeps_no_read_and_no_watch_and_one_command_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd: runs in CI"]
 async fn what_was_answered_while_members_die_is_there_and_seen_once() {
-    let Some(mut members) = Members::of(3, &[]).await else { return };
+    let mut members = Members::of(3, &[]).await;
     let registry = members.registry();
     let mut watch = registry.watch(KeyRange::all(), 0).await.unwrap();
     let writing = tokio::spawn({

@@ -27,7 +27,7 @@ struct Lab {
 }
 
 impl Lab {
-    fn start() -> Option<Self> {
+    fn start() -> Self {
         let ca_key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -50,8 +50,8 @@ impl Lab {
         let mut arguments: Vec<String> =
             arguments.into_iter().flat_map(|(name, path)| [name.to_owned(), path]).collect();
         arguments.push("--client-cert-auth".to_owned());
-        let members = Members::started(1, "https", arguments)?;
-        Some(Self { dir, issuer, members })
+        let members = Members::started(1, "https", arguments);
+        Self { dir, issuer, members }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -65,11 +65,12 @@ impl Lab {
 
 #[cfg(feature = "tls")]
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn a_client_with_a_trusted_certificate_can_connect_over_tls_and_others_cannot() {
     use dunlin_registry::Consistency;
     use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
-    let Some(lab) = Lab::start() else { return };
+    let lab = Lab::start();
     let text = |name: &str| fs::read_to_string(lab.path(name)).unwrap();
     let trusting = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(text("ca.pem")));
     let known = trusting.clone().identity(Identity::from_pem(text("client.pem"), text("client.key")));
@@ -85,8 +86,9 @@ async fn a_client_with_a_trusted_certificate_can_connect_over_tls_and_others_can
 }
 
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn new_connections_use_the_current_certificate_files() {
-    let Some(mut lab) = Lab::start() else { return };
+    let mut lab = Lab::start();
     let registry = lab.members.registry().with_tls_files(lab.files()).unwrap();
     until_it_answers(&registry).await;
     registry.put("key", "1", 0).await.unwrap();

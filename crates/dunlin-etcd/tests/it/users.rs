@@ -33,8 +33,9 @@ async fn enable_users(url: &str, password: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn a_user_authenticates_with_a_password_and_again_when_the_token_expires() {
-    let Some(members) = Members::of(1, SHORT_TOKENS).await else { return };
+    let members = Members::of(1, SHORT_TOKENS).await;
     let url = members.urls().remove(0);
     enable_users(&url, "secret").await;
     let anonymous = members.registry().put("key", "1", 0).await;
@@ -53,8 +54,9 @@ async fn a_user_authenticates_with_a_password_and_again_when_the_token_expires()
 }
 
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn a_watch_continues_after_a_restart_although_the_member_has_forgotten_the_token() {
-    let Some(mut members) = Members::of(1, &[]).await else { return };
+    let mut members = Members::of(1, &[]).await;
     enable_users(&members.urls()[0], "secret").await;
     let registry = members.registry().with_user("root", "secret");
     let mut watch = registry.watch(KeyRange::all(), 0).await.unwrap();
@@ -71,8 +73,9 @@ async fn a_watch_continues_after_a_restart_although_the_member_has_forgotten_the
 }
 
 #[tokio::test]
+#[ignore = "needs etcd: runs in CI"]
 async fn a_user_has_no_effect_without_authentication_and_logs_in_once_it_is_enabled() {
-    let Some(members) = Members::of(1, &[]).await else { return };
+    let members = Members::of(1, &[]).await;
     let password = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(password.path(), "secret\n").unwrap();
     let registry = members.registry().with_password_file("root", password.path()).unwrap();

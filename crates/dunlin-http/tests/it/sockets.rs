@@ -1,4 +1,4 @@
-//! The default dial over loopback sockets: a hyper server, a Unix socket, and nginx if it is installed.
+//! The default dial over loopback sockets: a hyper server, a Unix socket, and nginx.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -151,12 +151,8 @@ struct Nginx {
 }
 
 impl Nginx {
-    #[expect(clippy::print_stdout, reason = "a test that was not run says so")]
-    async fn start(name: &str) -> Option<Self> {
-        if !std::path::Path::new(NGINX).exists() {
-            println!("not run: no nginx");
-            return None;
-        }
+    async fn start(name: &str) -> Self {
+        assert!(std::path::Path::new(NGINX).exists(), "{NGINX} is missing");
         let addr = dunlin_test_ports::reserve().unwrap();
         let dir = Dir::new(name);
         let prefix = dir.0.display();
@@ -185,7 +181,7 @@ impl Nginx {
         if timeout(Duration::from_secs(20), up).await.is_err() {
             panic!("nginx does not listen on {addr}");
         }
-        Some(nginx)
+        nginx
     }
 
     fn url(&self, path: &str) -> String {
@@ -201,8 +197,9 @@ impl Drop for Nginx {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx: runs in CI"]
 async fn nginx_serves_many_requests_on_one_connection_with_large_bodies() {
-    let Some(nginx) = Nginx::start("bodies").await else { return };
+    let nginx = Nginx::start("bodies").await;
     let transport = Transport::default();
     let number = fetch(&transport, &nginx.url("")).await.unwrap();
     for _ in 0..50 {
@@ -217,8 +214,9 @@ async fn nginx_serves_many_requests_on_one_connection_with_large_bodies() {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx: runs in CI"]
 async fn idle_timeout_of_nginx_is_detected() {
-    let Some(nginx) = Nginx::start("timeout").await else { return };
+    let nginx = Nginx::start("timeout").await;
     let transport = Transport::default();
     let number = fetch(&transport, &nginx.url("")).await.unwrap();
     assert_eq!(total(&transport).idle, 1);

@@ -1,12 +1,13 @@
 //! Tests of the store. Those in `with_postgres` start servers of their own, and run in the step `postgres` of `.ci/run`.
 
-#![expect(
+// They find the processes of a server in `/proc`.
+#[cfg(target_os = "linux")]
+#[expect(
     clippy::unwrap_used,
     clippy::panic,
     clippy::print_stderr,
     reason = "a failed test panics, and shows the log of its server"
 )]
-
 mod with_postgres;
 
 use dunlin::{RoomStore as _, RoomToken};

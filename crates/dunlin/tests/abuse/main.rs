@@ -1,6 +1,8 @@
 //! Attacks on a gate with default settings, over sockets. `cargo xtask abuse` writes the results to
 //! `docs/abuse.md`.
 
+// Memory is read from `/proc`.
+#![cfg(target_os = "linux")]
 #![expect(clippy::unwrap_used, reason = "a test that meets what it rules out fails")]
 
 mod bombs;

@@ -29,10 +29,8 @@ async fn tcp_websocket_and_pages_share_one_address() {
 }
 
 #[tokio::test]
-async fn ipv6_is_served_where_the_machine_has_it() {
-    if std::net::TcpListener::bind("[::1]:0").is_err() {
-        return;
-    }
+#[ignore = "needs IPv6: runs in CI"]
+async fn ipv6_is_served() {
     let node = echo().listen("127.0.0.1:0").listen("[::1]:0").start().await.unwrap();
     for addr in node.addrs() {
         let mut wire = Wire::tcp(*addr).await;
