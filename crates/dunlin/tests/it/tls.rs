@@ -1,5 +1,7 @@
 //! TLS edge cases: half a handshake, slow readers, ends inside the session, resumption.
 
+mod openssl;
+
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
