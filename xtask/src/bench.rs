@@ -3,6 +3,7 @@
 //! `edge.rs`, `game.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs` and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts
 //! the processes, `results.rs` has the medians, and `bars.rs` compares them with the goals. `scale.rs` compares sizes instead of programs. A missed
 //! goal is printed and is no failure: figures depend on the machine.
+//! The command fails if a run of dunlin fails, loses a message or a connection, or gets a wrong answer.
 
 mod bars;
 mod bun;
@@ -25,6 +26,7 @@ mod state;
 mod trials;
 
 use std::io::Write;
+use std::num::NonZeroUsize;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -75,10 +77,13 @@ struct AreaArguments {
     only: Option<String>,
     /// Number of runs. The default depends on the figure.
     #[arg(long)]
-    runs: Option<usize>,
+    runs: Option<NonZeroUsize>,
     /// Measure only these peers.
     #[arg(long, value_enum)]
     peer: Vec<Side>,
+    /// Measure only dunlin.
+    #[arg(long, conflicts_with = "peer")]
+    no_peers: bool,
 }
 
 /// A part of dunlin that is measured beside its peers.
@@ -132,21 +137,23 @@ fn run_area<A: Area>(arguments: &AreaArguments) -> Result<()> {
         trials.retain(|trial| trial.figures.iter().any(|figure| figure.name.contains(pattern.as_str())));
     }
     ensure!(!trials.is_empty(), "no figure has such a name");
-    let mut programs = Programs::build(A::BINARIES)?;
-    let peers = if arguments.peer.is_empty() { A::PEERS } else { &arguments.peer };
-    for side in [Side::Ours].iter().chain(peers) {
+    let peers = if arguments.peer.is_empty() && !arguments.no_peers { A::PEERS } else { &arguments.peer };
+    let features = if peers.contains(&Side::Reqwest) { "dunlin-bench/reqwest" } else { "" };
+    let mut programs = Programs::build(A::BINARIES, features)?;
+    A::prepare(&programs, Side::Ours)?;
+    for side in peers {
         programs.add(*side, A::prepare);
     }
     A::drop_impossible(&mut programs, &mut trials);
     let mut results = Results::default();
     for trial in &trials {
-        let runs = if arguments.quick { 1 } else { arguments.runs.unwrap_or(trial.runs) };
+        let runs = if arguments.quick { 1 } else { arguments.runs.map_or(trial.runs, usize::from) };
         measure::<A>(&programs, trial, runs, &mut results)?;
     }
     report::<A>(&programs, &trials, &results)?;
     let path = results_path::<A>(&programs);
     writeln!(std::io::stdout(), "{} after {:.0} s", path.display(), begin.elapsed().as_secs_f64())?;
-    Ok(())
+    results.check()
 }
 
 fn results_path<A: Area>(programs: &Programs) -> std::path::PathBuf {
@@ -162,9 +169,9 @@ fn report<A: Area>(programs: &Programs, trials: &[Trial<A::Setting>], results: &
     bars::print(A::BARS, &lines)?;
     let mut out = std::io::stdout();
     for (name, reason) in &programs.missing {
-        writeln!(out, "not run: {name} ({reason})")?;
+        writeln!(out, "NOT RUN: {name} ({reason})")?;
     }
-    for failure in &results.failures {
+    for (_, failure) in &results.failures {
         writeln!(out, "failed: {failure}")?;
     }
     Ok(())
@@ -190,12 +197,8 @@ fn measure<A: Area>(
                 }
                 Err(error) => {
                     writeln!(out, "failed: {error:#}")?;
-                    results.failures.push(format!(
-                        "{} run {} {}: {error:#}",
-                        trial.name,
-                        run + 1,
-                        side.name()
-                    ));
+                    let failure = format!("{} run {} {}: {error:#}", trial.name, run + 1, side.name());
+                    results.failures.push((side, failure));
                 }
             }
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand, ValueEnum};
-use dunlin_bench::http::clients::{Client, Dunlin, Hyper, HyperUtil, Reqwest};
+use dunlin_bench::http::clients::{Client, Dunlin, Hyper, HyperUtil};
 use dunlin_bench::http::{Target, steady, wave};
 use dunlin_bench::kernel::Meter;
 use dunlin_bench::report::{Report, print_within};
@@ -33,6 +33,7 @@ enum Name {
     /// hyper-util's legacy client.
     HyperUtil,
     /// reqwest.
+    #[cfg(feature = "reqwest")]
     Reqwest,
 }
 
@@ -57,7 +58,8 @@ async fn run(arguments: &Arguments) -> Result<Report> {
         Name::Dunlin => drive(Dunlin::new(target)?, work).await,
         Name::Hyper => drive(Arc::new(Hyper::new(target)?), work).await,
         Name::HyperUtil => drive(HyperUtil::new(target)?, work).await,
-        Name::Reqwest => drive(Reqwest::new(target)?, work).await,
+        #[cfg(feature = "reqwest")]
+        Name::Reqwest => drive(dunlin_bench::http::clients::Reqwest::new(target)?, work).await,
     }
 }
 

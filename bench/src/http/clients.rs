@@ -3,6 +3,7 @@
 mod dunlin;
 mod hyper;
 mod hyper_util;
+#[cfg(feature = "reqwest")]
 mod reqwest;
 
 use std::future::Future;
@@ -13,6 +14,7 @@ use bytes::Bytes;
 pub use self::dunlin::Dunlin;
 pub use self::hyper::Hyper;
 pub use self::hyper_util::HyperUtil;
+#[cfg(feature = "reqwest")]
 pub use self::reqwest::Reqwest;
 
 /// Idle connections that a client may keep: more than there are tasks, so that none is closed for this reason.

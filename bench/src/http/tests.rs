@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 
-use super::clients::{Client, Dunlin, Hyper, HyperUtil, Reqwest, Session};
+use super::clients::{Client, Dunlin, Hyper, HyperUtil, Session};
 use super::server::WaveServer;
 use super::{CertificateFiles, Protocol, Target, wave};
 use crate::kernel::Meter;
@@ -49,7 +49,8 @@ async fn every_client_gets_its_answer_with_and_without_tls() {
         assert_eq!(answers(Dunlin::new(&target).unwrap()).await, 1, "{protocol:?}");
         assert_eq!(answers(Arc::new(Hyper::new(&target).unwrap())).await, 2, "{protocol:?}");
         assert_eq!(answers(HyperUtil::new(&target).unwrap()).await, 3, "{protocol:?}");
-        assert_eq!(answers(Reqwest::new(&target).unwrap()).await, 4, "{protocol:?}");
+        #[cfg(feature = "reqwest")]
+        assert_eq!(answers(super::clients::Reqwest::new(&target).unwrap()).await, 4, "{protocol:?}");
     }
     std::fs::remove_dir_all(files.cert.parent().unwrap()).unwrap();
 }

@@ -87,7 +87,7 @@ impl Bar {
         let verdict = match measured {
             Some(value) if self.is_met(value) => "met",
             Some(_) => "NOT met",
-            None => "not run",
+            None => "NOT RUN",
         };
         let shown = match (measured, self.bound) {
             (None, _) => "-".to_owned(),

@@ -45,18 +45,19 @@ impl Server {
 }
 
 impl Programs {
-    /// Builds binaries of `dunlin-bench`.
-    pub(crate) fn build(names: &[&'static str]) -> Result<Self> {
+    /// Builds binaries of `dunlin-bench` with these features.
+    pub(crate) fn build(names: &[&'static str], features: &str) -> Result<Self> {
         let root = lab::root()?;
         let dir = lab::target_dir()?.join("bench");
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-        let build =
-            |name: &&'static str| Ok((*name, lab::build_optimized(Program::Bin("dunlin-bench", name))?));
+        let build = |name: &&'static str| {
+            Ok((*name, lab::build_optimized_with(Program::Bin("dunlin-bench", name), features)?))
+        };
         let binaries = names.iter().map(build).collect::<Result<_>>()?;
-        Ok(Self { root, dir, binaries, present: Vec::new(), missing: Vec::new() })
+        Ok(Self { root, dir, binaries, present: vec![Side::Ours], missing: Vec::new() })
     }
 
-    /// Builds a side with the function of its area. Peers may be missing.
+    /// Builds a peer with the function of its area. It may be missing.
     pub(crate) fn add(&mut self, side: Side, prepare: impl FnOnce(&Self, Side) -> Result<()>) {
         match prepare(self, side) {
             Ok(()) => self.present.push(side),

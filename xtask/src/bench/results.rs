@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::sides::Side;
@@ -61,7 +61,7 @@ pub(crate) struct Results {
     /// By trial and side.
     pub(crate) readings: BTreeMap<(String, Side), Vec<Reading>>,
     /// Failed runs with their reasons.
-    pub(crate) failures: Vec<String>,
+    pub(crate) failures: Vec<(Side, String)>,
 }
 
 /// A JSON line: a figure of dunlin, and of one peer.
@@ -87,6 +87,22 @@ pub(crate) struct Line {
 }
 
 impl Results {
+    /// Fails if a run of dunlin has failed, has lost a message or a connection, or has got a wrong answer.
+    pub(crate) fn check(&self) -> Result<()> {
+        let failures = self.failures.iter().filter(|(side, _)| side.is_dunlin());
+        let mut faults: Vec<String> = failures.map(|(_, failure)| failure.clone()).collect();
+        for ((trial, _), readings) in self.readings.iter().filter(|((_, side), _)| side.is_dunlin()) {
+            for (field, unit) in [("lost", "messages"), ("wrong", "messages"), ("failed", "connections")] {
+                let count: f64 = readings.iter().filter_map(|reading| reading.number(field)).sum();
+                if count > 0.0 {
+                    faults.push(format!("{trial}: {count} {field} {unit}"));
+                }
+            }
+        }
+        ensure!(faults.is_empty(), "dunlin failed the benchmark: {}", faults.join("; "));
+        Ok(())
+    }
+
     /// A line for each figure and each of these peers, or one line if the trial has none of them.
     pub(crate) fn lines<S>(&self, trials: &[Trial<S>], peers: &[Side]) -> Vec<Line> {
         let mut lines = Vec::new();
@@ -212,6 +228,21 @@ pub(crate) fn print_table(lines: &[Line], peers: &[Side]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_run_with_a_failure_or_a_loss_fails_the_benchmark_unless_it_is_of_a_peer() {
+        let clean = r#"{"lost":0,"wrong":0,"failed":0,"refused":9}"#;
+        for (side, fails) in [(Side::Ours, true), (Side::Plain, true), (Side::Nano, false)] {
+            for report in [clean, r#"{"lost":1}"#, r#"{"wrong":1}"#, r#"{"failed":1}"#] {
+                let runs = [clean, report, clean].map(|report| serde_json::from_str(report).unwrap());
+                let readings = [(("echo".to_owned(), side), runs.into())].into();
+                let results = Results { readings, ..Results::default() };
+                assert_eq!(results.check().is_err(), fails && report != clean, "{side:?} {report}");
+            }
+            let results = Results { failures: vec![(side, "timeout".to_owned())], ..Results::default() };
+            assert_eq!(results.check().is_err(), fails);
+        }
+    }
 
     #[test]
     fn an_even_number_of_runs_has_its_median_between_the_middle_two() {

@@ -119,16 +119,17 @@ pub(super) fn run(arguments: &ScaleArguments) -> Result<()> {
     };
     let rows: Vec<&Row> = ROWS.iter().filter(is_wanted).collect();
     ensure!(!rows.is_empty(), "no case has such a name");
-    let programs = Programs::build(&["edge"])?;
+    let programs = Programs::build(&["edge"], "")?;
     let path = programs.file("scale.jsonl");
     let mut lines = BufWriter::new(std::fs::File::create(&path).context("cannot write the results")?);
-    let mut table = Vec::new();
+    let (mut table, mut lost) = (Vec::new(), 0);
     for row in rows {
         let (mut costs, runs) = (Vec::new(), arguments.runs.min(row.runs_max));
         for &size in row.sizes {
             let cost = measure(&programs, row.case, size, runs)?;
             let line = Line { name: format!("scale/{}", row.case), size, runs, cost };
             writeln!(lines, "{}", serde_json::to_string(&line)?)?;
+            lost += cost.lost.unwrap_or(0);
             costs.push(cost);
         }
         table.push(cells(row, &costs));
@@ -136,6 +137,7 @@ pub(super) fn run(arguments: &ScaleArguments) -> Result<()> {
     lines.flush()?;
     print(&table)?;
     writeln!(io::stdout(), "\n{} after {:.0} s", path.display(), begin.elapsed().as_secs_f64())?;
+    ensure!(lost == 0, "dunlin failed the benchmark: {lost} lost channels");
     Ok(())
 }
 

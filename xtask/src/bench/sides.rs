@@ -40,6 +40,11 @@ pub(crate) enum Side {
 }
 
 impl Side {
+    /// Whether the measured program is dunlin, with any settings.
+    pub(crate) const fn is_dunlin(self) -> bool {
+        matches!(self, Self::Ours | Self::Calm | Self::Plain)
+    }
+
     /// Name in arguments, tables and JSON lines.
     pub(crate) const fn name(self) -> &'static str {
         match self {

@@ -33,6 +33,14 @@ pub(crate) enum Program {
 }
 
 impl Program {
+    /// Arguments of cargo that select the program with the features of `cargo test --workspace`.
+    fn in_workspace(self) -> Vec<&'static str> {
+        match self {
+            Self::Bin(_, name) => vec!["--workspace", "--bin", name, "--example", SMALL_EXAMPLE],
+            Self::Example(name) => vec!["--workspace", "--example", name],
+        }
+    }
+
     const fn name(self) -> &'static str {
         match self {
             Self::Bin(_, name) | Self::Example(name) => name,
@@ -76,11 +84,7 @@ pub(crate) fn cargo() -> Result<Command> {
 ///
 /// When the build fails.
 pub(crate) fn build(program: Program) -> Result<PathBuf> {
-    let selection = match program {
-        Program::Bin(_, name) => vec!["--workspace", "--bin", name, "--example", SMALL_EXAMPLE],
-        Program::Example(name) => vec!["--workspace", "--example", name],
-    };
-    build_with(program, &selection)
+    build_with(program, &program.in_workspace())
 }
 
 /// Builds a binary for measurements and load: with optimization, and with the features of its own package only.
@@ -89,12 +93,23 @@ pub(crate) fn build(program: Program) -> Result<PathBuf> {
 ///
 /// As of [`build`].
 pub(crate) fn build_optimized(program: Program) -> Result<PathBuf> {
-    match program {
+    build_optimized_with(program, "")
+}
+
+/// The same with further features.
+///
+/// # Errors
+///
+/// As of [`build`].
+pub(crate) fn build_optimized_with(program: Program, features: &str) -> Result<PathBuf> {
+    let mut arguments = match program {
         Program::Bin(package, name) if std::env::var(PROFILE_VARIABLE).as_deref() != Ok("dev") => {
-            build_with(program, &["--profile", "dist", "--package", package, "--bin", name])
+            vec!["--profile", "dist", "--package", package, "--bin", name]
         }
-        _ => build(program),
-    }
+        _ => program.in_workspace(),
+    };
+    arguments.extend(["--features", features]);
+    build_with(program, &arguments)
 }
 
 /// Builds a program with these arguments of `cargo build`, which select it.
