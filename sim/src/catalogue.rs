@@ -18,20 +18,17 @@ pub struct Found {
     pub by: Option<(u64, String, String)>,
 }
 
-/// Runs seeds with a bug until a checker finds it, or the time is over.
+/// Runs seeds with a bug until a checker finds it, at most `seeds_max` of them.
 #[must_use]
-pub fn find(bug: Bug, from: u64, time_max: Duration) -> Found {
+pub fn find(bug: Bug, from: u64, seeds_max: u64) -> Found {
     let begin = Instant::now();
     let mut seeds = 0;
-    for seed in from.. {
+    for seed in from..from.saturating_add(seeds_max) {
         let report = run(seed, Some(bug), Keep::Nothing);
         seeds += 1;
         let took = begin.elapsed();
         if let Some((checker, text)) = report.wrong {
             return Found { bug, seeds, took, by: Some((seed, checker, text)) };
-        }
-        if took >= time_max {
-            break;
         }
     }
     Found { bug, seeds, took: begin.elapsed(), by: None }

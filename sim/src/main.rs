@@ -3,14 +3,14 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::Context as _;
 use clap::Parser;
 use dunlin_sim::{Bug, CheckedHistory, Keep, Report, check_registers, find, run};
 
-/// Time limit of the search for a bug.
-const BUG_TIME_MAX: Duration = Duration::from_secs(30);
+/// Seeds within which a planted bug has to be found. A time limit would depend on the machine.
+const BUG_SEEDS_MAX: u64 = 2_000;
 
 /// Simulate groups of registry members.
 #[derive(Debug, Parser)]
@@ -126,7 +126,7 @@ fn run_catalogue(from: u64) -> bool {
     println!("| bug | seeds | seconds | checker | report |\n|---|---|---|---|---|");
     let mut missed = 0;
     for bug in Bug::ALL {
-        let found = find(*bug, from, BUG_TIME_MAX);
+        let found = find(*bug, from, BUG_SEEDS_MAX);
         let (checker, text) = found.by.map_or_else(
             || {
                 missed += 1;

@@ -1,7 +1,5 @@
 //! Tests of the simulation itself: shipped code passes, planted bugs are found, and a seed always gives the same run.
 
-use std::time::Duration;
-
 use dunlin_sim::{Bug, Keep, find, run};
 
 #[test]
@@ -39,7 +37,7 @@ fn keeping_events_does_not_change_the_run() {
 fn frequent_bugs_are_found() {
     // The first seeds show each of them, so that the search is short without optimization and on a busy machine.
     for bug in [Bug::StaleRead, Bug::SyncLies, Bug::WatchSkips, Bug::ConflictKept, Bug::RenewalNotSeen] {
-        let found = find(bug, 0, Duration::from_secs(20));
+        let found = find(bug, 0, 20);
         let (seed, checker, _) = found.by.unwrap_or_else(|| panic!("{} is not found", bug.name()));
         let again = run(seed, Some(bug), Keep::Last);
         assert_eq!(again.wrong.map(|(checker, _)| checker), Some(checker), "seed {seed} shows it again");
