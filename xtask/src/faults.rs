@@ -4,7 +4,7 @@
 //! linearizable, and all members must be equal in the end. `cargo xtask faults cluster` does the same with gates, backends and voters.
 //!
 //! The simulation (`cargo xtask sim`) tests the state machines with any order of events; here it is the code around them, with real signals,
-//! system calls and packets. A case that the machine does not allow is reported as "not run".
+//! system calls and packets. A case that the machine does not allow is reported as "NOT RUN".
 //!
 //! - `faults/processes.rs`, `faults/disks.rs`, `faults/network.rs`, `faults/operator_errors.rs`, `faults/locks.rs`: the cases. Start here.
 //! - `faults/clients.rs`: the clients with the history of their operations. `faults/checks.rs`: the checks at the end.
@@ -165,7 +165,7 @@ pub(crate) fn run(arguments: &FaultsArguments) -> Result<()> {
             let mut programs = vec![member, checker, probe];
             match porcupine::program() {
                 Ok(program) => programs.push(program),
-                Err(error) => writeln!(std::io::stderr(), "porcupine is not used: {error:#}")?,
+                Err(error) => writeln!(std::io::stderr(), "NOT RUN: the check by porcupine: {error:#}")?,
             }
             programs
         }

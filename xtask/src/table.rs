@@ -117,12 +117,12 @@ impl Table {
         for row in &self.rows {
             let mut line = row.labels.to_vec();
             match row.missing {
-                Some(_) => line.push("not run".to_owned()),
+                Some(_) => line.push("NOT RUN".to_owned()),
                 None => line.extend(claims.iter().map(|claim| row.text(claim).to_owned())),
             }
             lines.push(line);
         }
-        // "not run" may be longer than the first claim; it does not widen the column.
+        // "NOT RUN" may be longer than the first claim; it does not widen the column.
         let is_cell =
             |row: usize, column: usize| row == 0 || column < 2 || self.rows[row - 1].missing.is_none();
         let width = |column: usize| {
@@ -139,7 +139,7 @@ impl Table {
         for row in &self.rows {
             let [first, second] = &row.labels;
             if let Some(reason) = &row.missing {
-                text.push_str(&format!("\nnot run: {first}, {second}: {reason}"));
+                text.push_str(&format!("\nNOT RUN: {first}, {second}: {reason}"));
             }
             for Cell { claim, outcome } in &row.cells {
                 let (kind, detail) = match outcome {
@@ -212,11 +212,11 @@ mod tests {
 client  server  handshake  kick  push   reads
 a       plain   ok         FAIL  -      -
 longer  dict    -          -     20/20  7
-c       dict    not run
+c       dict    NOT RUN
 
 FAIL: a, plain, kick: no reason
 20/20: longer, dict, push: in order
-not run: c, dict: no Go here";
+NOT RUN: c, dict: no Go here";
         assert_eq!(table.render(), expected);
         assert!(table.check(true).is_err(), "a claim failed");
     }

@@ -39,7 +39,7 @@ pub(crate) fn run(args: &CoreArgs) -> Result<()> {
     let etcd = match build_go(&root()?.join("interop/go-raft"), "raft", ".") {
         Ok(etcd) => etcd,
         Err(error) if args.allow_missing => {
-            println!("not run: {error:#}");
+            println!("NOT RUN: {error:#}");
             return Ok(());
         }
         Err(error) => return Err(error),

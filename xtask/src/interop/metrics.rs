@@ -34,7 +34,7 @@ pub(crate) fn run(args: &MetricsArgs) -> Result<()> {
     let parser = match build_go(&root()?.join("interop/go-metrics"), "read-metrics", ".") {
         Ok(parser) => parser,
         Err(error) if args.allow_missing => {
-            writeln!(stderr(), "not run: {error:#}")?;
+            writeln!(stderr(), "NOT RUN: {error:#}")?;
             return Ok(());
         }
         Err(error) => return Err(error),

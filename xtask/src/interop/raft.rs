@@ -17,7 +17,7 @@ use anyhow::{Result, ensure};
 
 use super::etcd::{Etcd, FOLDERS};
 use crate::lab::{Program, build, run_dir};
-use crate::table::{Cell, Evidence, Row, Table};
+use crate::table::{Cell, Evidence, Outcome, Row, Table};
 
 mod claims;
 mod member;
@@ -81,7 +81,10 @@ pub(crate) fn run(args: &RaftArgs) -> Result<()> {
             }
         }
         let rows = runs.into_iter().map(|(etcd, direction, run)| {
-            run.join().unwrap_or_else(|_| Row::missing(&etcd.name(), direction.as_str(), "a check panicked"))
+            run.join().unwrap_or_else(|_| {
+                let failure = Cell::new("runs", Outcome::Failed("a check panicked".to_owned()));
+                Row::new(&etcd.name(), direction.as_str(), vec![failure])
+            })
         });
         rows.collect::<Vec<_>>()
     });

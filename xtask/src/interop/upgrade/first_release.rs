@@ -3,19 +3,16 @@
 //! It is compiled in cargo's target directory of this tree, so that third-party crates are shared, and then copied to `target/xtask`.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::lab::{build_other_version, output, root, run, target_dir};
 
 /// The commit of the first release.
 pub(super) const COMMIT: &str = "c3559cd";
-
-/// Beginning of the line in its `Cargo.toml` that sets the version of all crates.
-const VERSION: &str = "\nversion = \"0.1.0";
 
 /// Time limit of a git command.
 const GIT_TIME: Duration = Duration::from_secs(60);
@@ -48,19 +45,9 @@ pub(super) fn program() -> Result<Option<PathBuf>> {
     tar::Archive::new(File::open(&archive)?)
         .unpack(&checkout)
         .with_context(|| format!("cannot unpack {}", archive.display()))?;
-    mark_version(&checkout)?;
     let built = build_other_version(&checkout, "raftkv")?;
     fs::copy(&built, &program).with_context(|| format!("cannot copy {}", built.display()))?;
     fs::remove_file(archive)?;
     fs::remove_dir_all(checkout)?;
     Ok(Some(program))
-}
-
-/// Adds the commit to the version of all crates in the checkout, as [`build_other_version`] requires.
-fn mark_version(checkout: &Path) -> Result<()> {
-    let path = checkout.join("Cargo.toml");
-    let manifest = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let marked = manifest.replacen(VERSION, &format!("{VERSION}+{COMMIT}"), 1);
-    ensure!(marked != manifest, "{} does not contain {VERSION:?}", path.display());
-    fs::write(&path, marked).with_context(|| format!("cannot write {}", path.display()))
 }
