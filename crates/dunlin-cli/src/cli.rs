@@ -2,6 +2,7 @@
 
 use clap::{Parser, Subcommand};
 use dunlin_demo::DemoArgs;
+use dunlin_node::cli::dunlin_version;
 
 use crate::bench::BenchArgs;
 use crate::certs::CertsArgs;
@@ -22,7 +23,7 @@ pub(crate) const NAME: &str = "dunlin";
 
 /// dunlin, a realtime server framework
 #[derive(Debug, Parser)]
-#[command(name = NAME, version, arg_required_else_help = true, subcommand_required = true)]
+#[command(name = NAME, version = dunlin_version(), arg_required_else_help = true, subcommand_required = true)]
 #[command(after_help = "Try it:
   dunlin demo
   dunlin new pond-chat

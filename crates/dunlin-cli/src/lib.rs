@@ -31,14 +31,14 @@ use crate::cluster::Query;
 /// Runs the program `dunlin`, whose nodes have no services.
 #[must_use]
 pub fn main() -> ExitCode {
-    run_command(parse::<Cli>(None).command, App::new())
+    run_command(None, App::new())
 }
 
 /// Runs a program that has all commands of `dunlin`, with the services of this application.
 #[deprecated(note = "use `dunlin_node::run`, which builds without the tools; `dunlin` has these")]
 #[must_use]
 pub fn run(app: App) -> ExitCode {
-    run_command(parse::<Cli>(None).command, app)
+    run_command(None, app)
 }
 
 /// Does the same as [`run`] for a program with a version of its own, which `--version` prints.
@@ -47,11 +47,14 @@ pub fn run(app: App) -> ExitCode {
 )]
 #[must_use]
 pub fn run_with_version(app: App, version: &str) -> ExitCode {
-    run_command(parse::<Cli>(Some(version)).command, app)
+    run_command(Some(version), app)
 }
 
-fn run_command(command: Command, app: App) -> ExitCode {
-    match command {
+fn run_command(version: Option<&str>, app: App) -> ExitCode {
+    if let Some(commit) = option_env!("DUNLIN_CLONE_COMMIT") {
+        dunlin_admin::set_commit(commit);
+    }
+    match parse::<Cli>(version).command {
         Command::Node(command) => command.run(app),
         Command::Tool(tool) => run_once(default_level(&tool), || run_tool(tool)),
     }

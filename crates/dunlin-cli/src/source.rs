@@ -1,14 +1,20 @@
-//! `dunlin source`: writes the source of the libraries that this command was built from.
+//! `dunlin source`: writes the source of the libraries and clients that this command was built from.
 //!
-//! The copy is a workspace of its own, without integration tests and examples. `build.rs` selects its files.
+//! The copy is a workspace of its own, without tests and examples. `build/main.rs` selects its files, and
+//! `source/origin.rs` decides whether an earlier copy may be replaced.
 
-use std::io::Write;
+mod origin;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use dunlin_node::cli::OutputClosed;
+use dunlin_node::cli::{OutputClosed, dunlin_version};
 
+use self::origin::{Checksums, Origin, RECORD, checksum, is_ignored, objection};
 use crate::new::{is_free, write};
 
 /// Paths from the root of the workspace, with their contents.
@@ -28,27 +34,29 @@ pub(crate) static CHANNEL_MODULES: [(&str, &str); 2] = [
     ("channels.d.ts", include_str!("../../../clients/web/channels.d.ts")),
 ];
 
-/// The modules that only the copy has.
-static OTHER_MODULES: [(&str, &str); 8] = [
-    ("react.js", include_str!("../../../clients/web/react.js")),
-    ("react.d.ts", include_str!("../../../clients/web/react.d.ts")),
-    ("minigame.js", include_str!("../../../clients/web/minigame.js")),
-    ("minigame.d.ts", include_str!("../../../clients/web/minigame.d.ts")),
-    ("minigame/address.js", include_str!("../../../clients/web/minigame/address.js")),
-    ("minigame/inflate.js", include_str!("../../../clients/web/minigame/inflate.js")),
-    ("minigame/socket.js", include_str!("../../../clients/web/minigame/socket.js")),
-    ("minigame/text.js", include_str!("../../../clients/web/minigame/text.js")),
-];
-
 /// The folder of the copy in a project. `cargo vendor` would empty a folder named `vendor`.
 pub(crate) const FOLDER: &str = "third-party/dunlin";
 
-/// First line of the copy's manifest. Only a folder that has it is replaced.
-const MARK: &str =
-    "# A copy of dunlin's libraries. `dunlin source` replaces this folder, with all changes in it.\n";
+/// Beginning of the copy's manifest. Only a folder that has it is replaced.
+const MARK: &str = "# A copy of dunlin's libraries.";
 
-/// Beginnings of the manifest tables that refer to files which the copy lacks.
-const OMITTED_TABLES: [&str; 5] = ["[[bench]]", "[[example]]", "[[test]]", "[profile.", "[workspace]"];
+/// What follows the mark. The command of 0.1.0, which would discard edits, does not accept this first line.
+const WORKSPACE: &str = r#" `dunlin source` updates it; origin.json has its version.
+[workspace]
+resolver = "3"
+members = ["crates/*"]
+"#;
+
+const GITIGNORE: &str = "/target
+/Cargo.lock
+/clients/csharp/**/bin
+/clients/csharp/**/obj
+# Parts of the C# client, which the usual rules for editors and Unity would ignore.
+!*~/
+!*.csproj
+!*.meta
+!*.rsp
+";
 
 /// Flags of `source`.
 #[derive(Debug, Clone, Args)]
@@ -59,53 +67,83 @@ pub(crate) struct SourceArgs {
     /// Folder for the source; must be empty, not exist, or contain an earlier copy
     #[arg(value_name = "DIR", default_value = FOLDER)]
     pub(crate) folder: PathBuf,
+    /// Replace a copy that was edited, or is newer than this command
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// Writes the copy, in the place of an earlier one.
 pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
     let (folder, shown) = (&args.folder, args.folder.display());
     if !is_free(folder)? {
-        let manifest = std::fs::read_to_string(folder.join("Cargo.toml"));
-        let is_copy = manifest.is_ok_and(|manifest| manifest.lines().next() == MARK.lines().next());
+        let manifest = fs::read_to_string(folder.join("Cargo.toml"));
+        let is_copy = manifest.is_ok_and(|manifest| manifest.lines().any(|line| line.starts_with(MARK)));
         ensure!(is_copy, "{shown} is not empty, and not a copy of dunlin's source; choose another folder");
         let whole = folder.canonicalize().with_context(|| format!("cannot find {shown}"))?;
         ensure!(!std::env::current_dir()?.starts_with(&whole), "cannot replace {shown} from inside it");
-        std::fs::remove_dir_all(&whole).with_context(|| format!("cannot remove the copy in {shown}"))?;
+        if !args.force {
+            check_replaceable(folder)?;
+        }
+        fs::remove_dir_all(&whole).with_context(|| format!("cannot remove the copy in {shown}"))?;
+        // The folder may be a link, which needs its target.
+        fs::create_dir(&whole).with_context(|| format!("cannot create {shown}"))?;
     }
     write_to(folder)?;
-    writeln!(out, "wrote the source of dunlin {} to {shown}", env!("CARGO_PKG_VERSION")).context(OutputClosed)
+    writeln!(out, "wrote the source of dunlin {} to {shown}", dunlin_version()).context(OutputClosed)
 }
 
 /// Writes the copy into a folder that has none of its files.
 pub(crate) fn write_to(folder: &Path) -> Result<()> {
-    for (path, text) in FILES {
-        let target = folder.join(path);
-        match *path {
-            "Cargo.lock" => {}
-            "Cargo.toml" => {
-                let workspace = "[workspace]\nresolver = \"3\"\nmembers = [\"crates/*\"]\n";
-                write(&target, &format!("{MARK}{workspace}\n{}", without_omitted_tables(text)))?;
-            }
-            _ if path.ends_with("/Cargo.toml") => write(&target, &without_omitted_tables(text))?,
-            _ => write(&target, text)?,
-        }
+    let manifest = format!("{MARK}{WORKSPACE}\n{}", embedded("Cargo.toml"));
+    let commit = format!("{}\n", dunlin_admin::commit().unwrap_or("unknown"));
+    let mut files: BTreeMap<&str, &str> = FILES.iter().copied().collect();
+    files.remove("Cargo.lock");
+    files.insert("Cargo.toml", &manifest);
+    files.insert(".gitignore", GITIGNORE);
+    files.insert("crates/dunlin-admin/commit.txt", &commit);
+
+    let mut checksums = Checksums::new();
+    for (path, text) in files {
+        write(&folder.join(path), text)?;
+        checksums.insert(path.to_owned(), checksum(text.as_bytes()));
     }
-    let mut modules = WEB_MODULES.iter().chain(&CHANNEL_MODULES).chain(&OTHER_MODULES);
-    modules.try_for_each(|(name, text)| write(&folder.join("clients/web").join(name), text))
+    write(&folder.join(RECORD), &(serde_json::to_string_pretty(&Origin::new(checksums))? + "\n"))
 }
 
 /// The lock file of the workspace. Cargo keeps the versions of the crates that a project needs, and drops the others.
 pub(crate) fn lock_file() -> &'static str {
-    FILES.iter().find(|(path, _)| *path == "Cargo.lock").expect("the build script lists the lock file").1
+    embedded("Cargo.lock")
 }
 
-fn without_omitted_tables(manifest: &str) -> String {
-    let mut is_kept = true;
-    let lines = manifest.split_inclusive('\n').filter(|line| {
-        if line.starts_with('[') {
-            is_kept = !OMITTED_TABLES.iter().any(|table| line.starts_with(table));
+fn embedded(name: &str) -> &'static str {
+    FILES.iter().find(|(path, _)| *path == name).expect("the build script lists the file").1
+}
+
+fn check_replaceable(folder: &Path) -> Result<()> {
+    let (mut found, shown) = (Checksums::new(), folder.display());
+    read_checksums(folder, "", &mut found).with_context(|| format!("cannot read the copy in {shown}"))?;
+    let origin = fs::read(folder.join(RECORD)).ok().and_then(|json| serde_json::from_slice(&json).ok());
+    if let Some(objection) = objection(origin.as_ref(), &found) {
+        bail!("the copy in {shown} {objection}\nTo replace it anyway, and lose any edits, add --force.");
+    }
+    Ok(())
+}
+
+/// Adds the files in and below a folder, whose paths in the copy begin with `prefix`.
+fn read_checksums(folder: &Path, prefix: &str, found: &mut Checksums) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let (path, kind) = (format!("{prefix}{}", entry.file_name().display()), entry.file_type()?);
+        if is_ignored(&path, kind.is_dir()) {
+            continue;
         }
-        is_kept
-    });
-    lines.collect()
+        if kind.is_dir() {
+            read_checksums(&entry.path(), &format!("{path}/"), found)?;
+        } else {
+            // A copy has no links, so one is an edit wherever it leads.
+            let content = if kind.is_file() { fs::read(entry.path())? } else { Vec::new() };
+            found.insert(path, checksum(&content));
+        }
+    }
+    Ok(())
 }

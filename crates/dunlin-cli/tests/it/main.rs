@@ -10,6 +10,7 @@ mod project;
 mod secrets;
 mod secure;
 mod signals;
+mod source;
 
 /// The programs of new projects, so that they are compiled and tested here as well.
 #[expect(dead_code, reason = "only projects run the program of the template")]

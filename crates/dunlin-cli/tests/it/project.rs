@@ -23,7 +23,7 @@ const FILES: [&str; 12] = [
 const SETTINGS: [&str; 4] =
     ["dunlin.toml", "cluster/node-1.toml", "cluster/node-2.toml", "cluster/node-3.toml"];
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
@@ -31,7 +31,7 @@ fn dunlin_new(folder: &Path, more: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_dunlin")).arg("new").arg(folder).args(more).output().unwrap()
 }
 
-fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
@@ -43,7 +43,7 @@ fn host() -> String {
 }
 
 /// Runs the command in a folder.
-fn dunlin(folder: &Path, args: &[&str]) -> Output {
+pub(crate) fn dunlin(folder: &Path, args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_dunlin")).args(args).current_dir(folder).output().unwrap()
 }
 
@@ -90,7 +90,10 @@ fn a_new_project_contains_the_source_of_its_command() {
     for manifest in manifests_of_dunlin(&folder) {
         let library = manifest.with_file_name("src/lib.rs");
         let original = root().join(library.strip_prefix(folder.join("third-party/dunlin")).unwrap());
-        assert_eq!(fs::read_to_string(library).unwrap(), fs::read_to_string(original).unwrap());
+        let [copy, original] = [&library, &original].map(|path| fs::read_to_string(path).unwrap());
+        assert!(copy == original || original.contains("test"), "{}", library.display());
+        let mut lines = original.lines();
+        assert!(copy.lines().all(|line| lines.any(|other| other == line)), "{}", library.display());
     }
 }
 
@@ -124,22 +127,6 @@ fn a_new_game_names_its_page_and_has_the_client() {
         }
     }
     assert!(fs::read_to_string(game.join("Cargo.toml")).unwrap().contains("\nfastrand = \"2\"\nschemars = "));
-}
-
-#[test]
-fn source_replaces_an_earlier_copy_and_no_other_folder() {
-    let dir = tempfile::tempdir().unwrap();
-    let copy = dir.path().join("third-party/dunlin");
-    assert!(dunlin(dir.path(), &["source"]).status.success());
-    fs::write(copy.join("crates/dunlin/src/outdated.rs"), "").unwrap();
-    assert!(dunlin(dir.path(), &["source"]).status.success());
-    assert!(!copy.join("crates/dunlin/src/outdated.rs").exists());
-
-    fs::write(dir.path().join("Cargo.toml"), "[workspace]\n").unwrap();
-    let refused = dunlin(dir.path(), &["source", "."]);
-    assert!(text(&refused.stderr).contains("not a copy of dunlin's source"), "{}", text(&refused.stderr));
-    assert!(!dunlin(&copy, &["source", "."]).status.success());
-    assert!(copy.join("crates/dunlin/src/lib.rs").is_file());
 }
 
 #[test]

@@ -1,0 +1,91 @@
+//! Collects the source of dunlin's libraries and clients, which the command contains: a project of
+//! `dunlin new` then builds against the source of its command. Read next: `src/source.rs`.
+
+mod commit;
+mod libraries;
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+use crate::libraries::{without_omitted_tables, without_tests};
+
+/// Files of the workspace that the libraries need. A new crate changes the first two.
+const SHARED: [&str; 5] = ["Cargo.lock", "Cargo.toml", "LICENSE-APACHE", "LICENSE-MIT", "rustfmt.toml"];
+
+/// Crates that servers do not depend on.
+const TOOLS: [&str; 3] = ["dunlin-cli", "dunlin-demo", "dunlin-ui-tests"];
+
+/// The parts of a crate that its library is built from.
+const PARTS: [&str; 5] = ["Cargo.toml", "README.md", "build.rs", "page", "src"];
+
+/// Folders of the clients with tests, or with the output of their tools.
+const OMITTED_OF_CLIENTS: [&str; 7] = ["Tests~", "bin", "checks", "node_modules", "obj", "test", "testing"];
+
+/// Endings of the names of source files. Other files, such as the backups of an editor, stay out.
+const ENDINGS: &str = "-APACHE -MIT .asmdef .cs .csproj .css .html .js .jslib .json .lock .md .meta .props .rs .rsp .sql .toml .ts";
+
+/// Contents by path from the root of the workspace.
+type Files = BTreeMap<String, String>;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../..");
+    commit::record(&root);
+
+    let mut parts = SHARED.map(str::to_owned).to_vec();
+    for name in names(&root.join("crates"))?.iter().filter(|name| !TOOLS.contains(&name.as_str())) {
+        parts.extend(PARTS.iter().map(|part| format!("crates/{name}/{part}")));
+    }
+    let mut files = Files::new();
+    for part in parts.into_iter().filter(|part| root.join(part).exists()) {
+        collect(&root, part, &[], &mut files)?;
+    }
+    collect(&root, "clients".to_owned(), &OMITTED_OF_CLIENTS, &mut files)?;
+    // A new file comes with a change of one that refers to it. Folders also change when a client is built.
+    for path in files.keys() {
+        println!("cargo::rerun-if-changed=../../{path}");
+    }
+    remove_tests(&mut files);
+    let list = format!("&{:?}\n", Vec::from_iter(files));
+    Ok(fs::write(PathBuf::from(env::var("OUT_DIR")?).join("files.rs"), list)?)
+}
+
+/// Adds the source files at or below `path`, which is relative to `root`.
+fn collect(root: &Path, path: String, omitted: &[&str], files: &mut Files) -> io::Result<()> {
+    let whole = root.join(&path);
+    if whole.is_dir() {
+        for name in names(&whole)?.iter().filter(|name| !omitted.contains(&name.as_str())) {
+            collect(root, format!("{path}/{name}"), omitted, files)?;
+        }
+    } else if ENDINGS.split(' ').any(|ending| path.ends_with(ending)) {
+        files.insert(path, fs::read_to_string(whole)?);
+    }
+    Ok(())
+}
+
+fn remove_tests(files: &mut Files) {
+    let mut omitted = Vec::new();
+    for (path, text) in files.iter_mut() {
+        if path.ends_with("Cargo.toml") {
+            *text = without_omitted_tables(text);
+        } else if let Some(module) = path.strip_suffix(".rs") {
+            let folder = module.trim_end_matches("/mod").trim_end_matches("/lib");
+            let (kept, modules) = without_tests(text);
+            for name in modules {
+                omitted.extend([format!("{folder}/{name}.rs"), format!("{folder}/{name}/")]);
+            }
+            *text = kept;
+        }
+    }
+    files.retain(|path, _| !omitted.iter().any(|start| path.starts_with(start)));
+}
+
+/// The names in a folder without hidden ones.
+fn names(folder: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        names.extend(entry?.file_name().into_string().ok().filter(|name| !name.starts_with('.')));
+    }
+    Ok(names)
+}

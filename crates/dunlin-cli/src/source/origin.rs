@@ -1,0 +1,116 @@
+//! The record of a copy's origin, and whether replacing the copy would lose something. Reads no files.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+
+use dunlin_node::cli::dunlin_version;
+use semver::Version;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+/// Path of the record in the copy.
+pub(super) const RECORD: &str = "origin.json";
+
+/// Checksum of the copy of `84bf08c`, the only release whose copy has no record.
+const CHECKSUM_OF_0_1_0: &str = "eb22c0d01d76082c";
+
+/// Names of what file managers, editors and package managers create in any folder.
+const OF_TOOLS: [&str; 8] =
+    [".DS_Store", ".directory", ".idea", ".vs", ".vscode", "Thumbs.db", "desktop.ini", "node_modules"];
+
+/// Number of edited files that an error names.
+const LISTED_MAX: usize = 10;
+
+/// The checksums of files, by path in the copy.
+pub(super) type Checksums = BTreeMap<String, String>;
+
+/// The content of the record.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Origin {
+    version: String,
+    commit: Option<String>,
+    /// Seconds since 1970, which order the commits of one version.
+    commit_time: Option<u64>,
+    /// Checksum of the whole copy.
+    checksum: String,
+    files: Checksums,
+}
+
+impl Origin {
+    /// The origin of a copy that this command writes.
+    pub(super) fn new(files: Checksums) -> Self {
+        Self {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: dunlin_admin::commit().map(str::to_owned),
+            commit_time: own_commit_time(),
+            checksum: checksum_of_all(&files),
+            files,
+        }
+    }
+
+    fn is_newer_than_command(&self) -> bool {
+        let version = |text: &str| Version::parse(text).ok();
+        match version(&self.version).cmp(&version(env!("CARGO_PKG_VERSION"))) {
+            Ordering::Equal => self.commit_time.zip(own_commit_time()).is_some_and(|(copy, own)| copy > own),
+            order => order.is_gt(),
+        }
+    }
+
+    /// The edited files, each after a line break.
+    fn edits(&self, found: &Checksums) -> String {
+        let paths: BTreeSet<_> = self.files.keys().chain(found.keys()).collect();
+        let mut edits = paths.into_iter().filter_map(|path| match (self.files.get(path), found.get(path)) {
+            (None, _) => Some(format!("\n  added    {path}")),
+            (_, None) => Some(format!("\n  removed  {path}")),
+            (written, now) => (written != now).then(|| format!("\n  changed  {path}")),
+        });
+        let listed: String = edits.by_ref().take(LISTED_MAX).collect();
+        match edits.count() {
+            0 => listed,
+            more => format!("{listed}\n  and {more} more"),
+        }
+    }
+}
+
+/// The reason to keep a copy with these files, as the rest of a sentence about it.
+pub(super) fn objection(origin: Option<&Origin>, found: &Checksums) -> Option<String> {
+    let checksum = checksum_of_all(found);
+    let Some(origin) = origin else {
+        return (checksum != CHECKSUM_OF_0_1_0).then(|| {
+            format!(
+                "may have been edited: it has no valid {RECORD}, and differs from that of 0.1.0 (84bf08c)"
+            )
+        });
+    };
+    if origin.is_newer_than_command() {
+        let commit = origin.commit.as_ref().map(|commit| format!(" ({commit:.7})")).unwrap_or_default();
+        return Some(format!("is {}{commit}, newer than this command, {}", origin.version, dunlin_version()));
+    }
+    (checksum != origin.checksum).then(|| format!("was edited:{}", origin.edits(found)))
+}
+
+/// Whether a file or folder in the copy was created by a tool, and is no edit.
+pub(super) fn is_ignored(path: &str, is_folder: bool) -> bool {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    let is_backup = !is_folder && (name.starts_with("._") || name.ends_with('~') || name.ends_with(".swp"));
+    let is_of_dotnet = path.starts_with("clients/csharp/") && ["bin", "obj"].contains(&name);
+    is_backup
+        || is_of_dotnet
+        || OF_TOOLS.contains(&name)
+        || [RECORD, "Cargo.lock", "clients/web/package-lock.json", "target"].contains(&path)
+}
+
+/// The first 16 digits of the SHA-256 without carriage returns, which git adds on Windows.
+pub(super) fn checksum(content: &[u8]) -> String {
+    let hash = content.split(|byte| *byte == b'\r').fold(Sha256::new(), |hash, part| hash.chain_update(part));
+    format!("{:.16x}", hash.finalize())
+}
+
+fn checksum_of_all(files: &Checksums) -> String {
+    let lines: String = files.iter().map(|(path, checksum)| format!("{checksum} {path}\n")).collect();
+    checksum(lines.as_bytes())
+}
+
+fn own_commit_time() -> Option<u64> {
+    option_env!("DUNLIN_CLONE_COMMIT_TIME")?.parse().ok()
+}

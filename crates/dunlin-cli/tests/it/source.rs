@@ -1,0 +1,168 @@
+//! The copy of `dunlin source`: its content, its origin, and when it is replaced. CI also builds it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::project::{dunlin, root, text};
+
+const LIBRARY: &str = "crates/dunlin/src/lib.rs";
+
+/// A folder with a copy.
+struct Project(TempDir);
+
+impl Project {
+    fn new() -> Self {
+        let project = Self(tempfile::tempdir().unwrap());
+        project.source(&[]).unwrap();
+        project
+    }
+
+    fn source(&self, args: &[&str]) -> Result<(), String> {
+        let output = dunlin(self.0.path(), &[&["source"], args].concat());
+        if output.status.success() { Ok(()) } else { Err(text(&output.stderr)) }
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.0.path().join("third-party/dunlin").join(path)
+    }
+
+    fn read(&self, path: &str) -> String {
+        fs::read_to_string(self.path(path)).unwrap()
+    }
+
+    fn write(&self, path: &str, content: &str) {
+        fs::create_dir_all(self.path(path).parent().unwrap()).unwrap();
+        fs::write(self.path(path), content).unwrap();
+    }
+
+    fn origin(&self) -> Value {
+        serde_json::from_str(&self.read("origin.json")).unwrap()
+    }
+
+    fn files(&self) -> Vec<String> {
+        self.origin()["files"].as_object().unwrap().keys().cloned().collect()
+    }
+}
+
+#[test]
+fn the_command_and_its_copy_name_the_same_version_and_commit() {
+    let (project, version) = (Project::new(), env!("CARGO_PKG_VERSION"));
+    let (origin, commit) = (project.origin(), option_env!("DUNLIN_CLONE_COMMIT").or(dunlin_admin::commit()));
+    assert_eq!((origin["version"].as_str(), origin["commit"].as_str()), (Some(version), commit));
+    assert_eq!(project.read("crates/dunlin-admin/commit.txt").trim(), commit.unwrap_or("unknown"));
+    let short = commit.map(|commit| format!(" ({commit:.7})")).unwrap_or_default();
+    assert_eq!(text(&dunlin(&root(), &["--version"]).stdout), format!("dunlin {version}{short}\n"));
+}
+
+#[test]
+fn clients_and_files_for_deployment_have_the_version_of_the_command() {
+    for (path, line) in [
+        ("clients/csharp/Dotnet~/Dunlin.Client.csproj", "<Version>#<"),
+        ("clients/csharp/Runtime/Core/DunlinClient.cs", "Version = \"#\""),
+        ("clients/csharp/package.json", "\"version\": \"#\""),
+        ("clients/web/dunlin.js", "VERSION = \"#\""),
+        ("clients/web/package.json", "\"version\": \"#\""),
+        ("packaging/helm/Chart.yaml", "version: #\nappVersion: #\n"),
+        ("packaging/kubernetes/kustomization.yaml", "newTag: #\n"),
+    ] {
+        let line = line.replace('#', env!("CARGO_PKG_VERSION"));
+        assert!(fs::read_to_string(root().join(path)).unwrap().contains(&line), "{path} lacks {line}");
+    }
+}
+
+#[test]
+fn the_copy_has_both_clients_and_no_tests() {
+    let project = Project::new();
+    let package: Value = serde_json::from_str(&project.read("clients/web/package.json")).unwrap();
+    for file in package["files"].as_array().unwrap() {
+        assert!(project.path("clients/web").join(file.as_str().unwrap()).exists(), "{file}");
+    }
+    assert_is_copied(&root().join("clients/csharp/Runtime"), &project.path("clients/csharp/Runtime"));
+    for file in ["package.json", "Dotnet~/Build.props", "Dotnet~/Dunlin.Client.csproj", "Samples~/Chat"] {
+        assert!(project.path("clients/csharp").join(file).exists(), "{file}");
+    }
+    let is_of_test = |line: &str| {
+        let starts = ["#[test]", "#[tokio::test", "mod tests", "[dev-dependencies]"];
+        starts.iter().any(|start| line.trim_start().starts_with(start))
+    };
+    for path in project.files() {
+        assert!(!path.to_lowercase().contains("/tests") && !path.contains(".test."), "{path}");
+        assert!(!project.read(&path).lines().any(is_of_test), "{path}");
+    }
+}
+
+fn assert_is_copied(original: &Path, copy: &Path) {
+    assert!(copy.exists(), "{}", copy.display());
+    let names = fs::read_dir(original).into_iter().flatten().map(|entry| entry.unwrap().file_name());
+    for name in names.filter(|name| !name.to_string_lossy().starts_with('.')) {
+        assert_is_copied(&original.join(&name), &copy.join(&name));
+    }
+}
+
+#[test]
+fn an_edited_copy_is_only_replaced_by_force() {
+    let project = Project::new();
+    let original = project.read(LIBRARY);
+    project.write(LIBRARY, "mine");
+    project.write("clients/csharp/Dotnet~/Mine.cs", "");
+    fs::remove_file(project.path("rustfmt.toml")).unwrap();
+    let expected = "error: the copy in third-party/dunlin was edited:
+  added    clients/csharp/Dotnet~/Mine.cs
+  changed  crates/dunlin/src/lib.rs
+  removed  rustfmt.toml
+To replace it anyway, and lose any edits, add --force.
+";
+    assert_eq!(project.source(&[]).unwrap_err(), expected);
+    fs::remove_file(project.path("origin.json")).unwrap();
+    assert!(project.source(&[]).unwrap_err().contains("may have been edited"));
+    assert_eq!(project.read(LIBRARY), "mine");
+
+    project.source(&["--force"]).unwrap();
+    assert_eq!(project.read(LIBRARY), original);
+    assert!(!project.path("clients/csharp/Dotnet~/Mine.cs").exists());
+}
+
+#[test]
+fn line_endings_and_the_files_of_tools_are_no_edit() {
+    let project = Project::new();
+    for path in ["Cargo.toml", "origin.json", LIBRARY] {
+        project.write(path, &project.read(path).replace('\n', "\r\n"));
+    }
+    for path in ["crates/.DS_Store", "Cargo.toml~", "Cargo.lock", "target/a", "clients/csharp/Dotnet~/obj/a"]
+    {
+        project.write(path, "");
+    }
+    project.source(&[]).unwrap();
+    assert!(!project.read(LIBRARY).contains('\r'));
+}
+
+#[test]
+fn an_older_copy_is_replaced_and_a_newer_one_is_not() {
+    let project = Project::new();
+    let own = project.origin();
+    for (field, value, is_newer) in [
+        ("version", json!("0.1.0"), false),
+        ("version", json!("10.0.0"), true),
+        // Only a command from a clone has the time of its commit.
+        ("commit_time", json!(u64::MAX), own["commit_time"].is_u64()),
+    ] {
+        let mut origin = own.clone();
+        origin[field] = value;
+        project.write("origin.json", &origin.to_string());
+        let refusal = project.source(&[]).err().unwrap_or_default();
+        assert_eq!(refusal.contains("newer than this command"), is_newer, "{field}: {refusal}");
+        assert_eq!(project.origin() != own, is_newer, "{field}");
+    }
+}
+
+#[test]
+fn force_replaces_no_other_folder() {
+    let project = Project::new();
+    fs::write(project.0.path().join("Cargo.toml"), "[workspace]\n").unwrap();
+    assert!(project.source(&[".", "--force"]).unwrap_err().contains("not a copy of dunlin's source"));
+    assert!(!dunlin(&project.path(""), &["source", ".", "--force"]).status.success());
+    assert!(project.path(LIBRARY).is_file());
+}
