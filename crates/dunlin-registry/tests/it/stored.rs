@@ -8,11 +8,11 @@ use std::time::Duration;
 use dunlin_rafthttp::{Builder, ClusterId, MemberId};
 use dunlin_registry::store::{KeyRange, KeyValue, Member, Operation, Put, StoreError};
 use dunlin_registry::{
-    Begin, Consistency, LocalRegistry, Lock, Node, NodeConfig, Registry as _, RegistryError,
-    RegistryExt as _, Restore,
+    Begin, Consistency, DirectoryIdentity, LocalRegistry, Lock, Node, NodeConfig, Origin, Registry as _,
+    RegistryError, RegistryExt as _, Restore,
 };
 use flate2::read::GzDecoder;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use crate::group::until;
@@ -28,7 +28,11 @@ struct Stored {
 
 impl Stored {
     fn of_version_1(kind: &str) -> Self {
-        let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/v1-c3559cd").join(kind);
+        Self::of("v1-c3559cd", kind)
+    }
+
+    fn of(release: &str, kind: &str) -> Self {
+        let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data").join(release).join(kind);
         let dir = tempfile::tempdir().unwrap();
         unpack(&packed, dir.path());
         let expected = fs::read_to_string(dir.path().join("expected.json")).unwrap();
@@ -222,4 +226,32 @@ async fn each_directory_of_version_1_can_be_restored_as_a_new_group() {
         stored.check_keys(&found.entries);
         node.stop().await;
     }
+}
+
+#[test]
+fn an_identity_of_format_1_can_be_read() {
+    let stored = Stored::of("v1-b0d6e39", "replaced");
+    let DirectoryIdentity { member, place, token, origin, group, voters, .. } =
+        DirectoryIdentity::read(stored.dir.path()).unwrap().unwrap();
+    assert_eq!((member, place, token, origin), (MemberId(4), 3, 0x5049_73f3_26ac_3bb3, Origin::Joined));
+    assert_eq!(group.unwrap().to_string(), text(&stored.expected, "group"));
+    let members = stored.list("members").iter().map(|member| json!([member["id"], member["urls"][0]]));
+    assert_eq!(json!(voters), members.collect::<Value>());
+}
+
+#[tokio::test]
+async fn a_backup_of_format_1_can_be_restored() {
+    let stored = Stored::of("v1-b0d6e39", "replaced");
+    let member = Member { id: 9, urls: vec!["http://127.0.0.1:1".into()], ..Member::default() };
+    let [backup, target] = ["registry.backup", "restored"].map(|name| stored.dir.path().join(name));
+    Restore::new(MemberId(9), ClusterId(1), &target, vec![member]).from_backup(&backup).unwrap();
+    let (node, _) = start(&target).await;
+    for expected in stored.list("entries") {
+        let key = text(expected, "key").to_owned();
+        let found = node.registry().get(key, Consistency::Linearizable).await.unwrap().unwrap();
+        assert_eq!(found.value, text(expected, "value"));
+        let numbers = ["create_revision", "mod_revision", "version"].map(|name| number(expected, name));
+        assert_eq!([found.create_revision, found.mod_revision, found.version], numbers);
+    }
+    node.stop().await;
 }
