@@ -152,8 +152,15 @@ impl Command {
         }
     }
 
-    /// The command, unless it lacks its group or channel, or has both.
-    fn checked(self) -> Result<Self, &'static str> {
+    /// The command with its empty receivers resolved, unless it lacks its group or channel, or has both.
+    fn checked(mut self) -> Result<Self, &'static str> {
+        match &mut self {
+            Self::Push(push) => push.resolve_empty(),
+            Self::Kick(kick) => kick.resolve_empty(),
+            Self::Join(change) | Self::Leave(change) => change.resolve_empty(),
+            Self::Sessions(sessions) => sessions.resolve_empty(),
+            _ => {}
+        }
         match &self {
             Self::Join(Membership { channel: Some(_), .. }) => {
                 Err("field `channel`: clients subscribe by themselves")
@@ -220,6 +227,8 @@ mod tests {
             { "members": { "group": 1, "after": null, "limit": 0 } },
             { "sessions": [], "publish": null },
             { "leave": { "group": "a", "channel": "", "user": 7 } },
+            { "sessions": { "user": "" } },
+            { "push": { "event": "e", "user": "" } },
         ] });
         let task = Task::parse("batch", commands.to_string().as_bytes()).unwrap();
         let sent = json!({ "Batch": [
@@ -228,6 +237,8 @@ mod tests {
             { "members": { "group": "1" } },
             { "sessions": {} },
             { "leave": { "group": "a", "user": "7" } },
+            { "sessions": { "after": "18446744073709551615" } },
+            { "push": { "event": "e", "body": null, "users": [] } },
         ] });
         assert_eq!(json!(task), sent);
         assert_eq!(json!(serde_json::from_str::<Task>(&sent.to_string()).unwrap()), sent);

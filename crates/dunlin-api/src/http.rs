@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 use hyper::header::{ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_TYPE, ORIGIN, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, StatusCode};
+use percent_encoding::percent_decode_str;
 use tokio::time::{Instant, timeout};
 
 use crate::command::{Command, Task};
@@ -55,8 +56,9 @@ impl Server {
         let (head, body) = request.into_parts();
         let name =
             head.uri.path().strip_prefix("/v1/").filter(|name| !name.is_empty() && !name.contains('/'));
+        let name = name.map(|name| percent_decode_str(name).decode_utf8_lossy());
         let only = |methods| (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, methods)]).into_response();
-        let (mut response, is_kept) = match (name, &head.method) {
+        let (mut response, is_kept) = match (name.as_deref(), &head.method) {
             (None, _) => {
                 (response(Answer::failed(&Error::not_found("unknown path; see /v1/openapi.json"))), false)
             }

@@ -1,9 +1,12 @@
 //! The parameters of the methods, read by the rules of [`lenient`]. Their docs are the descriptions in `docs/openapi.json`.
 //!
-//! Invariant: unset fields are left out when a command is sent to another node, whose version may not know them.
+//! Invariants: unset fields are left out when a command is sent to another node, whose version may not know
+//! them; an empty receiver or filter that stands alone selects no session, on a node of any version.
 
 mod channels;
 mod push;
+
+use std::collections::BTreeSet;
 
 use dunlin::{Error, Result};
 use dunlin_reach::{Client, SessionFilter, lenient};
@@ -24,10 +27,10 @@ use crate::openapi::OneOf;
 #[schemars(transform = OneOf(&["user", "session"]))]
 pub(crate) struct Kick {
     /// All sessions of this user.
-    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::id_or_empty", skip_serializing_if = "Option::is_none")]
     pub(crate) user: Option<String>,
     /// One session.
-    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::id_or_empty", skip_serializing_if = "Option::is_none")]
     pub(crate) session: Option<String>,
     /// The reason that the clients receive.
     #[serde(default, deserialize_with = "lenient::or_default", skip_serializing_if = "String::is_empty")]
@@ -46,10 +49,10 @@ pub(crate) struct Membership {
     #[serde(default, deserialize_with = "lenient::text", skip_serializing_if = "Option::is_none")]
     pub(crate) channel: Option<String>,
     /// All sessions of this user.
-    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::id_or_empty", skip_serializing_if = "Option::is_none")]
     pub(crate) user: Option<String>,
     /// One session.
-    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::id_or_empty", skip_serializing_if = "Option::is_none")]
     pub(crate) session: Option<String>,
 }
 
@@ -74,7 +77,7 @@ pub(crate) struct Attributes {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Online {
     /// The users, 1,000 at most.
-    #[serde(deserialize_with = "lenient::ids")]
+    #[serde(deserialize_with = "counted_users")]
     #[schemars(length(max = 1000))]
     users: Vec<String>,
 }
@@ -120,13 +123,13 @@ pub(crate) struct Groups {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Sessions {
     /// Only sessions of this user.
-    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::id_or_empty", skip_serializing_if = "Option::is_none")]
     user: Option<String>,
     /// Only members of this group.
-    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::id_or_empty", skip_serializing_if = "Option::is_none")]
     group: Option<String>,
     /// `next` of the previous page.
-    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::id_or_empty", skip_serializing_if = "Option::is_none")]
     after: Option<String>,
     /// Length of the page. The default and the maximum are 1,000.
     #[serde(default, deserialize_with = "limit", skip_serializing_if = "Option::is_none")]
@@ -151,12 +154,26 @@ pub(crate) struct Call {
 }
 
 impl Kick {
+    /// Gives an empty receiver that stands alone the user `""`, which no session has.
+    pub(crate) fn resolve_empty(&mut self) {
+        if unset_empty([&mut self.user, &mut self.session]) {
+            self.user = Some(String::new());
+        }
+    }
+
     pub(crate) fn prepare(self) -> Result<dunlin_reach::Kick> {
         Ok(dunlin_reach::Kick { client: client(self.user, self.session)?, reason: self.reason })
     }
 }
 
 impl Membership {
+    /// As [`Kick::resolve_empty`]. For a channel the user is then missing, and the command is refused.
+    pub(crate) fn resolve_empty(&mut self) {
+        if unset_empty([&mut self.user, &mut self.session]) && self.channel.is_none() {
+            self.user = Some(String::new());
+        }
+    }
+
     pub(crate) fn prepare(self, is_member: bool) -> Result<dunlin_reach::Membership> {
         let client = client(self.user, self.session)?;
         Ok(dunlin_reach::Membership { group: self.group, client, is_member })
@@ -190,6 +207,15 @@ impl Groups {
 }
 
 impl Sessions {
+    /// Replaces an empty filter that stands alone by the page after the last session. A node of `84bf08c`
+    /// would read the filter as unset, and list all sessions.
+    pub(crate) fn resolve_empty(&mut self) {
+        let writes_unset_as_empty = unset_empty([&mut self.after]);
+        if unset_empty([&mut self.user, &mut self.group]) && !writes_unset_as_empty {
+            self.after = Some(u64::MAX.to_string());
+        }
+    }
+
     pub(crate) fn prepare(self) -> Result<dunlin_reach::SessionList> {
         let filter = match (self.user, self.group) {
             (None, None) => SessionFilter::All,
@@ -200,6 +226,21 @@ impl Sessions {
         let after = self.after.map_or(Ok(0), |after| session_id("after", &after))?;
         Ok(dunlin_reach::SessionList { filter, after, limit: page_len(self.limit)? })
     }
+}
+
+/// Unsets the fields that are `""`. Returns whether one stood alone: all others were missing or `null`.
+fn unset_empty<const N: usize>(fields: [&mut Option<String>; N]) -> bool {
+    let is_alone = fields.iter().filter_map(|field| field.as_deref()).eq([""]);
+    for field in fields {
+        field.take_if(|text| text.is_empty());
+    }
+    is_alone
+}
+
+/// Reads the users of `online`. Callers look each of them up in the answer, also `""`.
+fn counted_users<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    let users: Vec<Option<lenient::Id>> = lenient::list(deserializer)?;
+    Ok(Vec::from_iter(users.into_iter().flatten().map(String::from).collect::<BTreeSet<_>>()))
 }
 
 fn null() -> Box<RawValue> {

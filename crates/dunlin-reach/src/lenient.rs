@@ -133,7 +133,16 @@ pub fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>
 ///
 /// For values that are neither text nor a whole number.
 pub fn id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    Ok(Option::<Id>::deserialize(deserializer)?.map(String::from).filter(|id| !id.is_empty()))
+    Ok(id_or_empty(deserializer)?.filter(|id| !id.is_empty()))
+}
+
+/// Reads an [`Id`] that may be `""`, for a receiver or filter that would select more if it were unset.
+///
+/// # Errors
+///
+/// As for [`id`].
+pub fn id_or_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Ok(Option::<Id>::deserialize(deserializer)?.map(String::from))
 }
 
 /// Reads a [`list`] of [`Id`]s in its order, without unset items and repetitions.
@@ -146,6 +155,18 @@ pub fn ids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D:
     let mut seen = HashSet::new();
     let ids = items.into_iter().flatten().map(String::from);
     Ok(ids.filter(|id| !id.is_empty() && seen.insert(id.clone())).collect())
+}
+
+/// Reads [`ids`] that differ from `null` when there are none.
+///
+/// # Errors
+///
+/// As for [`ids`].
+pub fn optional_ids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
+    #[derive(Deserialize)]
+    struct Ids(#[serde(deserialize_with = "ids")] Vec<String>);
+
+    Ok(Option::deserialize(deserializer)?.map(|Ids(ids)| ids))
 }
 
 /// The field `body_base64`, unless it is unset. Empty bytes are a valid payload, such as a Protobuf message without fields, so they are unset only

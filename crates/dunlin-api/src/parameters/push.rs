@@ -3,10 +3,10 @@
 use dunlin::{Error, Result};
 use dunlin_reach::{Base64, Recipients, Scope, lenient};
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::{limited, null, required, session_id};
+use super::{limited, null, required, session_id, unset_empty};
 use crate::openapi::OneOf;
 
 /// An event for clients. Exactly one of `group`, `groups`, `user`, `users`, `session` and `all` selects them.
@@ -25,21 +25,21 @@ pub(crate) struct Push {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     body_base64: Option<Base64>,
     /// All members of this group, on any node.
-    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::id_or_empty", skip_serializing_if = "Option::is_none")]
     pub(crate) group: Option<String>,
     /// All members of these groups, 1,000 at most. A member of several gets the event once.
-    #[serde(default, deserialize_with = "optional_ids", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::optional_ids", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1000))]
     pub(crate) groups: Option<Vec<String>>,
     /// All sessions of this user.
-    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::id_or_empty", skip_serializing_if = "Option::is_none")]
     pub(crate) user: Option<String>,
     /// All sessions of these users, 1,000 at most.
-    #[serde(default, deserialize_with = "optional_ids", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::optional_ids", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1000))]
     pub(crate) users: Option<Vec<String>>,
     /// One session.
-    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lenient::id_or_empty", skip_serializing_if = "Option::is_none")]
     pub(crate) session: Option<String>,
     /// With `true`, all clients of all gates, also those without a login.
     #[serde(default, deserialize_with = "lenient::or_default", skip_serializing_if = "std::ops::Not::not")]
@@ -69,6 +69,14 @@ pub(crate) enum PreparedPush {
 }
 
 impl Push {
+    /// Replaces an empty receiver that stands alone by an empty list, which all versions read as no client.
+    pub(crate) fn resolve_empty(&mut self) {
+        let is_alone = unset_empty([&mut self.group, &mut self.user, &mut self.session]);
+        if is_alone && !self.all && self.groups.is_none() {
+            self.users.get_or_insert_default();
+        }
+    }
+
     /// The clients that the fields select. An empty list is unset beside another field, and selects no client by itself.
     pub(crate) fn selection(&self) -> Result<Selection> {
         let filled = |field, list: &Option<Vec<String>>| {
@@ -109,12 +117,4 @@ impl Push {
         let body_base64 = lenient::body_base64(Some(&body), body_base64);
         Ok(dunlin_reach::Push { event, body, body_base64, to, except })
     }
-}
-
-/// Reads a list of IDs that differs from `null` when it is empty.
-fn optional_ids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
-    #[derive(Deserialize)]
-    struct Ids(#[serde(deserialize_with = "lenient::ids")] Vec<String>);
-
-    Ok(Option::deserialize(deserializer)?.map(|Ids(ids)| ids))
 }

@@ -46,11 +46,11 @@ async fn malformed_request_is_explained() {
         ("push", json!({ "event": "e", "usr": "ann" }), "unknown field `usr`"),
         ("push", json!(["e"]), "expected a JSON object"),
         ("push", json!({ "event": "e", "all": true, "groups": ["a"] }), "expected one of `group`"),
-        ("push", json!({ "event": "e", "user": "", "all": null }), "expected one of `group`"),
+        ("push", json!({ "event": "e", "user": "", "group": "", "all": null }), "expected one of `group`"),
         ("push", json!({ "event": "e", "users": ["a", 1.5] }), "field `users[1]`: "),
         ("push", json!({ "event": "e", "all": true, "except": ["x"] }), "field `except`: `x` is not"),
         ("join", json!({ "group": "", "user": "a" }), "field `group`: expected a value"),
-        ("kick", json!({ "user": "", "session": null }), "expected either `user` or `session`"),
+        ("kick", json!({ "user": "", "session": "" }), "expected either `user` or `session`"),
         ("kick", json!({ "session": "x" }), "field `session`: `x` is not the id of a session"),
         ("online", json!({ "users": Vec::from_iter(0..1_001) }), "field `users`: the list has 1001 items"),
         (

@@ -46,3 +46,37 @@ async fn empty_idempotency_key_is_no_id() {
         assert_eq!(answer, (200, json!(2 * number)));
     }
 }
+
+#[tokio::test]
+async fn empty_receiver_or_filter_that_stands_alone_selects_no_session() {
+    let rig = Rig::start(&["one", "two"], gate).await;
+    let (ann, _) = rig.client("two", "ann").await;
+    let _guest = rig.cluster.connect("one").await.unwrap();
+    let (unlisted, unchanged) = (json!({ "sessions": [] }), json!({ "count": 0 }));
+    let unsent = json!({ "queued": 0, "refused": 0 });
+    for (method, body, answer) in [
+        ("sessions", json!({ "user": "" }), &unlisted),
+        ("sessions", json!({ "group": "", "limit": 5 }), &unlisted),
+        ("sessions", json!({ "user": "", "group": null, "after": "1" }), &unlisted),
+        ("push", json!({ "event": "e", "user": "" }), &unsent),
+        ("push", json!({ "event": "e", "group": "", "id": 1 }), &unsent),
+        ("kick", json!({ "user": "", "reason": "" }), &unchanged),
+        ("join", json!({ "user": "", "group": "lake" }), &unchanged),
+        ("leave", json!({ "user": "", "group": "pond" }), &unchanged),
+        ("online", json!({ "users": ["", "ann"] }), &json!({ "users": { "": 0, "ann": 1 } })),
+    ] {
+        assert_eq!(rig.post(0, method, body.clone()).await, (200, answer.clone()), "{method} {body}");
+        let batch = rig.post(0, "batch", json!({ "commands": [{ method: body }] })).await;
+        assert_eq!(batch, (200, json!({ "results": [answer] })), "{method} {body}");
+    }
+    assert_eq!(rig.events(&[&ann]).await, [[""; 0]]);
+    let (_, all) = rig.post(0, "sessions", json!({ "user": "", "group": "" })).await;
+    assert_eq!(all["sessions"].as_array().unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn name_of_a_method_can_be_percent_encoded() {
+    let rig = Rig::start(&["one"], gate).await;
+    assert_eq!(rig.post(0, "%6fnline", json!({ "users": [] })).await, (200, json!({ "users": {} })));
+    assert_eq!(rig.post(0, "%ff%2fonline", json!({ "users": [] })).await.0, 404);
+}
