@@ -62,7 +62,7 @@ impl Application {
         Ok(Self {
             endpoint: Endpoint::new(name, &settings)?,
             places: Semaphore::new(settings.requests_max.min(Semaphore::MAX_PERMITS)),
-            effects: Effects::new(settings.null_uid),
+            effects: Effects::new(&settings),
             settings,
             waiting: AtomicUsize::new(0),
             circuits: Mutex::default(),
@@ -148,10 +148,11 @@ impl Application {
         let attempt =
             Attempt { url: request.url, id: &id, body: &request.body, is_idempotent: request.is_idempotent };
         let mut backoff = Backoff::new(REPEAT_PAUSE, self.settings.timeout);
+        let (kind, empty) = (request.kind, self.settings.empty_values);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let outcome = match self.endpoint.send_within(left, &attempt, Some(request.kind)).await {
-                Ok(response) => Outcome::of(request.url, request.kind, &response),
+            let outcome = match self.endpoint.send_within(left, &attempt, Some((kind, empty))).await {
+                Ok(response) => Outcome::of(request.url, kind, empty, &response),
                 Err(failure) => failure.into(),
             };
             let Some(least) = outcome.repeat_after().filter(|_| request.is_idempotent) else {

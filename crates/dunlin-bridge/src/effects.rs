@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 use crate::event::{Event, EventError};
 use crate::reply::{Reply, Uid};
 use crate::request::Payload;
-use crate::settings::NullUid;
+use crate::settings::{HttpService, NullUid};
 use crate::webhooks::report_logout;
 
 /// Bytes of a uid or of the name of a group. Both often come from clients, and an event with one has to fit into the request of a webhook.
@@ -26,15 +26,25 @@ const TOO_LONG: u32 = 413;
 #[derive(Debug)]
 pub(crate) struct Effects {
     null_uid: NullUid,
+    logout_keeps_groups: bool,
     /// The warnings about a `uid` of `null` that has logged a user out, and about one that has not.
     null_logout: Once,
     null_ignored: Once,
+    /// The warning about a login with an empty `uid` that was admitted.
+    empty_ignored: Once,
     log_limit: LogLimit,
 }
 
 impl Effects {
-    pub(crate) fn new(null_uid: NullUid) -> Self {
-        Self { null_uid, null_logout: Once::new(), null_ignored: Once::new(), log_limit: LogLimit::default() }
+    pub(crate) fn new(settings: &HttpService) -> Self {
+        Self {
+            null_uid: settings.null_uid,
+            logout_keeps_groups: settings.logout_keeps_groups,
+            null_logout: Once::new(),
+            null_ignored: Once::new(),
+            empty_ignored: Once::new(),
+            log_limit: LogLimit::default(),
+        }
     }
 
     /// Applies the reply to a call of this route to its session, and returns the answer to the client if there is one. After an error the remaining
@@ -58,7 +68,7 @@ impl Effects {
         }
         if !session.is_closed() {
             if logout {
-                log_out_completely(route, session).await?;
+                self.log_out_completely(route, session).await?;
             }
             self.change_user(route, session, &uid).await?;
             // A reply that admits a guest does not renew the login of a user.
@@ -87,16 +97,44 @@ impl Effects {
     async fn change_user(&self, route: &str, session: &Session, uid: &Uid) -> Result<()> {
         match (uid, self.null_uid) {
             (Uid::User(uid), _) => log_in(route, session, uid).await?,
-            (Uid::Null, NullUid::Logout) => {
-                let had_user = log_out(route, session, "uid").await?;
+            (Uid::Empty, _) => self.empty_ignored.call_once(warn_of_ignored_empty),
+            (Uid::Null | Uid::NullOfModel | Uid::NullBesideLogout, NullUid::Logout) => {
+                self.log_out(route, session, "uid").await?;
+            }
+            (Uid::Null, NullUid::Auto) => {
+                let had_user = self.log_out(route, session, "uid").await?;
                 if had_user {
                     self.null_logout.call_once(|| warn_of_null_logout(route));
                 }
             }
-            (Uid::NullOfModel, NullUid::Logout) if session.uid().is_some() => {
+            (Uid::NullOfModel, NullUid::Auto) if session.uid().is_some() => {
                 self.null_ignored.call_once(|| warn_of_ignored_null(route));
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    /// Takes the user and the user's groups from the session, because of this field of a reply.
+    /// Returns whether it had a user.
+    async fn log_out(&self, route: &str, session: &Session, field: &str) -> Result<bool> {
+        let Some(uid) = session.unbind() else { return Ok(false) };
+        let (id, uid) = (session.id().get(), &*uid);
+        tracing::info!(target: "dunlin::audit", route, session = id, uid, field, "logout by a web application");
+        report_logout(session, uid);
+        if !self.logout_keeps_groups {
+            let groups: Vec<String> =
+                session.named_groups().iter().map(|group| group.name().to_owned()).collect();
+            change_groups(session, &groups, &[]).await?;
+        }
+        Ok(true)
+    }
+
+    /// Also removes the attributes, which the next user of the session must not get.
+    async fn log_out_completely(&self, route: &str, session: &Session) -> Result<()> {
+        if self.log_out(route, session, "logout").await? {
+            session
+                .share_all(&session.shared_values().into_keys().map(|name| (name, Value::Null)).collect())?;
         }
         Ok(())
     }
@@ -127,7 +165,14 @@ fn warn_of_ignored_null(route: &str) {
     tracing::warn!(
         route,
         "ignored `\"uid\": null` in a reply with other unset fields; log out with `\"logout\": true`, and set \
-         `null_uid = \"ignore\"` to ignore it in all replies"
+         `null_uid = \"ignore\"` to ignore it in all replies, or `\"logout\"` to ignore it in none"
+    );
+}
+
+fn warn_of_ignored_empty() {
+    tracing::warn!(
+        "admitted a client whose login reply has `\"uid\": \"\"` beside other fields; set \
+         `empty_values = \"literal\"` to refuse such clients, or `\"unset\"` if they are guests"
     );
 }
 
@@ -138,25 +183,6 @@ async fn log_in(route: &str, session: &Session, uid: &str) -> Result<()> {
     if is_new {
         let session = session.id().get();
         tracing::info!(target: "dunlin::audit", route, session, uid, "login by a web application");
-    }
-    Ok(())
-}
-
-/// Takes the user and the user's groups from the session, because of this field of a reply. Returns whether it had a user.
-async fn log_out(route: &str, session: &Session, field: &str) -> Result<bool> {
-    let Some(uid) = session.unbind() else { return Ok(false) };
-    let (id, uid) = (session.id().get(), &*uid);
-    tracing::info!(target: "dunlin::audit", route, session = id, uid, field, "logout by a web application");
-    report_logout(session, uid);
-    let groups: Vec<String> = session.named_groups().iter().map(|group| group.name().to_owned()).collect();
-    change_groups(session, &groups, &[]).await?;
-    Ok(true)
-}
-
-/// Also removes the attributes, which the next user of the session must not get.
-async fn log_out_completely(route: &str, session: &Session) -> Result<()> {
-    if log_out(route, session, "logout").await? {
-        session.share_all(&session.shared_values().into_keys().map(|name| (name, Value::Null)).collect())?;
     }
     Ok(())
 }

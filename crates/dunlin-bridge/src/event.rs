@@ -15,6 +15,8 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::sleep;
 
+use crate::settings::EmptyValues;
+
 /// Events of a reply that are queued at once: an eighth of the default send queue.
 const BURST: usize = 128;
 /// Pause after each burst, in which shards write to their clients.
@@ -30,25 +32,56 @@ pub(crate) struct Event {
     /// Payload in place of `body`, for clients whose serializer is not JSON.
     body_base64: Option<Base64>,
     /// All members of this group.
-    #[serde(default, deserialize_with = "lenient::id")]
-    group: Option<String>,
+    #[serde(default)]
+    group: Field,
     /// All sessions of this user.
-    #[serde(default, deserialize_with = "lenient::id")]
-    user: Option<String>,
+    #[serde(default)]
+    user: Field,
     /// All sessions of these users.
-    #[serde(default, deserialize_with = "lenient::ids")]
-    users: Vec<String>,
+    #[serde(default, deserialize_with = "lenient::optional_ids")]
+    users: Option<Vec<String>>,
     /// One session.
-    #[serde(default, deserialize_with = "lenient::id")]
-    session: Option<String>,
+    #[serde(default)]
+    session: Field,
     #[serde(default, deserialize_with = "lenient::or_default")]
     except_caller: bool,
     /// The channel to which it is published, in place of all other receivers.
-    #[serde(default, deserialize_with = "lenient::text")]
-    channel: Option<String>,
+    #[serde(default)]
+    channel: Field,
     /// ID of the item in that channel.
-    #[serde(default, deserialize_with = "lenient::id")]
-    id: Option<String>,
+    #[serde(default)]
+    id: Field,
+}
+
+/// A field with one name or ID, as it is written.
+#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "Option<lenient::Id>")]
+enum Field {
+    #[default]
+    Missing,
+    Null,
+    Empty,
+    Named(String),
+}
+
+impl Field {
+    const fn is_named(&self) -> bool {
+        matches!(self, Self::Named(_))
+    }
+
+    fn into_name(self) -> Option<String> {
+        if let Self::Named(name) = self { Some(name) } else { None }
+    }
+}
+
+impl From<Option<lenient::Id>> for Field {
+    fn from(id: Option<lenient::Id>) -> Self {
+        match id.map(String::from) {
+            None => Self::Null,
+            Some(name) if name.is_empty() => Self::Empty,
+            Some(name) => Self::Named(name),
+        }
+    }
 }
 
 /// Why an event cannot be sent.
@@ -69,15 +102,37 @@ pub(crate) enum EventError {
 impl Event {
     /// Checks that the fields fit each other.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
-        let has_receiver =
-            self.group.is_some() || self.user.is_some() || !self.users.is_empty() || self.session.is_some();
-        match self.channel {
-            Some(_) if has_receiver || self.except_caller => Err(
+        match self.channel.is_named() {
+            true if self.names_clients() || self.except_caller => Err(
                 "with `channel` it is for all subscribers, and can have no other receiver or `except_caller`",
             ),
-            None if self.id.is_some() => Err("`id` needs a `channel`"),
+            false if self.id.is_named() => Err("`id` needs a `channel`"),
             _ => Ok(()),
         }
+    }
+
+    /// Keeps the event from the caller if its receiver is empty, as opposed to unset.
+    pub(crate) fn resolve_empty(&mut self, meaning: EmptyValues) {
+        if self.names_clients() || self.channel.is_named() {
+            return;
+        }
+        let texts = [&self.group, &self.user, &self.session, &self.channel];
+        let empty = texts.iter().filter(|text| ***text == Field::Empty).count();
+        let written = texts.into_iter().chain([&self.id]).filter(|text| **text != Field::Missing).count();
+        let has_empty_list = self.users.is_some();
+        self.except_caller |= match meaning {
+            EmptyValues::Auto if written == 0 => has_empty_list,
+            EmptyValues::Auto if self.channel == Field::Empty => written == 1,
+            // A framework that writes one unset text as `""` writes all of them so.
+            EmptyValues::Auto => empty == 1,
+            EmptyValues::Literal => empty > 0 || has_empty_list,
+            EmptyValues::Unset => false,
+        };
+    }
+
+    fn names_clients(&self) -> bool {
+        [&self.group, &self.user, &self.session].into_iter().any(Field::is_named)
+            || self.users.as_ref().is_some_and(|users| !users.is_empty())
     }
 
     /// Sends events in their order, and calls `failed` with the position of each that cannot be sent. They are in their channels, queued for clients of
@@ -108,12 +163,13 @@ impl Event {
 
     async fn send(self, caller: &Session) -> Result<(), EventError> {
         let Self { name, body, body_base64, group, user, users, session, except_caller, channel, id } = self;
+        let [group, user, session, channel] = [group, user, session, channel].map(Field::into_name);
         let body_base64 = lenient::body_base64(body.as_deref(), body_base64);
         let body = body.unwrap_or_else(|| RawValue::NULL.to_owned());
         if let Some(channel) = channel {
             let mut item =
                 Item::new(name, body_base64.map_or(Body::Json(body), |Base64(bytes)| Body::Bytes(bytes)));
-            item.id = id;
+            item.id = id.into_name();
             let channels: Channels = caller.extract().map_err(EventError::Channel)?;
             return channels.publish_item(&channel, item).await.map(drop).map_err(EventError::Channel);
         }
@@ -122,7 +178,7 @@ impl Event {
         }
         let session: Option<u64> =
             session.map(|id| id.parse()).transpose().map_err(|_| EventError::Session)?;
-        let users = Vec::from_iter(users.into_iter().chain(user).collect::<BTreeSet<_>>());
+        let users = Vec::from_iter(users.into_iter().flatten().chain(user).collect::<BTreeSet<_>>());
         if group.is_none() && users.is_empty() && session.is_none() {
             if except_caller {
                 return Ok(());

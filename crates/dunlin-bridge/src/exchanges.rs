@@ -12,6 +12,7 @@ use crate::diagnosis::known_cause;
 use crate::endpoint::Failure;
 use crate::request::{Attempt, Kind};
 use crate::response::Outcome;
+use crate::settings::EmptyValues;
 
 tokio::task_local! {
     static OBSERVER: Observer;
@@ -56,7 +57,7 @@ impl Observer {
     pub(crate) fn report(
         &self,
         attempt: &Attempt<'_>,
-        call: Option<Kind>,
+        call: Option<(Kind, EmptyValues)>,
         sent: &Result<Response<Bytes>, Failure>,
         took: Duration,
     ) {
@@ -64,7 +65,10 @@ impl Observer {
         let outcome = match (sent, call) {
             (Err(failure), _) => Some(Outcome::from(failure.clone())),
             (Ok(response), None) if response.status().is_success() => None,
-            (Ok(response), _) => Some(Outcome::of(url, call.unwrap_or(Kind::Notify), response)),
+            (Ok(response), _) => {
+                let (kind, empty) = call.unwrap_or((Kind::Notify, EmptyValues::Auto));
+                Some(Outcome::of(url, kind, empty, response))
+            }
         };
         let advice = response.filter(|response| response.status().is_client_error()).and_then(known_cause);
         self.0(Exchange {
@@ -75,7 +79,7 @@ impl Observer {
             diagnosis: advice.or_else(|| reason(outcome.as_ref()?)),
             // A client gets no answer to a notification.
             error: outcome
-                .filter(|_| call.is_some_and(|kind| kind != Kind::Notify))
+                .filter(|_| call.is_some_and(|(kind, _)| kind != Kind::Notify))
                 .and_then(|outcome| outcome.into_result().err()),
         });
     }

@@ -45,8 +45,8 @@ use dunlin::App;
 pub use exchanges::{Exchange, observe_exchanges};
 pub use secret::{SecretError, new_secret};
 pub use settings::{
-    HttpService, IDLE_TIMEOUT_DEFAULT, NullUid, REQUESTS_MAX_DEFAULT, RESPONSE_MAX_DEFAULT, SetupError,
-    TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT,
+    EmptyValues, HttpService, IDLE_TIMEOUT_DEFAULT, NullUid, REQUESTS_MAX_DEFAULT, RESPONSE_MAX_DEFAULT,
+    SetupError, TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT,
 };
 pub use webhooks::{CHANNEL_EVENTS, SESSION_LOGOUT, SESSION_MOVED, WEBHOOK_EVENTS, Webhook, Webhooks};
 

@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use crate::event::Event;
 use crate::request::Kind;
+use crate::settings::EmptyValues;
 
 /// Greatest `expires_in`, about 31 years. A greater number is a Unix time.
 const EXPIRES_IN_MAX: f64 = 1e9;
@@ -46,7 +47,6 @@ pub(crate) struct Reply {
     /// The answer in place of `body`, for a service whose serializer is not JSON.
     pub(crate) body_base64: Option<Base64>,
     /// Ends the session with this reason, after the answer.
-    #[serde(deserialize_with = "lenient::text")]
     pub(crate) kick: Option<String>,
     /// What presence shows of the user. The reply to a subscription has only this field and the next two, and no other reply has them.
     #[serde(deserialize_with = "unless_empty")]
@@ -61,13 +61,17 @@ pub(crate) struct Reply {
 /// The field `uid` of a reply.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) enum Uid {
-    /// Missing or empty, or `null` beside a field `logout`.
+    /// Missing, or without a meaning.
     #[default]
     Unset,
     /// `null`, which [`NullUid`](crate::NullUid) gives its meaning.
     Null,
     /// `null` beside other unset fields, as a model writes them.
     NullOfModel,
+    /// `null` beside a field `logout`.
+    NullBesideLogout,
+    /// `""`. After parsing it remains only in a login that the application may have meant to refuse.
+    Empty,
     /// The user as which the session is logged in.
     User(String),
 }
@@ -83,6 +87,10 @@ pub(crate) enum ReplyError {
     NotAnObject,
     #[error("field `expires_in`: only the reply to a login can have it")]
     Expiry,
+    #[error(
+        "field `uid`: 0 often means no user; write the user 0 as \"0\", or set `empty_values = \"unset\"`"
+    )]
+    ZeroUid,
     #[error("field `push[{0}]`: {1}")]
     Event(usize, &'static str),
     #[error(
@@ -100,7 +108,7 @@ impl Reply {
         ["logout", "uid", "expires_in", "set", "leave", "join", "push", "body", "body_base64", "kick"];
 
     /// Reads the body of a response. An empty one is a reply without fields.
-    pub(crate) fn parse(body: &[u8], kind: Kind) -> Result<Self, ReplyError> {
+    pub(crate) fn parse(body: &[u8], kind: Kind, empty: EmptyValues) -> Result<Self, ReplyError> {
         let mut reply: Self = lenient::parse(body).map_err(|error| Self::explain(body, kind, error))?;
         if kind == Kind::Subscribe {
             return if reply.has_effects() { Err(ReplyError::NotAPermission) } else { Ok(reply) };
@@ -113,8 +121,9 @@ impl Reply {
         if let Some((field, _)) = granted.into_iter().find(|(_, is_set)| *is_set) {
             return Err(ReplyError::UnknownField(field.to_owned()));
         }
-        for (index, event) in reply.push.iter().enumerate() {
+        for (index, event) in reply.push.iter_mut().enumerate() {
             event.check().map_err(|fault| ReplyError::Event(index, fault))?;
+            event.resolve_empty(empty);
         }
         if reply.expires_in.is_some() && kind != Kind::Login {
             return Err(ReplyError::Expiry);
@@ -122,8 +131,39 @@ impl Reply {
         if reply.uid == Uid::Null {
             reply.uid = Uid::of_null(&lenient::parse(body)?);
         }
+        reply.resolve_empty(body, kind, empty)?;
         reply.body_base64 = lenient::body_base64(reply.body.as_deref(), reply.body_base64);
         Ok(reply)
+    }
+
+    /// Gives an empty reply, `uid` or `kick`, and a `uid` of 0, their meanings.
+    fn resolve_empty(&mut self, body: &[u8], kind: Kind, empty: EmptyValues) -> Result<(), ReplyError> {
+        if empty == EmptyValues::Literal && body.trim_ascii_end().last().is_some_and(|last| *last != b'}') {
+            return Err(ReplyError::NotAnObject);
+        }
+        let fields = || lenient::parse::<Fields>(body);
+        let is_value = || match empty {
+            EmptyValues::Auto => fields().map(|fields| fields.len() == 1),
+            EmptyValues::Literal => Ok(true),
+            EmptyValues::Unset => Ok(false),
+        };
+        if self.kick.as_deref() == Some("") && !is_value()? {
+            self.kick = None;
+        }
+        let is_number = |uid: &RawValue| !uid.get().starts_with('"');
+        match (&self.uid, empty) {
+            (Uid::Empty, EmptyValues::Unset) => self.uid = Uid::Unset,
+            (Uid::Empty, EmptyValues::Auto) if kind != Kind::Login => self.uid = Uid::Unset,
+            // The session refuses this user.
+            (Uid::Empty, _) if is_value()? => self.uid = Uid::User(String::new()),
+            (Uid::User(uid), EmptyValues::Auto | EmptyValues::Literal)
+                if uid == "0" && fields()?.get("uid").is_some_and(|uid| is_number(uid)) =>
+            {
+                return Err(ReplyError::ZeroUid);
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Whether a field is set that is not for a subscription. An application may have meant `{"body": false}` as a refusal.
@@ -135,7 +175,7 @@ impl Reply {
             || !(set.is_empty() && leave.is_empty() && join.is_empty() && push.is_empty())
             || body.as_ref().is_some_and(|body| body.get() != "null")
             || body_base64.as_ref().is_some_and(|Base64(bytes)| !bytes.is_empty())
-            || kick.is_some()
+            || kick.as_ref().is_some_and(|reason| !reason.is_empty())
     }
 
     /// Tells an answer that is not in `body` from other faults.
@@ -163,7 +203,7 @@ impl Uid {
             !matches!(&**name, "uid" | "body") && matches!(value.get(), "null" | "\"\"")
         };
         if fields.contains_key("logout") {
-            Self::Unset
+            Self::NullBesideLogout
         } else if fields.iter().map(|(name, value)| (name, &**value)).any(is_unset) {
             Self::NullOfModel
         } else {
@@ -176,7 +216,7 @@ impl<'de> Deserialize<'de> for Uid {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(match Option::deserialize(deserializer)? {
             None => Self::Null,
-            Some(Id(uid)) if uid.is_empty() => Self::Unset,
+            Some(Id(uid)) if uid.is_empty() => Self::Empty,
             Some(Id(uid)) => Self::User(uid),
         })
     }
@@ -207,13 +247,15 @@ mod tests {
     use super::*;
 
     fn parse(body: &str) -> Result<Reply, ReplyError> {
-        Reply::parse(body.as_bytes(), Kind::Login)
+        Reply::parse(body.as_bytes(), Kind::Request, EmptyValues::Auto)
     }
 
     #[test]
     fn unset_fields_of_any_framework_are_no_fields() {
-        let nulls =
-            Reply::FIELDS.iter().filter(|name| **name != "body").map(|name| format!("\"{name}\":null"));
+        let nulls = Reply::FIELDS
+            .iter()
+            .filter(|name| !matches!(**name, "body" | "uid"))
+            .map(|name| format!("\"{name}\":null"));
         let nulls = format!("{{{}}}", nulls.collect::<Vec<_>>().join(","));
         let go = r#"{"logout":false,"uid":"","expires_in":0,"set":null,"join":null,"push":null,"kick":""}"#;
         let php = r#"{"set":[],"join":[],"leave":{},"push":[]}"#;
@@ -236,7 +278,7 @@ mod tests {
             (r#"{"uid":null,"body":null,"leave":[],"set":{"room":null},"kick":"bye"}"#, Uid::Null),
             (r#"{"uid":null,"body":"hi","kick":null}"#, Uid::NullOfModel),
             (r#"{"uid": null, "kick": ""}"#, Uid::NullOfModel),
-            (r#"{"uid":null,"logout":false}"#, Uid::Unset),
+            (r#"{"uid":null,"logout":false}"#, Uid::NullBesideLogout),
         ] {
             assert_eq!(parse(body).unwrap().uid, uid, "{body}");
         }
@@ -261,6 +303,6 @@ mod tests {
             let error = parse(body).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
-        assert!(matches!(Reply::parse(br#"{"expires_in":60}"#, Kind::Request), Err(ReplyError::Expiry)));
+        assert!(matches!(parse(r#"{"expires_in":60}"#), Err(ReplyError::Expiry)));
     }
 }

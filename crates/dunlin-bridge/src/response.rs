@@ -7,11 +7,12 @@ use dunlin::Error;
 use http::Response;
 use http::header::RETRY_AFTER;
 
-use crate::diagnosis::{beginning, explain, known_cause, one_line};
+use crate::diagnosis::{beginning, explain, known_cause, one_line, slash_advice};
 use crate::endpoint::Failure;
 use crate::refusal::{self, with_detail};
 use crate::reply::Reply;
 use crate::request::Kind;
+use crate::settings::EmptyValues;
 use crate::url::Url;
 
 /// The result of one exchange. Reasons are for the log.
@@ -21,7 +22,7 @@ pub(crate) enum Outcome {
     Reply(Box<Reply>),
     /// The application refuses the call with an error in JSON.
     Refused(Error),
-    /// It refuses the call with a text or page, which may come from its framework or a proxy.
+    /// It refuses the call with a response that may come from its framework or a proxy.
     Rejected {
         error: Error,
         reason: String,
@@ -42,17 +43,17 @@ pub(crate) enum Outcome {
 
 impl Outcome {
     /// Reads a whole response to a request for `url`.
-    pub(crate) fn of(url: &Url, kind: Kind, response: &Response<Bytes>) -> Self {
+    pub(crate) fn of(url: &Url, kind: Kind, empty: EmptyValues, response: &Response<Bytes>) -> Self {
         let status = response.status();
         match status.as_u16() {
-            200..=299 => match Reply::parse(response.body(), kind) {
+            200..=299 => match Reply::parse(response.body(), kind, empty) {
                 Ok(reply) => Self::Reply(Box::new(reply)),
                 Err(error) => {
                     let error = one_line(&url.hidden_in(error.to_string().as_bytes()));
                     Self::Faulty { reason: format!("malformed reply: {error}; {}", beginning(url, response)) }
                 }
             },
-            400..=499 => Self::of_refusal(url, response),
+            400..=499 => Self::of_refusal(url, kind, response),
             502 | 503 => {
                 Self::Unavailable { reason: format!("status {status}"), retry_after: retry_after(response) }
             }
@@ -61,11 +62,17 @@ impl Outcome {
         }
     }
 
-    fn of_refusal(url: &Url, response: &Response<Bytes>) -> Self {
+    fn of_refusal(url: &Url, kind: Kind, response: &Response<Bytes>) -> Self {
         let (status, text) = (response.status(), url.hidden_in(response.body()));
         let text = text.trim_start_matches('\u{feff}').trim();
         let timed = |error| with_retry_after(error, retry_after(response));
         match serde_json::from_str(text) {
+            // Some routers answer in JSON.
+            Ok(body) if kind == Kind::Login && slash_advice(url, status).is_some() => Self::Rejected {
+                error: timed(refusal::of_json(status, &body)),
+                reason: explain(url, response),
+                is_misconfigured: false,
+            },
             Ok(body) => Self::Refused(timed(refusal::of_json(status, &body))),
             Err(_) => Self::Rejected {
                 error: timed(refusal::of_text(status, text)),
@@ -139,7 +146,7 @@ mod tests {
     use crate::diagnosis::tests::{response, url};
 
     fn outcome(status: u16, headers: &[(&str, &str)], body: &str) -> Outcome {
-        Outcome::of(&url(), Kind::Request, &response(status, headers, body))
+        Outcome::of(&url(), Kind::Request, EmptyValues::Auto, &response(status, headers, body))
     }
 
     fn error(status: u16, headers: &[(&str, &str)], body: &str) -> Error {

@@ -74,15 +74,31 @@ pub enum SetupError {
     NoRuntime,
 }
 
-/// The meaning of `"uid": null` in a reply. Beside other unset fields, or a field `logout`, it never has one.
+/// The meaning of `"uid": null` in a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum NullUid {
-    /// It logs the user out.
-    #[default]
+    /// It always logs the user out.
     Logout,
     /// It is an unset field, as a model of FastAPI or Jackson writes it. Only `"logout": true` logs the user out.
     Ignore,
+    /// It logs the user out, unless the reply has `logout` or other unset fields.
+    #[default]
+    Auto,
+}
+
+/// The meaning of an empty `uid`, `kick` or receiver of an event in a reply.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum EmptyValues {
+    /// It is a value if it stands alone, and otherwise unset. `"uid": 0` is refused.
+    #[default]
+    Auto,
+    /// It is always a value: the `uid` is refused, `kick` ends the session, the receiver is no client.
+    /// `"uid": 0` and a reply of `null` or `[]` are refused.
+    Literal,
+    /// It is always unset, as Go writes it. `"uid": 0` is the user `"0"`.
+    Unset,
 }
 
 /// A setting that may contain a secret, so that `Debug` does not show it.
@@ -115,6 +131,9 @@ pub struct HttpService {
     pub(crate) unix_socket: Option<PathBuf>,
     pub(crate) fixed_headers: FixedHeaders,
     pub(crate) null_uid: NullUid,
+    pub(crate) empty_values: EmptyValues,
+    pub(crate) ignore_null_body: bool,
+    pub(crate) logout_keeps_groups: bool,
     pub(crate) secret_file: Option<PathBuf>,
     pub(crate) authority: Option<PathBuf>,
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
@@ -137,6 +156,9 @@ impl HttpService {
             unix_socket: None,
             fixed_headers: FixedHeaders::default(),
             null_uid: NullUid::default(),
+            empty_values: EmptyValues::default(),
+            ignore_null_body: false,
+            logout_keeps_groups: false,
             secret_file: None,
             authority: None,
             identity: None,
@@ -176,9 +198,28 @@ impl HttpService {
         self
     }
 
-    /// The meaning of `"uid": null` in a reply. Default: [`NullUid::Logout`].
+    /// The meaning of `"uid": null` in a reply. Default: [`NullUid::Auto`].
     pub fn null_uid(mut self, meaning: NullUid) -> Self {
         self.null_uid = meaning;
+        self
+    }
+
+    /// The meaning of an empty `uid`, `kick` or receiver in a reply. Default: [`EmptyValues::Auto`].
+    pub fn empty_values(mut self, meaning: EmptyValues) -> Self {
+        self.empty_values = meaning;
+        self
+    }
+
+    /// Whether `"body": null` in a reply is unset, so that the client gets `{}`. Default: it gets `null`.
+    pub fn ignore_null_body(mut self, is_ignored: bool) -> Self {
+        self.ignore_null_body = is_ignored;
+        self
+    }
+
+    /// Whether a session stays in its groups when a reply logs it out. The reply then has to name private
+    /// groups in `leave`. Default: the session leaves all groups.
+    pub fn logout_keeps_groups(mut self, are_kept: bool) -> Self {
+        self.logout_keeps_groups = are_kept;
         self
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::StatusCode;
 use dunlin::{App, ClientConfig, ConnectError, Error, LocalClient, LocalEnd, Logins};
-use dunlin_bridge::{HttpServices as _, NullUid};
+use dunlin_bridge::{HttpServices as _, NullUid, WEBHOOK_EVENTS, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -127,7 +127,7 @@ async fn logout_takes_the_groups_of_the_user_and_an_unset_uid_logs_no_user_out()
     let app = WebApp::obedient().await;
     let unchanged = json!(["ann", { "role": "admin" }, true]);
     for (null_uid, after_null) in
-        [(NullUid::Logout, json!([null, { "role": "admin" }, false])), (NullUid::Ignore, unchanged.clone())]
+        [(NullUid::Auto, json!([null, { "role": "admin" }, false])), (NullUid::Ignore, unchanged.clone())]
     {
         let gate = App::new().http_service("Chat", app.service().null_uid(null_uid)).unwrap();
         let client = gate.connect().await.unwrap();
@@ -158,4 +158,38 @@ async fn each_logout_is_in_the_audit_log_and_the_setting_is_named_once() {
     let lines = log.lines("dunlin::audit: logout");
     assert!(lines.len() == 3 && lines.iter().all(|line| line.contains(r#"uid="ann""#)), "{lines:#?}");
     assert_eq!(log.lines("null_uid = \"ignore\"").len(), 1);
+}
+
+#[tokio::test]
+async fn null_uid_that_is_set_to_logout_always_logs_out_and_a_setting_keeps_the_groups() {
+    let app = WebApp::obedient().await;
+    for keeps_groups in [false, true] {
+        let service = app.service().null_uid(NullUid::Logout).logout_keeps_groups(keeps_groups);
+        let gate = App::new().http_service("Chat", service).unwrap();
+        let client = gate.connect().await.unwrap();
+        for reply in [
+            json!({ "uid": null }),
+            json!({ "uid": null, "kick": null }),
+            json!({ "uid": null, "logout": false }),
+        ] {
+            assert_eq!(
+                after(&client, &reply).await,
+                json!([null, { "role": "admin" }, keeps_groups]),
+                "{reply}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn webhook_that_names_the_events_of_an_earlier_release_gets_no_logout() {
+    for (events, gets_logout) in [(&[][..], true), (&WEBHOOK_EVENTS[..], false)] {
+        let app = WebApp::obedient().await;
+        let webhook = Webhook::new(app.at_path("/events")).events(events.iter().copied());
+        let gate = app.gate().webhooks("solo", [("app".to_owned(), webhook)]).unwrap();
+        after(&gate.connect().await.unwrap(), &json!({ "uid": null })).await;
+        gate.local().await.unwrap().stop().await;
+        let got = |name| app.received().iter().any(|request| request.call.to_string().contains(name));
+        assert_eq!([got("session.login"), got("session.logout")], [true, gets_logout]);
+    }
 }

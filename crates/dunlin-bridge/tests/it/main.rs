@@ -5,6 +5,7 @@
 mod channels;
 mod delivery;
 mod effects;
+mod empty_values;
 mod failures;
 mod faults;
 mod idle;

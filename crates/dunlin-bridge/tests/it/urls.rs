@@ -106,3 +106,20 @@ async fn refusal_is_a_warning_only_if_the_setup_may_be_its_cause() {
     }
     assert_eq!(log.lines("the same secret?").len(), 1);
 }
+
+#[tokio::test]
+async fn log_suggests_removing_a_final_slash_that_the_route_lacks() {
+    for (path, status, body, hints) in [
+        ("/login/", StatusCode::NOT_FOUND, "<h1>Not Found</h1>", 1),
+        ("/login/", StatusCode::NOT_FOUND, r#"{"error": "Not Found"}"#, 1),
+        ("/login/", StatusCode::TEMPORARY_REDIRECT, "", 1),
+        ("/login/", StatusCode::FORBIDDEN, "", 0),
+        ("/login", StatusCode::NOT_FOUND, "", 0),
+        ("/", StatusCode::NOT_FOUND, "", 0),
+    ] {
+        let app = WebApp::start(move |_| async move { (status, [("location", "/login")], body) }).await;
+        let log = Log::begin();
+        App::new().http_login(app.at_path(path)).unwrap().connect().await.unwrap_err();
+        assert_eq!(log.lines("remove the final slash").len(), hints, "{path}: {:#?}", log.lines(""));
+    }
+}

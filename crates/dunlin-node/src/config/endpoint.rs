@@ -12,11 +12,13 @@ use super::units::Time;
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum NullUid {
-    /// It logs the user out.
-    #[default]
+    /// It always logs the user out.
     Logout,
     /// It is an unset field. Only `"logout": true` logs the user out.
     Ignore,
+    /// It logs the user out, unless the reply has `logout` or other unset fields.
+    #[default]
+    Auto,
 }
 
 #[cfg(feature = "http-services")]
@@ -25,6 +27,33 @@ impl From<NullUid> for dunlin_bridge::NullUid {
         match null_uid {
             NullUid::Logout => Self::Logout,
             NullUid::Ignore => Self::Ignore,
+            NullUid::Auto => Self::Auto,
+        }
+    }
+}
+
+/// The meaning of an empty `uid`, `kick` or receiver of an event in a reply.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum EmptyValues {
+    /// It is a value if it stands alone, and otherwise unset. `"uid": 0` is refused.
+    #[default]
+    Auto,
+    /// It is always a value: the `uid` is refused, `kick` ends the session, the receiver is no client.
+    /// `"uid": 0` and a reply of `null` or `[]` are refused.
+    Literal,
+    /// It is always unset, as Go writes it. `"uid": 0` is the user `"0"`.
+    Unset,
+}
+
+#[cfg(feature = "http-services")]
+impl From<EmptyValues> for dunlin_bridge::EmptyValues {
+    fn from(meaning: EmptyValues) -> Self {
+        match meaning {
+            EmptyValues::Auto => Self::Auto,
+            EmptyValues::Literal => Self::Literal,
+            EmptyValues::Unset => Self::Unset,
         }
     }
 }

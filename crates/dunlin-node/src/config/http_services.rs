@@ -7,7 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::endpoint::{NullUid, http_timeout, requests_max, waiting_max};
+use super::endpoint::{EmptyValues, NullUid, http_timeout, requests_max, waiting_max};
 use super::lists::list;
 use super::sections::TlsSection;
 use super::units::{Size, Time};
@@ -57,9 +57,18 @@ pub struct HttpServiceSection {
     /// Methods that the application may handle twice. Their calls are repeated after a failure.
     #[serde(default, deserialize_with = "list")]
     pub idempotent: Vec<String>,
-    /// Meaning of `"uid": null` in a reply: a logout, or an unset field. `"logout": true` always logs out.
+    /// Meaning of `"uid": null` in a reply. With `auto` it logs out, except beside `logout` or unset fields.
     #[serde(default)]
     pub null_uid: NullUid,
+    /// Meaning of an empty `uid`, `kick` or receiver in a reply. With `auto` it counts if it stands alone.
+    #[serde(default)]
+    pub empty_values: EmptyValues,
+    /// A session stays in its groups when a reply logs it out.
+    #[serde(default)]
+    pub logout_keeps_groups: bool,
+    /// A reply with `"body": null` answers `{}` instead of `null`.
+    #[serde(default)]
+    pub ignore_null_body: bool,
 }
 
 // The defaults are those of `dunlin-bridge`, which a program may not have.
@@ -88,7 +97,7 @@ mod with_feature {
     use crate::config::sections::Config;
 
     impl HttpServiceSection {
-        fn service(&self) -> HttpService {
+        pub(super) fn service(&self) -> HttpService {
             endpoint!(self)
                 .requests_max(self.requests_max)
                 .waiting_max(self.waiting_max)
@@ -97,6 +106,9 @@ mod with_feature {
                 .concurrent(&self.concurrent)
                 .idempotent(&self.idempotent)
                 .null_uid(self.null_uid.into())
+                .empty_values(self.empty_values.into())
+                .logout_keeps_groups(self.logout_keeps_groups)
+                .ignore_null_body(self.ignore_null_body)
         }
     }
 
@@ -140,6 +152,20 @@ mod with_feature {
 #[cfg(feature = "http-services")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_for_the_replies_of_an_earlier_release_reach_the_service() {
+        let settings = "url = 'http://a'\nsecret_file = 'a'\nnull_uid = 'logout'\nempty_values = 'literal'
+            logout_keeps_groups = true\nignore_null_body = true";
+        let section: HttpServiceSection = toml::from_str(settings).unwrap();
+        let expected = dunlin_bridge::HttpService::new("http://a")
+            .secret_file("a")
+            .null_uid(dunlin_bridge::NullUid::Logout)
+            .empty_values(dunlin_bridge::EmptyValues::Literal)
+            .logout_keeps_groups(true)
+            .ignore_null_body(true);
+        assert_eq!(format!("{:?}", section.service()), format!("{expected:?}"));
+    }
 
     #[test]
     fn defaults_are_those_of_the_library() {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::endpoint::{NullUid, http_timeout};
+use super::endpoint::{EmptyValues, NullUid, http_timeout};
 use super::lists::list;
 use super::sections::TlsSection;
 use super::units::Time;
@@ -41,9 +41,15 @@ pub struct LoginSection {
     /// Headers of the client's WebSocket upgrade that the application gets, such as `cookie`; `cookie:NAME` selects one cookie.
     #[serde(default, deserialize_with = "list")]
     pub headers: Vec<String>,
-    /// Meaning of `"uid": null` in a reply: a logout, or an unset field. `"logout": true` always logs out.
+    /// Meaning of `"uid": null` in a reply. With `auto` it logs out, except beside `logout` or unset fields.
     #[serde(default)]
     pub null_uid: NullUid,
+    /// Meaning of an empty `uid`, `kick` or receiver in a reply. With `auto` it counts if it stands alone.
+    #[serde(default)]
+    pub empty_values: EmptyValues,
+    /// A session stays in its groups when a reply logs it out.
+    #[serde(default)]
+    pub logout_keeps_groups: bool,
 }
 
 #[cfg(feature = "http-services")]
@@ -63,7 +69,11 @@ mod with_feature {
 
     impl LoginSection {
         fn service(&self) -> HttpService {
-            endpoint!(self).login_headers(&self.headers).null_uid(self.null_uid.into())
+            endpoint!(self)
+                .login_headers(&self.headers)
+                .null_uid(self.null_uid.into())
+                .empty_values(self.empty_values.into())
+                .logout_keeps_groups(self.logout_keeps_groups)
         }
 
         fn uses_cookies(&self) -> bool {

@@ -40,7 +40,7 @@ pub use self::channels::{Allow, ChannelSection};
 pub use self::check::{Problem, Severity};
 pub(crate) use self::check::{missing_services, problems};
 pub use self::dev::DevSection;
-pub use self::endpoint::NullUid;
+pub use self::endpoint::{EmptyValues, NullUid};
 pub use self::etcd::{EtcdSection, EtcdTlsSection};
 pub use self::http_services::HttpServiceSection;
 pub(crate) use self::keys::{changed, table};
