@@ -49,6 +49,35 @@ fn advice(name: &str) -> String {
 mod tests {
     use super::*;
 
+    /// Projects of `dunlin new` turn default features off, so they would lose what moves behind a new one.
+    #[test]
+    fn default_features_false_turns_off_no_more_than_in_earlier_releases() {
+        let mut found = toml::Table::new();
+        for folder in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).unwrap() {
+            let manifest = std::fs::read_to_string(folder.unwrap().path().join("Cargo.toml"));
+            let manifest: toml::Table = manifest.unwrap_or_default().parse().unwrap();
+            if let Some(default) = manifest.get("features").and_then(|features| features.get("default")) {
+                found.insert(manifest["package"]["name"].as_str().unwrap().to_owned(), default.clone());
+            }
+        }
+        let released = "
+            dunlin = ['cluster', 'nano', 'protobuf']
+            dunlin-client = ['tls']
+            dunlin-node = ['api', 'etcd', 'http-services', 'nano']";
+        assert_eq!(found, released.parse().unwrap());
+    }
+
+    #[test]
+    fn clients_clusters_channels_files_and_the_admin_port_need_no_feature() {
+        let settings = "
+            admin.listen = '127.0.0.1:0'
+            channels.news.allow = 'anyone'
+            clients = { listen = '127.0.0.1:0', resume_grace = '1m', tls = { certificate = 'a', key = 'a' } }
+            cluster = { listen = '127.0.0.1:0', voter = { id = 1, dir = 'a' } }
+            store.directory = 'a'";
+        assert_eq!(problems_with(&toml::from_str(settings).unwrap(), &[]), []);
+    }
+
     #[test]
     fn setting_whose_feature_is_off_is_an_error_that_names_the_feature() {
         for (setting, name) in [
