@@ -7,5 +7,7 @@ mod audit;
 mod channels;
 mod clients;
 mod connections;
+mod kicks;
+mod released_types;
 mod requests;
 mod rig;
