@@ -4,6 +4,7 @@
 //! has synchronized parts: one for all members, one for each member, and one for each squad.
 
 pub(crate) mod chat;
+pub(crate) mod desk;
 mod feed;
 mod rooms;
 pub(crate) mod secrets;
@@ -11,7 +12,7 @@ pub(crate) mod secrets;
 use std::fmt;
 use std::time::Duration;
 
-use dunlin::{App, Event, Logins, Resume, Session};
+use dunlin::{Admitted, App, Event, HandshakeRequest, Logins, Resume, Session};
 use dunlin_jwt::Claims;
 use serde::{Deserialize, Serialize};
 
@@ -157,7 +158,15 @@ pub(crate) fn life_in(stored: &[u8]) -> String {
 
 /// The application of a node.
 pub(crate) fn app(plan: &Plan, role: Role, store: &Store, bans: &chat::Bans) -> App {
-    let mut app = App::new().validate(tokens::auth().validator()).configure(|gate| {
+    let auth = tokens::auth();
+    let validate = move |session: Session, handshake: HandshakeRequest| {
+        let auth = auth.clone();
+        async move {
+            let is_kiosk = handshake.user["is_kiosk"] == true;
+            if is_kiosk { Ok(Admitted::new()) } else { auth.admit(&session, &handshake).await }
+        }
+    };
+    let mut app = App::new().validate(validate).configure(|gate| {
         gate.resume = Some(Resume::default().grace(GRACE));
         gate.drain_window = plan.drain_window;
     });
@@ -168,7 +177,7 @@ pub(crate) fn app(plan: &Plan, role: Role, store: &Store, bans: &chat::Bans) -> 
     };
     if role.is_backend {
         app = rooms::add_to(app).service(feed::Feed).service(feed::Work).room_store(store.clone());
-        app = chat::add_to(app, plan, bans);
+        app = chat::add_to(desk::add_to(app), plan, store, bans);
     }
     if role.is_gate && role.is_backend {
         app = app.route("Account.show", |session: Session| async move {

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::application::secrets::Scanner;
-use crate::observation::{Observation, Seen};
+use crate::observation::{AtKiosk, Observation, Seen};
 use crate::trace;
 
 /// Time for which a gate considers a connection open that its client knows to be dead.
@@ -48,7 +48,8 @@ pub(crate) struct Loss {
 /// The network of one device.
 #[derive(Clone)]
 pub(crate) struct Uplink {
-    user: usize,
+    /// `None` for the kiosk.
+    user: Option<usize>,
     balancer: Balancer,
     state: Arc<Mutex<UplinkState>>,
 }
@@ -59,7 +60,7 @@ struct UplinkState {
 }
 
 impl Uplink {
-    pub(crate) fn new(user: usize, balancer: Balancer) -> Self {
+    pub(crate) fn new(user: Option<usize>, balancer: Balancer) -> Self {
         let state = UplinkState { online_at: Instant::now(), connections: Vec::new() };
         Self { user, balancer, state: Arc::new(Mutex::new(state)) }
     }
@@ -106,7 +107,7 @@ impl Uplink {
 
 /// Copies bytes in both directions, and reports the secrets in those for the client.
 async fn forward(
-    user: usize,
+    user: Option<usize>,
     client: &mut DuplexStream,
     gate: impl AsyncRead + AsyncWrite,
 ) -> io::Result<()> {
@@ -119,7 +120,10 @@ async fn forward(
         let (mut scanner, mut bytes) = (Scanner::default(), Vec::with_capacity(8 * 1024));
         while from_gate.read_buf(&mut bytes).await? > 0 {
             for owner in scanner.scan(&bytes) {
-                trace::observe(Observation::Client(user, Seen::Secret(owner)));
+                trace::observe(match user {
+                    Some(user) => Observation::Client(user, Seen::Secret(owner)),
+                    None => Observation::Kiosk(AtKiosk::Secret(owner)),
+                });
             }
             to_client.write_all(&bytes).await?;
             bytes.clear();

@@ -9,6 +9,9 @@
 //! - No call reaches a strict room after a later room with its key has answered.
 //! - No item of the channel is repeated, reordered or missing without a reset. A removed user gets no later item. After the faults presence equals the
 //!   subscribed users within 6 s plus `linger`.
+//! - An item of `send` has its user and one position. A removed user sends none.
+//! - Each item and answer of a stored channel is in the store. With a long history it causes no reset.
+//! - After a logout, a session gets no later item and no history of the earlier user's channel.
 //!
 //! Without crashes and network faults, a stored room loses no answered call. In a deployment, in addition, each client keeps its session, and a room that
 //! moves fails no call, keeps their order and loses no member. With `App::logins`, a push to a user who is online arrives once. The channel fails no
@@ -28,9 +31,9 @@ use serde_json::Value;
 
 use self::channel::ChannelHistory;
 use self::room::{Known, RoomHistory};
-use crate::application::secrets::{hand_of, side_of};
+use crate::application::secrets::{LOGGED_IN, hand_of, side_of};
 use crate::application::{Cause, Receipt, RoomId, Snapshot};
-use crate::observation::{InChannel, Observation, Seen};
+use crate::observation::{AtKiosk, InChannel, Observation, Seen};
 use crate::plan::{LoginRule, Plan, Scenario};
 use crate::player::Phase;
 use crate::tokens::uid;
@@ -67,6 +70,12 @@ pub struct Totals {
     pub items: u64,
     /// Times that a client was notified of missing items.
     pub resets: u64,
+    /// Received items that a client has sent.
+    pub sent_items: u64,
+    /// Items that the store has added.
+    pub appends: u64,
+    /// Logouts of users with a subscription.
+    pub logouts: u64,
 }
 
 impl AddAssign for Totals {
@@ -80,6 +89,9 @@ impl AddAssign for Totals {
         self.secrets += other.secrets;
         self.items += other.items;
         self.resets += other.resets;
+        self.sent_items += other.sent_items;
+        self.appends += other.appends;
+        self.logouts += other.logouts;
     }
 }
 
@@ -187,6 +199,19 @@ impl Checker {
                 self.rooms.entry(*room).or_default().removed.insert(life.clone());
                 Ok(())
             }
+            Observation::Appended { position, line } => {
+                self.totals.appends += 1;
+                self.channel.handle_append(*line, *position)
+            }
+            Observation::Kiosk(AtKiosk::Secret(owner)) => {
+                ensure!(*owner == LOGGED_IN, "the kiosk has received an item of a user after the logout");
+                Ok(())
+            }
+            Observation::Kiosk(AtKiosk::LoggedOut { has_history }) => {
+                self.totals.logouts += 1;
+                ensure!(!has_history, "the kiosk has read the history of a user after the logout");
+                Ok(())
+            }
             // All clients close at the end.
             Observation::Presence { .. } if matches!(self.phase, Phase::Away | Phase::Return) => Ok(()),
             Observation::Presence { user, is_listed } => {
@@ -281,6 +306,7 @@ impl Checker {
             Seen::InChannel(InChannel::Presence(_)) if self.phase == Phase::Away => {}
             Seen::InChannel(seen) => {
                 self.totals.items += u64::from(matches!(seen, InChannel::Item { .. }));
+                self.totals.sent_items += u64::from(matches!(seen, InChannel::Item { from: Some(_), .. }));
                 self.totals.resets += u64::from(matches!(seen, InChannel::Reset));
                 self.channel.handle(now, self.recovery_at, user, seen)?;
             }

@@ -3,17 +3,20 @@
 //! A seed selects the nodes, the users and the faults (`plan`). Each node has a runtime of its own (`machine`), so it can be suspended and killed like a
 //! process. `world` runs the nodes and applies the faults; `player` is a user with `dunlin-client`, who has a `seat` in each of their rooms and is a `subscriber` of a channel. The `checker`
 //! gets only what clients, the store and an operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests
-//! Raft.
+//! Raft. Some runs also have a `kiosk`, a client whose user changes.
 //!
 //! A seed gives the same run each time: it has a process of its own (`worker`), with simulated clocks and
 //! randomness (`system`). That holds for one build of the program, since addresses determine the order of
 //! some hash maps. Replay a seed before you rebuild; `RUST_LOG` adds logs without changing the run.
 //!
-//! A new feature gets a service in `application`, its calls in `player`, and its promises in `checker`.
+//! A new feature gets a service in `application`, its calls in `player`, its promises in `checker`, and a
+//! planted `bug` that breaks them.
 
 mod application;
 mod balancer;
+mod bug;
 mod checker;
+mod kiosk;
 mod machine;
 mod node;
 mod observation;
@@ -29,6 +32,7 @@ mod trace;
 mod worker;
 mod world;
 
+pub use bug::Bug;
 pub use checker::Totals;
 pub use run::{Job, Report};
 pub use worker::{check_repeatable, run_in_worker, work};

@@ -2,13 +2,14 @@
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "it is the output of this program")]
 
+use std::io::Write as _;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 use std::{env, io, thread};
 
-use clap::Parser;
-use dunlin_sim_stack::{Job, Report, Totals, check_repeatable, run_in_worker, work};
+use clap::{Parser, ValueEnum as _};
+use dunlin_sim_stack::{Bug, Job, Report, Totals, check_repeatable, run_in_worker, work};
 
 /// Simulate clusters with sessions, logins, rooms and channels.
 #[derive(Debug, Parser)]
@@ -22,6 +23,12 @@ struct Arguments {
     /// Run only this seed, and print its trace. RUST_LOG selects the logs of the nodes.
     #[arg(long, conflicts_with_all = ["seeds", "from"])]
     seed: Option<u64>,
+    /// Plant this bug of the catalogue.
+    #[arg(long)]
+    bug: Option<Bug>,
+    /// Search for each bug of the catalogue.
+    #[arg(long, conflicts_with_all = ["seeds", "seed", "bug", "errors", "threads"])]
+    catalogue: bool,
     /// Stop after this many seeds with an error.
     #[arg(long, default_value_t = 1)]
     errors: u64,
@@ -49,7 +56,8 @@ fn execute(arguments: &Arguments) -> io::Result<bool> {
         eprintln!("warning: seeds do not repeat here: cannot turn off address randomization: {error}");
     }
     match arguments.seed {
-        Some(seed) => replay(Job::new(seed).traced()),
+        Some(seed) => replay(Job::new(seed).with_bug(arguments.bug).traced()),
+        None if arguments.catalogue => run_catalogue(arguments.from),
         None => Ok(run_seeds(arguments)),
     }
 }
@@ -60,9 +68,22 @@ fn run(job: Job) -> io::Result<Report> {
 
 fn replay(job: Job) -> io::Result<bool> {
     let report = run(job)?;
-    report.trace.iter().for_each(|line| println!("{line}"));
+    report.trace.iter().try_for_each(|line| writeln!(io::stdout(), "{line}"))?;
     println!("seed {}: {}", job.seed, report.error.as_deref().unwrap_or("no error"));
     Ok(report.error.is_none())
+}
+
+fn run_catalogue(from: u64) -> io::Result<bool> {
+    println!("| bug | seed | report |\n|---|---|---|");
+    let (bugs, mut found) = (Bug::value_variants(), 0);
+    for bug in bugs {
+        match bug.find(&env::current_exe()?, from)?.inspect(|_| found += 1) {
+            Some((seed, error)) => println!("| {bug} | {seed} | {error:.120} |"),
+            None => println!("| {bug} | | NOT FOUND |"),
+        }
+    }
+    println!("{found} of {} bugs found", bugs.len());
+    Ok(found == bugs.len())
 }
 
 fn run_seeds(arguments: &Arguments) -> bool {
@@ -76,7 +97,7 @@ fn run_seeds(arguments: &Arguments) -> bool {
             }
             let seed = arguments.from.wrapping_add(index);
             count += 1;
-            match run(Job::new(seed)).inspect(|report| totals += report.totals) {
+            match run(Job::new(seed).with_bug(arguments.bug)).inspect(|report| totals += report.totals) {
                 Ok(Report { error: None, .. }) => continue,
                 Ok(Report { error: Some(error), trace, .. }) => {
                     println!("seed {seed}: {error}\n  {}", save(seed, &trace));
@@ -100,9 +121,11 @@ fn run_seeds(arguments: &Arguments) -> bool {
     });
     let (errors, Totals { answers, pushes, resumes, notices, saves, values, items, resets, .. }) =
         (errors.into_inner(), totals);
+    let Totals { appends, sent_items, logouts, .. } = totals;
     println!(
         "{count} seeds in {:.1} s, {errors} with an error; {answers} answers, {pushes} pushes, {resumes} resumes, {notices} notices of a \
-         loss, {saves} saves, {values} synchronized values, {items} items and {resets} resets checked",
+         loss, {saves} saves, {values} synchronized values, {items} items ({sent_items} of clients), \
+         {appends} stored items, {resets} resets and {logouts} logouts checked",
         begin.elapsed().as_secs_f64()
     );
     errors == 0

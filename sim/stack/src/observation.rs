@@ -17,10 +17,23 @@ pub(crate) enum Observation {
     Saved { room: RoomId, life: String },
     /// The store has removed the room with this life.
     Removed { room: RoomId, life: String },
+    /// The store has added an item to the channel.
+    Appended { position: ChannelPosition, line: u64 },
+    /// By the client whose user changes.
+    Kiosk(AtKiosk),
     /// A node has ended after it was asked to stop.
     Stopped(Stopped),
     /// The node of the channel reports that a user has joined or left.
     Presence { user: usize, is_listed: bool },
+}
+
+/// An observation of the client whose user changes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum AtKiosk {
+    /// As [`Seen::Secret`].
+    Secret(char),
+    /// After the answer of a logout, the client has tried to read the history of the earlier user.
+    LoggedOut { has_history: bool },
 }
 
 /// An observation of a client.
@@ -97,9 +110,14 @@ pub(crate) enum InChannel {
     Item {
         position: ChannelPosition,
         line: u64,
+        from: Option<usize>,
     },
     Reset,
+    /// The user asks the application to publish a line.
     Publishing(u64),
+    /// The user publishes a line with `send`.
+    Sending(u64),
+    /// An answer to either.
     Published {
         line: u64,
         answer: Result<ChannelPosition, String>,

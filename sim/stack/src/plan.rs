@@ -52,7 +52,7 @@ pub(crate) enum Fault {
     Isolate(usize, Duration),
     /// The store refuses all calls.
     StoreDown(Duration),
-    /// The next save reaches the store this late.
+    /// The next save of a room, and the next item of a stored channel, reach the store this late.
     LateSave(Duration),
 }
 
@@ -77,6 +77,8 @@ pub(crate) struct Chat {
     pub(crate) visitors: Vec<usize>,
     /// The user who is removed, and the number of actions of user 0 before that.
     pub(crate) ban: Option<(usize, u32)>,
+    /// Whether the items are in the store.
+    pub(crate) is_stored: bool,
 }
 
 impl Chat {
@@ -88,6 +90,7 @@ impl Chat {
             history: if scenario == Scenario::Deployment { Self::ALL } else { pick(rng, [0, 3, Self::ALL]) },
             visitors: (1..user_count).filter(|_| rng.u8(..3) == 0).collect(),
             ban: rng.bool().then(|| (rng.usize(1..user_count), rng.u32(..16))),
+            is_stored: rng.u8(..3) == 0,
         }
     }
 
@@ -111,6 +114,8 @@ pub(crate) struct Plan {
     pub(crate) store_latency: Duration,
     pub(crate) drain_window: Duration,
     pub(crate) chat: Chat,
+    /// Whether a further client changes its user all the time.
+    pub(crate) has_kiosk: bool,
 }
 
 impl Plan {
@@ -141,7 +146,7 @@ impl Plan {
         let logins =
             pick(rng, [LoginRule::Any, LoginRule::NewestWins, LoginRule::NewestWins, LoginRule::Strict]);
         let users = users(rng, has_equal_nodes);
-        Self {
+        let mut plan = Self {
             scenario,
             logins,
             nodes,
@@ -150,8 +155,21 @@ impl Plan {
             store_latency: Duration::from_millis(pick(rng, [2, 50, 300])),
             drain_window: Duration::from_millis(pick(rng, [0, 500, 2_000])),
             chat: Chat::new(rng, scenario, users.len()),
+            has_kiosk: rng.u8(..3) == 0,
             users,
+        };
+        if scenario == Scenario::Faults && rng.u8(..6) == 0 {
+            plan.ban_during_absence(rng);
         }
+        plan
+    }
+
+    /// Lets the ban meet a backend that is away until others have opened its rooms. By chance that is rare.
+    fn ban_during_absence(&mut self, rng: &mut Rng) {
+        let (backend, time) = (self.nodes.len() - rng.usize(1..=2), ms(rng, 9_000..14_000));
+        let fault = pick(rng, [Fault::Pause(backend, time), Fault::Isolate(backend, time)]);
+        self.faults[0] = (ms(rng, 0..500), fault);
+        self.chat.ban = Some((rng.usize(1..self.users.len()), rng.u32(..20)));
     }
 
     /// The limit of members of a room. It is the number of its users: a room is full, as a match usually is. Without `App::logins` there are twice as many

@@ -121,7 +121,7 @@ impl Player {
     }
 
     async fn connect(&self) -> Option<(Device, Pushes)> {
-        let (user, uplink) = (self.user, Uplink::new(self.user, self.balancer.clone()));
+        let (user, uplink) = (self.user, Uplink::new(Some(self.user), self.balancer.clone()));
         let dialed = uplink.clone();
         let mut builder = Client::builder(if user % 2 == 0 { "ws://balancer/" } else { "tcp://balancer:1" })
             .dial_with(move || ready(dialed.dial()))

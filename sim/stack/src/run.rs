@@ -15,11 +15,12 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::application::RoomId;
+use crate::bug::{Bug, PLANTED};
 use crate::checker::{Checker, Totals};
 use crate::plan::{Plan, Scenario};
 use crate::player::{Phase, Player};
-use crate::trace;
 use crate::world::World;
+use crate::{kiosk, trace};
 
 /// Time limit for each recovery. The longest pause of `stay` is 30 s.
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -32,6 +33,7 @@ const SYNC_PATIENCE: Duration = Duration::from_secs(10);
 pub struct Job {
     /// Source of all choices in the run.
     pub seed: u64,
+    bug: Option<Bug>,
     keeps_trace: bool,
 }
 
@@ -39,7 +41,13 @@ impl Job {
     /// A run that reports its trace only after an error.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
-        Self { seed, keeps_trace: false }
+        Self { seed, bug: None, keeps_trace: false }
+    }
+
+    /// Plants a bug.
+    #[must_use]
+    pub const fn with_bug(self, bug: Option<Bug>) -> Self {
+        Self { bug, ..self }
     }
 
     /// Asks for the trace also without an error.
@@ -62,7 +70,8 @@ pub struct Report {
 }
 
 /// Runs a job on this thread, once in a process.
-pub(crate) fn run(Job { seed, keeps_trace }: Job) -> Report {
+pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
+    PLANTED.set(bug);
     let mut rng = Rng::with_seed(seed);
     // The generator of this thread, which nodes and clients use.
     fastrand::seed(rng.u64(..));
@@ -74,6 +83,9 @@ pub(crate) fn run(Job { seed, keeps_trace }: Job) -> Report {
     for user in 0..plan.users.len() {
         let player = Player::new(user, &plan, rng.fork(), &world.balancer, phase.subscribe());
         world.outside.handle().spawn(player.run());
+    }
+    if plan.has_kiosk {
+        world.outside.handle().spawn(kiosk::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
     }
     let outcome = play(&mut world, &plan, &phase);
     let trace = trace::end();

@@ -1,20 +1,25 @@
 //! A database that all nodes share, with the rules of the SQL in the guide. A statement takes effect also if its node has given it up, or has crashed.
 
+mod history;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin::{RoomStore, RoomStoreError, RoomToken, SaveId};
+use dunlin_channels::Published;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
+pub(crate) use self::history::Histories;
 use crate::application::{RoomId, life_in};
 use crate::balancer::lock;
+use crate::bug::Bug;
 use crate::observation::Observation;
 use crate::trace;
 
-type Rows = BTreeMap<RoomId, Row>;
+const DOWN: &str = "the database is down";
 
 struct Row {
     id: SaveId,
@@ -24,10 +29,12 @@ struct Row {
 
 #[derive(Default)]
 struct State {
-    rows: Rows,
+    rows: BTreeMap<RoomId, Row>,
+    items: Vec<Published>,
     /// Number of outages that have begun and not ended.
     outages: usize,
     next_save_delay: Duration,
+    next_append_delay: Duration,
 }
 
 #[derive(Clone)]
@@ -53,23 +60,20 @@ impl Store {
     }
 
     pub(crate) fn delay_next_save(&self, delay: Duration) {
-        lock(&self.state).next_save_delay = delay;
+        let mut state = lock(&self.state);
+        (state.next_save_delay, state.next_append_delay) = (delay, delay);
     }
 
     async fn execute<T: Send + 'static>(
         &self,
         delay: Duration,
-        statement: impl FnOnce(&mut Rows) -> Result<T, RoomStoreError> + Send + 'static,
+        statement: impl FnOnce(&mut State) -> Result<T, RoomStoreError> + Send + 'static,
     ) -> Result<T, RoomStoreError> {
         let (state, delay) = (self.state.clone(), delay + self.latency);
         let executing = self.machine.spawn(async move {
             sleep(delay).await;
             let mut state = lock(&state);
-            if state.outages > 0 {
-                Err(RoomStoreError::failed("the database is down"))
-            } else {
-                statement(&mut state.rows)
-            }
+            if state.outages > 0 { Err(RoomStoreError::failed(DOWN)) } else { statement(&mut state) }
         });
         executing.await.map_err(RoomStoreError::failed)?
     }
@@ -87,7 +91,7 @@ impl RoomStore for Store {
         token: RoomToken,
     ) -> Result<Option<Bytes>, RoomStoreError> {
         let room = room(service, key);
-        let load = move |rows: &mut Rows| match rows.get_mut(&room) {
+        let load = move |State { rows, .. }: &mut State| match rows.get_mut(&room) {
             Some(row) if row.id.token > token => Err(RoomStoreError::Superseded),
             Some(row) => {
                 row.id = row.id.max(SaveId { token, number: 0 });
@@ -106,9 +110,12 @@ impl RoomStore for Store {
         value: Option<Bytes>,
     ) -> Result<(), RoomStoreError> {
         let (room, delay) = (room(service, key), std::mem::take(&mut lock(&self.state).next_save_delay));
-        let save = move |rows: &mut Rows| {
+        let save = move |State { rows, .. }: &mut State| {
             if rows.get(&room).is_some_and(|row| row.id > id) {
                 return Err(RoomStoreError::Superseded);
+            }
+            if Bug::SaveNotWritten.is_planted() && rows.contains_key(&room) {
+                return Ok(());
             }
             let earlier = rows.insert(room, Row { id, value: value.clone() }).and_then(|row| row.value);
             match (value, earlier) {
@@ -123,12 +130,14 @@ impl RoomStore for Store {
 
     async fn contains(&self, service: &str, key: &str) -> Result<bool, RoomStoreError> {
         let room = room(service, key);
-        self.execute(Duration::ZERO, move |rows| Ok(rows.get(&room).is_some_and(|row| row.value.is_some())))
-            .await
+        self.execute(Duration::ZERO, move |state| {
+            Ok(state.rows.get(&room).is_some_and(|row| row.value.is_some()))
+        })
+        .await
     }
 
     async fn stored_token(&self, service: &str, key: &str) -> Result<Option<RoomToken>, RoomStoreError> {
         let room = room(service, key);
-        self.execute(Duration::ZERO, move |rows| Ok(rows.get(&room).map(|row| row.id.token))).await
+        self.execute(Duration::ZERO, move |state| Ok(state.rows.get(&room).map(|row| row.id.token))).await
     }
 }

@@ -9,6 +9,8 @@ use dunlin_client::{
     SubscriptionError, Synced,
 };
 use fastrand::Rng;
+use serde::Deserialize;
+use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -100,7 +102,12 @@ impl Subscriber {
             Ok(Shown::Ready) => InChannel::Subscribed(self.position),
             Ok(Shown::Received(Received::Reset)) => InChannel::Reset,
             Ok(Shown::Received(Received::Item(item))) => {
-                InChannel::Item { position: item.position, line: item.json().expect("the body of a line") }
+                let from = item.from.as_deref().map(tokens::user_of);
+                InChannel::Item {
+                    position: item.position,
+                    from,
+                    line: item.json().expect("the body of a line"),
+                }
             }
             Ok(Shown::Presence(members)) => InChannel::Presence(users(&members)),
             Err(error) => {
@@ -160,8 +167,13 @@ impl Subscriber {
         } else if phase != Phase::Silence && self.rng.bool() {
             self.lines += 1;
             let (line, is_repeated) = ((user as u64 + 1) * 10_000 + self.lines, self.rng.u8(..8) == 0);
+            let (way, is_stored) = (self.rng.u8(..4), self.plan.chat.is_stored);
             calls.spawn(async move {
-                publish(user, &client, line, is_repeated).await;
+                match way {
+                    0 => send(user, &client, line).await,
+                    1 if is_stored => publish(user, &client, "Chat.insert", line, is_repeated).await,
+                    _ => publish(user, &client, "Chat.say", line, is_repeated).await,
+                }
                 false
             });
         }
@@ -189,10 +201,10 @@ impl Handles {
 }
 
 /// Publishes a line with its ID: again after an error, and with `is_repeated` also after an answer.
-async fn publish(user: usize, client: &Client, line: u64, mut is_repeated: bool) {
+async fn publish(user: usize, client: &Client, route: &str, line: u64, mut is_repeated: bool) {
     report(user, InChannel::Publishing(line));
     for _ in 0..ATTEMPTS {
-        let answer: Result<_, RequestError> = client.request("Chat.say", &Line(line)).await;
+        let answer: Result<_, RequestError> = client.request(route, &Line(line)).await;
         let is_done = answer.is_ok() && !std::mem::take(&mut is_repeated);
         report(user, InChannel::Published { line, answer: answer.map_err(|error| format!("{error:?}")) });
         if is_done {
@@ -200,6 +212,20 @@ async fn publish(user: usize, client: &Client, line: u64, mut is_repeated: bool)
         }
         sleep(Duration::from_millis(300)).await;
     }
+}
+
+/// Sends a line once. It calls the route directly, so that a user without a subscription tries it too.
+async fn send(user: usize, client: &Client, line: u64) {
+    #[derive(Deserialize)]
+    struct At {
+        position: ChannelPosition,
+    }
+    report(user, InChannel::Sending(line));
+    let (namespace, key) = CHANNEL.split_once(':').expect("the name of a channel");
+    let item = json!({ "key": key, "event": "onLine", "body": line });
+    let answer = client.request(&format!("$channel:{namespace}.send"), &item).await;
+    let answer = answer.map(|At { position }| position).map_err(|error| format!("{error:?}"));
+    report(user, InChannel::Published { line, answer });
 }
 
 fn users(members: &Members) -> BTreeSet<usize> {

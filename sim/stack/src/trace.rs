@@ -48,6 +48,8 @@ pub(crate) fn begin(checker: Checker) {
     // `EnvFilter` creates hash maps, and so would change the keys of all later ones.
     let filter = std::env::var("RUST_LOG").ok().and_then(|targets| targets.parse().ok());
     let filter = filter.unwrap_or_else(|| Targets::new().with_target("dunlin", Level::INFO));
+    // A span around each call would move the stack, whose address is in the seeds of `foldhash`.
+    let filter = filter.with_target("dunlin::service::trace", Level::INFO);
     let lines = tracing_subscriber::fmt::layer().with_ansi(false).without_time().with_writer(|| Log);
     tracing_subscriber::registry().with(lines).with(filter).init();
     let report = std::panic::take_hook();

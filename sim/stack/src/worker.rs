@@ -1,6 +1,6 @@
 //! One process for each run, so that no counter or address of an earlier run affects it.
 //!
-//! A worker is this crate's program with `--worker`. It reads a [`Job`] and writes a [`Report`], both as JSON.
+//! A worker is this crate's program with `--worker`. It reads a [`Job`] and writes a [`Report`] as JSON.
 
 use std::hint::black_box;
 use std::io::{self, Write as _};

@@ -13,6 +13,7 @@ use fastrand::Rng;
 use crate::application::app;
 use crate::application::chat::Bans;
 use crate::balancer::Balancer;
+use crate::bug::Bug;
 use crate::machine::{Machine, STEP};
 use crate::node::SimulatedNode;
 use crate::plan::{Fault, Plan};
@@ -162,6 +163,9 @@ impl<'a> World<'a> {
         let others = |node| (0..self.plan.nodes.len()).filter(move |other| *other != node);
         let both_ways = |one, other| [Outage::OneWay(one, other), Outage::OneWay(other, one)];
         let (time, outages) = match fault {
+            Fault::Stop(node, downtime) if Bug::StopCrashes.is_planted() => {
+                return self.nodes[node].kill(now, downtime);
+            }
             Fault::Stop(node, downtime) => return self.nodes[node].stop(downtime),
             Fault::Kill(node, downtime) => return self.nodes[node].kill(now, downtime),
             Fault::Pause(node, time) => {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::process::Command;
 
-use dunlin_sim_stack::{Job, Report, Totals, run_in_worker};
+use dunlin_sim_stack::{Bug, Job, Report, Totals, run_in_worker};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_dunlin-sim-stack");
 
@@ -28,6 +28,9 @@ fn assert_clean(seeds: Range<u64>) {
         totals.values,
         totals.secrets,
         totals.items,
+        totals.sent_items,
+        totals.appends,
+        totals.logouts,
     ];
     assert!(!counts.contains(&0), "a kind of event has never occurred: {totals:?}");
 }
@@ -68,4 +71,12 @@ fn a_seed_gives_the_same_trace_twice() {
 #[ignore = "slow: runs in CI"]
 fn a_hundred_seeds_give_the_same_trace_twice() {
     assert_repeated(0..100);
+}
+
+/// `cargo xtask sim --stack --catalogue` searches for all.
+#[test]
+fn frequent_bugs_are_found() {
+    for bug in [Bug::BroadcastSkipped, Bug::IdIgnored] {
+        assert!(bug.find(PROGRAM.as_ref(), 0).unwrap().is_some(), "{bug} is not found");
+    }
 }

@@ -6,12 +6,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dunlin::{App, Error, Event, Msg, Result, Session, service};
-use dunlin_channels::{ChannelEvent, ChannelRules, Channels, Grant, Item, Position, WithChannels as _};
+use dunlin_channels::{
+    ChannelEvent, ChannelRules, Channels, Grant, HistoryStore as _, Item, Position, WithChannels as _,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::balancer::lock;
+use crate::bug::Bug;
 use crate::observation::Observation;
 use crate::plan::Plan;
+use crate::store::{Histories, Store};
 use crate::{tokens, trace};
 
 pub(crate) const CHANNEL: &str = "chat:pond";
@@ -27,13 +31,30 @@ pub(crate) type Bans = Arc<Mutex<BTreeSet<String>>>;
 #[event("onLine")]
 pub(crate) struct Line(pub(crate) u64);
 
-struct Chat(Bans);
+impl Line {
+    fn item(&self) -> Result<Item> {
+        let item = Item::of(self)?;
+        Ok(if Bug::IdIgnored.is_planted() { item } else { item.id(self.0.to_string()) })
+    }
+}
+
+struct Chat {
+    bans: Bans,
+    database: Histories,
+}
 
 #[service]
 impl Chat {
     #[request]
     async fn say(&self, channels: Channels, Msg(line): Msg<Line>) -> Result<Position> {
-        channels.publish_item(CHANNEL, Item::of(&line)?.id(line.0.to_string())).await
+        channels.publish_item(CHANNEL, line.item()?).await
+    }
+
+    /// Writes to the store as another program does, so the channel gets the item only by reading it.
+    #[request]
+    async fn insert(&self, Msg(line): Msg<Line>) -> Result<Position> {
+        let appended = self.database.append(CHANNEL, &line.item()?).await;
+        Ok(appended.map_err(|error| Error::unavailable(error.to_string()))?.position)
     }
 
     #[request]
@@ -43,27 +64,41 @@ impl Chat {
 
     #[request]
     async fn ban(&self, channels: Channels, Msg(uid): Msg<String>) -> Result<usize> {
-        lock(&self.0).insert(uid.clone());
+        if !Bug::PermissionNotChecked.is_planted() {
+            lock(&self.bans).insert(uid.clone());
+        }
+        if Bug::RemovalSkipped.is_planted() {
+            return Ok(0);
+        }
         channels.remove(CHANNEL, &uid).await
     }
 }
 
-pub(super) fn add_to(app: App, plan: &Plan, bans: &Bans) -> App {
+pub(super) fn add_to(app: App, plan: &Plan, store: &Store, bans: &Bans) -> App {
     let banned = bans.clone();
     let rules = ChannelRules::allow(move |session: Session, _, _| {
         ready(match session.uid() {
             None => Err(Error::unauthenticated("log in first")),
             Some(uid) if lock(&banned).contains(&*uid) => Err(Error::forbidden("the user is banned")),
-            Some(_) => Ok(Grant::new()),
+            Some(uid) if Bug::UserNotListed.is_planted() && tokens::user_of(&uid) == 1 => {
+                Ok(Grant::new().may_send(true).hidden())
+            }
+            Some(_) => Ok(Grant::new().may_send(true)),
         })
     });
-    let rules = rules.history(plan.chat.history, Duration::from_secs(3_600)).presence().linger(LINGER);
-    app.channels("chat", rules).service(Chat(bans.clone())).on_channel_event(|_, event| {
-        let (uid, is_listed) = match event {
-            ChannelEvent::Joined { uid, .. } => (uid, true),
-            ChannelEvent::Left { uid } => (uid, false),
-            _ => return,
-        };
-        trace::observe(Observation::Presence { user: tokens::user_of(uid), is_listed });
-    })
+    let mut rules = rules.history(plan.chat.history, Duration::from_secs(3_600)).presence().linger(LINGER);
+    if plan.chat.is_stored && !Bug::ItemsNotStored.is_planted() {
+        rules = rules.stored();
+    }
+    let chat = Chat { bans: bans.clone(), database: Histories::new(store) };
+    app.channels("chat", rules).history_store(Histories::new(store)).service(chat).on_channel_event(
+        |_, event| {
+            let (uid, is_listed) = match event {
+                ChannelEvent::Joined { uid, .. } => (uid, true),
+                ChannelEvent::Left { uid } => (uid, false),
+                _ => return,
+            };
+            trace::observe(Observation::Presence { user: tokens::user_of(uid), is_listed });
+        },
+    )
 }

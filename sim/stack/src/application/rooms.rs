@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use super::secrets::{hand_of, secret, side_of};
 use super::{Add, Cause, Join, Peek, Receipt, Snapshot, new_life, uid_of};
+use crate::bug::Bug;
 use crate::tokens::user_of;
 
 /// Time between two scheduled calls.
@@ -17,6 +18,9 @@ const ROUND: Duration = Duration::from_millis(900);
 
 /// Calls that the hand of a user keeps.
 const HAND_LEN: usize = 3;
+
+/// The count or the round of a room at which a planted bug has its effect.
+const UNLUCKY: u64 = 3;
 
 /// The key of a part: the side of a user, and a number that changes with some of their calls.
 type Squad = (char, u64);
@@ -72,6 +76,7 @@ impl Game {
     }
 
     fn hand(&self, user: usize) -> Vec<String> {
+        let user = user + usize::from(Bug::HandOfOtherUser.is_planted() && self.count == UNLUCKY);
         let calls = self.hands.get(&user).into_iter().flatten();
         [&0].into_iter().chain(calls).map(|call| secret(hand_of(user), *call)).collect()
     }
@@ -85,6 +90,24 @@ impl Game {
         (self.count / 3..self.count / 3 + 2).map(|step| (step, secret(side, 2 * step + squad))).collect()
     }
 
+    fn version(&self) -> u64 {
+        if Bug::VersionNotChanged.is_planted() { 0 } else { self.count }
+    }
+
+    /// Counts a call, and broadcasts the new state.
+    fn add(&mut self, service: &str, room: &Room, call: u64) -> Result<Snapshot> {
+        self.count += 1;
+        let (snapshot, is_unlucky) = (self.snapshot(service, room, Cause::Call(call)), self.count == UNLUCKY);
+        if !(is_unlucky && Bug::BroadcastSkipped.is_planted()) {
+            room.broadcast(&snapshot)?;
+        }
+        if is_unlucky && Bug::CallRunsTwice.is_planted() {
+            self.add(service, room, call)
+        } else {
+            Ok(snapshot)
+        }
+    }
+
     fn draw(&mut self, user: usize, call: u64) {
         let hand = self.hands.entry(user).or_default();
         hand.push(call);
@@ -93,6 +116,9 @@ impl Game {
 
     fn schedule(&mut self, service: &str, room: &Room) -> Result<()> {
         self.is_running = true;
+        if Bug::ScheduledCallLost.is_planted() && self.rounds == UNLUCKY {
+            return Ok(());
+        }
         room.later(ROUND, &format!("{service}.round"), &())
     }
 }
@@ -115,7 +141,7 @@ macro_rules! game {
                 self.0.hand(user(session))
             }
 
-            #[synced(by = squad, version = self.0.count)]
+            #[synced(by = squad, version = self.0.version())]
             fn plans(&self, squad: &Squad) -> BTreeMap<u64, String> {
                 self.0.plans(squad)
             }
@@ -139,6 +165,9 @@ macro_rules! game {
             #[request(enter = key)]
             async fn join(&mut self, room: Room, session: Session, Uid(uid): Uid, Msg(join): Msg<Join>) -> Result<()> {
                 room.set_members_max(join.seats);
+                if Bug::RoomStaysOpen.is_planted() {
+                    room.set_idle(Duration::from_secs(3_600));
+                }
                 self.0.players.insert(uid.to_string());
                 if !self.0.is_running {
                     self.0.schedule(stringify!($name), &room)?;
@@ -153,12 +182,10 @@ macro_rules! game {
                 if !add.delay.is_zero() {
                     sleep(add.delay).await;
                 }
-                self.0.count += 1;
                 if let Some(uid) = session.uid() {
                     self.0.draw(user_of(&uid), add.call);
                 }
-                let snapshot = self.0.snapshot(stringify!($name), &room, Cause::Call(add.call));
-                room.broadcast(&snapshot)?;
+                let snapshot = self.0.add(stringify!($name), &room, add.call)?;
                 if add.ends {
                     room.end();
                 }

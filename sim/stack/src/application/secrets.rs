@@ -5,6 +5,12 @@ use std::collections::BTreeSet;
 /// The start of each secret. One character for its owner follows. No proper prefix of it is also a suffix.
 const MARK: &str = "hidden:";
 
+/// The owner of a letter to the current user of the kiosk.
+pub(crate) const LOGGED_IN: char = 'i';
+
+/// The owner of a letter to a user who has logged out of the kiosk.
+pub(crate) const LOGGED_OUT: char = 'o';
+
 /// The owner of the hand of a user.
 pub(crate) fn hand_of(user: usize) -> char {
     char::from(b'0' + u8::try_from(user).expect("a run has few users"))
@@ -16,7 +22,7 @@ pub(crate) const fn side_of(user: usize) -> char {
 }
 
 /// A secret. A patch contains all of it, because no secret is the beginning of another one.
-pub(super) fn secret(owner: char, number: u64) -> String {
+pub(crate) fn secret(owner: char, number: u64) -> String {
     format!("{MARK}{owner}{number}.")
 }
 

@@ -1,10 +1,13 @@
 //! The promises about the channel: its items, its presence, and a user who is removed.
 
+mod lines;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use dunlin_client::ChannelPosition;
 
+use self::lines::{Expected, Lines};
 use super::ensure;
 use crate::application::GRACE;
 use crate::application::chat::LINGER;
@@ -52,6 +55,7 @@ pub(super) struct ChannelHistory {
     has_logins: bool,
     chat: Chat,
     members: Vec<Member>,
+    lines: Lines,
     /// The line of each received item, and the position before it if a user has shown that.
     items: BTreeMap<(u64, u64), (u64, Option<ChannelPosition>)>,
     /// The position in the first answer for each line.
@@ -75,6 +79,7 @@ impl ChannelHistory {
             has_logins: plan.logins != LoginRule::Any,
             chat: plan.chat.clone(),
             members: plan.users.iter().map(|_| Member::default()).collect(),
+            lines: Lines::new(plan.chat.is_stored),
             items: BTreeMap::new(),
             answers: BTreeMap::new(),
             newest: None,
@@ -133,22 +138,21 @@ impl ChannelHistory {
             InChannel::Banned => drop(member.forbidden.get_or_insert_default()),
             InChannel::Reset => {
                 ensure!(!self.is_deployment, "has a reset in a deployment");
+                ensure!(!(self.chat.is_stored && self.chat.keeps_all()), "has a reset of a stored channel");
                 (member.last, member.lines) = (None, BTreeSet::new());
             }
-            InChannel::Item { position, line } => self.handle_item(user, *position, *line)?,
-            InChannel::Publishing(line) => {
-                for forbidden in self.members.iter_mut().filter_map(|member| member.forbidden.as_mut()) {
-                    forbidden.insert(*line);
-                }
+            InChannel::Item { position, line, from } => {
+                self.handle_item(user, *position, *line)?;
+                self.lines.handle_position(*line, *position)?;
+                self.lines.check_sender(*line, *from)?;
             }
-            InChannel::Published { line, answer } if self.is_deployment => {
-                let position = answer
-                    .clone()
-                    .map_err(|error| format!("line {line} has failed in a deployment: {error}"))?;
-                let first = *self.answers.entry(*line).or_insert(position);
-                ensure!(first == position, "line {line} was published as {first} and as {position}");
+            InChannel::Publishing(line) => self.handle_new_line(*line),
+            InChannel::Sending(line) => self.handle_send(user, *line),
+            InChannel::Published { line, answer: Ok(position) } => self.handle_answer(*line, *position)?,
+            InChannel::Published { line, answer: Err(error) } => {
+                let may_fail = !self.is_deployment || self.lines.may_fail(*line);
+                ensure!(may_fail, "line {line} has failed in a deployment: {error}");
             }
-            InChannel::Published { .. } => {}
             InChannel::Newest(position) => self.newest = Some(*position),
             InChannel::Presence(present) => {
                 let before = std::mem::replace(&mut member.present, present.clone());
@@ -164,6 +168,36 @@ impl ChannelHistory {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn handle_append(&mut self, line: u64, position: ChannelPosition) -> Result<(), String> {
+        self.lines.handle_append(line, position)
+    }
+
+    fn handle_new_line(&mut self, line: u64) {
+        for forbidden in self.members.iter_mut().filter_map(|member| member.forbidden.as_mut()) {
+            forbidden.insert(line);
+        }
+    }
+
+    fn handle_send(&mut self, user: usize, line: u64) {
+        let expected = if self.members[user].forbidden.is_some() {
+            Expected::Refusal
+        } else if self.stays(user) && !self.chat.visitors.contains(&user) {
+            Expected::Success
+        } else {
+            Expected::Any
+        };
+        self.lines.handle_send(line, user, expected);
+        self.handle_new_line(line);
+    }
+
+    fn handle_answer(&mut self, line: u64, position: ChannelPosition) -> Result<(), String> {
+        if self.is_deployment {
+            let first = *self.answers.entry(line).or_insert(position);
+            ensure!(first == position, "line {line} was published as {first} and as {position}");
+        }
+        self.lines.handle_position(line, position)
     }
 
     fn may_be_banned(&self, user: usize) -> bool {

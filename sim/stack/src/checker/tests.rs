@@ -4,7 +4,7 @@ use dunlin_client::ChannelPosition;
 
 use super::*;
 use crate::application::KINDS;
-use crate::plan::Habits;
+use crate::plan::{Chat, Habits};
 
 const GUILD: RoomId = RoomId { kind: &KINDS[4], key: 0 };
 
@@ -42,6 +42,7 @@ fn check(scenario: Scenario, history: impl IntoIterator<Item = Seen>) -> Result<
         scenario,
         logins: LoginRule::NewestWins,
         users: vec![habits],
+        chat: Chat { history: 3, visitors: Vec::new(), ban: None, is_stored: false },
         ..Plan::new(&mut fastrand::Rng::with_seed(0))
     };
     let mut checker = Checker::new(&plan);
@@ -89,7 +90,11 @@ fn a_secret_of_another_user_or_side_is_an_error() {
 }
 
 fn line(number: u64) -> Seen {
-    Seen::InChannel(InChannel::Item { position: ChannelPosition { number, time_us: number }, line: number })
+    Seen::InChannel(InChannel::Item {
+        position: ChannelPosition { number, time_us: number },
+        line: number,
+        from: None,
+    })
 }
 
 #[test]
@@ -107,4 +112,19 @@ fn a_removed_user_gets_only_items_from_before_the_removal() {
         [InChannel::Publishing(1), InChannel::Banned, InChannel::Publishing(2)].map(Seen::InChannel);
     let error = check(Scenario::Faults, [one, banned, two, line(1), line(2)]).unwrap_err();
     assert!(error.contains("line 2 after the removal"), "{error}");
+}
+
+#[test]
+fn a_sent_line_has_its_user_and_one_position_and_is_refused_after_a_removal() {
+    let sending = || Seen::InChannel(InChannel::Sending(1));
+    let item = |number| {
+        let position = ChannelPosition { number, time_us: number };
+        Seen::InChannel(InChannel::Item { position, line: 1, from: Some(0) })
+    };
+    assert_eq!(check(Scenario::Faults, [sending(), item(1)]), Ok(()));
+    assert!(check(Scenario::Faults, [sending(), line(1)]).unwrap_err().contains("has the sender None"));
+    assert!(check(Scenario::Faults, [sending(), item(1), item(2)]).unwrap_err().contains("was sent once"));
+    let answer = InChannel::Published { line: 1, answer: Ok(ChannelPosition { number: 1, time_us: 1 }) };
+    let history = [InChannel::Banned, InChannel::Sending(1), answer].map(Seen::InChannel);
+    assert!(check(Scenario::Faults, history).unwrap_err().contains("has sent line 1 after the removal"));
 }

@@ -1,0 +1,111 @@
+//! The catalogue of planted bugs, each of which the checker must find.
+//!
+//! A bug is in the simulated application, store, operator or settings, never in the shipped code. It has the
+//! effect that a fault of the shipped code would have, and so shows that a rule of the checker can fail.
+
+use std::cell::Cell;
+use std::path::Path;
+use std::{fmt, io};
+
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+
+use crate::run::Job;
+use crate::worker::run_in_worker;
+
+/// Limit of the search for a bug. It is no time, so a busy machine has the same result.
+const SEEDS_MAX: usize = 300;
+
+thread_local! {
+    pub(crate) static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
+}
+
+/// A planted bug.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+pub enum Bug {
+    /// A room omits one broadcast.
+    BroadcastSkipped,
+    /// A room runs one call twice.
+    CallRunsTwice,
+    /// A member gets the hidden part of another one.
+    HandOfOtherUser,
+    /// A synchronized part changes without a new version.
+    VersionNotChanged,
+    /// A room loses a scheduled call.
+    ScheduledCallLost,
+    /// The store confirms saves of a room that it has, and does not write them.
+    SaveNotWritten,
+    /// A node that is asked to stop crashes.
+    StopCrashes,
+    /// A room stays open without members.
+    RoomStaysOpen,
+    /// Presence omits a subscribed user.
+    UserNotListed,
+    /// A removal is answered, and ends no subscription.
+    RemovalSkipped,
+    /// A removed user may subscribe again.
+    PermissionNotChecked,
+    /// An item is published without its ID.
+    IdIgnored,
+    /// A stored channel is only in memory.
+    ItemsNotStored,
+    /// Polls of the store report no new items.
+    PollMissesItems,
+    /// The store returns items without their sender.
+    SenderNotStored,
+    /// A logout is answered, and the session keeps its user.
+    LogoutSkipped,
+}
+
+impl Bug {
+    /// Runs seeds with this bug in workers of `program`, until the rule for it fails in a seed that is clean
+    /// without it. Returns that seed and its error; `None` if the bug is not found.
+    ///
+    /// # Errors
+    ///
+    /// As [`run_in_worker`].
+    pub fn find(self, program: &Path, from: u64) -> io::Result<Option<(u64, String)>> {
+        for job in (from..=u64::MAX).take(SEEDS_MAX).map(Job::new) {
+            if let Some(error) = run_in_worker(program, job.with_bug(Some(self)))?.error
+                && error.contains(self.symptom())
+                && run_in_worker(program, job)?.error.is_none()
+            {
+                return Ok(Some((job.seed, error)));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(crate) fn is_planted(self) -> bool {
+        PLANTED.get() == Some(self)
+    }
+
+    /// A part of the report of the rule that has to find it.
+    const fn symptom(self) -> &'static str {
+        match self {
+            Self::BroadcastSkipped => "was not notified of a gap",
+            Self::CallRunsTwice => "has run twice",
+            Self::HandOfOtherUser => "has received a secret",
+            Self::VersionNotChanged => "instead of",
+            Self::ScheduledCallLost => "the scheduled calls",
+            Self::SaveNotWritten => "was left as",
+            Self::StopCrashes => "in a deployment",
+            Self::RoomStaysOpen => "leak:",
+            Self::UserNotListed => "has the presence",
+            Self::RemovalSkipped => "after the removal",
+            Self::PermissionNotChecked => "without permission",
+            Self::IdIgnored => "twice",
+            Self::ItemsNotStored => "is not in the store",
+            Self::PollMissesItems => "of a channel at",
+            Self::SenderNotStored => "has the sender",
+            Self::LogoutSkipped => "after the logout",
+        }
+    }
+}
+
+/// The name on the command line.
+impl fmt::Display for Bug {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}

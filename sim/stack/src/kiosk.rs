@@ -1,0 +1,74 @@
+//! A shared client: one user after another logs in on its session, reads a private channel, and logs out.
+//!
+//! It uses the routes of channels directly and never unsubscribes, so only the server can end a subscription.
+
+use std::future::ready;
+use std::time::Duration;
+
+use dunlin_client::{Client, Reconnect};
+use fastrand::Rng;
+use serde::Serialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::application::desk::Letter;
+use crate::application::secrets::{LOGGED_IN, LOGGED_OUT, secret};
+use crate::balancer::{Balancer, Uplink};
+use crate::observation::{AtKiosk, Observation};
+use crate::plan::ms;
+use crate::player::Phase;
+use crate::trace;
+
+/// Has users from the start of the faults until all have recovered.
+pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Receiver<Phase>) {
+    phase.wait_for(|phase| *phase == Phase::Faults).await.ok();
+    let uplink = Uplink::new(None, balancer);
+    let builder = Client::builder("ws://balancer/")
+        .dial_with(move || ready(uplink.dial()))
+        .user_with(|| ready(Ok(json!({ "is_kiosk": true }))))
+        .connect_timeout(Duration::from_secs(4))
+        .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)))
+        .resume();
+    let client = match builder.connect().await {
+        Ok(client) => client,
+        Err(error) => return trace::note(format!("kiosk: {error}")),
+    };
+    tokio::select! {
+        biased;
+        _ = phase.wait_for(|phase| !matches!(phase, Phase::Faults | Phase::Recovery)) => {}
+        () = serve(&client, &mut rng) => {}
+    }
+    client.close().await;
+}
+
+async fn serve(client: &Client, rng: &mut Rng) {
+    // The last user who has subscribed. No user comes twice.
+    let mut subscriber: Option<String> = None;
+    for number in 0_u64.. {
+        let letter = |to: &str, owner| Letter { to: to.to_owned(), text: secret(owner, number) };
+        let next = (subscriber.is_none() || rng.bool()).then(|| format!("guest{number}"));
+        if call(client, "Desk.change", &next).await {
+            if let Some(uid) = subscriber.take() {
+                call(client, "Desk.post", &letter(&uid, LOGGED_OUT)).await;
+                let has_history = call(client, "$channel:inbox.history", &json!({ "key": uid })).await;
+                trace::observe(Observation::Kiosk(AtKiosk::LoggedOut { has_history }));
+            }
+            if let Some(uid) = next
+                && call(client, "$channel:inbox.subscribe", &json!({ "key": uid })).await
+            {
+                call(client, "Desk.post", &letter(&uid, LOGGED_IN)).await;
+                subscriber = Some(uid);
+            }
+        }
+        sleep(ms(rng, 0..3_000)).await;
+    }
+}
+
+/// Returns whether the call has succeeded.
+async fn call(client: &Client, route: &str, payload: &(impl Serialize + Sync)) -> bool {
+    let answer = client.request::<_, IgnoredAny>(route, payload).await.map(drop);
+    trace::note(format!("kiosk: {route} {}: {answer:?}", json!(payload)));
+    answer.is_ok()
+}
