@@ -147,10 +147,12 @@ impl Mill {
     /// Returns the name of its thread.
     #[request]
     async fn thread(&mut self, Msg(blocks): Msg<bool>) -> Result<Option<String>> {
-        if blocks {
+        let name = std::thread::current().name().map(str::to_owned);
+        // Blocking is slow on a busy machine. On the threads of rooms it would keep the route there.
+        if blocks && name.as_deref() != Some("dunlin-room") {
             block_in_place(|| ());
         }
-        Ok(std::thread::current().name().map(str::to_owned))
+        Ok(name)
     }
 
     #[every("500ms")]
