@@ -62,6 +62,8 @@ impl Follower {
             Err(_) => return,
         };
         let mut due = std::mem::take(&mut *lock(&open.behind));
+        // The next node of a channel that has moved lets it catch up.
+        due.retain(|name| open.room(name).is_some());
         due.extend(behind);
         let remaining = catch_up(&cluster, due).await;
         lock(&open.behind).extend(remaining);

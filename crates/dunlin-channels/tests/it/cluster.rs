@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use dunlin::{App, Node, TestCluster};
-use dunlin_channels::{Body, ChannelRules, Item};
+use dunlin::{App, Node, TestCluster, service};
+use dunlin_channels::{Body, ChannelRules, Channels, Item};
 use futures_util::future::join_all;
 use serde_json::json;
 
@@ -231,4 +231,25 @@ async fn a_channel_that_moves_pushes_its_position_only_if_that_was_due() {
         let expected = vec![json!({"channel": "chat:pond", "position": last}); count];
         assert_eq!(ann.pushed("$channel.item").await, expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_to_a_channel_after_its_node_has_left_does_not_delay_the_stop() {
+    struct Late;
+
+    #[service]
+    impl Late {
+        #[shutdown]
+        async fn call(&self, channels: Channels) {
+            for key in 0..10 {
+                let published = channels.publish(&format!("chat:{key}"), &Line(key)).await;
+                assert_eq!(published.unwrap_err().code(), 503);
+            }
+        }
+    }
+
+    let (_cluster, nodes) = three(|| chat(ChannelRules::anyone()).service(Late)).await;
+    let began = tokio::time::Instant::now();
+    let stopped = nodes[0].stop().await;
+    assert!(stopped.is_clean && began.elapsed().as_secs() < 3, "{stopped} after {:?}", began.elapsed());
 }

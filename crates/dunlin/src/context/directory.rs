@@ -5,7 +5,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use dunlin_directory::Time;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
 /// The state of a directory, with its clock and its timer.
@@ -14,6 +14,8 @@ pub(crate) struct DirectoryShell<S> {
     locked: Mutex<Locked<S>>,
     /// Wakes [`run_timer`] when a timeout is earlier than the one for which it sleeps.
     timer: Arc<Notify>,
+    /// In a cluster, [`run_timer`] ends when the node leaves.
+    has_timer_ended: watch::Sender<bool>,
 }
 
 struct Locked<S> {
@@ -28,6 +30,7 @@ impl<S> DirectoryShell<S> {
             began: Instant::now(),
             locked: Mutex::new(Locked { state, timer_at: None }),
             timer: Arc::default(),
+            has_timer_ended: watch::Sender::new(false),
         }
     }
 
@@ -45,6 +48,17 @@ impl<S> DirectoryShell<S> {
     #[cfg(feature = "cluster")]
     pub(crate) fn time_of(&self, instant: Instant) -> Time {
         instant.saturating_duration_since(self.began)
+    }
+
+    /// Waits for the result of a search. `None` once the timer has ended, since no timeout would follow.
+    #[cfg(feature = "cluster")]
+    pub(crate) async fn result_of<T>(&self, search: tokio::sync::oneshot::Receiver<T>) -> Option<T> {
+        let mut has_ended = self.has_timer_ended.subscribe();
+        tokio::select! {
+            biased;
+            result = search => result.ok(),
+            _ = has_ended.wait_for(|has_ended| *has_ended) => None,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Locked<S>> {
@@ -98,6 +112,7 @@ pub(crate) trait Directory: Send + Sync + Sized + 'static {
 
 /// Handles the timeouts of a directory until it is dropped.
 pub(crate) async fn run_timer<D: Directory>(directory: Weak<D>) {
+    let _end = directory.upgrade().map(|directory| TimerEnd(directory.shell().has_timer_ended.clone()));
     while let Some((next, timer)) = directory.upgrade().map(|directory| handle_due(&*directory)) {
         match next {
             Some(at) => tokio::select! {
@@ -106,6 +121,15 @@ pub(crate) async fn run_timer<D: Directory>(directory: Weak<D>) {
             },
             None => timer.notified().await,
         }
+    }
+}
+
+/// Reports the end of a timer, also of one that was cancelled.
+struct TimerEnd(watch::Sender<bool>);
+
+impl Drop for TimerEnd {
+    fn drop(&mut self) {
+        self.0.send_replace(true);
     }
 }
 

@@ -45,7 +45,7 @@ impl KeyNode {
             let search = state.directory.find(now, key);
             state.searches.insert(search, sender);
         });
-        found.await.unwrap_or_default()
+        self.shell.result_of(found).await.flatten()
     }
 
     /// A call has arrived. `false`: this node does not keep its key.

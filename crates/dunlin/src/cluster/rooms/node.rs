@@ -96,7 +96,7 @@ impl RoomNode {
             id
         });
         let search = Search { node: self, id };
-        let found = found.await.unwrap_or(Found::Unavailable);
+        let found = self.shell.result_of(found).await.unwrap_or(Found::Unavailable);
         drop(search);
         found
     }
