@@ -5,8 +5,8 @@
 //! own, and the descriptor of that poll, which becomes readable when any socket is ready, is registered in
 //! the runtime. Timers, channels and tasks of the same thread remain plain tokio.
 //!
-//! This crate exists to hold the workspace's only `unsafe` line, in `register.rs`, together with its proof.
-//! All other crates forbid unsafe code.
+//! This crate exists to hold the product's only `unsafe` line, in `register.rs`, together with its proof.
+//! All other published crates forbid unsafe code.
 
 mod register;
 

@@ -1,4 +1,4 @@
-//! The only unsafe line of the workspace: registering the poll's descriptor in the runtime. Read the proof
+//! The only unsafe line of the product: registering the poll's descriptor in the runtime. Read the proof
 //! before you change it.
 //!
 //! `AsyncFd::register` is unsafe because an arbitrary `AsRawFd` could close its descriptor, or return another
