@@ -107,12 +107,14 @@ impl Clients {
         if let Client::User(uid) = &kick.client
             && self.0.users.reaches_all_gates()
         {
-            let answer = self.0.users.kick(uid, &kick.reason).await?;
-            return Ok(Reached { answer, missing: Vec::new() });
+            let (answer, missing) = self.0.users.kick_with_missing(uid, &kick.reason).await?;
+            return Ok(Reached { answer, missing });
         }
-        let reached = self.on_all_nodes(kick).await?;
+        let mut reached = self.on_all_nodes(kick).await?;
         if let Client::User(uid) = &kick.client {
-            self.0.cluster.complete_kick(uid, &kick.reason).await;
+            let mut missing = self.0.cluster.complete_kick(uid, &kick.reason).await;
+            missing.retain(|name| !reached.missing.contains(name));
+            reached.missing.extend(missing);
         }
         Ok(reached)
     }
@@ -293,7 +295,8 @@ impl Clients {
     async fn on_all_nodes<R: Request>(&self, request: &R) -> Result<Reached<R::Answer>> {
         let mut answer = request.run(&self.0);
         let nodes = self.0.cluster.nodes();
-        if nodes.len() < 2 {
+        // The only node in the registry continues, since a node whose record has expired needs a notice.
+        if self.0.cluster.node_id().is_none() {
             return Ok(Reached { answer, missing: Vec::new() });
         }
         let options = CallOptions::default().timeout(ANSWER_TIMEOUT);

@@ -2,7 +2,8 @@
 //!
 //! A directory or a single call to all gates misses such a gate, and a session that is between two gates. So
 //! a kick also ends copies of sessions, which pass it on to their gate, and is repeated until each gate in the
-//! registry has confirmed it. `kicks/journal.rs` decides what to repeat.
+//! registry has confirmed it. A gate outside of the registry gets it from any node that had it, since its
+//! sender may stop first. `kicks/journal.rs` decides what to repeat.
 
 mod journal;
 
@@ -44,39 +45,51 @@ impl Kicks {
     /// The link of a copy's gate is lost. If this node has kicked the session, the gate may have missed that.
     pub(super) fn handle_lost_copy(&self, copy: &Session) {
         if let (Some(uid), Some(CloseReason::Kicked { reason })) = (copy.uid(), copy.close_reason()) {
-            let kick = Kick { uid: uid.to_string(), session: Some(copy.id()), reason, age: Duration::ZERO };
+            let kick = Kick { uid: uid.to_string(), session: Some(copy.id()), reason, ..Kick::default() };
             self.lock().add(Instant::now(), kick);
         }
     }
 }
 
 impl Cluster {
-    /// Ends the sessions of a user that a kick on all gates has missed. Only for `dunlin-reach`.
+    /// Ends the sessions of a user that a kick on all gates has missed. Returns the names of the gates that
+    /// have not confirmed it. Only for `dunlin-reach`.
     ///
     /// # Cancel safety
     ///
     /// After its first poll the kick is repeated, even if the future is dropped.
     #[doc(hidden)]
-    pub async fn complete_kick(&self, uid: &str, reason: &str) {
-        if let Some(host) = self.app().ok().and_then(|app| app.cluster.get().cloned()) {
-            host.complete_kick(uid, reason).await;
-        }
+    pub async fn complete_kick(&self, uid: &str, reason: &str) -> Vec<String> {
+        let Some(host) = self.app().ok().and_then(|app| app.cluster.get().cloned()) else {
+            return Vec::new();
+        };
+        host.complete_kick(uid, reason).await
     }
 }
 
 impl ClusterHost {
     /// Sends the kick of a user to all gates. It waits for them, so that a login after it is not affected.
-    pub(super) async fn complete_kick(&self, uid: &str, reason: &str) {
-        let kick =
-            Kick { uid: uid.to_owned(), session: None, reason: reason.to_owned(), age: Duration::ZERO };
+    /// Returns the names of the nodes because of which the kick may be incomplete.
+    pub(super) async fn complete_kick(&self, uid: &str, reason: &str) -> Vec<String> {
+        let kick = Kick { uid: uid.to_owned(), reason: reason.to_owned(), ..Kick::default() };
         self.apply_kick(&kick);
-        let (number, kick) = (self.kicks.lock().add(Instant::now(), kick.clone()), &kick);
-        let attempt = |gate| async move {
-            if self.send_kicks(gate, vec![kick.clone()]).await {
+        let (began, nodes, gates) = (Instant::now(), self.nodes(), self.gates_for_kicks());
+        let number = self.kicks.lock().add(began, kick.clone());
+        let kick = Kick { covered: gates.iter().map(|gate| gate.0).chain([self.id().0]).collect(), ..kick };
+        let results = join_all(gates.iter().map(|gate| self.send_kicks(*gate, vec![kick.clone()]))).await;
+        let mut missing = Vec::new();
+        for (gate, has_confirmed) in gates.into_iter().zip(results) {
+            if has_confirmed {
                 self.kicks.lock().handle_confirmed(gate, number);
+            } else {
+                missing.extend(nodes.get(gate).map(|node| node.name.clone()));
             }
-        };
-        join_all(self.gates_for_kicks().into_iter().map(attempt)).await;
+        }
+        if missing.is_empty() && self.may_have_been_absent(began) {
+            // Its list of gates may be outdated.
+            missing.extend(self.record().map(|record| record.name.clone()));
+        }
+        missing
     }
 
     async fn repeat_kicks(&self, gate: NodeId) {
@@ -102,7 +115,7 @@ impl ClusterHost {
         let (Some(links), began) = (self.links(), Instant::now()) else { return false };
         let deadline = began + ATTEMPT_TIME;
         let Ok(Some(peer)) = timeout_at(deadline, links.connect(gate)).await else { return false };
-        kicks.iter_mut().for_each(|kick| kick.age += began.elapsed());
+        kicks.iter_mut().for_each(|kick| kick.age = kick.age.saturating_add(began.elapsed()));
         let body = serde_json::to_vec(&kicks).expect("kicks have only texts and numbers").into();
         let call = frame::Call { route: KICK.to_owned(), body, ..frame::Call::default() };
         matches!(own::send(&peer, call, deadline).await, Sent::Answered(Ok(_)))
@@ -157,7 +170,12 @@ impl Subsystem for KickSubsystem {
         (call.route == KICK && call.session == 0).then(|| {
             let kicks: Vec<Kick> = serde_json::from_slice(&call.body)
                 .map_err(|error| Error::bad_request("malformed list of kicks").with_cause(error))?;
-            kicks.iter().for_each(|kick| host.apply_kick(kick));
+            for kick in kicks {
+                host.apply_kick(&kick);
+                if !kick.covered.is_empty() {
+                    host.kicks.lock().add(Instant::now(), kick);
+                }
+            }
             Ok(Reply::empty())
         })
     }

@@ -104,7 +104,7 @@ impl Users {
 
     async fn send(&self, uid: &str, app: &Arc<AppContext>, outgoing: &mut Outgoing<'_>) -> Result<Delivery> {
         match reach(app, uid, UserAction::Push(outgoing.content())).await? {
-            Some(ReachedUser { sessions, refused }) => {
+            Some(ReachedUser { sessions, refused, .. }) => {
                 Ok(Delivery { queued: sessions.len().saturating_sub(refused), refused })
             }
             None => Ok(deliver(app, &app.sessions.of_uid(uid), outgoing, |_| true)?),
@@ -151,10 +151,21 @@ impl Users {
     ///
     /// Dropped before it is ready, some sessions may have ended.
     pub async fn kick(&self, uid: &str, reason: &str) -> Result<usize> {
-        let Some(app) = self.0.upgrade() else { return Ok(0) };
+        self.kick_with_missing(uid, reason).await.map(|(count, _)| count)
+    }
+
+    /// Like [`kick`](Self::kick), with the names of the gates that have not confirmed it. Only for
+    /// `dunlin-reach`.
+    ///
+    /// # Cancel safety
+    ///
+    /// As for [`kick`](Self::kick).
+    #[doc(hidden)]
+    pub async fn kick_with_missing(&self, uid: &str, reason: &str) -> Result<(usize, Vec<String>)> {
+        let Some(app) = self.0.upgrade() else { return Ok((0, Vec::new())) };
         match reach(&app, uid, UserAction::Kick(reason)).await? {
-            Some(reached) => Ok(reached.sessions.len()),
-            None => Ok(self.end(uid, reason, |_| true)),
+            Some(reached) => Ok((reached.sessions.len(), reached.missing)),
+            None => Ok((self.end(uid, reason, |_| true), Vec::new())),
         }
     }
 
@@ -199,6 +210,8 @@ pub(crate) struct ReachedUser {
     pub(crate) sessions: Vec<SessionId>,
     /// Sessions that did not take the push.
     pub(crate) refused: usize,
+    /// Names of the gates that have not confirmed the kick.
+    pub(crate) missing: Vec<String>,
 }
 
 /// Reaches the sessions of a user on all gates. `None` if the nodes do not share a directory of logins, so that each knows only its own sessions.

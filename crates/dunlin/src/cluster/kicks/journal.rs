@@ -1,4 +1,4 @@
-//! The recent kicks of this node, and which gates have confirmed them. Times are arguments.
+//! The recent kicks, and which gates have confirmed them. Times are arguments.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -19,7 +19,7 @@ const JOURNAL_LEN_MAX: usize = 16 << 20;
 const BATCH_LEN_MAX: usize = 256 << 10;
 
 /// A kick as nodes send it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Kick {
     pub(super) uid: String,
     /// Set if only this session of the user ends.
@@ -27,13 +27,15 @@ pub(super) struct Kick {
     pub(super) reason: String,
     /// Time since the kick; later logins stay. Unlike a time of day, it needs no common clock.
     pub(super) age: Duration,
+    /// In the first attempt, its sender and all receivers. Each receiver repeats the kick to any other gate.
+    pub(super) covered: Vec<u64>,
 }
 
 struct Entry {
     number: u64,
     kick: Kick,
     at: Instant,
-    /// Gates that have confirmed the first attempt.
+    /// Gates that have confirmed the first attempt, or that its sender covers.
     confirmed: Vec<NodeId>,
 }
 
@@ -54,9 +56,10 @@ pub(super) struct Journal {
 
 impl Journal {
     /// Adds a kick, and returns its number.
-    pub(super) fn add(&mut self, now: Instant, kick: Kick) -> u64 {
+    pub(super) fn add(&mut self, now: Instant, mut kick: Kick) -> u64 {
+        let confirmed = std::mem::take(&mut kick.covered).into_iter().map(NodeId).collect();
         self.last_number += 1;
-        let entry = Entry { number: self.last_number, kick, at: now, confirmed: Vec::new() };
+        let entry = Entry { number: self.last_number, kick, at: now, confirmed };
         self.len += entry.len();
         self.entries.push_back(entry);
         self.handle_time(now);
@@ -94,7 +97,7 @@ impl Journal {
         for entry in later.take_while(|entry| now - entry.at > ATTEMPT_TIME) {
             last = Some(entry.number);
             if !entry.confirmed.contains(&gate) {
-                kicks.push(Kick { age: now - entry.at, ..entry.kick.clone() });
+                kicks.push(Kick { age: entry.kick.age.saturating_add(now - entry.at), ..entry.kick.clone() });
                 len += entry.len();
             }
             if len >= BATCH_LEN_MAX {
@@ -112,7 +115,7 @@ mod tests {
     const GATE: NodeId = NodeId(1);
 
     fn kick(uid: &str, reason_len: usize) -> Kick {
-        Kick { uid: uid.to_owned(), session: None, reason: "x".repeat(reason_len), age: Duration::ZERO }
+        Kick { uid: uid.to_owned(), reason: "x".repeat(reason_len), ..Kick::default() }
     }
 
     #[test]

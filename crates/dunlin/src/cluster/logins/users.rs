@@ -43,10 +43,12 @@ impl ClusterHost {
             UserAction::Kick(reason) => request.kick = Some(reason.to_owned()),
         }
         let result = self.reach(&app, &logins, &request).await?;
-        if let Some(reason) = &request.kick {
-            Box::pin(self.complete_kick(uid, reason)).await;
-        }
+        let missing = match &request.kick {
+            Some(reason) => Box::pin(self.complete_kick(uid, reason)).await,
+            None => Vec::new(),
+        };
         Ok(ReachedUser {
+            missing,
             sessions: result.sessions.into_iter().map(SessionId::of).collect(),
             refused: usize::try_from(result.refused).unwrap_or(usize::MAX),
         })
