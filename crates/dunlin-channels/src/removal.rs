@@ -65,10 +65,10 @@ impl Removal {
             for node in others? {
                 match node.answer {
                     Ok(answer) => {
-                        count += serde_json::from_slice::<usize>(&answer).map_err(refusal::internal)?
+                        count += serde_json::from_slice::<usize>(&answer).map_err(refusal::internal)?;
                     }
                     Err(error) => {
-                        failure = Some(refusal::unconfirmed("a node does not answer").with_cause(error))
+                        failure = Some(refusal::unconfirmed("a node does not answer").with_cause(error));
                     }
                 }
             }

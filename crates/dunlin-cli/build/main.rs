@@ -1,6 +1,8 @@
 //! Collects the source of dunlin's libraries and clients, which the command contains: a project of
 //! `dunlin new` then builds against the source of its command. Read next: `src/source.rs`.
 
+#![expect(clippy::print_stdout, reason = "cargo reads its instructions there")]
+
 mod commit;
 mod libraries;
 

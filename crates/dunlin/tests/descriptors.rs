@@ -4,6 +4,7 @@
 
 #![cfg(target_os = "linux")]
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test that meets what it rules out fails")]
+#![expect(clippy::print_stdout, reason = "the process of the server reports to its test")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
