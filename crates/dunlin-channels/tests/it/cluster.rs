@@ -253,3 +253,20 @@ async fn a_call_to_a_channel_after_its_node_has_left_does_not_delay_the_stop() {
     let stopped = nodes[0].stop().await;
     assert!(stopped.is_clean && began.elapsed().as_secs() < 3, "{stopped} after {:?}", began.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_reaches_its_channel_from_a_gate_that_has_an_earlier_one() {
+    let (cluster, nodes) = three(|| app(&Events::default())).await;
+    publish(&nodes[0], [0]).await;
+    let stale = nodes.iter().position(|node| !node.open_rooms().is_empty()).unwrap();
+    let other = &nodes[(stale + 1) % 3];
+    cluster.cut_registry(NAMES[stale]);
+    pause(12.0).await;
+    let ann = Member::connect(other, "ann", true).await;
+    ann.call("subscribe", json!({})).await.unwrap();
+    ann.cut();
+    ann.dial(&nodes[stale]);
+    pause(6.0).await;
+    assert_eq!(ann.call("unsubscribe", json!({})).await.err(), None);
+    assert_eq!(channels(other).members("chat:pond", None).await.unwrap().sessions, 0);
+}

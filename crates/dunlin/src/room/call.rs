@@ -167,6 +167,11 @@ pub(super) enum Located {
 impl<S: Send + 'static> RoomHost<S> {
     pub(super) async fn find(self: &Arc<Self>, target: &RoomTarget, session: &Session) -> Result<Located> {
         self.check_entered(target, session)?;
+        if let RoomTarget::To(key) = target
+            && let Some(host) = self.host_of_member(key, session)
+        {
+            return Ok(Located::At(host));
+        }
         match target {
             RoomTarget::OfSession if is_of_node(session) => match session.get::<RoomAddress>() {
                 Some(RoomAddress::Key(key)) => self.locate(&key, session, FindMode::Look).await,
@@ -181,6 +186,21 @@ impl<S: Send + 'static> RoomHost<S> {
             RoomTarget::Enter(key) => self.locate(key, session, FindMode::Enter).await,
             RoomTarget::New => self.locate(&self.new_key(session)?, session, FindMode::Create).await,
         }
+    }
+
+    /// The other node on which a session of this gate has entered the room with this key. A gate that was
+    /// cut off may still have an earlier room with the key, or an outdated directory.
+    fn host_of_member(&self, key: &str, session: &Session) -> Option<NodeId> {
+        let cluster =
+            session.app().room_cluster.get().filter(|_| !session.is_remote() && !is_of_node(session))?;
+        let (host, token) =
+            with_session_rooms(session, |rooms| match rooms.find(&self.table.name, Some(key))? {
+                Stay::Away(room) => Some((room.host, room.token)),
+                Stay::Here(_) => None,
+            })??;
+        // The room may have moved here.
+        let is_latest = self.table.lock().by_key.get(key).is_none_or(|here| here.token() < token);
+        (is_latest && host != cluster.node()).then_some(host)
     }
 
     /// The room of which the session is a member.

@@ -16,7 +16,6 @@ pub(crate) enum Stay {
     /// A room of this node.
     Here(Room),
     /// A room of another node.
-    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "there is no other node"))]
     Away(RemoteRoom),
 }
 
