@@ -90,13 +90,19 @@ impl Follower {
     fn handle_error(&mut self, route: &str, error: RequestError) {
         tracing::debug!(%route, error = ?error, "failed to ask for a snapshot");
         let has_parts = self.mirror.has_value() || self.mirror.place.inbox().is_some();
+        // This answer can precede the event about the end of the room.
+        let details = error.server().and_then(|error| error.details.as_ref());
+        let is_ending = has_parts && details.is_some_and(|details| details["reason"] == "no_room");
         // The room may have been lost since the entry. If the error repeats before the first snapshot, the call enters no room with parts.
         let may_have_left =
             error.server().is_some_and(|error| is_too_early(error) && (!has_parts || error.code == 409));
         if may_have_left && self.entered_again_at.is_none_or(|at| at.elapsed() >= SYNC_ENTER_PAUSE) {
             self.entered_again_at = Some(Instant::now());
             self.mirror.place.repeat();
-        } else if !is_repeated(&error, has_parts) && !matches!(error, RequestError::Closed { .. }) {
+        } else if !is_ending
+            && !is_repeated(&error, has_parts)
+            && !matches!(error, RequestError::Closed { .. })
+        {
             self.mirror.handle_error(route, error, true);
         }
     }

@@ -159,3 +159,16 @@ async fn binary_and_deeply_nested_bodies_arrive_unchanged() {
         assert_eq!((item.body.to_vec(), item.from.as_deref()), (body, from));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_outlasts_a_request_for_presence_that_meets_the_end_of_its_room() {
+    let (mut gate, client) = Gate::connect(|builder| builder).await;
+    let mut pond = subscribe(&mut gate, &client).await;
+    let _presence = pond.presence::<serde_json::Value>();
+    gate.refuse(404, "no_room").await;
+    tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    gate.push("$room.ended", json!({ "service": "$channel:chat", "room": "pond", "reason": "superseded" }))
+        .await;
+    assert_eq!(gate.answer(answer(1, &[1], Some(true))).await.route, "$channel:chat.subscribe");
+    assert_eq!(next(&mut pond).await, Some(1));
+}
