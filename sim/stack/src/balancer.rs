@@ -94,6 +94,11 @@ impl Uplink {
         Ok(near)
     }
 
+    /// Lets the device connect again.
+    pub(crate) fn restore(&self) {
+        lock(&self.state).online_at = Instant::now();
+    }
+
     /// Interrupts all connections.
     pub(crate) fn lose(&self, loss: Loss) {
         let mut state = lock(&self.state);

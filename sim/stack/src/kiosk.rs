@@ -5,7 +5,7 @@
 use std::future::ready;
 use std::time::Duration;
 
-use dunlin_client::{Client, Reconnect};
+use dunlin_client::{Client, Reconnect, State};
 use fastrand::Rng;
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -44,13 +44,14 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
 }
 
 async fn serve(client: &Client, rng: &mut Rng) {
-    // The last user who has subscribed. No user comes twice.
-    let mut subscriber: Option<String> = None;
+    // The last user who has subscribed, with the session. No user comes twice.
+    let mut subscriber: Option<(String, Option<u64>)> = None;
     for number in 0_u64.. {
         let letter = |to: &str, owner| Letter { to: to.to_owned(), text: secret(owner, number) };
         let next = (subscriber.is_none() || rng.bool()).then(|| format!("guest{number}"));
         if call(client, "Desk.change", &next).await {
-            if let Some(uid) = subscriber.take() {
+            // An earlier session, whose connection may still be open, has not logged out.
+            if let Some((uid, _)) = subscriber.take().filter(|(_, of)| *of == session(client)) {
                 call(client, "Desk.post", &letter(&uid, LOGGED_OUT)).await;
                 let has_history = call(client, "$channel:inbox.history", &json!({ "key": uid })).await;
                 trace::observe(Observation::Kiosk(AtKiosk::LoggedOut { has_history }));
@@ -58,12 +59,17 @@ async fn serve(client: &Client, rng: &mut Rng) {
             if let Some(uid) = next
                 && call(client, "$channel:inbox.subscribe", &json!({ "key": uid })).await
             {
+                subscriber = Some((uid.clone(), session(client)));
                 call(client, "Desk.post", &letter(&uid, LOGGED_IN)).await;
-                subscriber = Some(uid);
             }
         }
         sleep(ms(rng, 0..3_000)).await;
     }
+}
+
+/// Number of the client's session, while it is connected.
+fn session(client: &Client) -> Option<u64> {
+    if let State::Connected { connection } = client.state() { Some(connection) } else { None }
 }
 
 /// Returns whether the call has succeeded.

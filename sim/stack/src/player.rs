@@ -329,6 +329,14 @@ impl Player {
         let loss = Loss { stall: ms(&mut self.rng, 0..500), offline, is_half_open: self.rng.bool() };
         trace::note(format!("FAULT user {}: {loss:?}", self.user));
         device.uplink.lose(loss);
+        if is_long && !is_given_up && self.plan.chat.visitors.contains(&self.user) {
+            // The outage ends with the other faults: until then no server learns that a visitor has unsubscribed.
+            let (uplink, mut phase) = (device.uplink.clone(), self.phase.clone());
+            tokio::spawn(async move {
+                phase.wait_for(|phase| *phase != Phase::Faults).await.ok();
+                uplink.restore();
+            });
+        }
         is_given_up
     }
 }

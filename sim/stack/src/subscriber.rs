@@ -68,10 +68,14 @@ impl Subscriber {
     pub(crate) async fn run(&mut self, client: Client) {
         let (mut handles, mut act_at) = (None, Instant::now());
         // A call returns whether it was the ban, and has succeeded.
-        let mut calls = JoinSet::new();
+        let (mut calls, mut phase) = (JoinSet::new(), self.phase.clone());
         loop {
             tokio::select! {
                 biased;
+                // The user closes the client, which cancels its calls.
+                true = async { phase.wait_for(|phase| *phase == Phase::Away).await.is_ok() }, if !calls.is_empty() => {
+                    calls.shutdown().await;
+                }
                 Some(shown) = async { Some(Handles::next(handles.as_mut()?).await) } => self.handle(shown, &mut handles),
                 Some(is_banned) = calls.join_next() => self.ban = self.ban.filter(|_| !is_banned.is_ok_and(|is| is)),
                 () = sleep_until(act_at) => {
