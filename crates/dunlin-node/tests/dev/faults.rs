@@ -121,6 +121,9 @@ pub(crate) fn faults_apply_to_a_real_client_of_a_server_that_runs_already() {
     let builder = dunlin_client::Client::builder(&format!("ws://{}/", playground.clients));
     let builder = builder.reconnect(dunlin_client::Reconnect::full_jitter(pause, pause)).resume();
     let client = runtime.block_on(builder.connect()).unwrap();
+    // The session begins when the gate has the client's acknowledgement, which any answer proves.
+    let answer = runtime.block_on(client.request::<_, Value>("No.route", &()));
+    assert_eq!(answer.unwrap_err().server().map(|error| error.code), Some(404));
     let sentence = playground.cause(&["real-1"], &json!({ "kind": "drop" }));
     assert_eq!(sentence, "real-1 resumed its session within _ s; no request failed.");
     assert!(client.resumed().is_some());
