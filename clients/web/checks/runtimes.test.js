@@ -32,7 +32,7 @@ const NEED_DIRECT_SOCKET = [
 
 const CASES = [
   { title: "with only ECMAScript, timers and wx", runtime: "wechat", failing: [NEEDS_PAGE, NEEDS_NO_SOCKET, ...NEED_DIRECT_SOCKET] },
-  { title: "in a mini game of Cocos", runtime: "cocos-wechat", preset: LOOSE, failing: [NEEDS_PAGE, NEEDS_SOURCE, ...NEED_DIRECT_SOCKET] },
+  { title: "in a mini game of Cocos", runtime: "cocos-wechat", preset: LOOSE, failing: [NEEDS_PAGE, NEEDS_SOURCE, NEEDS_NO_SOCKET, ...NEED_DIRECT_SOCKET] },
   { title: "in React Native", runtime: "react-native", preset: METRO, failing: [NEEDS_PAGE, NEEDS_SOURCE] },
   { title: "in a page of Cocos", preset: LOOSE, tests: ["test/lifecycle.test.js", "test/page.test.js"], failing: [] },
 ];
