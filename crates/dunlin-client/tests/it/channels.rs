@@ -164,7 +164,7 @@ async fn binary_and_deeply_nested_bodies_arrive_unchanged() {
 async fn a_subscription_outlasts_a_request_for_presence_that_meets_the_end_of_its_room() {
     let (mut gate, client) = Gate::connect(|builder| builder).await;
     let mut pond = subscribe(&mut gate, &client).await;
-    let _presence = pond.presence::<serde_json::Value>();
+    let _presence = pond.presence::<Value>();
     gate.refuse(404, "no_room").await;
     tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     gate.push("$room.ended", json!({ "service": "$channel:chat", "room": "pond", "reason": "superseded" }))
