@@ -326,7 +326,7 @@ impl Session {
         self.take_login(login_of(&client.login_token, &client.login_class, client.login_since_us));
     }
 
-    /// Logs out a user whom the session no longer has after a move. This copy has missed the logout.
+    /// Applies a logout that this copy has missed during a move of the session.
     pub(crate) fn drop_earlier_user(&self, client: &Client) {
         if self.uid().is_some_and(|uid| client.uid.as_deref() != Some(&uid)) {
             self.set_uid(None);
