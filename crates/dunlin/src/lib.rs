@@ -1,44 +1,82 @@
-//! dunlin is a realtime server framework: clients hold a WebSocket or TCP connection and speak the nano/pomelo packet protocol, and services answer
-//! their requests and push events to them.
+//! dunlin is a realtime server framework for games, chat and live feeds. Clients connect over WebSocket or
+//! TCP, call your services, and receive pushes. In a cluster, rooms and sessions move to other nodes during a
+//! deployment, so clients keep their seats and miss no message.
+//!
+//! # A chat
+//!
+//! Each chat room is one value of the type `Chat`. Its calls run one at a time, so it needs no locks.
 //!
 //! ```no_run
-//! use dunlin::{App, Event, Groups, Msg, Result, Session, Uid, service};
+//! use std::collections::BTreeSet;
+//!
+//! use dunlin::{App, Event, Msg, Result, Room, Session, Uid, service};
 //! use serde::{Deserialize, Serialize};
 //!
-//! #[derive(Deserialize)]
-//! struct Join { name: String }
-//! #[derive(Serialize)]
-//! struct Joined { members: usize }
-//! #[derive(Serialize, Event)]
+//! /// The payload of `Chat.join`.
+//! #[derive(Serialize, Deserialize)]
+//! struct Join {
+//!     room: String,
+//!     name: String,
+//! }
+//!
+//! /// A line of the chat, pushed to all members of the room.
+//! #[derive(Serialize, Deserialize, Event)]
 //! #[event("onLine")]
-//! struct Line { from: String, text: String }
+//! struct Line {
+//!     from: String,
+//!     text: String,
+//! }
 //!
-//! struct Chat;
+//! /// One chat room. With `moves` it continues on another node when its own node stops.
+//! #[derive(Default, Serialize, Deserialize)]
+//! struct Chat {}
 //!
-//! #[service]
+//! #[service(room, moves)]
 //! impl Chat {
-//!     /// `Chat.join` logs the client in and adds it to the lobby.
-//!     #[request]
-//!     async fn join(&self, session: Session, groups: Groups, Msg(join): Msg<Join>) -> Result<Joined> {
+//!     /// Route `Chat.join`: logs in, enters the room that the payload names, and returns its members.
+//!     #[request(enter = room)]
+//!     async fn join(
+//!         &mut self,
+//!         room: Room,
+//!         session: Session,
+//!         Msg(join): Msg<Join>,
+//!     ) -> Result<BTreeSet<String>> {
 //!         session.bind(join.name).await?;
-//!         let lobby = groups.group("lobby");
-//!         lobby.add(&session)?;
-//!         Ok(Joined { members: lobby.count() })
+//!         let members = room.members().into_iter().chain([session]);
+//!         Ok(members.filter_map(|member| member.uid()).map(|name| name.to_string()).collect())
 //!     }
 //!
-//!     /// `Chat.say` sends a line to all members. `Uid` refuses clients that have not logged in.
+//!     /// Route `Chat.say`: sends a line to all members of the caller's room.
 //!     #[notify]
-//!     async fn say(&self, Uid(from): Uid, groups: Groups, Msg(text): Msg<String>) {
-//!         let line = Line { from: from.to_string(), text };
-//!         groups.group("lobby").broadcast(&line).ok();
+//!     async fn say(&mut self, room: Room, Uid(from): Uid, Msg(text): Msg<String>) -> Result<()> {
+//!         room.broadcast(&Line { from: from.to_string(), text })?;
+//!         Ok(())
 //!     }
 //! }
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), dunlin::ServeError> {
-//!     App::new().service(Chat).serve("127.0.0.1:3250").await
+//!     App::new()
+//!         .rooms::<Chat>()
+//!         .configure(|gate| gate.resume = Some(dunlin::Resume::default())) // sessions outlive connections
+//!         .serve("127.0.0.1:3250")
+//!         .await
 //! }
 //! ```
+//!
+//! A browser calls it with `dunlin.js`. Clients of nano, pomelo and pitaya can connect too.
+//!
+//! ```js
+//! const client = connect("ws://127.0.0.1:3250/", { reconnect: true, resume: true });
+//! client.on("onLine", ({ from, text }) => console.log(`${from}: ${text}`));
+//! // Joins now, and again if the session or the room is lost.
+//! client.stay("Chat.join", { room: "pond", name: "ann" }, (members) => {
+//!   client.notify("Chat.say", `hello, ${members.join(" and ")}`);
+//! });
+//! ```
+//!
+//! The same service runs on three nodes with `App::cluster`. In production, `dunlin_node::run(app)` adds
+//! settings, logs and metrics. The guides begin with `docs/getting-started.md` in the repository.
 //!
 //! # Arguments of handlers
 //!
@@ -85,11 +123,16 @@
 #[doc = include_str!("../../../docs/getting-started.md")]
 #[doc = include_str!("../../../docs/game.md")]
 #[doc = include_str!("../../../docs/services.md")]
+#[doc = include_str!("../../../docs/sessions.md")]
 #[doc = include_str!("../../../docs/users.md")]
 #[doc = include_str!("../../../docs/rooms.md")]
+#[doc = include_str!("../../../docs/stored-rooms.md")]
 #[doc = include_str!("../../../docs/state.md")]
 #[doc = include_str!("../../../docs/limits.md")]
 #[doc = include_str!("../../../docs/clusters.md")]
+#[doc = include_str!("../../../docs/rooms-in-a-cluster.md")]
+#[doc = include_str!("../../../docs/reference/services.md")]
+#[doc = include_str!("../../../docs/reference/clusters.md")]
 #[doc = include_str!("../../../docs/coming-from-nano.md")]
 #[doc = include_str!("../../../docs/coming-from-pitaya.md")]
 #[doc = include_str!("../../../docs/zh-CN/coming-from-nano.md")]

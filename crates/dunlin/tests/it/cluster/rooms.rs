@@ -1,4 +1,4 @@
-//! Players on different gates meet in their rooms, with the key that `docs/clusters.md` shows.
+//! Players on different gates meet in their rooms, with the key that `docs/reference/clusters.md` shows.
 
 mod key;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Line;
 
-const PAGE: &str = include_str!("../../../../../docs/clusters.md");
+const PAGE: &str = include_str!("../../../../../docs/reference/clusters.md");
 const CODE: &str = include_str!("rooms/key.rs");
 
 /// Rooms are groups of the node, and a session is in the one that it has entered last.
@@ -33,7 +33,7 @@ async fn join(client: &LocalClient, room: &str) {
 fn the_page_shows_the_code_that_is_tested_here() {
     let (_, code) = CODE.split_once("\n\n").unwrap();
     let shown = code.replace("pub(crate) ", "");
-    assert!(PAGE.contains(shown.trim_end()), "docs/clusters.md does not have this code:\n{shown}");
+    assert!(PAGE.contains(shown.trim_end()), "docs/reference/clusters.md does not have this code:\n{shown}");
 }
 
 #[tokio::test(start_paused = true)]

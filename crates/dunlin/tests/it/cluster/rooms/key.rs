@@ -1,4 +1,4 @@
-//! The code of the section on keys in `docs/clusters.md`, which has to show the same.
+//! The code of the section on keys in `docs/reference/clusters.md`, which has to show the same.
 
 use dunlin::App;
 use dunlin::service::Call;
