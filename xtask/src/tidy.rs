@@ -29,6 +29,9 @@ use allowances::Allowances;
 /// Files that may be longer than the limit, each with its reason.
 const ALLOWANCES: &str = "xtask/tidy-allow.txt";
 
+/// The release whose files may keep their long lines of comments.
+const LONG_COMMENTS_UNTIL: &str = "84bf08cb";
+
 /// A broken rule: its place, and how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Finding {
@@ -113,6 +116,7 @@ pub(crate) fn run(arguments: &TidyArguments) -> Result<()> {
     findings.extend(sources::check(&files, &allowances));
     findings.extend(documents::check(&files));
     findings.extend(lines::check(&files));
+    findings.extend(long_comments(&root, &files));
     findings.extend(layers::check(&files));
     findings.extend(files.iter().flat_map(addresses::check));
     findings.extend(crates::check(&metadata));
@@ -138,6 +142,18 @@ fn report(findings: &[Finding], files: usize) -> Result<()> {
     }
     println!("tidy: {files} files, no findings");
     Ok(())
+}
+
+/// Checks the comments of new files. A shallow clone lacks the history that shows which files are new.
+#[expect(clippy::print_stdout, reason = "CI reads from the output which checks did not run")]
+fn long_comments(root: &Path, files: &[Source]) -> Vec<Finding> {
+    let mut git = Command::new("git");
+    git.current_dir(root).args(["ls-tree", "-r", "--name-only", LONG_COMMENTS_UNTIL]);
+    let Ok(older) = output(git, Duration::from_secs(60)) else {
+        println!("NOT RUN: the length of comments: git cannot list the files of {LONG_COMMENTS_UNTIL}");
+        return Vec::new();
+    };
+    lines::check_comments(files, &older.lines().collect())
 }
 
 /// The crates that a program with one node compiles, one a line.

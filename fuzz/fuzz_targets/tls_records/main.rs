@@ -1,5 +1,6 @@
 //! A gate's TLS connection after a real handshake. The input is a script for a client that has the keys, so
-//! any record passes the decryption. Plaintext and alerts must be those of `model.rs`, however reads are split.
+//! any record passes the decryption. Plaintext and alerts must be those of `model.rs`, however reads are
+//! split.
 //!
 //! The first byte selects the suite, the second the length of the reads. Each step has three bytes: its
 //! action, an argument, and the length of the bytes that follow.

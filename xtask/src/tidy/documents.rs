@@ -12,11 +12,13 @@ use super::{Finding, Source, resolve};
 mod tests;
 
 /// Pages about the code, or path prefixes of them, whose names must exist.
-const ABOUT_CODE: [&str; 8] = [
+const ABOUT_CODE: [&str; 10] = [
     "ARCHITECTURE.md",
     "README.md",
     "docs/guarantees.md",
     "docs/services.md",
+    "docs/sessions.md",
+    "docs/reference/services.md",
     "docs/limits.md",
     "crates/dunlin-http/docs/",
     "crates/dunlin-rafthttp/docs/",
@@ -33,6 +35,9 @@ const CITED_ENDINGS: [&str; 9] = [".rs", ".js", ".mjs", ".md", ".toml", ".txt", 
 /// The folder of the book, and its table of contents.
 const BOOK: &str = "docs/";
 const BOOK_CONTENTS: &str = "docs/SUMMARY.md";
+
+/// The page whose tables quote errors and log lines in their first column.
+const SYMPTOMS: &str = "docs/troubleshooting.md";
 
 /// Checks the documents against the tree they describe.
 pub(crate) fn check(files: &[Source]) -> Vec<Finding> {
@@ -55,6 +60,28 @@ pub(crate) fn check(files: &[Source]) -> Vec<Finding> {
     }
     if let Some(contents) = files.iter().find(|file| file.path == BOOK_CONTENTS) {
         findings.extend(unlisted_pages(contents, &paths));
+    }
+    if let Some(page) = files.iter().find(|file| file.path == SYMPTOMS) {
+        findings.extend(stale_symptoms(page, files));
+    }
+    findings
+}
+
+/// Finds quoted errors and log lines that the product no longer has.
+fn stale_symptoms(page: &Source, files: &[Source]) -> Vec<Finding> {
+    let is_product = |path: &str| {
+        (path.starts_with("crates/") && path.contains("/src/") && !path.contains("/tests"))
+            || path == "clients/web/dunlin.js"
+    };
+    let code = files.iter().filter(|file| is_product(&file.path)).flat_map(|file| file.text.lines());
+    let literals: String =
+        code.filter(|line| line.contains('"') && !line.trim_start().starts_with("//")).collect();
+    let mut findings = Vec::new();
+    for (number, line) in prose(&page.text) {
+        let cell = line.split('|').nth(1).unwrap_or_default();
+        for (_, text) in spans(cell).filter(|(_, text)| !literals.contains(*text)) {
+            findings.push(Finding::at_line(&page.path, number, format!("no error or log line has `{text}`")));
+        }
     }
     findings
 }

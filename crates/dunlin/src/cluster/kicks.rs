@@ -1,8 +1,8 @@
 //! Makes the kick of a user hold: each gate gets it, also one that is paused or cut off at the time.
 //!
 //! A directory or a single call to all gates misses such a gate, and a session that is between two gates. So
-//! a kick also ends copies of sessions, which pass it on to their gate, and is repeated until each gate in the
-//! registry has confirmed it. A gate outside of the registry gets it from any node that had it, since its
+//! a kick also ends copies of sessions, which pass it on to their gate, and is repeated until each gate in
+//! the registry has confirmed it. A gate outside of the registry gets it from any node that had it, since its
 //! sender may stop first. `kicks/journal.rs` decides what to repeat.
 
 mod journal;

@@ -41,3 +41,14 @@ fn only_the_english_manual_is_checked() {
         assert_eq!(findings(path, &long), [""; 0], "{path}");
     }
 }
+
+#[test]
+fn comment_of_a_new_file_may_have_110_characters_unless_it_is_a_table() {
+    let full = format!("  /// {}", "3 µs".repeat(26));
+    let text = format!("{full}\n{full}.\n//! | {full} |\n");
+    let files = ["new.rs", "old.rs"].map(|path| Source { path: path.to_owned(), text: text.clone() });
+    assert_eq!(
+        check_comments(&files, &HashSet::from(["old.rs"])),
+        [Finding::at_line("new.rs", 2, "111 columns; wrap comments at 110")]
+    );
+}

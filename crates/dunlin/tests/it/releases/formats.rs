@@ -1,7 +1,7 @@
 //! Nodes of `b0d6e39` get values in format 1, and later ones get exact values.
 //!
-//! All nodes here run this code, with the features of a release in their records. So a node shows `Some(Null)`
-//! if it has got format 2, and `None` if it has got format 1.
+//! All nodes here run this code, with the features of a release in their records. So a node shows
+//! `Some(Null)` if it has got format 2, and `None` if it has got format 1.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
