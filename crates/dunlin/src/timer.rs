@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
-use crate::service::{Tasks, TasksEnded, contain};
+use crate::service::{BoxFuture, Tasks, TasksEnded, contain};
 
 /// Maximum number of timers of one session.
 pub(crate) const SESSION_TIMERS_MAX: usize = 64;
@@ -134,7 +134,16 @@ impl Timers {
         F: FnOnce() -> Fut + Send + 'static,
         Fut: Future<Output = ()> + Send + 'static,
     {
-        self.add(type_name::<F>(), |state| async move {
+        self.add_single(type_name::<F>(), delay, Box::new(|| Box::pin(work())))
+    }
+
+    fn add_single(
+        &self,
+        name: &'static str,
+        delay: Duration,
+        work: Box<dyn FnOnce() -> BoxFuture<'static, ()> + Send>,
+    ) -> Result<Timer, TimerError> {
+        self.add(name, |state| async move {
             tokio::select! {
                 biased;
                 () = state.stopped.notified() => {}
@@ -154,10 +163,19 @@ impl Timers {
         F: FnMut() -> Fut + Send + 'static,
         Fut: Future<Output = ()> + Send + 'static,
     {
+        self.add_repeating(type_name::<F>(), period, Box::new(move || Box::pin(work())))
+    }
+
+    fn add_repeating(
+        &self,
+        name: &'static str,
+        period: Duration,
+        mut work: Box<dyn FnMut() -> BoxFuture<'static, ()> + Send>,
+    ) -> Result<Timer, TimerError> {
         if period.is_zero() {
             return Err(TimerError::ZeroPeriod);
         }
-        self.add(type_name::<F>(), |state| async move {
+        self.add(name, |state| async move {
             let period = period.min(PERIOD_MAX);
             let mut ticks = interval_at(Instant::now() + period, period);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);

@@ -76,7 +76,7 @@ impl Outside {
     pub(super) fn before_turn(&self, last: Option<&Ident>) -> TokenStream {
         let admitted = self.admit.as_ref().map(|function| {
             quote_spanned! {at(function.span())=>
-                let #last = match __dunlin::service::codegen::admit::<Self, _, _>(copy, &target, #function).await? {
+                let #last = match __dunlin::service::codegen::admit(copy, &target, #function).await? {
                     ::core::ops::ControlFlow::Continue(value) => value,
                     ::core::ops::ControlFlow::Break(address) => return ::core::result::Result::Ok(address),
                 };

@@ -232,11 +232,11 @@ impl Group {
     pub fn multicast<E: Event>(
         &self,
         event: &E,
-        filter: impl FnMut(&Session) -> bool,
+        mut filter: impl FnMut(&Session) -> bool,
     ) -> Result<Delivery, BroadcastError> {
         let app = self.0.app.upgrade().ok_or(BroadcastError::Closed)?;
         let mut outgoing = Outgoing::event(&app, event)?;
-        self.deliver(&app, &mut outgoing, filter)
+        self.deliver(&app, &mut outgoing, &mut filter)
     }
 
     /// Sends unchanged bytes to every member under a route.
@@ -257,17 +257,17 @@ impl Group {
         &self,
         route: &str,
         body: impl Into<Bytes>,
-        filter: impl FnMut(&Session) -> bool,
+        mut filter: impl FnMut(&Session) -> bool,
     ) -> Result<Delivery, BroadcastError> {
         let app = self.0.app.upgrade().ok_or(BroadcastError::Closed)?;
-        self.deliver(&app, &mut Outgoing::raw(&app, route, body.into()), filter)
+        self.deliver(&app, &mut Outgoing::raw(&app, route, body.into()), &mut filter)
     }
 
     pub(crate) fn deliver(
         &self,
         app: &AppContext,
         outgoing: &mut Outgoing<'_>,
-        filter: impl FnMut(&Session) -> bool,
+        filter: &mut dyn FnMut(&Session) -> bool,
     ) -> Result<Delivery, BroadcastError> {
         #[cfg(feature = "cluster")]
         self.note_broadcast(app);

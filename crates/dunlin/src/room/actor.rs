@@ -14,27 +14,29 @@ use dunlin_files::chain;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use self::idle::Cause;
-pub(super) use self::idle::{Turn, Turned};
+pub(super) use self::idle::{Borrower, Turn, Turned};
 use self::saving::{NotLoaded, Saver};
 use super::handle::Room;
 use super::host::OnStopped;
 use super::job::Instance;
 use super::limits::{CUT_OFF_WAIT, FOLLOW_TIME, MOVE_TIME, SHUTDOWN_TIME};
 use super::meter::RoomMeter;
-use super::mount::{Leaver, RoomHook, RoomHost};
+use super::mount::{Hook, Leaver, RoomHost};
 use super::packed::{PackedRoom, PackedSync};
 use super::refusal;
 use super::state::{EndReason, Left, Next};
 use super::stay::RemoteRoom;
 use super::sync::Syncer;
 use crate::error::{Error, Result};
-use crate::service::{AppParts, EndedTick, Job, Stage, Ticks, contain, hand_over_timers, run_limited};
+use crate::service::{
+    AnyValue, AppParts, EndedTick, Job, Stage, TickOwner, Ticks, contain, hand_over_timers, run_limited,
+};
 use crate::session::Session;
 
 /// Cause of a loss in the log.
 const SUPERSEDED: &str = "a later room with the same key has superseded it";
 
-type Jobs<S> = crate::service::Jobs<Instance<S>>;
+type Jobs = crate::service::Jobs<Instance>;
 
 tokio::task_local! {
     /// The room whose turn is being polled, with the calls that its handlers, hooks and ticks make to this node.
@@ -47,18 +49,18 @@ pub(super) fn own_room() -> Option<Room> {
 }
 
 /// See the module.
-struct Actor<S> {
-    host: Arc<RoomHost<S>>,
+struct Actor {
+    host: Arc<RoomHost>,
     parts: Arc<AppParts>,
-    instance: Instance<S>,
-    jobs: Jobs<S>,
-    ticks: Ticks<RoomHook<S>>,
+    instance: Instance,
+    jobs: Jobs,
+    ticks: Ticks<Hook>,
     /// Time until each tick, for a room that has run before.
     tick_waits: Vec<Duration>,
     /// Set if the room is saved.
     saver: Option<Box<Saver>>,
     /// Set since a member has asked for the synchronized state.
-    syncer: Option<Box<Syncer<S>>>,
+    syncer: Option<Box<Syncer>>,
     /// Whether the room was called. Ticks and scheduled calls begin then, so a room that was opened too late does nothing.
     has_begun: bool,
 }
@@ -95,12 +97,12 @@ impl Drop for KeyGuard {
 /// Runs a room from its first call, or from its arrival on this node, to its end here.
 ///
 /// A waiting room keeps the memory of this future, so each step that has large values is boxed.
-pub(super) fn run<S: Send + 'static>(
-    host: Arc<RoomHost<S>>,
+pub(super) fn run(
+    host: Arc<RoomHost>,
     parts: Arc<AppParts>,
     room: Room,
-    jobs: Jobs<S>,
-    moved: Option<PackedRoom<S>>,
+    jobs: Jobs,
+    moved: Option<PackedRoom<AnyValue>>,
 ) -> impl Future<Output = ()> + Send {
     let key = room.clone();
     let opening = Box::pin(open(host, parts, room, jobs, moved));
@@ -129,13 +131,13 @@ pub(super) fn run<S: Send + 'static>(
 }
 
 /// Makes or loads the value of a room, and runs its first hooks. Returns it with the stage that has failed, if one has.
-async fn open<S: Send + 'static>(
-    host: Arc<RoomHost<S>>,
+async fn open(
+    host: Arc<RoomHost>,
     parts: Arc<AppParts>,
     room: Room,
-    mut jobs: Jobs<S>,
-    moved: Option<PackedRoom<S>>,
-) -> Option<(Box<Actor<S>>, Result<(), Stage>)> {
+    mut jobs: Jobs,
+    moved: Option<PackedRoom<AnyValue>>,
+) -> Option<(Box<Actor>, Result<(), Stage>)> {
     let (beginning, packed) = match moved {
         Some(moved) => (Beginning::Moved, Some(moved)),
         None => match host.load(&parts, &room).await {
@@ -181,7 +183,7 @@ async fn open<S: Send + 'static>(
 }
 
 /// Answers all waiting calls of a room that could not be opened.
-fn refuse<S>(room: &Room, jobs: &mut Jobs<S>, error: &Error) {
+fn refuse(room: &Room, jobs: &mut Jobs, error: &Error) {
     room.table().count(|meter| meter.opened(false));
     room.opened(Err(refusal::copied(error)));
     room.end_because(EndReason::Refused);
@@ -191,20 +193,20 @@ fn refuse<S>(room: &Room, jobs: &mut Jobs<S>, error: &Error) {
 }
 
 /// Ends a room that was not loaded as if it had been open, so that its callers look for the next one.
-fn give_way<S>(room: &Room, jobs: &mut Jobs<S>) {
+fn give_way(room: &Room, jobs: &mut Jobs) {
     room.end_because(EndReason::Superseded);
     room.opened(Ok(()));
     return_calls(jobs);
 }
 
 /// Returns all waiting calls to their callers, which look for the next room.
-fn return_calls<S>(jobs: &mut Jobs<S>) {
+fn return_calls(jobs: &mut Jobs) {
     for job in jobs.close() {
         job.refuse(None);
     }
 }
 
-impl<S: Send + 'static> Actor<S> {
+impl Actor {
     /// Runs the hooks that open the room. If one fails, all calls are answered with its error, and its stage
     /// is returned.
     async fn open(&mut self, stages: &[Stage]) -> Result<(), Stage> {
@@ -302,7 +304,7 @@ impl<S: Send + 'static> Actor<S> {
     }
 
     /// Runs a call. A session that enters comes after `#[left]` of the members that it replaces.
-    async fn run_job(&mut self, job: Box<dyn Job<Instance<S>>>) {
+    async fn run_job(&mut self, job: Box<dyn Job<Instance>>) {
         if let Some(session) = job.entering().cloned() {
             if let Err(refusal) = self.instance.room.make_place(&session) {
                 return job.refuse(Some(&refusal));
@@ -356,8 +358,8 @@ impl<S: Send + 'static> Actor<S> {
         let (codec, now) = (self.host.codec.as_ref()?, Instant::now());
         let save_wait = self.saver.as_ref().map(|saver| saver.saves.wait(now));
         let Instance { value, room } = &mut self.instance;
-        let packed = PackedRoom { save_wait, sync, ..room.packed(value, self.ticks.waits(now).collect()) };
-        let written = codec.write(packed);
+        let packed = PackedRoom { save_wait, sync, ..room.packed(self.ticks.waits(now).collect()) };
+        let written = codec.write(packed, value);
         written.inspect_err(|error| self.host.table.log_unwritable(room, error)).ok()
     }
 
@@ -401,22 +403,19 @@ impl<S: Send + 'static> Actor<S> {
             self.parts.tasks.spawn(call).ok();
         }
         let now = Instant::now();
-        let mut began = now;
-        while let Some((index, period, tick)) = self.ticks.next_due(now) {
-            let Instance { value, room } = &mut self.instance;
-            let work = room.within_lease(tick(value, room, &self.parts));
-            let outcome = run_limited("tick", &self.parts, work).await.and_then(|outcome| outcome);
-            let (table, ended) = (&self.host.table, Instant::now());
-            self.ticks.done(index, ended);
-            table.finished_tick(ended - began);
-            let tick = EndedTick { service: &table.name, key: Some(room.key()), period, time: ended - began };
-            self.parts.tick_log.report(tick, outcome);
-            began = ended;
+        while let Some(EndedTick { period, time }) = self.run_next_tick(now).await {
+            self.host.table.finished_tick(time);
             self.changed();
             if let Some(syncer) = &mut self.syncer {
                 syncer.handle_tick(period);
             }
         }
+    }
+
+    async fn run_next_tick(&mut self, now: Instant) -> Option<EndedTick> {
+        let (value, room) = (&mut self.instance.value, &self.instance.room);
+        let owner = TickOwner { parts: &self.parts, service: room.service(), key: Some(room.key()) };
+        self.ticks.run_next(now, owner, |tick| room.within_lease(tick(value, room, owner.parts))).await
     }
 
     /// The value may have changed.

@@ -9,7 +9,7 @@ use super::RoomCluster;
 use super::actor::own_room;
 use super::handle::{DueCall, Room, is_of_node, with_session_rooms};
 use super::host::OnOpened;
-use super::job::{Access, CallOutcome, Instance, RoomCall};
+use super::job::{Access, CallOutcome, RoomCall, Work};
 use super::limits::{ATTEMPTS_MAX, KEY_LEN_MAX};
 use super::meter::RoomMeter;
 use super::mount::RoomHost;
@@ -19,7 +19,7 @@ use super::stay::Stay;
 use super::table::Rooms;
 use super::{actor, refusal};
 use crate::error::{Error, Result};
-use crate::service::{BoxFuture, Call, Mailbox, Reply, RouteEntry};
+use crate::service::{AnyValue, BoxFuture, Call, CallFuture, Mailbox, Reply, RouteEntry};
 use crate::session::Session;
 
 /// The room that a call is for.
@@ -75,13 +75,24 @@ pub fn room_key(key: &(impl AsRef<str> + ?Sized)) -> Result<String> {
 ///
 /// If the future is dropped before the call starts, `work` does not run; afterwards it runs to its end, and a
 /// session that has entered the room leaves it.
-pub async fn in_room<S, F>(call: Call, target: RoomTarget, work: F) -> Result<Reply>
+pub fn in_room<S, F>(call: Call, target: RoomTarget, work: F) -> CallFuture
 where
     S: Send + 'static,
     F: for<'a> FnOnce(&'a mut S, &'a Room, &'a Call) -> BoxFuture<'a, Result<Reply>> + Send + 'static,
 {
+    boxed_call(call, target, Box::new(|value, room, call| work(value.get_mut(), room, call)))
+}
+
+/// A future is compiled in each crate that polls it by its type, so applications get it in a box.
+#[inline(never)]
+fn boxed_call(call: Call, target: RoomTarget, work: Work) -> CallFuture {
+    Box::pin(call_room(call, target, work))
+}
+
+/// [`in_room`] for rooms of any type.
+pub(super) async fn call_room(call: Call, target: RoomTarget, work: Work) -> Result<Reply> {
     let (entry, session) = (call.entry().clone(), call.session().clone());
-    let host = host_of::<S>(&entry)?;
+    let host = host_of(&entry)?;
     let access = match target {
         RoomTarget::OfSession if is_of_node(&session) => Access::All,
         RoomTarget::OfSession => Access::Members,
@@ -101,7 +112,7 @@ where
                 CallOutcome::NotRun(_) => Err(refusal::no_room()),
             };
         }
-        leave_schedule::<S>(due).await?;
+        leave_schedule(due).await?;
     }
     loop {
         let room = match host.find(&target, &session).await? {
@@ -117,7 +128,7 @@ where
 }
 
 /// The service of a route.
-pub(super) fn host_of<S: 'static>(entry: &RouteEntry) -> Result<&Arc<RoomHost<S>>> {
+pub(super) fn host_of(entry: &RouteEntry) -> Result<&Arc<RoomHost>> {
     entry.service().ok_or_else(|| Error::internal("internal error").with_cause("a route of another service"))
 }
 
@@ -141,20 +152,19 @@ pub(crate) fn due_call(session: &Session) -> Option<DueCall> {
 }
 
 /// Removes a call for another room from the schedule. The task of the room does that, so the call is not sent while the room moves with it.
-async fn leave_schedule<S: Send + 'static>(due: DueCall) -> Result<()> {
+async fn leave_schedule(due: DueCall) -> Result<()> {
     let room = due.room.clone();
-    let mailbox = room.mailbox::<Mailbox<Instance<S>>>().ok_or_else(refusal::no_room)?;
-    let has_started = mailbox.ask(move |_| Box::pin(std::future::ready(due.start()))).await?;
+    let has_started = room.mailbox().ask(move |_| Box::pin(std::future::ready(due.start())))?.await?;
     if has_started { Ok(()) } else { Err(refusal::no_room()) }
 }
 
 /// How a room begins on this node.
 #[expect(clippy::large_enum_variant, reason = "it is only an argument, and is not stored")]
-pub(super) enum Origin<S> {
+pub(super) enum Origin {
     /// It is opened. The function is called when its hooks have run, unless it cannot be added.
     New(Option<OnOpened>),
     /// It comes from another node.
-    Moved(PackedRoom<S>),
+    Moved(PackedRoom<AnyValue>),
 }
 
 /// A room that was found.
@@ -164,7 +174,7 @@ pub(super) enum Located {
     At(NodeId),
 }
 
-impl<S: Send + 'static> RoomHost<S> {
+impl RoomHost {
     pub(super) async fn find(self: &Arc<Self>, target: &RoomTarget, session: &Session) -> Result<Located> {
         self.check_entered(target, session)?;
         if let RoomTarget::To(key) = target
@@ -299,7 +309,8 @@ impl<S: Send + 'static> RoomHost<S> {
         let storage = self.table.started()?.parts.rooms.storage.as_ref().filter(|_| self.table.is_saved());
         let storage = storage.ok_or_else(refusal::no_room)?;
         self.count_opened(session, key)?;
-        match storage.contains(&self.table.name, key).await {
+        // Boxed, because each call allocates the future that contains this one.
+        match Box::pin(storage.contains(&self.table.name, key)).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(refusal::no_room()),
             Err(error) => Err(refusal::not_loaded(error)),
@@ -335,19 +346,19 @@ impl<S: Send + 'static> RoomHost<S> {
         rooms: &mut Rooms,
         key: Arc<str>,
         token: RoomToken,
-        origin: Origin<S>,
+        origin: Origin,
     ) -> Result<Room> {
         rooms.check_space(self.table.options.rooms_max)?;
         if rooms.by_key.contains_key(&key) {
             return Err(refusal::no_host("an earlier room with this key has not ended"));
         }
         let started = self.table.started()?;
-        let (mailbox, jobs) = Mailbox::<Instance<S>>::new(self.table.options.mailbox);
+        let (mailbox, jobs) = Mailbox::new(self.table.options.mailbox);
         let (on_opened, moved) = match origin {
             Origin::New(on_opened) => (on_opened, None),
             Origin::Moved(moved) => (None, Some(moved)),
         };
-        let room = Room::new(key.clone(), token, self.table.clone(), Box::new(mailbox), on_opened)?;
+        let room = Room::new(key.clone(), token, self.table.clone(), mailbox, on_opened)?;
         if let Some(moved) = &moved {
             room.unpack(moved);
         }

@@ -18,6 +18,7 @@ use super::packed::{PackedRoom, downgrade_room};
 use crate::context::contain;
 use crate::error::{Error, Result};
 use crate::serializer::exact::{self, DEPTH_MAX, Document, ExactError, Format, Unread};
+use crate::service::AnyValue;
 
 /// Stack for one level of a value, enough for large types without optimization. Only the part that is used takes memory.
 const STACK_PER_LEVEL: usize = 32 << 10;
@@ -79,10 +80,12 @@ impl fmt::Debug for EarlierRoom<'_> {
 }
 
 /// The version of a service's type, with the function that converts earlier ones.
-pub(super) struct Version<S> {
+pub(super) struct Version {
     pub(super) number: u32,
-    pub(super) migrate: fn(EarlierRoom<'_>) -> Result<S>,
+    pub(super) migrate: Migrate,
 }
+
+pub(super) type Migrate = Box<dyn Fn(EarlierRoom<'_>) -> Result<AnyValue> + Send + Sync>;
 
 /// Why a room cannot be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -106,27 +109,27 @@ pub(super) enum CodecError {
 type CodecResult<T> = std::result::Result<T, CodecError>;
 
 /// The writer and reader of the rooms of one service.
-pub(super) struct Codec<S> {
-    write: fn(&PackedRoom<&mut S>, Format, usize) -> CodecResult<String>,
-    read: fn(Document<'_>, &mut Unread) -> CodecResult<S>,
+pub(super) struct Codec {
+    write: fn(&AnyValue, Format, usize) -> Result<String, ExactError>,
+    read: fn(Document<'_>, &mut Unread) -> Result<AnyValue, ExactError>,
     /// `None` for version 1.
-    pub(super) version: Option<Version<S>>,
+    pub(super) version: Option<Version>,
 }
 
-impl<S: Serialize + DeserializeOwned> Codec<S> {
-    pub(super) const JSON: Self = Self {
-        write: |room, format, depth_max| Ok(exact::write_as(room, format, depth_max)?),
-        read: |value, unread| Ok(value.read(unread)?),
-        version: None,
-    };
-}
+impl Codec {
+    pub(super) fn of<S: Serialize + DeserializeOwned + Send + 'static>() -> Self {
+        Self {
+            write: |value, format, depth_max| exact::write_field(value.get::<S>(), format, depth_max),
+            read: |value, unread| value.read::<S>(unread).map(AnyValue::new),
+            version: None,
+        }
+    }
 
-impl<S: Send> Codec<S> {
-    /// Writes a room.
-    pub(super) fn write(&self, mut room: PackedRoom<&mut S>) -> CodecResult<Bytes> {
+    /// Writes a room. The value is not changed, but it may go to another thread and is not `Sync`.
+    pub(super) fn write(&self, mut room: PackedRoom<()>, value: &mut AnyValue) -> CodecResult<Bytes> {
         room.version = self.version.as_ref().map(|version| version.number);
         let written = with_enough_stack(move |depth_max| {
-            let write = |format| self.write_checked(&room, format, depth_max);
+            let write = |format| self.write_checked(&room, value, format, depth_max);
             match (!room.needs_format_2()).then(|| write(Format::Plain)) {
                 None | Some(Err(CodecError::Value(_) | CodecError::Unreadable(_))) => write(Format::Tagged),
                 Some(written) => written,
@@ -147,11 +150,14 @@ impl<S: Send> Codec<S> {
 
     fn write_checked(
         &self,
-        room: &PackedRoom<&mut S>,
+        room: &PackedRoom<()>,
+        value: &AnyValue,
         format: Format,
         depth_max: usize,
     ) -> CodecResult<String> {
-        let state = (self.write)(room, format, depth_max)?;
+        let value = (self.write)(value, format, depth_max)?;
+        // The value is the first field. It is written apart, so the others are not compiled for its type.
+        let state = exact::write_as(room, format, depth_max)?.replacen("null", &value, 1);
         if state.len() > STATE_LEN_MAX {
             return Err(CodecError::TooLong(state.len()));
         }
@@ -163,11 +169,11 @@ impl<S: Send> Codec<S> {
     }
 
     /// Reads a room. Returns it with the stored fields that it does not have.
-    pub(super) fn read(&self, state: &[u8]) -> CodecResult<(PackedRoom<S>, Unread)> {
+    pub(super) fn read(&self, state: &[u8]) -> CodecResult<(PackedRoom<AnyValue>, Unread)> {
         with_enough_stack(|depth_max| self.read_within(state, depth_max))
     }
 
-    fn read_within(&self, state: &[u8], depth_max: usize) -> CodecResult<(PackedRoom<S>, Unread)> {
+    fn read_within(&self, state: &[u8], depth_max: usize) -> CodecResult<(PackedRoom<AnyValue>, Unread)> {
         let document = Document::new(state, depth_max)?;
         let room: PackedRoom<&RawValue> = document.read(&mut Unread::default())?;
         if let Some(original) = room.exact.as_deref().map(str::as_bytes)

@@ -9,7 +9,6 @@ mod scheduled;
 mod strict;
 mod syncing;
 
-use std::any::Any;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -24,6 +23,7 @@ pub(crate) use self::scheduled::DueCall;
 use self::syncing::Inbox;
 use super::event::{RoomEnded, RoomLeft};
 use super::host::OnOpened;
+use super::job::Instance;
 use super::meter::RoomMeter;
 use super::parking::Parking;
 use super::refusal;
@@ -36,6 +36,7 @@ use crate::context::AppContext;
 use crate::error::Result;
 use crate::event::Event;
 use crate::group::{BroadcastError, Delivery, Group};
+use crate::service::Mailbox;
 use crate::session::{Home, Session};
 
 /// One room of a service with `#[service(room)]`: its members, and its end. Handlers, ticks and hooks of the
@@ -56,8 +57,7 @@ struct Inner {
     changes: Notify,
     /// Notifies waiters that the room has ended.
     over: Notify,
-    /// The mailbox of the room, with its type erased. Callers know the type.
-    mailbox: Box<dyn Any + Send + Sync>,
+    mailbox: Mailbox<Instance>,
     parking: Parking,
     /// Set since the room has needed a round of its synchronized state.
     sync: OnceLock<Box<Mutex<Inbox>>>,
@@ -82,7 +82,7 @@ impl Room {
         key: Arc<str>,
         token: RoomToken,
         table: Arc<Table>,
-        mailbox: Box<dyn Any + Send + Sync>,
+        mailbox: Mailbox<Instance>,
         on_opened: Option<OnOpened>,
     ) -> Result<Self> {
         let app = table.started()?.parts.groups().app();
@@ -222,8 +222,8 @@ impl Room {
         &self.0.table
     }
 
-    pub(super) fn mailbox<T: Any>(&self) -> Option<&T> {
-        self.0.mailbox.downcast_ref()
+    pub(super) fn mailbox(&self) -> &Mailbox<Instance> {
+        &self.0.mailbox
     }
 
     pub(super) fn parking(&self) -> &Parking {

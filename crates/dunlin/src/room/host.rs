@@ -79,18 +79,18 @@ pub(crate) trait HostsRooms: Send + Sync {
     fn follow(&self, key: &str, token: RoomToken, session: &Session) -> Result<()>;
 }
 
-impl<S: Send + 'static> RoomHost<S> {
+impl RoomHost {
     fn room(&self, key: &str, token: RoomToken) -> Option<Room> {
         let room = self.table.lock().by_key.get(key).cloned();
         room.filter(|room| room.token() == token)
     }
 
-    fn arriving(&self) -> MutexGuard<'_, Arriving<S>> {
+    fn arriving(&self) -> MutexGuard<'_, Arriving> {
         self.arriving.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<S: Send + 'static> HostsRooms for RoomHost<S> {
+impl HostsRooms for RoomHost {
     fn is_strict(&self) -> bool {
         self.table.options.is_strict
     }

@@ -7,30 +7,23 @@ use tokio::sync::oneshot;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
-use super::actor::{Turn, Turned};
+use super::actor::{Borrower, Turn, Turned};
 use super::handle::{DueCall, Room, is_of_node};
 use super::refusal;
 use super::state::Left;
 use crate::error::{Error, Result};
-use crate::service::{AppParts, BoxFuture, Call, CallKind, Job, Mailbox, Reply, run_limited};
+use crate::service::{AnyValue, AppParts, BoxFuture, Call, CallKind, Job, Reply, run_limited};
 use crate::session::Session;
 
 /// The value of a room with its handle, owned by the room's task.
-pub(super) struct Instance<S> {
-    pub(super) value: S,
+pub(super) struct Instance {
+    pub(super) value: AnyValue,
     pub(super) room: Room,
 }
 
 /// The handler of a call, with its arguments.
-pub(super) trait Work<S>:
-    for<'a> FnOnce(&'a mut S, &'a Room, &'a Call) -> BoxFuture<'a, Result<Reply>> + Send + 'static
-{
-}
-
-impl<S, F> Work<S> for F where
-    F: for<'a> FnOnce(&'a mut S, &'a Room, &'a Call) -> BoxFuture<'a, Result<Reply>> + Send + 'static
-{
-}
+pub(super) type Work =
+    Box<dyn for<'a> FnOnce(&'a mut AnyValue, &'a Room, &'a Call) -> BoxFuture<'a, Result<Reply>> + Send>;
 
 /// The room that a remote session has entered with its current call, until its gate has got the answer.
 #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only other gates are notified"))]
@@ -48,41 +41,34 @@ pub(super) enum Access {
 }
 
 /// See the module.
-pub(super) struct RoomCall<F> {
-    call: Call,
-    access: Access,
+pub(super) struct RoomCall {
+    pub(super) call: Call,
+    pub(super) access: Access,
     /// Whether the call is only for a room that exists.
     needs_room: bool,
-    work: F,
+    work: Work,
     /// Set if the room has scheduled the call.
     pub(super) due: Option<DueCall>,
     /// Set while the call is in a mailbox.
-    answer: Option<oneshot::Sender<CallOutcome<F>>>,
+    answer: Option<oneshot::Sender<CallOutcome>>,
 }
 
 /// Result of a call to a room.
-pub(super) enum CallOutcome<F> {
+pub(super) enum CallOutcome {
     Done(Result<Reply>),
     /// The room has ended before the call started.
-    NotRun(Box<RoomCall<F>>),
+    NotRun(Box<RoomCall>),
 }
 
-impl<F> RoomCall<F> {
-    pub(super) const fn new(call: Call, access: Access, needs_room: bool, work: F) -> Self {
+impl RoomCall {
+    pub(super) const fn new(call: Call, access: Access, needs_room: bool, work: Work) -> Self {
         Self { call, access, needs_room, work, due: None, answer: None }
     }
 
     /// Runs a quick call at once if the room is idle, or adds the call to the mailbox. Waits for its end.
-    pub(super) async fn make<S>(mut self, room: &Room) -> Result<CallOutcome<F>>
-    where
-        S: Send + 'static,
-        F: Work<S>,
-    {
+    pub(super) async fn make(mut self, room: &Room) -> Result<CallOutcome> {
         let stopping = |_| refusal::no_host("the node is stopping");
-        // A new member and a change of the schedule are work for the room's task in any case.
-        let is_quick =
-            self.access != Access::Enter && self.due.is_none() && self.call.entry().pace.is_quick();
-        if is_quick && let Some(turn) = Turn::<S>::begin(room) {
+        if let Some(turn) = Turn::begin(room, Borrower::Call(&self)) {
             return match turn.run(self) {
                 Turned::Done(outcome) => {
                     // Otherwise a task that calls in a loop would never yield.
@@ -94,18 +80,12 @@ impl<F> RoomCall<F> {
         }
         let (answer, outcome) = oneshot::channel();
         self.answer = Some(answer);
-        room.mailbox::<Mailbox<Instance<S>>>()
-            .ok_or_else(|| Error::internal("internal error").with_cause("a room of another service"))?
-            .send(Box::new(self))
-            .inspect_err(|_| room.table().log_overload(room))?;
+        room.mailbox().send(Box::new(self)).inspect_err(|_| room.table().log_overload(room))?;
         outcome.await.map_err(stopping)
     }
 
     /// Runs the handler, if the session may call it. Returns the call with its outcome.
-    pub(super) async fn handle<S>(self, instance: &mut Instance<S>, parts: &AppParts) -> (Call, Result<Reply>)
-    where
-        F: Work<S>,
-    {
+    pub(super) async fn handle(self, instance: &mut Instance, parts: &AppParts) -> (Call, Result<Reply>) {
         let (Self { call, access, needs_room, work, .. }, Instance { value, room }) = (self, instance);
         let began = Instant::now();
         let outcome = match check(room, &call, access, needs_room) {
@@ -119,7 +99,7 @@ impl<F> RoomCall<F> {
         (call, outcome)
     }
 
-    fn answer(mut self: Box<Self>, answer: impl FnOnce(Box<Self>) -> CallOutcome<F>) {
+    fn answer(mut self: Box<Self>, answer: impl FnOnce(Box<Self>) -> CallOutcome) {
         if let Some(caller) = self.answer.take() {
             // The caller may have gone, so a failed send is not an error.
             drop(caller.send(answer(self)));
@@ -127,7 +107,7 @@ impl<F> RoomCall<F> {
     }
 }
 
-impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
+impl Job<Instance> for RoomCall {
     fn is_abandoned(&self) -> bool {
         self.answer.as_ref().is_none_or(oneshot::Sender::is_closed)
     }
@@ -136,7 +116,7 @@ impl<S: Send + 'static, F: Work<S>> Job<Instance<S>> for RoomCall<F> {
         Some(self.call.session()).filter(|session| self.access == Access::Enter && !is_of_node(session))
     }
 
-    fn run<'a>(mut self: Box<Self>, instance: &'a mut Instance<S>, parts: &'a AppParts) -> BoxFuture<'a, ()>
+    fn run<'a>(mut self: Box<Self>, instance: &'a mut Instance, parts: &'a AppParts) -> BoxFuture<'a, ()>
     where
         Self: 'a,
     {

@@ -4,14 +4,17 @@ pub(super) mod lists;
 pub(super) mod seats;
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_directory::{RoomList as List, Time};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::rooms::Rooms;
 use crate::error::Result;
 use crate::serializer::exact;
+use crate::service::BoxFuture;
 
 /// A room in a [list](Rooms::list). With serde its age is a number of seconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -71,20 +74,42 @@ impl<'a, T: DeserializeOwned> RoomList<'a, T> {
     ///
     /// Dropping the future has no effect.
     pub async fn page(self, after: Option<&str>, len: usize) -> Result<Vec<ListedRoom<T>>> {
-        let app = self.rooms.cluster().app()?;
-        let (list, now) = app.own_routes()?.parts().rooms.list(&app, self.service).await;
-        let rooms = list.after(now, after.unwrap_or_default()).filter_map(|(key, room)| {
-            let room = ListedRoom {
-                key: key.to_string(),
-                members: usize::try_from(room.members).unwrap_or(usize::MAX),
-                members_max: usize::try_from(room.members_max).unwrap_or(usize::MAX),
-                age: room.age,
-                info: exact::read(room.info.as_bytes()).ok()?,
-            };
-            self.filters.iter().all(|filter| filter(&room)).then_some(room)
-        });
-        Ok(rooms.take(len).collect())
+        let (list, now) = read_list(self.rooms, self.service).await?;
+        let (mut rooms, mut page) = (rooms_after(&list, now, after.unwrap_or_default()), Vec::new());
+        while page.len() < len
+            && let Some(ListedRoom { key, members, members_max, age, info }) = rooms.next()
+        {
+            let Ok(info) = exact::read(info.as_bytes()) else { continue };
+            let room = ListedRoom { key, members, members_max, age, info };
+            if self.filters.iter().all(|filter| filter(&room)) {
+                page.push(room);
+            }
+        }
+        Ok(page)
     }
+}
+
+#[inline(never)]
+fn read_list<'a>(rooms: &'a Rooms, service: &'a str) -> BoxFuture<'a, Result<(List, Time)>> {
+    Box::pin(async move {
+        let app = rooms.cluster().app()?;
+        Ok(app.own_routes()?.parts().rooms.list(&app, service).await)
+    })
+}
+
+/// The rooms whose keys follow `after`, with their information as JSON.
+fn rooms_after<'a>(
+    list: &'a List,
+    now: Time,
+    after: &'a str,
+) -> Box<dyn Iterator<Item = ListedRoom<Arc<str>>> + 'a> {
+    Box::new(list.after(now, after).map(|(key, room)| ListedRoom {
+        key: key.to_string(),
+        members: usize::try_from(room.members).unwrap_or(usize::MAX),
+        members_max: usize::try_from(room.members_max).unwrap_or(usize::MAX),
+        age: room.age,
+        info: room.info,
+    }))
 }
 
 impl<T> fmt::Debug for RoomList<'_, T> {

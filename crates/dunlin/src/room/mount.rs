@@ -1,5 +1,6 @@
 //! How a service with rooms is added to an application. `#[service(room)]` generates the usual caller.
 
+use std::any::TypeId;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use dunlin_directory::RoomToken;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::codec::{Codec, EarlierRoom, Version};
+use super::codec::{Codec, EarlierRoom, Migrate, Version};
 use super::handle::Room;
 use super::limits::EXPIRE_EVERY;
 use super::lobby::seats;
@@ -19,7 +20,9 @@ use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn, routes};
 use super::table::{Options, Table};
 use crate::error::Result;
 use crate::serializer::SerializerKind;
-use crate::service::{AppParts, BoxFuture, Component, Hooks, Mount, Needs, RouteOwner, RouteSpec, Stage};
+use crate::service::{
+    AnyValue, AppParts, BoxFuture, Component, Hooks, Mount, Needs, RouteOwner, RouteSpec, Stage,
+};
 use crate::session::Session;
 
 /// A type of which there is one value for each room. Implemented by `#[service(room)]` on an `impl` block.
@@ -42,6 +45,17 @@ pub type RoomHook<S> = for<'a> fn(&'a mut S, &'a Room, &'a AppParts) -> BoxFutur
 /// A hook for members that have left.
 pub type LeftHook<S> = for<'a> fn(&'a mut S, &'a Leaver, &'a Room, &'a AppParts) -> BoxFuture<'a, Result<()>>;
 
+/// A [`RoomHook`] with its type erased.
+pub(super) type Hook =
+    Arc<dyn for<'a> Fn(&'a mut AnyValue, &'a Room, &'a AppParts) -> BoxFuture<'a, Result<()>> + Send + Sync>;
+
+/// A [`LeftHook`] with its type erased.
+type OnLeft = Box<
+    dyn for<'a> Fn(&'a mut AnyValue, &'a Leaver, &'a Room, &'a AppParts) -> BoxFuture<'a, Result<()>>
+        + Send
+        + Sync,
+>;
+
 /// A member that has left its room.
 #[derive(Debug, Clone)]
 pub struct Leaver {
@@ -50,22 +64,22 @@ pub struct Leaver {
 }
 
 /// Creates the rooms of a service.
-pub(super) struct RoomHost<S> {
+pub(super) struct RoomHost {
     pub(super) table: Arc<Table>,
-    pub(super) make: Make<S>,
-    pub(super) hooks: Hooks<RoomHook<S>>,
-    pub(super) left: Vec<LeftHook<S>>,
-    pub(super) synced: SyncSpec<S>,
+    pub(super) make: Make,
+    pub(super) hooks: Hooks<Hook>,
+    pub(super) left: Vec<OnLeft>,
+    pub(super) synced: SyncSpec,
     /// Set if the rooms move to other nodes or are saved.
-    pub(super) codec: Option<Codec<S>>,
+    pub(super) codec: Option<Codec>,
     /// Rooms of other nodes that were read, and may begin here.
-    pub(super) arriving: Mutex<Arriving<S>>,
+    pub(super) arriving: Mutex<Arriving>,
 }
 
 /// Rooms of other nodes, by their keys and their tokens on this node.
-pub(super) type Arriving<S> = HashMap<(Arc<str>, RoomToken), PackedRoom<S>>;
+pub(super) type Arriving = HashMap<(Arc<str>, RoomToken), PackedRoom<AnyValue>>;
 
-type Make<S> = Box<dyn Fn() -> S + Send + Sync>;
+type Make = Box<dyn Fn() -> AnyValue + Send + Sync>;
 
 /// Builder that adds a service with rooms to the application.
 #[expect(
@@ -74,18 +88,24 @@ type Make<S> = Box<dyn Fn() -> S + Send + Sync>;
 )]
 pub struct RoomMount<'a, S> {
     mount: Mount<'a>,
-    make: Make<S>,
     options: Options,
-    hooks: Hooks<RoomHook<S>>,
-    left: Vec<LeftHook<S>>,
-    synced: SyncSpec<S>,
-    codec: Option<Codec<S>>,
-    version: Option<Version<S>>,
-    routes: Vec<(RouteSpec, Option<SerializerKind>)>,
+    spec: RoomSpec,
     serializer: Option<SerializerKind>,
-    needs: Needs,
     /// Changes the options of the macro.
     changes: Option<Changes<S>>,
+}
+
+/// The functions of a service with rooms and their requirements, with its type erased.
+struct RoomSpec {
+    value_type: TypeId,
+    make: Make,
+    hooks: Hooks<Hook>,
+    left: Vec<OnLeft>,
+    synced: SyncSpec,
+    codec: Option<Codec>,
+    version: Option<Version>,
+    routes: Vec<(RouteSpec, Option<SerializerKind>)>,
+    needs: Needs,
 }
 
 type Changes<S> = Box<dyn FnOnce(RoomMount<'_, S>) -> RoomMount<'_, S>>;
@@ -96,20 +116,8 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         make: impl Fn() -> S + Send + Sync + 'static,
         changes: impl FnOnce(RoomMount<'_, S>) -> RoomMount<'_, S> + 'static,
     ) -> Self {
-        Self {
-            mount,
-            make: Box::new(make),
-            options: Options::DEFAULT,
-            hooks: Hooks::default(),
-            left: Vec::new(),
-            synced: SyncSpec::new(),
-            codec: None,
-            version: None,
-            routes: Vec::new(),
-            serializer: None,
-            needs: Needs::default(),
-            changes: Some(Box::new(changes)),
-        }
+        let spec = RoomSpec::new(TypeId::of::<S>(), Box::new(move || AnyValue::new(make())));
+        Self { mount, options: Options::DEFAULT, spec, serializer: None, changes: Some(Box::new(changes)) }
     }
 
     /// Sets the maximum number of members of a room.
@@ -207,7 +215,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         S: Serialize + DeserializeOwned,
     {
         self.options.may_move = true;
-        self.codec = Some(Codec::JSON);
+        self.spec.codec = Some(Codec::of::<S>());
         self
     }
 
@@ -218,8 +226,8 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         S: Serialize + DeserializeOwned,
     {
         self.options.saved = Some(time);
-        self.needs.room_store = true;
-        self.codec = Some(Codec::JSON);
+        self.spec.needs.room_store = true;
+        self.spec.codec = Some(Codec::of::<S>());
         self
     }
 
@@ -234,7 +242,8 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     /// Sets the version of the type of rooms that move or are saved, and the function that converts those of earlier versions.
     #[must_use]
     pub fn version(mut self, number: u32, migrate: fn(EarlierRoom<'_>) -> Result<S>) -> Self {
-        self.version = (number > 1).then_some(Version { number, migrate });
+        let migrate: Migrate = Box::new(move |earlier| migrate(earlier).map(AnyValue::new));
+        self.spec.version = (number > 1).then_some(Version { number, migrate });
         self
     }
 
@@ -260,7 +269,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         version: Option<VersionFn<S, K>>,
         encode: EncodeFn<S, K>,
     ) {
-        self.synced.add(name, Methods { key, version, encode });
+        self.spec.synced.add(name, Methods { key, version, encode });
         self.options.has_parts = true;
     }
 
@@ -271,31 +280,33 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
     /// Adds a route.
     pub fn route(&mut self, spec: &RouteSpec) {
-        self.routes.push((*spec, self.serializer.clone()));
+        self.spec.routes.push((*spec, self.serializer.clone()));
     }
 
     /// The types of the service as a whole.
     #[cfg(feature = "schema")]
     pub fn types(&mut self) -> &mut crate::service::Types {
-        self.needs.types()
+        self.spec.needs.types()
     }
 
     /// Adds a hook.
     pub fn hook(&mut self, stage: Stage, needs: fn(&mut Needs), hook: RoomHook<S>) {
-        needs(&mut self.needs);
-        self.hooks.stages.push((stage, hook));
+        needs(&mut self.spec.needs);
+        self.spec.hooks.stages.push((stage, erased(hook)));
     }
 
     /// Adds a hook for members that have left.
     pub fn left(&mut self, needs: fn(&mut Needs), hook: LeftHook<S>) {
-        needs(&mut self.needs);
-        self.left.push(hook);
+        needs(&mut self.spec.needs);
+        self.spec
+            .left
+            .push(Box::new(move |value, leaver, room, parts| hook(value.get_mut(), leaver, room, parts)));
     }
 
     /// Adds a tick.
     pub fn every(&mut self, period: Duration, needs: fn(&mut Needs), tick: RoomHook<S>) {
-        needs(&mut self.needs);
-        self.hooks.add_tick(period, tick);
+        needs(&mut self.spec.needs);
+        self.spec.hooks.add_tick(period, erased(tick));
     }
 
     /// Adds the service.
@@ -304,17 +315,40 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
             return changes(self).done();
         }
         #[cfg(feature = "schema")]
-        self.needs.types.has_many.replace(self.options.has_many);
-        let Self { mut mount, make, options, hooks, left, synced, mut codec, version, routes, needs, .. } =
-            self;
+        self.spec.needs.types.has_many.replace(self.options.has_many);
+        self.spec.add_to(self.mount, self.options);
+    }
+}
+
+fn erased<S: 'static>(hook: RoomHook<S>) -> Hook {
+    Arc::new(move |value, room, parts| hook(value.get_mut(), room, parts))
+}
+
+impl RoomSpec {
+    fn new(value_type: TypeId, make: Make) -> Self {
+        Self {
+            value_type,
+            make,
+            hooks: Hooks::default(),
+            left: Vec::new(),
+            synced: SyncSpec::new(),
+            codec: None,
+            version: None,
+            routes: Vec::new(),
+            needs: Needs::default(),
+        }
+    }
+
+    fn add_to(self, mut mount: Mount<'_>, options: Options) {
+        let Self { value_type, make, hooks, left, synced, mut codec, version, routes, needs } = self;
         if let Some(codec) = &mut codec {
             codec.version = version;
         }
         let may_move = options.may_move;
-        let table = Arc::new(Table::new(mount.name().clone(), options));
+        let table = Arc::new(Table::new(mount.name().clone(), value_type, options));
         let host = Arc::new(RoomHost { table, make, hooks, left, synced, codec, arriving: Mutex::default() });
-        let sync_routes = options.has_parts.then(|| routes::specs::<S>(options.has_many));
-        let built_in = sync_routes.into_iter().flatten().chain([seats::route::<S>()]);
+        let sync_routes = options.has_parts.then(|| routes::specs(options.has_many));
+        let built_in = sync_routes.into_iter().flatten().chain([seats::route()]);
         for (mut spec, serializer) in routes.into_iter().chain(built_in.map(|spec| (spec, None))) {
             spec.may_move = may_move;
             let service = Arc::new(host.clone());
@@ -325,16 +359,16 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 }
 
 /// The rooms of a service as part of the application's lifecycle.
-struct RoomComponent<S>(Arc<RoomHost<S>>);
+struct RoomComponent(Arc<RoomHost>);
 
-impl<S: Send + 'static> Component for RoomComponent<S> {
+impl Component for RoomComponent {
     fn name(&self) -> &Arc<str> {
         &self.0.table.name
     }
 
     fn start(&mut self, parts: &Arc<AppParts>) -> Result<()> {
         self.0.table.start(parts);
-        let host: Weak<RoomHost<S>> = Arc::downgrade(&self.0);
+        let host: Weak<RoomHost> = Arc::downgrade(&self.0);
         parts.rooms.add(self.0.table.name.clone(), host);
         if let Some((storage, time)) = parts.rooms.storage.clone().zip(self.0.table.options.expires) {
             let service = self.0.table.name.clone();

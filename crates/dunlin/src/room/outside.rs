@@ -70,22 +70,30 @@ pub fn copy_call(call: &Call) -> Call {
 /// # Cancel safety
 ///
 /// A room that was opened for the call ends after some seconds without a call.
-pub async fn admit<S: Send + 'static, Args, F: AdmitFn<Args>>(
+pub async fn admit<Args, F: AdmitFn<Args>>(
     mut call: Call,
     target: &RoomTarget,
     function: F,
 ) -> Result<ControlFlow<Reply, F::Value>> {
-    // A new room has no node yet, and a scheduled call is on that of its room.
-    let mut room = None;
-    if *target != RoomTarget::New && due_call(call.session()).is_none() {
-        match host_of::<S>(call.entry())?.find(target, call.session()).await? {
-            Located::Here(here) => room = Some(here),
-            Located::At(node) => return Ok(ControlFlow::Break(Reply::address(node))),
-        }
-    }
+    let room = match locate(&call, target).await? {
+        Some(Located::At(node)) => return Ok(ControlFlow::Break(Reply::address(node))),
+        Some(Located::Here(room)) => Some(room),
+        None => None,
+    };
     function.run(&mut call).await.map(ControlFlow::Continue).map_err(|error| {
         room.iter().for_each(Room::handle_refused);
         logged(&call, error)
+    })
+}
+
+/// `None` for a new room, which has no node yet, and for a scheduled call, which is on that of its room.
+#[inline(never)]
+fn locate<'a>(call: &'a Call, target: &'a RoomTarget) -> BoxFuture<'a, Result<Option<Located>>> {
+    Box::pin(async move {
+        if *target == RoomTarget::New || due_call(call.session()).is_some() {
+            return Ok(None);
+        }
+        host_of(call.entry())?.find(target, call.session()).await.map(Some)
     })
 }
 

@@ -14,6 +14,7 @@ use crate::serializer::exact::{downgrade, is_tagged};
 /// The value of a room, and what the framework knows of it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct PackedRoom<V> {
+    /// It has to stay the first field, for `codec.rs`.
     pub(super) value: V,
     /// Version of the value's type, if it is greater than 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a room keeps its key until it has ended, so there are never two rooms with one key.
 
+use std::any::TypeId;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -85,6 +86,8 @@ impl Options {
 /// See the module.
 pub(super) struct Table {
     pub(super) name: Arc<str>,
+    /// Type of the values of the rooms.
+    pub(super) value_type: TypeId,
     pub(super) options: Options,
     rooms: Mutex<Rooms>,
     /// Keys whose entries in the list of this service have changed; `None` while the list is not in use.
@@ -127,9 +130,10 @@ pub(super) struct Rooms {
 }
 
 impl Table {
-    pub(super) fn new(name: Arc<str>, options: Options) -> Self {
+    pub(super) fn new(name: Arc<str>, value_type: TypeId, options: Options) -> Self {
         Self {
             name,
+            value_type,
             options,
             rooms: Mutex::default(),
             changed: Mutex::default(),

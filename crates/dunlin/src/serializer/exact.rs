@@ -29,7 +29,7 @@ pub(crate) use self::downgrade::downgrade;
 #[cfg(feature = "cluster")]
 pub(crate) use self::downgrade::{UNREADABLE, downgrade_or_hide, reads_format_2};
 pub(crate) use self::reader::{Document, Unread};
-pub(crate) use self::writer::write_as;
+pub(crate) use self::writer::{write_as, write_field};
 
 /// Levels of a value that fit on the stack of any thread: a payload of a client has up to 127, and the application puts it into values of its own.
 pub(crate) const DEPTH_MAX: usize = 256;

@@ -1,5 +1,6 @@
 //! The hooks and ticks of one service, shared or serial.
 
+use std::fmt;
 use std::time::Duration;
 
 use super::lifecycle::Stage;
@@ -10,15 +11,14 @@ const PERIOD_MIN: Duration = Duration::from_millis(1);
 const PERIOD_MAX: Duration = Duration::from_secs(86_400 * 365);
 
 /// Hooks by stage and ticks by period, each in the order of their definition.
-#[derive(Debug)]
 pub(crate) struct Hooks<H> {
     pub(crate) stages: Vec<(Stage, H)>,
     pub(super) ticks: Vec<(Duration, H)>,
 }
 
-impl<H: Copy> Hooks<H> {
-    pub(crate) fn of(&self, stage: Stage) -> impl Iterator<Item = H> {
-        self.stages.iter().filter(move |(at, _)| *at == stage).map(|(_, hook)| *hook)
+impl<H> Hooks<H> {
+    pub(crate) fn of(&self, stage: Stage) -> impl Iterator<Item = &H> {
+        self.stages.iter().filter(move |(at, _)| *at == stage).map(|(_, hook)| hook)
     }
 
     pub(crate) fn has_tick(&self, period: Duration) -> bool {
@@ -33,5 +33,11 @@ impl<H: Copy> Hooks<H> {
 impl<H> Default for Hooks<H> {
     fn default() -> Self {
         Self { stages: Vec::new(), ticks: Vec::new() }
+    }
+}
+
+impl<H> fmt::Debug for Hooks<H> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Hooks").field("stages", &self.stages.len()).field("ticks", &self.ticks.len()).finish()
     }
 }

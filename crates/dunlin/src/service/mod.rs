@@ -5,11 +5,12 @@
 //! the answer (`output.rs`). `#[service]` and closures (`closure.rs`) both become such functions. Services
 //! with `&self` are in `shared.rs`, those with `&mut self` in `serial.rs`; rooms are a module of
 //! their own. `lifecycle.rs` starts and stops them, `losses.rs` counts what a stop has lost. `types.rs` has
-//! their schemas.
+//! their schemas. `any_value.rs` keeps the types of the application out of all this code.
 //!
 //! This module knows nothing about connections: their owners poll the futures of calls and enforce deadlines.
 //! `call_order.rs` is the order of a session's calls, which they share.
 
+mod any_value;
 mod call;
 mod call_order;
 mod catch_all;
@@ -50,6 +51,7 @@ mod tests;
 use std::future::Future;
 use std::pin::Pin;
 
+pub(crate) use any_value::AnyValue;
 pub(crate) use call::ReplyTo;
 pub use call::{Call, CallFuture, CallKind, Handler, Reply};
 pub(crate) use call_order::{CallOrder, CallQueue, QueuedCall};
@@ -83,7 +85,7 @@ pub use set::{BuildError, ServiceSet};
 pub use shared::{SharedHook, SharedMount};
 pub(crate) use start::{Started, Starters, route_fn};
 pub(crate) use tasks::{Tasks, TasksEnded, contain, panic_text};
-pub(crate) use ticks::{EndedTick, Ticks, hand_over_timers};
+pub(crate) use ticks::{EndedTick, TickOwner, Ticks, hand_over_timers};
 #[cfg(feature = "cluster")]
 pub(crate) use trace::carried_span;
 pub use trace::{TraceLayer, Traced, traceparent};

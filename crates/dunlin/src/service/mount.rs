@@ -9,7 +9,7 @@ use super::parts::Needs;
 use super::serial::{self, SerialMount};
 use super::shared::SharedMount;
 use super::start::RouteFn;
-use super::{Call, ServiceSet};
+use super::{AnyValue, BoxFuture, Call, ServiceSet};
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
 
@@ -204,7 +204,16 @@ pub async fn ask<S, R, F>(call: &Call, work: F) -> Result<R>
 where
     S: Send + 'static,
     R: Send + 'static,
-    F: for<'a> FnOnce(&'a mut S) -> super::BoxFuture<'a, R> + Send + 'static,
+    F: for<'a> FnOnce(&'a mut S) -> BoxFuture<'a, R> + Send + 'static,
 {
-    service_of::<serial::Mailbox<S>>(call)?.ask(work).await
+    let work: SerialWork =
+        Box::new(|service| Box::pin(async { AnyValue::new(work(service.get_mut()).await) }));
+    Ok(send_work(call, work)?.await?.into_inner())
+}
+
+type SerialWork = Box<dyn for<'a> FnOnce(&'a mut AnyValue) -> BoxFuture<'a, AnyValue> + Send>;
+
+#[inline(never)]
+fn send_work(call: &Call, work: SerialWork) -> Result<impl Future<Output = Result<AnyValue>> + Send> {
+    service_of::<serial::Mailbox<AnyValue>>(call)?.ask(work)
 }

@@ -5,9 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_net::LogLimit;
+
 use super::losses::LossCounter;
 use super::tasks::Tasks;
-use super::ticks::TickLog;
 use crate::group::Groups;
 use crate::room::RoomHosts;
 use crate::timer::{APP_TIMERS_MAX, Timers};
@@ -24,7 +25,8 @@ pub struct AppParts {
     pub(crate) call_timeout: Duration,
     pub(crate) rooms: RoomHosts,
     pub(crate) losses: LossCounter,
-    pub(crate) tick_log: TickLog,
+    /// Limits the log lines about ticks that take longer than their period.
+    pub(super) long_ticks: LogLimit,
 }
 
 impl AppParts {
@@ -39,7 +41,7 @@ impl AppParts {
             call_timeout,
             rooms,
             losses: LossCounter::default(),
-            tick_log: TickLog::default(),
+            long_ticks: LogLimit::default(),
         }
     }
 

@@ -7,6 +7,7 @@
 mod actor;
 mod mailbox;
 
+use std::any::Any;
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
 use std::pin::pin;
@@ -24,7 +25,7 @@ use super::hooks::Hooks;
 use super::lifecycle::{Component, Stage};
 use super::mount::{Mount, RouteOwner, RouteSpec, Service};
 use super::parts::{AppParts, Needs};
-use super::{BoxFuture, contain};
+use super::{AnyValue, BoxFuture, contain};
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
 use crate::session::Session;
@@ -32,24 +33,40 @@ use crate::session::Session;
 /// A hook or tick of a serial service.
 pub type SerialHook<S> = for<'a> fn(&'a mut S, &'a AppParts) -> BoxFuture<'a, Result<()>>;
 
+type Hook = Arc<dyn for<'a> Fn(&'a mut AnyValue, &'a AppParts) -> BoxFuture<'a, Result<()>> + Send + Sync>;
+
 /// Builder that adds a serial service to the application.
 #[derive(Debug)]
 pub struct SerialMount<'a, S> {
     mount: Mount<'a>,
-    mailbox: Arc<Mailbox<S>>,
-    unstarted: Unstarted<S>,
+    mailbox: Arc<dyn Any + Send + Sync>,
+    unstarted: Unstarted,
     serializer: Option<SerializerKind>,
     needs: Needs,
+    _service: PhantomData<S>,
 }
 
 /// A serial service before its task is started.
-struct Unstarted<S> {
-    service: S,
-    jobs: Jobs<S>,
-    hooks: Hooks<SerialHook<S>>,
+struct Unstarted {
+    service: AnyValue,
+    jobs: Jobs<AnyValue>,
+    hooks: Hooks<Hook>,
 }
 
-impl<S> std::fmt::Debug for Unstarted<S> {
+impl Unstarted {
+    /// Returns it with its mailbox, as routes hold that.
+    fn new(service: AnyValue, mailbox_len: usize) -> (Self, Arc<dyn Any + Send + Sync>) {
+        let (mailbox, jobs) = Mailbox::new(mailbox_len);
+        (Self { service, jobs, hooks: Hooks::default() }, Arc::new(mailbox))
+    }
+
+    fn add_to(self, mount: Mount<'_>, needs: Needs) {
+        let component = SerialComponent { name: mount.name().clone(), unstarted: Some(self), control: None };
+        mount.add_component(Box::new(component), needs);
+    }
+}
+
+impl std::fmt::Debug for Unstarted {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Unstarted").field("hooks", &self.hooks).finish_non_exhaustive()
     }
@@ -57,9 +74,8 @@ impl<S> std::fmt::Debug for Unstarted<S> {
 
 impl<'a, S: Service> SerialMount<'a, S> {
     pub(super) fn new(mount: Mount<'a>, service: S, mailbox: usize) -> Self {
-        let (mailbox, jobs) = Mailbox::new(mailbox);
-        let unstarted = Unstarted { service, jobs, hooks: Hooks::default() };
-        Self { mount, mailbox: Arc::new(mailbox), unstarted, serializer: None, needs: Needs::default() }
+        let (unstarted, mailbox) = Unstarted::new(AnyValue::new(service), mailbox);
+        Self { mount, mailbox, unstarted, serializer: None, needs: Needs::default(), _service: PhantomData }
     }
 
     /// Sets the serializer of the routes that are added after this.
@@ -87,21 +103,23 @@ impl<'a, S: Service> SerialMount<'a, S> {
     /// Adds a hook.
     pub fn hook(&mut self, stage: Stage, needs: fn(&mut Needs), hook: SerialHook<S>) {
         needs(&mut self.needs);
-        self.unstarted.hooks.stages.push((stage, hook));
+        self.unstarted.hooks.stages.push((stage, erased(hook)));
     }
 
     /// Adds a tick.
     pub fn every(&mut self, period: Duration, needs: fn(&mut Needs), tick: SerialHook<S>) {
         needs(&mut self.needs);
-        self.unstarted.hooks.add_tick(period, tick);
+        self.unstarted.hooks.add_tick(period, erased(tick));
     }
 
     /// Adds the service.
     pub fn done(self) {
-        let name = self.mount.name().clone();
-        let component = SerialComponent { name, unstarted: Some(self.unstarted), control: None };
-        self.mount.add_component(Box::new(component), self.needs);
+        self.unstarted.add_to(self.mount, self.needs);
     }
+}
+
+fn erased<S: 'static>(hook: SerialHook<S>) -> Hook {
+    Arc::new(move |service, parts| hook(service.get_mut(), parts))
 }
 
 /// One call in the mailbox.
@@ -178,26 +196,26 @@ pub(crate) async fn run_limited<R>(what: &str, parts: &AppParts, work: impl Futu
 }
 
 impl<S: Send + 'static> Mailbox<S> {
-    /// Adds a job to the mailbox and waits for its outcome.
-    pub(crate) async fn ask<R, F>(&self, work: F) -> Result<R>
+    /// Adds a job to the mailbox at once. The future waits for its outcome.
+    pub(crate) fn ask<R, F>(&self, work: F) -> Result<impl Future<Output = Result<R>>>
     where
         R: Send + 'static,
         F: for<'a> FnOnce(&'a mut S) -> BoxFuture<'a, R> + Send + 'static,
     {
         let (answer, outcome) = oneshot::channel();
         self.send(Box::new(Ask { work, answer, _output: PhantomData }))?;
-        outcome.await.unwrap_or_else(|_| Err(Error::unavailable("the service has stopped")))
+        Ok(async { outcome.await.unwrap_or_else(|_| Err(Error::unavailable("the service has stopped"))) })
     }
 }
 
-struct SerialComponent<S> {
+struct SerialComponent {
     name: Arc<str>,
     /// Taken when the task starts.
-    unstarted: Option<Unstarted<S>>,
+    unstarted: Option<Unstarted>,
     control: Option<mpsc::Sender<Control>>,
 }
 
-impl<S> SerialComponent<S> {
+impl SerialComponent {
     /// Sends a control message to the task and waits for its result.
     fn control(&self, stage: Option<Stage>) -> BoxFuture<'static, Result<()>> {
         let control = self.control.clone();
@@ -211,7 +229,7 @@ impl<S> SerialComponent<S> {
     }
 }
 
-impl<S: Send + 'static> Component for SerialComponent<S> {
+impl Component for SerialComponent {
     fn name(&self) -> &Arc<str> {
         &self.name
     }

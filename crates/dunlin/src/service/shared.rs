@@ -1,6 +1,7 @@
 //! Services whose handlers take `&self`: calls run concurrently, on the shard of the caller.
 
 use std::any::Any;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use super::hooks::Hooks;
 use super::lifecycle::{Component, Stage};
 use super::mount::{Mount, RouteOwner, RouteSpec, Service};
 use super::parts::{AppParts, Needs};
-use super::ticks::EndedTick;
+use super::ticks::{EndedTick, TickOwner};
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
 use crate::timer::Timer;
@@ -19,48 +20,36 @@ use crate::timer::Timer;
 /// A hook or tick of a shared service.
 pub type SharedHook<S> = for<'a> fn(&'a S, &'a AppParts) -> BoxFuture<'a, Result<()>>;
 
+type AnyService = dyn Any + Send + Sync;
+type Hook = Arc<dyn for<'a> Fn(&'a AnyService, &'a AppParts) -> BoxFuture<'a, Result<()>> + Send + Sync>;
+
 /// Builder that adds a shared service to the application.
 #[derive(Debug)]
 pub struct SharedMount<'a, S> {
     mount: Mount<'a>,
-    service: Arc<dyn Any + Send + Sync>,
-    component: SharedComponent<S>,
-    /// Stored as a function, so that only `Mount::shared` requires `Sync`, and a service without it causes
-    /// one error.
-    into_component: fn(SharedComponent<S>) -> Box<dyn Component>,
+    service: Arc<AnyService>,
+    hooks: Hooks<Hook>,
     serializer: Option<SerializerKind>,
     needs: Needs,
+    _service: PhantomData<Arc<S>>,
 }
 
-#[derive(Debug)]
-struct SharedComponent<S> {
+struct SharedComponent {
     name: Arc<str>,
-    service: Arc<S>,
-    hooks: Hooks<SharedHook<S>>,
+    service: Arc<AnyService>,
+    hooks: Hooks<Hook>,
     parts: Option<Arc<AppParts>>,
     ticking: Vec<Timer>,
 }
 
 impl<'a, S: Service> SharedMount<'a, S> {
+    /// Only this function requires `Sync`, so that a service without it causes one error.
     pub(super) fn new(mount: Mount<'a>, service: S) -> Self
     where
         S: Sync,
     {
-        let (name, service) = (mount.name().clone(), Arc::new(service));
-        Self {
-            mount,
-            service: service.clone(),
-            component: SharedComponent {
-                name,
-                service,
-                hooks: Hooks::default(),
-                parts: None,
-                ticking: Vec::new(),
-            },
-            into_component: |component| Box::new(component),
-            serializer: None,
-            needs: Needs::default(),
-        }
+        let (service, hooks) = (Arc::new(service), Hooks::default());
+        Self { mount, service, hooks, serializer: None, needs: Needs::default(), _service: PhantomData }
     }
 
     /// Sets the serializer of the routes that are added after this.
@@ -83,22 +72,27 @@ impl<'a, S: Service> SharedMount<'a, S> {
     /// Adds a hook.
     pub fn hook(&mut self, stage: Stage, needs: fn(&mut Needs), hook: SharedHook<S>) {
         needs(&mut self.needs);
-        self.component.hooks.stages.push((stage, hook));
+        self.hooks.stages.push((stage, erased(hook)));
     }
 
     /// Adds a tick.
     pub fn every(&mut self, period: Duration, needs: fn(&mut Needs), tick: SharedHook<S>) {
         needs(&mut self.needs);
-        self.component.hooks.add_tick(period, tick);
+        self.hooks.add_tick(period, erased(tick));
     }
 
     /// Adds the service.
     pub fn done(self) {
-        self.mount.add_component((self.into_component)(self.component), self.needs);
+        let component = SharedComponent::boxed(self.mount.name().clone(), self.service, self.hooks);
+        self.mount.add_component(component, self.needs);
     }
 }
 
-impl<S: Send + Sync + 'static> Component for SharedComponent<S> {
+fn erased<S: 'static>(hook: SharedHook<S>) -> Hook {
+    Arc::new(move |service, parts| hook(service.downcast_ref().expect("the builder has one type"), parts))
+}
+
+impl Component for SharedComponent {
     fn name(&self) -> &Arc<str> {
         &self.name
     }
@@ -117,7 +111,7 @@ impl<S: Send + Sync + 'static> Component for SharedComponent<S> {
                 return Err(Error::unavailable("the service is not started"));
             };
             for hook in self.hooks.of(stage) {
-                hook(&self.service, parts).await?;
+                hook(&*self.service, parts).await?;
             }
             Ok(())
         })
@@ -130,20 +124,23 @@ impl<S: Send + Sync + 'static> Component for SharedComponent<S> {
     fn abandon(&mut self) {}
 }
 
-impl<S: Send + Sync + 'static> SharedComponent<S> {
+impl SharedComponent {
+    #[inline(never)]
+    fn boxed(name: Arc<str>, service: Arc<AnyService>, hooks: Hooks<Hook>) -> Box<dyn Component> {
+        Box::new(Self { name, service, hooks, parts: None, ticking: Vec::new() })
+    }
+
     fn begin_ticks(&mut self) -> Result<()> {
         let Some(parts) = &self.parts else { return Err(Error::unavailable("the service is not started")) };
-        for (period, tick) in self.hooks.ticks.iter().copied() {
+        for (period, tick) in self.hooks.ticks.iter().cloned() {
             let (name, service, app) = (self.name.clone(), self.service.clone(), parts.clone());
             let timer = parts.timers.every(period, move || {
-                let (name, service, app) = (name.clone(), service.clone(), app.clone());
+                let (name, service, app, tick) = (name.clone(), service.clone(), app.clone(), tick.clone());
                 async move {
                     let began = Instant::now();
-                    let outcome = tick(&service, &app).await;
-                    app.tick_log.report(
-                        EndedTick { service: &name, key: None, period, time: began.elapsed() },
-                        outcome,
-                    );
+                    let outcome = tick(&*service, &app).await;
+                    let owner = TickOwner { parts: &app, service: &name, key: None };
+                    owner.report(EndedTick { period, time: began.elapsed() }, outcome);
                 }
             })?;
             self.ticking.push(timer);

@@ -1,14 +1,15 @@
-//! When the ticks of a service with a task of its own are due. Missed ticks are skipped.
+//! Runs the ticks of a room or a serial service when they are due. Missed ticks are skipped.
 
 use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
 use dunlin_files::chain;
-use dunlin_net::LogLimit;
 use tokio::time::Instant;
 
 use super::hooks::Hooks;
+use super::parts::AppParts;
+use super::serial::run_limited;
 use crate::error::Result;
 
 /// Least number of beats in the period of a tick.
@@ -27,7 +28,7 @@ struct Tick<H> {
     work: H,
 }
 
-impl<H: Copy> Ticks<H> {
+impl<H: Clone> Ticks<H> {
     /// No ticks.
     pub(crate) const fn none() -> Self {
         Self(Vec::new())
@@ -35,7 +36,14 @@ impl<H: Copy> Ticks<H> {
 
     /// Starts the ticks of a service. The first ones are due after one period.
     pub(super) fn begin(hooks: &Hooks<H>, now: Instant) -> Self {
-        Self(hooks.ticks.iter().map(|&(period, work)| Tick { period, due: now + period, work }).collect())
+        Self(
+            hooks
+                .ticks
+                .iter()
+                .cloned()
+                .map(|(period, work)| Tick { period, due: now + period, work })
+                .collect(),
+        )
     }
 
     /// Continues the ticks of a service, each after the time in `waits`.
@@ -67,47 +75,48 @@ impl<H: Copy> Ticks<H> {
         self.0.iter().map(|tick| tick.due).min()
     }
 
-    /// A tick that is due, with its index for [`done`](Self::done) and its period.
-    pub(crate) fn next_due(&self, now: Instant) -> Option<(usize, Duration, H)> {
-        let (index, tick) = self.0.iter().enumerate().find(|(_, tick)| tick.due <= now)?;
-        Some((index, tick.period, tick.work))
-    }
-
-    /// A tick has finished.
-    pub(crate) fn done(&mut self, index: usize, now: Instant) {
-        if let Some(tick) = self.0.get_mut(index) {
-            tick.due = following(tick.due, tick.period, now);
-        }
+    /// Runs the first tick that was due at `now`, if there is one. `start` makes the future of its method.
+    pub(crate) async fn run_next<F: Future<Output = Result<()>>>(
+        &mut self,
+        now: Instant,
+        owner: TickOwner<'_>,
+        start: impl FnOnce(&H) -> F,
+    ) -> Option<EndedTick> {
+        let tick = self.0.iter_mut().find(|tick| tick.due <= now)?;
+        let began = Instant::now();
+        let outcome = run_limited("tick", owner.parts, start(&tick.work)).await;
+        let ended = EndedTick { period: tick.period, time: began.elapsed() };
+        tick.due = following(tick.due, tick.period, began + ended.time);
+        owner.report(ended, outcome.and_then(|outcome| outcome));
+        Some(ended)
     }
 }
 
-/// Logs ticks that fail, which have no caller to tell, and ticks that take longer than their period.
-#[derive(Debug, Default)]
-pub(crate) struct TickLog {
-    long_lines: LogLimit,
+/// The service or room of a tick.
+#[derive(Clone, Copy)]
+pub(crate) struct TickOwner<'a> {
+    pub(crate) parts: &'a AppParts,
+    pub(crate) service: &'a str,
+    /// Only rooms have one.
+    pub(crate) key: Option<&'a str>,
 }
 
 /// A tick that has ended.
 #[derive(Clone, Copy)]
-pub(crate) struct EndedTick<'a> {
-    pub(crate) service: &'a str,
-    /// Only rooms have one.
-    pub(crate) key: Option<&'a str>,
+pub(crate) struct EndedTick {
     pub(crate) period: Duration,
     pub(crate) time: Duration,
 }
 
-impl TickLog {
-    pub(crate) fn report(
-        &self,
-        EndedTick { service, key, period, time }: EndedTick<'_>,
-        outcome: Result<()>,
-    ) {
+impl TickOwner<'_> {
+    /// Logs a tick that has failed, because it has no caller, and one that took longer than its period.
+    pub(super) fn report(self, EndedTick { period, time }: EndedTick, outcome: Result<()>) {
+        let Self { parts, service, key } = self;
         if let Err(error) = outcome {
             tracing::error!(service, key, error = %chain(&error), "a tick failed");
         }
         if time > period.max(LONG_TICK_MIN)
-            && let Some(left_out) = self.long_lines.admit()
+            && let Some(left_out) = parts.long_ticks.admit()
         {
             let (took_ms, period_ms) = (time.as_millis(), period.as_millis());
             tracing::warn!(

@@ -13,6 +13,7 @@ use crate::context::AppContext;
 use crate::error::Result;
 use crate::event::Event;
 use crate::group::{Delivery, deliver};
+use crate::service::BoxFuture;
 
 /// The users of the application by uid. Handlers, hooks and ticks take it as an argument; a [`Node`](crate::Node) has it, too.
 ///
@@ -85,7 +86,7 @@ impl Users {
     /// Dropped before it is ready, the event may be sent to some sessions or to none.
     pub async fn push<E: Event>(&self, uid: &str, event: &E) -> Result<Delivery> {
         let Some(app) = self.0.upgrade() else { return Ok(Delivery::default()) };
-        self.send(uid, &app, &mut Outgoing::event(&app, event)?).await
+        Self::send(uid, &app, &mut Outgoing::event(&app, event)?).await
     }
 
     /// Sends bytes to all sessions of a user under a route, as they are.
@@ -99,16 +100,23 @@ impl Users {
     /// As for [`push`](Self::push).
     pub async fn push_raw(&self, uid: &str, route: &str, body: impl Into<Bytes> + Send) -> Result<Delivery> {
         let Some(app) = self.0.upgrade() else { return Ok(Delivery::default()) };
-        self.send(uid, &app, &mut Outgoing::raw(&app, route, body.into())).await
+        Self::send(uid, &app, &mut Outgoing::raw(&app, route, body.into())).await
     }
 
-    async fn send(&self, uid: &str, app: &Arc<AppContext>, outgoing: &mut Outgoing<'_>) -> Result<Delivery> {
-        match reach(app, uid, UserAction::Push(outgoing.content())).await? {
-            Some(ReachedUser { sessions, refused, .. }) => {
-                Ok(Delivery { queued: sessions.len().saturating_sub(refused), refused })
+    #[inline(never)]
+    fn send<'a>(
+        uid: &'a str,
+        app: &'a Arc<AppContext>,
+        outgoing: &'a mut Outgoing<'_>,
+    ) -> BoxFuture<'a, Result<Delivery>> {
+        Box::pin(async move {
+            match reach(app, uid, UserAction::Push(outgoing.content())).await? {
+                Some(ReachedUser { sessions, refused, .. }) => {
+                    Ok(Delivery { queued: sessions.len().saturating_sub(refused), refused })
+                }
+                None => Ok(deliver(app, &app.sessions.of_uid(uid), outgoing, |_| true)?),
             }
-            None => Ok(deliver(app, &app.sessions.of_uid(uid), outgoing, |_| true)?),
-        }
+        })
     }
 
     /// Whether the user has a session.

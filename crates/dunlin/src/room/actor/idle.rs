@@ -3,6 +3,7 @@
 //! Invariants: the task takes a call out of the mailbox only while it has the actor, so no turn overtakes a call; a turn that makes something due
 //! wakes the task; a call that has to wait continues in the task.
 
+use std::any::TypeId;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -16,9 +17,9 @@ use tokio::time::{Instant, Sleep};
 use super::{Actor, OWN_ROOM};
 use crate::error::Result;
 use crate::room::handle::Room;
-use crate::room::job::{Instance, RoomCall, Work};
+use crate::room::job::{Access, RoomCall};
 use crate::room::parking::{Parked, Returned};
-use crate::service::{BoxFuture, Mailbox, Reply};
+use crate::service::{AnyValue, BoxFuture, Reply};
 
 /// What has ended the wait of a room.
 pub(super) enum Cause {
@@ -28,19 +29,18 @@ pub(super) enum Cause {
 }
 
 /// A call that has begun on another thread. It returns the actor.
-type Rest<S> = BoxFuture<'static, Box<Actor<S>>>;
+type Rest = BoxFuture<'static, Box<Actor>>;
 
-impl<S: Send + 'static> Actor<S> {
+impl Actor {
     /// Waits for the next work of the room.
     pub(super) async fn idle(self: Box<Self>, alarm: &mut Option<Pin<Box<Sleep>>>) -> (Box<Self>, Cause) {
         let room = self.instance.room.clone();
         room.parking().park(self);
-        let mailbox = room.mailbox::<Mailbox<Instance<S>>>().expect("the mailbox was made for this type");
         let mut cause = tokio::select! {
             biased;
             () = room.changed() => Cause::Change,
             Some(()) = OptionFuture::from(alarm.as_mut()) => Cause::Alarm,
-            () = mailbox.filled() => Cause::Call,
+            () = room.mailbox().filled() => Cause::Call,
         };
         let parked = loop {
             if let Some(parked) = room.parking().take() {
@@ -52,7 +52,7 @@ impl<S: Send + 'static> Actor<S> {
         match parked.downcast() {
             // A turn may have run since the wait has ended, and may have ended the room.
             Ok(actor) => (actor, room.changed().now_or_never().map_or(cause, |()| Cause::Change)),
-            Err(rest) => (rest.downcast::<Rest<S>>().expect("a turn has the actor").await, Cause::Change),
+            Err(rest) => (rest.downcast::<Rest>().expect("a turn has the actor").await, Cause::Change),
         }
     }
 
@@ -74,10 +74,18 @@ impl<S: Send + 'static> Actor<S> {
     }
 }
 
+/// Work that asks for a turn on its own thread.
+#[derive(Clone, Copy)]
+pub(in crate::room) enum Borrower<'a> {
+    Call(&'a RoomCall),
+    /// [`Room::try_with`], for a value of this type.
+    TryWith(TypeId),
+}
+
 /// The actor of an idle room, lent to this thread for one call.
-pub(in crate::room) struct Turn<'a, S> {
+pub(in crate::room) struct Turn<'a> {
     room: &'a Room,
-    actor: Box<Actor<S>>,
+    actor: Box<Actor>,
     runtime: Option<&'a Handle>,
 }
 
@@ -88,19 +96,41 @@ pub(in crate::room) enum Turned {
     Waits(oneshot::Receiver<Result<Reply>>),
 }
 
-impl<'a, S: Send + 'static> Turn<'a, S> {
-    /// `None`: the room has other work, or this thread must not run its calls.
-    pub(in crate::room) fn begin(room: &'a Room) -> Option<Self> {
-        let tasks = &room.table().started().ok()?.parts.tasks;
-        // Turns of rooms that call each other would pile up on one stack. And one unexpectedly long call on the thread of a link would cut the node off.
-        if OWN_ROOM.try_with(|_| ()).is_ok() || tasks.is_reserved_thread() {
+impl<'a> Turn<'a> {
+    /// Chooses the way in which work runs in a room. All conditions are here.
+    ///
+    /// | borrower | with a turn | with `None` |
+    /// |---|---|---|
+    /// | a call | runs on this thread; if it has to wait, the task finishes it | goes to the mailbox |
+    /// | `try_with` | runs on this thread | does not run |
+    pub(in crate::room) fn begin(room: &'a Room, borrower: Borrower<'_>) -> Option<Self> {
+        let table = room.table();
+        let tasks = &table.started().ok()?.parts.tasks;
+        let may_borrow = match borrower {
+            Borrower::TryWith(id) => table.value_type == id,
+            Borrower::Call(RoomCall { call, access, due, .. }) => {
+                // A new member and a change of the schedule are work for the room's task in any case.
+                *access != Access::Enter
+                    && due.is_none()
+                    && call.entry().pace.is_quick()
+                    // Turns of rooms that call each other would pile up on one stack.
+                    && OWN_ROOM.try_with(|_| ()).is_err()
+                    // One unexpectedly long call on the thread of a link would cut the node off.
+                    && !tasks.is_reserved_thread()
+            }
+        };
+        // Only the task pauses a strict room that has lost its lease.
+        if !may_borrow || table.options.is_strict {
             return None;
         }
-        Some(Self { room, actor: room.borrow_actor()?, runtime: tasks.room_runtime() })
+        // A turn overtakes neither the first call, nor a waiting one, nor `#[left]`, nor the end. During a
+        // tick, a hook or a move the actor is not parked.
+        let is_idle = |actor: &Actor| actor.has_begun && actor.jobs.is_empty() && room.is_settled();
+        Some(Self { room, actor: room.parking().borrow(is_idle)?, runtime: tasks.room_runtime() })
     }
 
     /// Starts the call, and returns the actor to its room.
-    pub(in crate::room) fn run(self, call: RoomCall<impl Work<S>>) -> Turned {
+    pub(in crate::room) fn run(self, call: RoomCall) -> Turned {
         let Self { room, mut actor, runtime } = self;
         let mut turn = Box::pin(async move {
             let (_, outcome) = call.handle(&mut actor.instance, &actor.parts).await;
@@ -115,7 +145,7 @@ impl<'a, S: Send + 'static> Turn<'a, S> {
             return Turned::Done(outcome);
         }
         let (answer, outcome) = oneshot::channel();
-        let rest: Rest<S> = Box::pin(turn.map(|(actor, outcome)| {
+        let rest: Rest = Box::pin(turn.map(|(actor, outcome)| {
             // The caller may have gone, so a failed send is not an error.
             drop(answer.send(outcome));
             actor
@@ -126,13 +156,6 @@ impl<'a, S: Send + 'static> Turn<'a, S> {
 }
 
 impl Room {
-    /// The actor, if it has this type and may take a turn without its task.
-    fn borrow_actor<S: Send + 'static>(&self) -> Option<Box<Actor<S>>> {
-        self.parking().borrow(|actor: &Actor<S>| {
-            actor.has_begun && !self.table().options.is_strict && actor.jobs.is_empty() && self.is_settled()
-        })
-    }
-
     fn return_actor(&self, parked: Parked, needs_task: bool) {
         match self.parking().give_back(parked, needs_task) {
             Returned::Nothing => {}
@@ -149,11 +172,20 @@ impl Room {
     /// `None`: `work` has not run, so call a route instead. That is so if the room is busy, strict, unused so far, moving or ending, or if `S` is
     /// not the type of its service.
     pub fn try_with<S: Send + 'static, T>(&self, work: impl FnOnce(&mut S) -> T) -> Option<T> {
-        let (mut actor, began) = (self.borrow_actor::<S>()?, Instant::now());
-        let output = catch_unwind(AssertUnwindSafe(|| work(&mut actor.instance.value)));
+        let (mut work, mut output) = (Some(work), None);
+        self.try_with_any(TypeId::of::<S>(), &mut |value| {
+            output = work.take().map(|work| work(value.get_mut()));
+        });
+        output
+    }
+
+    fn try_with_any(&self, value_type: TypeId, work: &mut dyn FnMut(&mut AnyValue)) {
+        let Some(Turn { mut actor, .. }) = Turn::begin(self, Borrower::TryWith(value_type)) else { return };
+        let began = Instant::now();
+        let outcome = catch_unwind(AssertUnwindSafe(|| work(&mut actor.instance.value)));
         self.finish_call(true, began);
         actor.changed_elsewhere();
         self.return_actor(actor, false);
-        Some(output.unwrap_or_else(|panic| resume_unwind(panic)))
+        outcome.unwrap_or_else(|panic| resume_unwind(panic));
     }
 }

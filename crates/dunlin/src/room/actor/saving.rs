@@ -23,7 +23,7 @@ use crate::room::store::RoomStoreError;
 use crate::room::store::saves::{Saved, Saves};
 use crate::room::store::storage::Storage;
 use crate::serializer::exact::is_tagged;
-use crate::service::AppParts;
+use crate::service::{AnyValue, AppParts};
 
 /// Why a room was not loaded.
 pub(super) enum NotLoaded {
@@ -70,7 +70,7 @@ impl Saver {
     }
 }
 
-impl<S: Send + 'static> RoomHost<S> {
+impl RoomHost {
     /// What saves a room that begins here; `None` if the rooms of the service are not saved.
     pub(super) fn saver(
         &self,
@@ -92,7 +92,7 @@ impl<S: Send + 'static> RoomHost<S> {
         &self,
         parts: &AppParts,
         room: &Room,
-    ) -> Result<Option<PackedRoom<S>>, NotLoaded> {
+    ) -> Result<Option<PackedRoom<AnyValue>>, NotLoaded> {
         let storage = parts.rooms.storage.as_ref().filter(|_| self.table.is_saved());
         let (Some(storage), Some(codec)) = (storage, &self.codec) else { return Ok(None) };
         let error = match storage.load(room).await {
@@ -132,7 +132,7 @@ async fn raise_tokens(storage: &Storage, room: &Room) -> Result<()> {
     Ok(())
 }
 
-impl<S: Send + 'static> Actor<S> {
+impl Actor {
     /// Lets a strict room that continues after a pause end if the store has a later one. The directory may not know that one, if its node has gone.
     pub(super) async fn check_store(&mut self) {
         let room = &self.instance.room;

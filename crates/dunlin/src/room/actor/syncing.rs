@@ -5,19 +5,20 @@ use crate::room::handle::Room;
 use crate::room::mount::RoomHost;
 use crate::room::packed::PackedSync;
 use crate::room::sync::Syncer;
+use crate::service::AnyValue;
 
-impl<S: Send + 'static> RoomHost<S> {
+impl RoomHost {
     /// What runs the rounds of a room that begins here; `None` if the service has no parts.
-    pub(super) fn syncer(&self, room: &Room, moved: Option<&PackedSync>) -> Option<Box<Syncer<S>>> {
+    pub(super) fn syncer(&self, room: &Room, moved: Option<&PackedSync>) -> Option<Box<Syncer>> {
         let options = self.table.options;
         let follows_tick = || self.hooks.has_tick(options.sync_every);
         options.has_parts.then(|| Box::new(Syncer::new(&self.synced, room, follows_tick(), moved)))
     }
 }
 
-impl<S: Send + 'static> Actor<S> {
+impl Actor {
     /// Runs `work` with the value, if the room has needed rounds. A strict room sends nothing while another one with its key may run.
-    pub(super) fn with_syncer<T>(&mut self, work: impl FnOnce(&mut Syncer<S>, &S) -> T) -> Option<T> {
+    pub(super) fn with_syncer<T>(&mut self, work: impl FnOnce(&mut Syncer, &AnyValue) -> T) -> Option<T> {
         if self.syncer.is_none() && self.instance.room.needs_rounds() {
             self.syncer = self.host.syncer(&self.instance.room, None);
         }

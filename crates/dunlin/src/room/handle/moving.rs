@@ -76,7 +76,7 @@ impl Room {
     }
 
     /// The room with its value, for the next node or a store.
-    pub(in crate::room) fn packed<V>(&self, value: V, tick_waits: Vec<Duration>) -> PackedRoom<V> {
+    pub(in crate::room) fn packed(&self, tick_waits: Vec<Duration>) -> PackedRoom<()> {
         let (locked, now) = (self.lock(), Instant::now());
         let member = |member: Session| PackedMember {
             session: member.id(),
@@ -90,7 +90,7 @@ impl Room {
         let seat =
             |(user, until): (&Arc<str>, Instant)| (user.to_string(), until.saturating_duration_since(now));
         PackedRoom {
-            value,
+            value: (),
             version: None,
             members: locked.state.known_members().map(member).collect(),
             members_max: locked.state.members_max(),

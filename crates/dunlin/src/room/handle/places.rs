@@ -21,7 +21,11 @@ impl Room {
     ///
     /// Code 409 with the reason `full` if the room has too few free places; no seat is reserved then.
     pub fn reserve<U: AsRef<str>>(&self, users: &[U], time: Duration) -> Result<()> {
-        let (users, now) = (users.iter().map(|user| Arc::from(user.as_ref())).collect(), Instant::now());
+        self.reserve_for(&mut users.iter().map(AsRef::as_ref), time)
+    }
+
+    fn reserve_for(&self, users: &mut dyn Iterator<Item = &str>, time: Duration) -> Result<()> {
+        let (users, now) = (users.map(Arc::from).collect(), Instant::now());
         let reserved = self.lock().state.reserve(users, now + time.min(SEAT_TIME_MAX), now);
         self.wake();
         reserved.map_err(|Full| refusal::full())

@@ -97,7 +97,7 @@ impl Room {
     pub(in crate::room) fn broadcast_all(&self, events: Vec<PushContent<'static>>) {
         for event in events {
             let Ok(app) = self.app() else { return };
-            if let Err(error) = self.0.group.deliver(&app, &mut Outgoing::new(&app, event), |_| true) {
+            if let Err(error) = self.0.group.deliver(&app, &mut Outgoing::new(&app, event), &mut |_| true) {
                 self.table().log_unsynced(self, None, &dunlin_files::chain(&error));
             }
         }

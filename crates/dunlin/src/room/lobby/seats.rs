@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::context::CallOptions;
 use crate::error::{Error, Result};
 use crate::room::actor::own_room;
-use crate::room::call::{RoomTarget, in_room, room_key};
+use crate::room::call::{RoomTarget, call_room, room_key};
+use crate::room::job::Work;
 use crate::room::rooms::Rooms;
-use crate::service::{Call, Reply, RouteKind, RouteSpec, route_fn};
+use crate::service::{BoxFuture, Call, Reply, RouteKind, RouteSpec, route_fn};
 
 /// Method that reserves seats. Its payload is a [`Reservation`] as JSON.
 const METHOD: &str = "$reserve";
@@ -44,34 +45,47 @@ impl Rooms {
         users: &[U],
         time: Duration,
     ) -> Result<()> {
-        if let Some(room) = own_room().filter(|room| **room.service() == *service && room.key() == key)
-            && Arc::ptr_eq(&room.app()?, &self.cluster().app()?)
-        {
-            return room.reserve(users, time);
-        }
         let users = users.iter().map(|user| user.as_ref().to_owned()).collect();
-        let reservation = Reservation { key: key.to_owned(), users, time };
-        let body = serde_json::to_vec(&reservation);
-        let body = body.map_err(|error| Error::internal("internal error").with_cause(error))?;
-        let route = format!("{service}.{METHOD}");
-        self.cluster().call_raw(&route, body, &CallOptions::default()).await.map(drop)
+        self.reserve_boxed(service, key, users, time).await
+    }
+
+    #[inline(never)]
+    fn reserve_boxed<'a>(
+        &'a self,
+        service: &'a str,
+        key: &'a str,
+        users: Vec<String>,
+        time: Duration,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if let Some(room) = own_room().filter(|room| **room.service() == *service && room.key() == key)
+                && Arc::ptr_eq(&room.app()?, &self.cluster().app()?)
+            {
+                return room.reserve(&users, time);
+            }
+            let reservation = Reservation { key: key.to_owned(), users, time };
+            let body = serde_json::to_vec(&reservation);
+            let body = body.map_err(|error| Error::internal("internal error").with_cause(error))?;
+            let route = format!("{service}.{METHOD}");
+            self.cluster().call_raw(&route, body, &CallOptions::default()).await.map(drop)
+        })
     }
 }
 
-/// The route for rooms with values of type `S`.
-pub(in crate::room) fn route<S: Send + 'static>() -> RouteSpec {
-    let mut spec = RouteSpec::new(METHOD, RouteKind::Request, |_| {}, || route_fn(reserve::<S>));
+/// The route of one service.
+pub(in crate::room) fn route() -> RouteSpec {
+    let mut spec = RouteSpec::new(METHOD, RouteKind::Request, |_| {}, || route_fn(reserve));
     (spec.is_internal, spec.names_room) = (true, true);
     spec
 }
 
-async fn reserve<S: Send + 'static>(call: Call) -> Result<Reply> {
+async fn reserve(call: Call) -> Result<Reply> {
     let reservation = serde_json::from_slice(call.body());
     let Reservation { key, users, time } =
         reservation.map_err(|error| Error::bad_request("malformed reservation").with_cause(error))?;
     let target = RoomTarget::Enter(room_key(&key)?);
-    in_room::<S, _>(call, target, move |_, room, _| {
+    let work: Work = Box::new(move |_, room, _| {
         Box::pin(async move { room.reserve(&users, time).map(|()| Reply::empty()) })
-    })
-    .await
+    });
+    call_room(call, target, work).await
 }

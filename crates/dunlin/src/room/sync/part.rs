@@ -11,7 +11,7 @@ use foldhash::quality::{FixedState, RandomState};
 use hashbrown::HashMap;
 use serde::Serialize;
 
-use crate::service::panic_text;
+use crate::service::{AnyValue, panic_text};
 use crate::session::Session;
 
 /// The key of a method with `#[synced(by = ..)]`.
@@ -91,16 +91,16 @@ pub(in crate::room) struct Methods<S, K> {
     pub(in crate::room) encode: EncodeFn<S, K>,
 }
 
-/// A part of a service, with the type of its key erased.
-pub(super) trait PartSpec<S>: Send + Sync {
+/// A part of a service, with the types of the room and of the key erased.
+pub(super) trait PartSpec: Send + Sync {
     /// The part of a new room.
-    fn open(&self) -> Box<dyn Part<S>>;
+    fn open(&self) -> Box<dyn Part>;
 }
 
-/// A part of one room, with the type of its key erased.
-pub(super) trait Part<S>: Send {
+/// A part of one room, with the types of the room and of the key erased.
+pub(super) trait Part: Send {
     /// The value for a member. `changes` counts the changes of the room; while it stays the same, no value is serialized twice.
-    fn value(&mut self, room: &S, member: &Session, changes: u64) -> Result<Encoded, PartError>;
+    fn value(&mut self, room: &AnyValue, member: &Session, changes: u64) -> Result<Encoded, PartError>;
 
     /// Drops the values of the keys that no member has needed since the last change.
     fn drop_unused(&mut self, changes: u64);
@@ -119,16 +119,17 @@ struct Value {
     changes: u64,
 }
 
-impl<S: 'static, K: PartKey> PartSpec<S> for Methods<S, K> {
-    fn open(&self) -> Box<dyn Part<S>> {
+impl<S: 'static, K: PartKey> PartSpec for Methods<S, K> {
+    fn open(&self) -> Box<dyn Part> {
         Box::new(Values { methods: Self { ..*self }, by_key: HashMap::default() })
     }
 }
 
-impl<S, K: PartKey> Part<S> for Values<S, K> {
-    fn value(&mut self, room: &S, member: &Session, changes: u64) -> Result<Encoded, PartError> {
+impl<S: 'static, K: PartKey> Part for Values<S, K> {
+    fn value(&mut self, room: &AnyValue, member: &Session, changes: u64) -> Result<Encoded, PartError> {
         let Methods { key, version, encode } = self.methods;
-        without_panic(|| {
+        let room = room.get();
+        without_panic(&mut || {
             let key = key(room, member);
             let last = self.by_key.get(&key);
             if let Some(last) = last.filter(|last| last.changes == changes) {
@@ -137,7 +138,7 @@ impl<S, K: PartKey> Part<S> for Values<S, K> {
             let version = version.map(|version| version(room, member, &key));
             let encoded = match last.map(|last| (&last.encoded, last.version)) {
                 Some((Ok(same), last)) if version.is_some() && version == last => Ok(same.clone()),
-                last => without_panic(|| {
+                last => without_panic(&mut || {
                     let previous = last.and_then(|(encoded, _)| encoded.as_ref().ok());
                     encode(room, member, &key, previous).map_err(PartError::Serialize)
                 }),
@@ -152,7 +153,7 @@ impl<S, K: PartKey> Part<S> for Values<S, K> {
     }
 }
 
-fn without_panic(work: impl FnOnce() -> Result<Encoded, PartError>) -> Result<Encoded, PartError> {
+fn without_panic(work: &mut dyn FnMut() -> Result<Encoded, PartError>) -> Result<Encoded, PartError> {
     let outcome = catch_unwind(AssertUnwindSafe(work));
     outcome.unwrap_or_else(|panic| Err(PartError::Panicked(panic_text(&*panic).into())))
 }

@@ -7,16 +7,16 @@ use dunlin_wire::sync::{ACK_METHOD, AckBody, SYNC_METHOD, SyncBody};
 use serde::de::DeserializeOwned;
 
 use crate::error::{Error, Result};
-use crate::room::call::{Located, RoomTarget, in_room, room_key};
+use crate::room::call::{Located, RoomTarget, call_room, room_key};
 use crate::room::handle::with_session_rooms;
+use crate::room::job::Work;
 use crate::room::refusal;
 use crate::room::stay::Stay;
 use crate::service::{Call, Reply, RouteKind, RouteSpec, route_fn};
 
-/// The routes for rooms with values of type `S`. `has_many`: a session may be in several rooms, so payloads have a key.
-pub(in crate::room) fn specs<S: Send + 'static>(has_many: bool) -> [RouteSpec; 2] {
-    let mut sync =
-        RouteSpec::new(SYNC_METHOD, RouteKind::Request, |_| {}, || route_fn(request_snapshot::<S>));
+/// The routes of one service. `has_many`: a session may be in several rooms, so payloads have a key.
+pub(in crate::room) fn specs(has_many: bool) -> [RouteSpec; 2] {
+    let mut sync = RouteSpec::new(SYNC_METHOD, RouteKind::Request, |_| {}, || route_fn(request_snapshot));
     let mut ack = RouteSpec::new(ACK_METHOD, RouteKind::Notify, |_| {}, || route_fn(acknowledge));
     (sync.names_room, ack.names_room, ack.is_concurrent) = (has_many, has_many, true);
     [sync, ack]
@@ -29,7 +29,7 @@ pub(crate) fn synced_room(call: &Call) -> Option<String> {
     [SYNC_METHOD, ACK_METHOD].contains(&method).then(|| read::<SyncBody>(call).ok()?.room)?
 }
 
-async fn request_snapshot<S: Send + 'static>(call: Call) -> Result<Reply> {
+async fn request_snapshot(call: Call) -> Result<Reply> {
     let body = if call.body().is_empty() { None } else { read::<Option<SyncBody>>(&call)? };
     let target = match body.and_then(|body| body.room).filter(|_| call.info().names_room) {
         None => RoomTarget::OfSession,
@@ -38,10 +38,10 @@ async fn request_snapshot<S: Send + 'static>(call: Call) -> Result<Reply> {
             Located::At(node) => return Ok(Reply::address(node)),
         },
     };
-    in_room::<S, _>(call, target, |_, room, call| {
+    let work: Work = Box::new(|_, room, call| {
         Box::pin(async move { room.request_snapshot(call.session()).map(|()| Reply::text("{}")) })
-    })
-    .await
+    });
+    call_room(call, target, work).await
 }
 
 async fn acknowledge(call: Call) -> Result<Reply> {

@@ -15,29 +15,34 @@ use crate::room::handle::Room;
 use crate::room::limits::UNSYNCED_LOG_MS;
 use crate::room::meter::SyncMeter;
 use crate::room::packed::PackedSync;
+use crate::service::AnyValue;
 use crate::session::{Outgoing, Session};
 
 /// Greatest clock that is taken from another node. Clients read times below 2^53.
 const MOVED_TIME_MAX: u64 = 1 << 52;
 
 /// The parts of a service.
-pub(in crate::room) struct SyncSpec<S>(Vec<(&'static str, Box<dyn PartSpec<S>>)>);
+pub(in crate::room) struct SyncSpec(Vec<(&'static str, Box<dyn PartSpec>)>);
 
-impl<S: 'static> SyncSpec<S> {
+impl SyncSpec {
     pub(in crate::room) const fn new() -> Self {
         Self(Vec::new())
     }
 
-    pub(in crate::room) fn add<K: PartKey>(&mut self, name: &'static str, methods: Methods<S, K>) {
+    pub(in crate::room) fn add<S: 'static, K: PartKey>(
+        &mut self,
+        name: &'static str,
+        methods: Methods<S, K>,
+    ) {
         self.0.push((name, Box::new(methods)));
     }
 }
 
 /// Runs the rounds of one room, and sends their pushes.
-pub(in crate::room) struct Syncer<S> {
+pub(in crate::room) struct Syncer {
     room: Room,
     rounds: Rounds<Session>,
-    parts: Vec<Box<dyn Part<S>>>,
+    parts: Vec<Box<dyn Part>>,
     /// Number of times that code of the application has run in the room.
     changes: u64,
     /// When the rounds began on this node, and the room's clock at that time.
@@ -49,10 +54,10 @@ pub(in crate::room) struct Syncer<S> {
     meter: SyncMeter,
 }
 
-impl<S> Syncer<S> {
+impl Syncer {
     /// `moved` is set for a room that comes from another node.
     pub(in crate::room) fn new(
-        spec: &SyncSpec<S>,
+        spec: &SyncSpec,
         room: &Room,
         follows_tick: bool,
         moved: Option<&PackedSync>,
@@ -103,7 +108,7 @@ impl<S> Syncer<S> {
     }
 
     /// Runs a round, if one is due. Returns when the next one is.
-    pub(in crate::room) fn poll(&mut self, value: &S) -> Option<Instant> {
+    pub(in crate::room) fn poll(&mut self, value: &AnyValue) -> Option<Instant> {
         self.take_calls();
         if self.rounds.members().len() == 0 || self.rounds.due().is_some_and(|due| due <= self.now()) {
             self.run(value, Reach::Ready);
@@ -118,13 +123,13 @@ impl<S> Syncer<S> {
     }
 
     /// Runs a round at once, because the room is about to move.
-    pub(in crate::room) fn flush(&mut self, value: &S) {
+    pub(in crate::room) fn flush(&mut self, value: &AnyValue) {
         self.take_calls();
         self.run(value, Reach::Ready);
     }
 
     /// Gives all members the last state of a room that ends.
-    pub(in crate::room) fn finish(&mut self, value: &S) {
+    pub(in crate::room) fn finish(&mut self, value: &AnyValue) {
         self.take_calls();
         self.handle_change();
         self.run(value, Reach::All);
@@ -150,7 +155,7 @@ impl<S> Syncer<S> {
     }
 
     /// Runs a round, unless no member has asked for the state, and sends the events that wait for it.
-    fn run(&mut self, value: &S, reach: Reach) {
+    fn run(&mut self, value: &AnyValue, reach: Reach) {
         let events = self.room.take_sync_events();
         if self.rounds.members().len() > 0 {
             let began = Instant::now();
@@ -160,7 +165,7 @@ impl<S> Syncer<S> {
         self.room.broadcast_all(events);
     }
 
-    fn run_round(&mut self, value: &S, reach: Reach) {
+    fn run_round(&mut self, value: &AnyValue, reach: Reach) {
         let (began, now, changes) = (std::time::Instant::now(), self.now(), self.changes);
         let mut source = RoomSource { value, parts: &mut self.parts, changes };
         let (pushes, report) = self.rounds.run(now, reach, &mut source);
@@ -196,13 +201,13 @@ impl<S> Syncer<S> {
 }
 
 /// The value of a room, as a round reads it.
-struct RoomSource<'a, S> {
-    value: &'a S,
-    parts: &'a mut [Box<dyn Part<S>>],
+struct RoomSource<'a> {
+    value: &'a AnyValue,
+    parts: &'a mut [Box<dyn Part>],
     changes: u64,
 }
 
-impl<S> Source<Session> for RoomSource<'_, S> {
+impl Source<Session> for RoomSource<'_> {
     fn is_detached(&self, member: &Session) -> bool {
         member.is_detached()
     }

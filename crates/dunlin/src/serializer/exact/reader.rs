@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 use serde::de::{self, DeserializeSeed, Deserializer, Error as _, IgnoredAny, Visitor};
 use serde::{Deserialize, forward_to_deserialize_any};
-use serde_json::de::StrRead;
+use serde_json::Number;
+use serde_json::de::SliceRead;
 use serde_json::value::RawValue;
 
 use super::{ExactError, Format, MARK, RAW_TYPES, Result};
@@ -55,15 +56,12 @@ impl<'de> Document<'de> {
             Reader { rest, format, depth: 0, depth_max, is_key: false, path: Vec::new(), unread };
         match T::deserialize(&mut reader) {
             Ok(value) if reader.peek().is_none() => Ok(value),
-            Ok(_) => Err(ExactError::custom("text follows the value")),
-            Err(ExactError::Invalid(message)) if !reader.path.is_empty() => {
-                Err(ExactError::Invalid(format!("field `{}`: {message}", reader.path.join("."))))
-            }
-            Err(error) => Err(error),
+            outcome => Err(reader.failure(outcome.err())),
         }
     }
 }
 
+/// Generic methods are compiled for each type of the application, so they leave the work to plain ones.
 struct Reader<'a, 'de> {
     rest: &'de str,
     format: Format,
@@ -85,12 +83,25 @@ struct Items<'r, 'a, 'de> {
     is_struct: bool,
 }
 
-/// Lets `serde_json` read a whole text.
+/// The kind of the next value. A scalar has been read; the others are still to be opened.
+enum Token<'de> {
+    Map,
+    Seq,
+    Some,
+    Null,
+    Bool(bool),
+    Number(Number),
+    NotFinite(f64),
+    Str(&'de str),
+    Unescaped(String),
+}
+
+/// Lets `serde_json` read a whole text. As bytes, because applications compile that parser for payloads too.
 fn parse<'de, T>(
     text: &'de str,
-    read: impl FnOnce(&mut serde_json::Deserializer<StrRead<'de>>) -> serde_json::Result<T>,
+    read: impl FnOnce(&mut serde_json::Deserializer<SliceRead<'de>>) -> serde_json::Result<T>,
 ) -> Result<T> {
-    let mut json = serde_json::Deserializer::from_str(text);
+    let mut json = serde_json::Deserializer::from_slice(text.as_bytes());
     let value = read(&mut json)?;
     json.end()?;
     Ok(value)
@@ -103,6 +114,17 @@ fn note(fields: &mut BTreeSet<String>, path: &[&str]) {
 }
 
 impl<'a, 'de> Reader<'a, 'de> {
+    /// Adds the open field to an error. `None`: the value was read, but the text has not ended.
+    fn failure(&self, error: Option<ExactError>) -> ExactError {
+        match error {
+            None => ExactError::custom("text follows the value"),
+            Some(ExactError::Invalid(message)) if !self.path.is_empty() => {
+                ExactError::Invalid(format!("field `{}`: {message}", self.path.join(".")))
+            }
+            Some(error) => error,
+        }
+    }
+
     fn peek(&mut self) -> Option<char> {
         self.rest = self.rest.trim_ascii_start();
         self.rest.chars().next()
@@ -159,8 +181,8 @@ impl<'a, 'de> Reader<'a, 'de> {
         array.get(..array.strip_prefix("\"$")?.find('"')? + 3)
     }
 
-    /// Reads an array or object, whose tag is skipped.
-    fn open<T>(&mut self, is_struct: bool, read: impl FnOnce(Items<'_, 'a, 'de>) -> Result<T>) -> Result<T> {
+    /// Opens an array or object, whose tag is skipped.
+    fn open(&mut self, is_struct: bool) -> Result<Items<'_, 'a, 'de>> {
         if self.depth >= self.depth_max {
             return Err(ExactError::TooDeep(self.depth_max));
         }
@@ -169,34 +191,67 @@ impl<'a, 'de> Reader<'a, 'de> {
         self.expect(start)?;
         let is_first = !tag.is_some_and(|tag| self.skip(tag));
         (self.depth, self.is_key) = (self.depth + 1, false);
-        let value = read(Items { reader: self, end, is_first, is_struct })?;
+        Ok(Items { reader: self, end, is_first, is_struct })
+    }
+
+    fn close(&mut self, end: char) -> Result<()> {
         self.depth -= 1;
-        self.expect(end)?;
-        Ok(value)
+        self.expect(end)
+    }
+
+    fn token(&mut self) -> Result<Token<'de>> {
+        Ok(match (self.peek(), self.peek_tag()) {
+            (Some('{'), _) | (_, Some(r#""$map""#)) => Token::Map,
+            (Some('['), None | Some(r#""$array""#)) => Token::Seq,
+            (_, Some(r#""$some""#)) => Token::Some,
+            (_, Some(r#""$float""#)) => {
+                let (_, name): (IgnoredAny, &str) = serde_json::from_str(self.take_value()?)?;
+                Token::NotFinite(name.parse().map_err(ExactError::custom)?)
+            }
+            (_, Some(_)) => return Err(ExactError::custom("unknown tag")),
+            (Some('"'), None) => match self.peek_simple_string() {
+                Some(string) => {
+                    self.rest = self.rest.get(string.len()..).unwrap_or_default();
+                    Token::Str(string.trim_matches('"'))
+                }
+                None => Token::Unescaped(serde_json::from_str(self.take_value()?)?),
+            },
+            (_, None) => match self.take_value()? {
+                "null" => Token::Null,
+                "true" => Token::Bool(true),
+                "false" => Token::Bool(false),
+                number => Token::Number(serde_json::from_str(number)?),
+            },
+        })
     }
 
     /// Reads the next value as the kind that it has.
     fn visit<V: Visitor<'de>>(&mut self, is_struct: bool, visitor: V) -> Result<V::Value> {
-        match (self.peek(), self.peek_tag()) {
-            (Some('{'), _) | (_, Some(r#""$map""#)) => self.open(is_struct, |items| visitor.visit_map(items)),
-            (Some('['), None | Some(r#""$array""#)) => self.open(false, |items| visitor.visit_seq(items)),
-            (_, Some(r#""$some""#)) => self.open(false, |items| {
-                items.reader.expect(',')?;
-                visitor.visit_some(items.reader)
-            }),
-            (_, Some(r#""$float""#)) => {
-                let (_, name): (IgnoredAny, &str) = serde_json::from_str(self.take_value()?)?;
-                visitor.visit_f64(name.parse().map_err(ExactError::custom)?)
-            }
-            (_, Some(_)) => Err(ExactError::custom("unknown tag")),
-            (_, None) => match self.peek_simple_string() {
-                Some(string) => {
-                    self.rest = self.rest.get(string.len()..).unwrap_or_default();
-                    visitor.visit_borrowed_str(string.trim_matches('"'))
+        let scalar = match self.token()? {
+            Token::Null => visitor.visit_unit(),
+            Token::Bool(value) => visitor.visit_bool(value),
+            Token::Number(number) => number.deserialize_any(visitor),
+            Token::NotFinite(number) => visitor.visit_f64(number),
+            Token::Str(text) => visitor.visit_borrowed_str(text),
+            Token::Unescaped(text) => visitor.visit_str(&text),
+            token @ (Token::Map | Token::Seq | Token::Some) => {
+                let items = self.open(is_struct)?;
+                let end = items.end;
+                let value = match token {
+                    Token::Map => visitor.visit_map(items),
+                    Token::Seq => visitor.visit_seq(items),
+                    _ => {
+                        self.expect(',')?;
+                        visitor.visit_some(&mut *self)
+                    }
+                };
+                if value.is_ok() {
+                    self.close(end)?;
                 }
-                None => parse(self.take_value()?, |json| json.deserialize_any(visitor)),
-            },
-        }
+                return value;
+            }
+        };
+        scalar.map_err(ExactError::from)
     }
 
     /// Skips the `null` that earlier versions wrote for a float that is not finite.
@@ -285,7 +340,11 @@ impl<'de> Deserializer<'de> for &mut Reader<'_, 'de> {
         visitor: V,
     ) -> Result<V::Value> {
         match self.peek() {
-            Some('{') => self.open(false, |items| visitor.visit_enum(items)),
+            Some('{') => {
+                let value = visitor.visit_enum(self.open(false)?)?;
+                self.close('}')?;
+                Ok(value)
+            }
             _ => parse(self.take_value()?, |json| json.deserialize_enum(name, variants, visitor)),
         }
     }
@@ -308,6 +367,18 @@ impl Items<'_, '_, '_> {
         }
         Ok(true)
     }
+
+    fn advance_to_key(&mut self) -> Result<bool> {
+        if !self.advance()? {
+            return Ok(false);
+        }
+        if self.is_struct {
+            let name = self.reader.peek_value()?;
+            self.reader.path.push(name.trim_matches('"'));
+        }
+        self.reader.is_key = true;
+        Ok(true)
+    }
 }
 
 impl<'de> de::SeqAccess<'de> for Items<'_, '_, 'de> {
@@ -322,14 +393,9 @@ impl<'de> de::MapAccess<'de> for Items<'_, '_, 'de> {
     type Error = ExactError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>> {
-        if !self.advance()? {
+        if !self.advance_to_key()? {
             return Ok(None);
         }
-        if self.is_struct {
-            let name = self.reader.peek_value()?;
-            self.reader.path.push(name.trim_matches('"'));
-        }
-        self.reader.is_key = true;
         let key = seed.deserialize(&mut *self.reader);
         self.reader.is_key = false;
         key.map(Some)

@@ -3,7 +3,7 @@
 //! Invariant: format 1 has the bytes that `serde_json` writes, or the value is refused.
 
 use serde::Serialize;
-use serde::ser::{self, Error as _, SerializeStruct as _, Serializer};
+use serde::ser::{self, Error as _, Serializer};
 
 use super::{ExactError, Format, MARK, RAW_TYPES, Result, is_tagged};
 
@@ -14,24 +14,19 @@ const SOME: &[u8] = br#"["$some","#;
 
 /// Writes a value of up to `depth_max` levels.
 pub(crate) fn write_as<T: Serialize + ?Sized>(value: &T, format: Format, depth_max: usize) -> Result<String> {
-    let mut writer = Writer { out: Vec::with_capacity(128), format, nesting: 0, options: 0, depth_max };
-    match format {
-        Format::Plain => {
-            value.serialize(&mut writer)?;
-            if is_tagged(&writer.out) {
-                return Err(ExactError::NeedsTags);
-            }
-        }
-        Format::Tagged => {
-            writer.push(MARK);
-            writer.push(",");
-            value.serialize(&mut writer)?;
-            writer.push("]");
-        }
-    }
-    String::from_utf8(writer.out).map_err(ExactError::custom)
+    let mut writer = Writer::new(format, 0, depth_max);
+    value.serialize(&mut writer)?;
+    writer.into_document()
 }
 
+/// The text that [`write_as`] gives a value in a field of the outermost object.
+pub(crate) fn write_field<T: Serialize>(value: &T, format: Format, depth_max: usize) -> Result<String> {
+    let mut writer = Writer::new(format, 1, depth_max);
+    value.serialize(&mut writer)?;
+    writer.into_text()
+}
+
+/// Generic methods are compiled for each type of the application, so they leave the work to plain ones.
 struct Writer {
     out: Vec<u8>,
     format: Format,
@@ -40,6 +35,8 @@ struct Writer {
     /// Open values of `Some`, which need stack as well.
     options: usize,
     depth_max: usize,
+    /// Whether a type of [`RAW_TYPES`] is open. Its only field is a string with its JSON.
+    is_raw: bool,
 }
 
 /// An open array or object.
@@ -48,11 +45,25 @@ struct Items<'a> {
     is_empty: bool,
     /// Its closing brackets, one for each level.
     end: &'static str,
-    /// Name of a type of [`RAW_TYPES`].
-    raw_type: Option<&'static str>,
 }
 
 impl Writer {
+    fn new(format: Format, nesting: usize, depth_max: usize) -> Self {
+        Self { out: Vec::with_capacity(128), format, nesting, options: 0, depth_max, is_raw: false }
+    }
+
+    fn into_text(self) -> Result<String> {
+        String::from_utf8(self.out).map_err(ExactError::custom)
+    }
+
+    fn into_document(self) -> Result<String> {
+        match self.format {
+            Format::Plain if is_tagged(&self.out) => Err(ExactError::NeedsTags),
+            Format::Plain => self.into_text(),
+            Format::Tagged => Ok([MARK, ",", &self.into_text()?, "]"].concat()),
+        }
+    }
+
     fn push(&mut self, text: &str) {
         self.out.extend_from_slice(text.as_bytes());
     }
@@ -86,11 +97,25 @@ impl Writer {
         Ok(())
     }
 
+    /// Tags the value of a `Some` that could be taken for `None`.
+    fn close_some(&mut self, start: usize) -> Result<()> {
+        self.options -= 1;
+        let written = self.since(start);
+        if written == b"null"
+            || (self.format == Format::Tagged && written.trim_ascii_start().starts_with(SOME))
+        {
+            self.check_tagged()?;
+            self.insert(start, SOME);
+            self.push("]");
+        }
+        Ok(())
+    }
+
     fn open(&mut self, start: &str, end: &'static str) -> Result<Items<'_>> {
         self.nesting += end.len();
         self.check_depth()?;
         self.push(start);
-        Ok(Items { writer: self, is_empty: true, end, raw_type: None })
+        Ok(Items { writer: self, is_empty: true, end })
     }
 
     fn open_variant(&mut self, variant: &str, start: &str, end: &'static str) -> Result<Items<'_>> {
@@ -123,7 +148,19 @@ impl<'a> Serializer for &'a mut Writer {
     scalars! {
         serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64) serialize_i128(i128)
         serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64) serialize_u128(u128)
-        serialize_bool(bool) serialize_char(char) serialize_str(&str)
+        serialize_bool(bool) serialize_char(char)
+    }
+
+    fn serialize_str(self, value: &str) -> Result<()> {
+        if !self.is_raw {
+            return self.scalar(value);
+        }
+        // The space shows `downgrade.rs` that the arrays in this text are not tagged.
+        if self.format == Format::Tagged && value.contains("[\"$") {
+            self.push(" ");
+        }
+        self.push(value);
+        Ok(())
     }
 
     fn serialize_f32(self, value: f32) -> Result<()> {
@@ -147,16 +184,7 @@ impl<'a> Serializer for &'a mut Writer {
         self.options += 1;
         self.check_depth()?;
         value.serialize(&mut *self)?;
-        self.options -= 1;
-        let written = self.since(start);
-        if written == b"null"
-            || (self.format == Format::Tagged && written.trim_ascii_start().starts_with(SOME))
-        {
-            self.check_tagged()?;
-            self.insert(start, SOME);
-            self.push("]");
-        }
-        Ok(())
+        self.close_some(start)
     }
 
     fn serialize_unit(self) -> Result<()> {
@@ -218,7 +246,8 @@ impl<'a> Serializer for &'a mut Writer {
 
     fn serialize_struct(self, name: &'static str, _: usize) -> Result<Items<'a>> {
         if name.starts_with(RAW_TYPES) {
-            return Ok(Items { raw_type: Some(name), ..self.open("", "")? });
+            self.is_raw = true;
+            return self.open("", "");
         }
         self.open("{", "}")
     }
@@ -235,46 +264,58 @@ impl<'a> Serializer for &'a mut Writer {
 }
 
 impl Items<'_> {
-    /// Writes an item after the earlier ones, and returns its start.
-    fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<usize> {
+    /// Begins an item after the earlier ones, and returns its start.
+    fn open_item(&mut self) -> usize {
         if !std::mem::take(&mut self.is_empty) {
             self.writer.push(",");
         }
-        let start = self.writer.out.len();
-        value.serialize(&mut *self.writer)?;
-        Ok(start)
+        self.writer.out.len()
     }
 
     fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-        let is_first = self.is_empty;
-        let start = self.item(value)?;
-        if is_first && self.writer.format == Format::Tagged && self.writer.since(start).starts_with(b"\"$") {
-            self.writer.insert(start, br#""$array","#);
+        let (is_first, start) = (self.is_empty, self.open_item());
+        value.serialize(&mut *self.writer)?;
+        if is_first {
+            self.close_first_element(start);
         }
         Ok(())
     }
 
-    fn field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<()> {
-        if let Some(raw_type) = self.raw_type {
-            let start = self.writer.out.len();
-            let mut json = serde_json::Serializer::new(&mut self.writer.out);
-            let mut raw = json.serialize_struct(raw_type, 1)?;
-            raw.serialize_field(name, value)?;
-            raw.end()?;
-            // The space shows `downgrade.rs` that the arrays in this text are not tagged.
-            if self.writer.format == Format::Tagged
-                && self.writer.since(start).windows(3).any(|part| part == b"[\"$")
-            {
-                self.writer.insert(start, b" ");
-            }
-            return Ok(());
+    fn close_first_element(&mut self, start: usize) {
+        if self.writer.format == Format::Tagged && self.writer.since(start).starts_with(b"\"$") {
+            self.writer.insert(start, br#""$array","#);
         }
-        self.item(name)?;
-        self.writer.push(":");
+    }
+
+    fn field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Result<()> {
+        self.open_field(name)?;
         value.serialize(&mut *self.writer)
     }
 
+    fn open_field(&mut self, name: &str) -> Result<()> {
+        if !self.writer.is_raw {
+            self.open_item();
+            self.writer.scalar(name)?;
+            self.writer.push(":");
+        }
+        Ok(())
+    }
+
+    fn close_key(&mut self, start: usize) -> Result<()> {
+        match (self.writer.format, self.writer.since(start).first()) {
+            (Format::Tagged, _) | (Format::Plain, Some(b'"')) => {}
+            (Format::Plain, Some(b'[' | b'{' | b'n') | None) => return Err(ExactError::NeedsTags),
+            // A number or a Boolean.
+            (Format::Plain, Some(_)) => {
+                self.writer.insert(start, b"\"");
+                self.writer.push("\"");
+            }
+        }
+        Ok(())
+    }
+
     fn close(self) -> Result<()> {
+        self.writer.is_raw = false;
         self.writer.nesting -= self.end.len();
         self.writer.push(self.end);
         Ok(())
@@ -286,17 +327,9 @@ impl ser::SerializeMap for Items<'_> {
     type Error = ExactError;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
-        let start = self.item(key)?;
-        match (self.writer.format, self.writer.since(start).first()) {
-            (Format::Tagged, _) | (Format::Plain, Some(b'"')) => {}
-            (Format::Plain, Some(b'[' | b'{' | b'n') | None) => return Err(ExactError::NeedsTags),
-            // A number or a Boolean.
-            (Format::Plain, Some(_)) => {
-                self.writer.insert(start, b"\"");
-                self.writer.push("\"");
-            }
-        }
-        Ok(())
+        let start = self.open_item();
+        key.serialize(&mut *self.writer)?;
+        self.close_key(start)
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {

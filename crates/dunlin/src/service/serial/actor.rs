@@ -6,13 +6,13 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::{Job, Jobs, SerialHook, Unstarted, run_limited};
+use super::{Hook, Job, Jobs, Unstarted};
 use crate::error::{Error, Result};
-use crate::service::contain;
 use crate::service::hooks::Hooks;
 use crate::service::lifecycle::Stage;
 use crate::service::parts::AppParts;
-use crate::service::ticks::{EndedTick, Ticks, hand_over_timers};
+use crate::service::ticks::{TickOwner, Ticks, hand_over_timers};
+use crate::service::{AnyValue, contain};
 
 /// A control message from the application.
 pub(super) struct Control {
@@ -22,34 +22,34 @@ pub(super) struct Control {
 }
 
 /// Owns a serial service, and does one thing at a time.
-pub(super) struct Actor<S> {
+pub(super) struct Actor {
     name: Arc<str>,
-    service: S,
-    jobs: Jobs<S>,
+    service: AnyValue,
+    jobs: Jobs<AnyValue>,
     controls: mpsc::Receiver<Control>,
-    hooks: Hooks<SerialHook<S>>,
+    hooks: Hooks<Hook>,
     parts: Arc<AppParts>,
-    ticks: Ticks<SerialHook<S>>,
+    ticks: Ticks<Hook>,
     /// Whether calls and ticks run: from the last `after_init` of the application to the service's own
     /// `shutdown`.
     is_open: bool,
 }
 
 /// What the task does next.
-enum Next<S> {
+enum Next {
     Control(Control),
     Ticks,
-    Job(Box<dyn Job<S>>),
+    Job(Box<dyn Job<AnyValue>>),
     /// All senders of the mailbox are gone.
     Close,
     /// The application was dropped without a shutdown.
     End,
 }
 
-impl<S: Send + 'static> Actor<S> {
+impl Actor {
     pub(super) fn new(
         name: Arc<str>,
-        unstarted: Unstarted<S>,
+        unstarted: Unstarted,
         controls: mpsc::Receiver<Control>,
         parts: Arc<AppParts>,
     ) -> Self {
@@ -122,16 +122,8 @@ impl<S: Send + 'static> Actor<S> {
     /// Runs the ticks that are due.
     async fn tick(&mut self) {
         hand_over_timers().await;
-        let now = Instant::now();
-        let mut began = now;
-        while let Some((index, period, tick)) = self.ticks.next_due(now) {
-            let work = tick(&mut self.service, &self.parts);
-            let outcome = run_limited("tick", &self.parts, work).await.and_then(|outcome| outcome);
-            let ended = Instant::now();
-            self.ticks.done(index, ended);
-            let tick = EndedTick { service: &self.name, key: None, period, time: ended - began };
-            self.parts.tick_log.report(tick, outcome);
-            began = ended;
-        }
+        let Self { name, service, parts, ticks, .. } = self;
+        let (now, owner) = (Instant::now(), TickOwner { parts, service: name, key: None });
+        while ticks.run_next(now, owner, |tick| tick(service, owner.parts)).await.is_some() {}
     }
 }

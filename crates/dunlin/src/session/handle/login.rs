@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::{Home, Session, SessionChange, State};
 use crate::context::UpgradeHeaders;
+use crate::service::BoxFuture;
 use crate::session::Claims;
 
 /// Why a uid could not be bound to a session.
@@ -91,23 +92,29 @@ impl Session {
     ///
     /// Dropped before it is ready, the future has bound nothing.
     pub async fn bind(&self, uid: impl Into<Arc<str>> + Send) -> Result<(), BindError> {
-        let uid: Arc<str> = uid.into();
-        if uid.is_empty() {
-            return Err(BindError::Empty);
-        }
-        if let Some(trial) = self.trial() {
-            return trial.bind(uid);
-        }
-        if let Some(logins) = self.own_logins() {
-            // Boxed, because the future of a handler contains this one.
-            return Box::pin(logins.log_in(self, uid)).await;
-        }
-        if let Home::Gate(gate) = &*self.home()
-            && let Some(login) = gate.log_in(self, &uid)
-        {
-            return login.await;
-        }
-        self.bind_to(&uid, None)
+        self.bind_boxed(uid.into()).await
+    }
+
+    /// Boxed, so that handlers neither contain nor compile this future.
+    #[inline(never)]
+    fn bind_boxed(&self, uid: Arc<str>) -> BoxFuture<'_, Result<(), BindError>> {
+        Box::pin(async move {
+            if uid.is_empty() {
+                return Err(BindError::Empty);
+            }
+            if let Some(trial) = self.trial() {
+                return trial.bind(uid);
+            }
+            if let Some(logins) = self.own_logins() {
+                return logins.log_in(self, uid).await;
+            }
+            if let Home::Gate(gate) = &*self.home()
+                && let Some(login) = gate.log_in(self, &uid)
+            {
+                return login.await;
+            }
+            self.bind_to(&uid, None)
+        })
     }
 
     /// Whether the session is bound to this uid.
