@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use axum::extract::{Query, State};
+use axum::http::StatusCode;
 use axum::response::Json;
 use dunlin::Node;
 use dunlin_channels::SERVICE_PREFIX;
@@ -40,7 +41,7 @@ pub(crate) struct ChannelLine {
 pub(crate) async fn list(
     State(shared): State<Arc<PortState>>,
     Query(query): Query<ChannelQuery>,
-) -> Json<Vec<ChannelLine>> {
+) -> Result<Json<Vec<ChannelLine>>, (StatusCode, String)> {
     let (here, part) = (shared.here(), query.name.clone());
     let others = if query.here { Vec::new() } else { elsewhere(&here) };
     // A node can have a million channels.
@@ -48,14 +49,15 @@ pub(crate) async fn list(
     let path =
         format!("/admin/api/channels?here=true&name={}", utf8_percent_encode(&query.name, NON_ALPHANUMERIC));
     let answers = shared.others.request::<Vec<ChannelLine>>(others, &path).await;
-    let mut lines: Vec<ChannelLine> = own.await.unwrap_or_default();
+    let failed = |error| (StatusCode::INTERNAL_SERVER_ERROR, format!("cannot search the channels: {error}"));
+    let mut lines: Vec<ChannelLine> = own.await.map_err(failed)?;
     for (_, answer) in answers {
         if let Answer::Received(there) = answer {
             lines.extend(there);
         }
     }
     keep_first(&mut lines, &query.name);
-    Json(lines)
+    Ok(Json(lines))
 }
 
 fn find(node_name: &str, node: &Node, part: &str) -> Vec<ChannelLine> {
