@@ -49,7 +49,8 @@ use crate::error::Error;
 pub struct CallService(Option<Arc<dyn Layered>>);
 
 /// A layer and everything inside it, with its type erased.
-trait Layered: Send + Sync {
+pub(super) trait Layered: Send + Sync {
+    /// The future of a call. It does nothing before it is polled.
     fn call(&self, call: Call) -> CallFuture;
 
     /// Polls a call once. `handler` starts its handler.
@@ -72,17 +73,18 @@ where
         })
     }
 
-    fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
-        // Every node has these two, so they start calls without a copy and a future of their own.
-        let service: &dyn Any = &self.0;
-        if let Some(metered) = service.downcast_ref::<Metered>() {
-            metered.start(call, handler)
-        } else if let Some(limited) = service.downcast_ref::<RateLimited>() {
-            limited.start(call, handler)
-        } else {
-            Started::polled(self.call(call))
-        }
+    fn start(&self, call: Call, _: &mut dyn Start) -> Started<Result<Reply, Error>> {
+        Started::polled(self.call(call))
     }
+}
+
+/// The layers that every node has implement [`Layered`] themselves, and start calls without a copy and a
+/// future of their own. Applications add them like any other layer, so only their type distinguishes them.
+fn built_in(service: &dyn Any) -> Option<Arc<dyn Layered>> {
+    if let Some(metered) = service.downcast_ref::<Metered>() {
+        return Some(Arc::new(metered.clone()));
+    }
+    Some(Arc::new(service.downcast_ref::<RateLimited>()?.clone()))
 }
 
 impl CallService {
@@ -99,7 +101,8 @@ impl CallService {
         <L::Service as tower_service::Service<Call>>::Error: Into<Error>,
         <L::Service as tower_service::Service<Call>>::Future: Send,
     {
-        Self(Some(Arc::new(Service(layer.layer(self)))))
+        let service = layer.layer(self);
+        Self(Some(built_in(&service).unwrap_or_else(|| Arc::new(Service(service)))))
     }
 
     /// Polls a call once. `handler` starts its handler.

@@ -9,7 +9,7 @@ use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 use tower_layer::Layer;
 
 use super::call::{Call, CallFuture, Reply};
-use super::layer::CallService;
+use super::layer::{CallService, Layered};
 use super::start::{Start, Started};
 use crate::context::Resumed;
 use crate::error::Error;
@@ -79,8 +79,13 @@ pub struct Metered {
     inner: CallService,
 }
 
-impl Metered {
-    pub(super) fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
+impl Layered for Metered {
+    fn call(&self, call: Call) -> CallFuture {
+        let mut copy = self.clone();
+        Box::pin(async move { tower_service::Service::call(&mut copy, call).await })
+    }
+
+    fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
         let running = Running::begin(call.entry().meter(&self.node));
         match self.inner.start(call, handler) {
             Started::Done(outcome) => Started::Done(running.end(outcome)),

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tower_layer::Layer;
 
 use super::call::{Call, CallFuture, CallKind, Reply};
-use super::layer::CallService;
+use super::layer::{CallService, Layered};
 use super::start::{Start, Started};
 use crate::error::Error;
 
@@ -124,8 +124,13 @@ pub struct RateLimited {
     inner: CallService,
 }
 
-impl RateLimited {
-    pub(super) fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
+impl Layered for RateLimited {
+    fn call(&self, call: Call) -> CallFuture {
+        let mut copy = self.clone();
+        Box::pin(async move { tower_service::Service::call(&mut copy, call).await })
+    }
+
+    fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
         if self.limit.admits(&call) {
             return self.inner.start(call, handler);
         }
