@@ -79,7 +79,7 @@ impl ClusterHost {
         });
         let mut node = match (stay.flatten(), &here) {
             (Some(host), _) if !names_room => {
-                self.next_addresses.wait_for_step();
+                self.next_addresses.wait_for_step(call.session().id());
                 host
             }
             (_, Some(_)) => self.id(),
@@ -100,7 +100,7 @@ impl ClusterHost {
                 _ => self.call_host(&call, node).await?,
             };
             let Some(host) = reply.host() else { return Ok(reply) };
-            self.next_addresses.wait_for_step();
+            self.next_addresses.wait_for_step(call.session().id());
             if self.takes_address(call.session()) {
                 return Ok(reply);
             }

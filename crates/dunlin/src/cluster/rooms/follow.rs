@@ -24,18 +24,30 @@ pub(in crate::cluster) const FOLLOW: &str = "$room.follow";
 
 /// Makes one step of two: a session gets the next address of its room, and the message that lets it follow is sent. Otherwise a call on another thread
 /// could take the address, and reach the room before the session is a member there.
+///
+/// Each call to a room of another node takes the lock of its session, so sessions are spread over several.
 #[derive(Default)]
-pub(in crate::cluster) struct NextAddresses(RwLock<()>);
+pub(in crate::cluster) struct NextAddresses(Box<[Stripe; 32]>);
+
+/// A lock with cache lines of its own, because readers write to it too.
+#[derive(Default)]
+#[repr(align(128))]
+struct Stripe(RwLock<()>);
 
 impl NextAddresses {
     /// The step lasts as long as the result.
-    pub(super) fn begin_step(&self) -> RwLockWriteGuard<'_, ()> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn begin_step(&self, session: SessionId) -> RwLockWriteGuard<'_, ()> {
+        self.lock_of(session).write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Is called between reading the address of a session's room and using it.
-    pub(super) fn wait_for_step(&self) {
-        drop(self.0.read());
+    pub(super) fn wait_for_step(&self, session: SessionId) {
+        drop(self.lock_of(session).read());
+    }
+
+    fn lock_of(&self, session: SessionId) -> &RwLock<()> {
+        // The low bits of an ID are a counter.
+        &self.0[session.get() as usize % self.0.len()].0
     }
 }
 
@@ -43,7 +55,7 @@ impl ClusterHost {
     /// Lets a member of a room of this node follow it to the next one.
     pub(super) fn lead_to_next(&self, session: &Session, room: &Room, next: &RemoteRoom) {
         let _hold = Self::hold_rooms(session);
-        let _step = self.next_addresses.begin_step();
+        let _step = self.next_addresses.begin_step(session.id());
         let (here, away) = (Stay::Here(room.clone()), Stay::Away(next.clone()));
         if with_session_rooms(session, |rooms| rooms.replace(&here, away)) != Some(true) {
             return;
@@ -119,5 +131,18 @@ impl GateLink {
             return Err(Error::conflict("the session has entered another room, or was replaced"));
         }
         enter_again(&session, &room).map(|()| Reply::empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_delays_the_calls_of_its_session_and_not_those_of_the_next_ones() {
+        let (addresses, session) = (NextAddresses::default(), |number| SessionId::new(1, number));
+        let _step = addresses.begin_step(session(7));
+        let waits = |number: &u64| addresses.lock_of(session(*number)).try_read().is_err();
+        assert_eq!((0..32).filter(waits).collect::<Vec<_>>(), [7]);
     }
 }

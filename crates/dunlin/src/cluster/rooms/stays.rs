@@ -147,7 +147,7 @@ impl ClusterHost {
             Ok(StayState::Moved) => {
                 let Some(token) = token_of(&state.next) else { return };
                 let next = RemoteRoom { token, host: NodeId(state.host), ..room };
-                let _step = self.next_addresses.begin_step();
+                let _step = self.next_addresses.begin_step(session.id());
                 let is_member = with_session_rooms(&session, |rooms| {
                     let next = Stay::Away(next.clone());
                     if host == self.id() {
