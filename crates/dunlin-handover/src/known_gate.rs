@@ -3,6 +3,7 @@
 use dunlin_ids::NodeId;
 
 use crate::Epoch;
+use crate::event::{Announcement, CopyEffect};
 
 /// See the module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +23,23 @@ impl KnownGate {
     #[must_use]
     pub const fn gate(&self) -> NodeId {
         self.gate
+    }
+
+    /// Decides what follows when a gate announces that it has the session since `epoch`.
+    pub fn follow(&mut self, gate: NodeId, epoch: Epoch, announcement: Announcement) -> Vec<CopyEffect> {
+        use CopyEffect::{ChangeGate, Confirm, HoldPushes, ReleasePushes};
+        let previous = self.gate;
+        let is_new = self.handle_rehome(gate, epoch);
+        match announcement {
+            Announcement::Release if gate == previous => vec![ReleasePushes],
+            // A repetition on a new link, or an announcement that a newer one has overtaken.
+            _ if !is_new => Vec::new(),
+            // The first call came from the new gate, so nothing was sent through the one before.
+            Announcement::Hold if gate == previous => vec![Confirm(gate)],
+            Announcement::Hold => vec![HoldPushes, ChangeGate, Confirm(previous)],
+            // The release of the previous gate may be lost.
+            Announcement::Release => vec![ChangeGate, ReleasePushes],
+        }
     }
 
     /// A gate reports that it has the session since `epoch`. Returns `false` for a report that a newer one has overtaken.

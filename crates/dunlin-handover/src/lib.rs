@@ -1,17 +1,10 @@
-//! Decides which gate has a session when its client returns to another gate than before.
+//! Decides the move of a session whose client returns to another gate than before.
 //!
 //! The **new gate** claims the session. The **old gate** freezes it and sends its state. The new gate installs it and confirms that; then the old gate
-//! forwards what it still gets for the session. When the calls that began there have ended, the new gate starts further calls and informs the other nodes
-//! that know the session.
+//! forwards what it still gets for the session. When the calls that began there have ended, the new gate informs the other nodes
+//! that know the session, and starts further calls when they have confirmed the move.
 //!
-//! ```text
-//!  client        new gate                       old gate            other nodes
-//!    │ handshake ──▶ │ ────────── claim ──────────▶ │ frozen             │
-//!    │               │ ◀───────── state ─────────── │                    │
-//!    │ ◀── answer ── │ ──────── installed ────────▶ │ moved              │
-//!    │               │ ◀── later packets, "done" ── │ ◀───── pushes ──── │
-//!    │               │ ───────────────────── rehome ───────────────────▶ │
-//! ```
+//! `docs/design/008-moving-sessions.md` has the diagram, the states and the terms.
 //!
 //! Each claim gets the next **epoch**. Of two copies of a session the one with the smaller epoch is stale, so the later connection of a client wins.
 //!
@@ -20,6 +13,7 @@
 //!
 //! Invariants: at most one gate serves a session, unless gates cannot reach each other; a gate that has given a session away never serves that epoch again.
 
+pub mod event;
 mod known_gate;
 pub mod limits;
 mod residence;

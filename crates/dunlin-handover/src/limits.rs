@@ -16,6 +16,10 @@ pub const SEARCH_MAX: u8 = 3;
 /// Bytes that may wait on the link to the new gate when a session is claimed. Beyond that, the client tries again later.
 pub const LINK_QUEUE_LEN_MAX: usize = 8 * 1024 * 1024;
 
-/// How long a session waits for the nodes that know it to confirm a move. They do within some milliseconds; without the answer of one, its latest pushes may arrive
-/// in another order.
+/// How long an old gate waits for the confirmations that it has to relay, before it stops or claims the
+/// session back. Nodes confirm within some milliseconds.
 pub const PASS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a new gate waits for the confirmations. Links with the default times have delivered their frames
+/// by then, or are lost; with a shorter wait, old pushes could arrive behind the notice of the gap.
+pub const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);

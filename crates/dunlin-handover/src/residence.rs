@@ -1,35 +1,63 @@
 //! A session at one gate, from its first move to its end.
 //!
-//! ```text
-//!            claim                    installed
-//!   here ────────────▶ frozen ─────────────────────▶ moved
-//!    ▲                  │  ▲ claim of another gate
-//!    └─ client returns ─┴──┘
-//! ```
+//! Arrival and departure are separate states, because a session can move on before its arrival is complete.
+//! This file has the states, and decides which gate has the session. `residence/turn.rs` takes all events.
 //!
 //! A frozen session stays as it is until something needs it: its client returns, here or to another gate, or its grace period ends. So a session whose new gate
 //! cannot reach the old one for a while continues there.
 
+mod arrival;
+mod departure;
+mod turn;
+
 use dunlin_ids::NodeId;
 
+use crate::event::Origin;
 use crate::limits::INSTALL_TIMEOUT;
 use crate::{Epoch, Time};
 
-/// See the module.
+/// A session at one gate. [`handle`](Self::handle) takes its events, and calls the other `handle_*` methods.
+/// Only [`handle_claim`](Self::handle_claim), [`reclaim`](Self::reclaim) and [`end`](Self::end) are not
+/// events, because their callers need an answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Residence {
     epoch: Epoch,
     /// The epoch since which this gate had the session.
     installed: Epoch,
-    place: Place,
-    /// The gate before this one, while calls that began there may run.
-    previous: Option<NodeId>,
-    /// Nodes whose pushes may still arrive through that gate.
-    passing: Vec<NodeId>,
+    arrival: Arrival,
+    departure: Departure,
+    /// The gates that had the session before, the latest one last.
+    before: Vec<NodeId>,
+    /// Nodes with copies that do not know yet that the session is here.
+    uninformed: Vec<NodeId>,
+    /// Nodes that hold their pushes back, and whose confirmations have not arrived.
+    awaited: Vec<NodeId>,
+    /// Nodes whose confirmations of the next move have not passed this gate.
+    relayed: Vec<NodeId>,
+    /// Nodes that the next gate does not reach.
+    unreached: Vec<NodeId>,
+    /// The earlier gate through which the pushes of this node go.
+    detour: Option<NodeId>,
+    /// The latest earlier move that this node has confirmed since the session is here.
+    overtaken: Epoch,
+    /// This node had ended its copy before the session came, which the previous gate did not know yet.
+    has_lost_copy: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Arrival {
+    /// Calls that began at this gate may run.
+    AwaitingPrevious(NodeId),
+    /// The shell sends notices and announcements. `is_in_order`: the previous gate relays confirmations.
+    Announcing { is_in_order: bool },
+    /// Pushes may still arrive through the previous gate.
+    AwaitingNodes { until: Time },
+    /// Calls may start.
+    Settled,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Departure {
     Here,
     /// A gate has the state of the session, and has not confirmed that it serves it.
     Frozen {
@@ -39,10 +67,19 @@ enum Place {
         /// The link to that gate has ended since, so the gate may have started calls that waited.
         is_link_lost: bool,
     },
-    Moved {
+    /// The next gate has the client. This one has the rooms and groups until its ordered calls have ended.
+    Draining {
         to: NodeId,
-        /// That gate was informed that no call runs here.
-        is_done: bool,
+        is_idle: bool,
+    },
+    /// The next gate has everything, and nodes still push through this one.
+    Relaying {
+        to: NodeId,
+        until: Time,
+    },
+    /// Nothing is expected any more, so the session may come back.
+    Gone {
+        to: NodeId,
     },
 }
 
@@ -105,7 +142,7 @@ pub enum Installation {
 impl Default for Residence {
     /// A session that began at this gate.
     fn default() -> Self {
-        Self { epoch: 1, installed: 1, place: Place::Here, previous: None, passing: Vec::new() }
+        Self::new(1, Arrival::Settled)
     }
 }
 
@@ -113,8 +150,42 @@ impl Residence {
     /// A session that this gate has claimed from `previous`.
     #[must_use]
     pub const fn installed(epoch: Epoch, previous: NodeId) -> Self {
-        let previous = Some(previous);
-        Self { epoch, installed: epoch, place: Place::Here, previous, passing: Vec::new() }
+        Self::new(epoch, Arrival::AwaitingPrevious(previous))
+    }
+
+    /// Like [`installed`](Self::installed), with all that [`handle`](Self::handle) needs.
+    #[must_use]
+    pub fn arriving(epoch: Epoch, previous: NodeId, origin: Origin) -> Self {
+        let Origin { copies, detour, has_lost_copy, earlier } = origin;
+        let mut before = earlier.map(|earlier| earlier.before).unwrap_or_default();
+        before.retain(|gate| *gate != previous);
+        before.push(previous);
+        let mut residence = Self { before, detour, has_lost_copy, ..Self::installed(epoch, previous) };
+        residence.add_uninformed(previous, &copies);
+        residence
+    }
+
+    const fn new(epoch: Epoch, arrival: Arrival) -> Self {
+        Self {
+            epoch,
+            installed: epoch,
+            arrival,
+            departure: Departure::Here,
+            before: Vec::new(),
+            uninformed: Vec::new(),
+            awaited: Vec::new(),
+            relayed: Vec::new(),
+            unreached: Vec::new(),
+            detour: None,
+            overtaken: 0,
+            has_lost_copy: false,
+        }
+    }
+
+    fn add_uninformed(&mut self, previous: NodeId, nodes: &[NodeId]) {
+        self.uninformed.extend(nodes.iter().filter(|node| **node != previous));
+        self.uninformed.sort_unstable();
+        self.uninformed.dedup();
     }
 
     /// The epoch since which this gate has, or had, the session. The gates before it get this number when the session is installed, and again at the beginning
@@ -127,9 +198,11 @@ impl Residence {
     /// The gate that has the session; `None` if it is this one.
     #[must_use]
     pub const fn moved_to(&self) -> Option<NodeId> {
-        match self.place {
-            Place::Moved { to, .. } => Some(to),
-            Place::Here | Place::Frozen { .. } => None,
+        match self.departure {
+            Departure::Draining { to, .. } | Departure::Relaying { to, .. } | Departure::Gone { to } => {
+                Some(to)
+            }
+            Departure::Here | Departure::Frozen { .. } => None,
         }
     }
 
@@ -137,27 +210,31 @@ impl Residence {
     /// which has claimed the session has installed it.
     #[must_use]
     pub const fn gate_for(&self, is_valid: bool) -> Option<NodeId> {
-        match self.place {
-            Place::Moved { to, .. } => Some(to),
-            Place::Frozen { claimer, .. } if !is_valid => Some(claimer),
-            Place::Here | Place::Frozen { .. } => None,
+        match self.departure {
+            Departure::Frozen { claimer, .. } if !is_valid => Some(claimer),
+            _ => self.moved_to(),
         }
     }
 
     /// Whether another gate has claimed the session, and has not confirmed that it has it. No call may start.
     #[must_use]
     pub const fn is_frozen(&self) -> bool {
-        matches!(self.place, Place::Frozen { .. })
+        matches!(self.departure, Departure::Frozen { .. })
     }
 
     /// A gate claims the session. The caller has checked that the client's connection there is newer than all others.
     pub fn handle_claim(&mut self, now: Time, claimer: NodeId) -> ClaimDecision {
+        // Later pushes of this node would reach the next gate before those on the detour.
+        if self.detour.is_some() {
+            return ClaimDecision::Busy;
+        }
         match self.reclaim(now) {
             Reclaim::Moved { to } => ClaimDecision::Moved { to },
             Reclaim::Busy => ClaimDecision::Busy,
             Reclaim::Here { revoked } => {
                 self.epoch += u64::from(revoked.is_none());
-                self.place = Place::Frozen { claimer, until: now + INSTALL_TIMEOUT, is_link_lost: false };
+                self.departure =
+                    Departure::Frozen { claimer, until: now + INSTALL_TIMEOUT, is_link_lost: false };
                 ClaimDecision::Granted { epoch: self.epoch, revoked }
             }
         }
@@ -166,18 +243,20 @@ impl Residence {
     /// This gate needs the session, because its client has returned here. Calls that waited when the session was claimed may start only if
     /// [`has_waiting_calls`](Self::has_waiting_calls) was `true` before.
     pub fn reclaim(&mut self, now: Time) -> Reclaim {
-        match self.place {
-            Place::Here => Reclaim::Here { revoked: None },
-            Place::Moved { to, .. } => Reclaim::Moved { to },
-            Place::Frozen { until, is_link_lost: false, .. } if now < until => Reclaim::Busy,
-            Place::Frozen { claimer, .. } => Reclaim::Here { revoked: Some(self.revoke(claimer)) },
+        match self.departure {
+            Departure::Here => Reclaim::Here { revoked: None },
+            Departure::Draining { to, .. } | Departure::Relaying { to, .. } | Departure::Gone { to } => {
+                Reclaim::Moved { to }
+            }
+            Departure::Frozen { until, is_link_lost: false, .. } if now < until => Reclaim::Busy,
+            Departure::Frozen { claimer, .. } => Reclaim::Here { revoked: Some(self.revoke(claimer)) },
         }
     }
 
     /// Takes the session back from the gate that has claimed it.
     const fn revoke(&mut self, claimer: NodeId) -> Revocation {
         self.epoch += 1;
-        self.place = Place::Here;
+        self.departure = Departure::Here;
         Revocation { gate: claimer, epoch: self.epoch }
     }
 
@@ -185,12 +264,12 @@ impl Residence {
     /// twice.
     #[must_use]
     pub const fn has_waiting_calls(&self) -> bool {
-        !matches!(self.place, Place::Frozen { is_link_lost: true, .. } | Place::Moved { .. })
+        matches!(self.departure, Departure::Here | Departure::Frozen { is_link_lost: false, .. })
     }
 
     /// The link to a gate has ended.
     pub fn handle_link_lost(&mut self, gate: NodeId) {
-        if let Place::Frozen { claimer, is_link_lost, .. } = &mut self.place
+        if let Departure::Frozen { claimer, is_link_lost, .. } = &mut self.departure
             && *claimer == gate
         {
             *is_link_lost = true;
@@ -200,12 +279,12 @@ impl Residence {
     /// A gate confirms that it has the session since `epoch`. While the session is frozen for that gate, a later epoch follows from this one.
     pub fn handle_installed(&mut self, gate: NodeId, epoch: Epoch) -> Installation {
         let is_newest = epoch >= self.epoch;
-        match self.place {
-            Place::Frozen { claimer, .. } if claimer == gate && is_newest => {
-                self.place = Place::Moved { to: gate, is_done: false };
+        match self.departure {
+            Departure::Frozen { claimer, .. } if claimer == gate && is_newest => {
+                (self.departure, self.detour) = (Departure::Draining { to: gate, is_idle: false }, None);
                 Installation::Complete
             }
-            Place::Moved { to, .. } if to == gate && is_newest => Installation::Known,
+            _ if self.moved_to() == Some(gate) && is_newest => Installation::Known,
             _ => Installation::Stale(Revocation { gate, epoch: self.epoch }),
         }
     }
@@ -213,43 +292,39 @@ impl Residence {
     /// The previous gate reports that all calls that began there have ended, or its link is lost. Returns `true` once: further calls may start, and the
     /// other nodes learn of this gate.
     pub fn handle_previous_done(&mut self, gate: NodeId) -> bool {
-        match self.previous {
-            Some(previous) if previous == gate => {
-                self.previous = None;
-                true
-            }
-            _ => false,
+        let is_awaited = self.waits_for(gate);
+        if is_awaited {
+            self.arrival = Arrival::Settled;
         }
+        is_awaited
     }
 
     /// These nodes were informed that the session is here. What they have sent before may still arrive through the previous gate, and their confirmation arrives
     /// behind it. Further calls start after that, so that no answer overtakes an earlier push.
     pub fn await_nodes(&mut self, nodes: Vec<NodeId>) {
-        self.passing = nodes;
+        self.awaited = nodes;
     }
 
     /// The nodes that have not confirmed the move.
     #[must_use]
     pub fn awaited_nodes(&self) -> &[NodeId] {
-        &self.passing
+        &self.awaited
     }
 
     /// A node has confirmed the move, or has had the time for it. Returns `true` once, after the last one: further calls may start.
     pub fn handle_passed(&mut self, node: NodeId) -> bool {
-        let was_awaited = !self.passing.is_empty();
-        self.passing.retain(|awaited| *awaited != node);
-        was_awaited && self.passing.is_empty()
+        let was_awaited = !self.awaited.is_empty();
+        self.awaited.retain(|awaited| *awaited != node);
+        was_awaited && self.awaited.is_empty()
     }
 
     /// No ordered call of the session runs at this gate. Returns the gate that waits for that, once, and not before the move to this gate is complete:
     /// otherwise a node would confirm the next move on a shorter way than its pushes take.
     pub const fn handle_idle(&mut self) -> Option<NodeId> {
-        match &mut self.place {
-            Place::Moved { to, is_done }
-                if self.previous.is_none() && self.passing.is_empty() && !*is_done =>
-            {
-                *is_done = true;
-                Some(*to)
+        match (self.arrival, self.departure) {
+            (Arrival::Settled, Departure::Draining { to, .. }) if self.awaited.is_empty() => {
+                self.departure = Departure::Gone { to };
+                Some(to)
             }
             _ => None,
         }
@@ -258,26 +333,46 @@ impl Residence {
     /// Whether this gate may claim the session back. While its own earlier calls run, it would wait for itself.
     #[must_use]
     pub const fn may_claim(&self) -> bool {
-        matches!(self.place, Place::Moved { is_done: true, .. })
+        matches!(self.departure, Departure::Relaying { .. } | Departure::Gone { .. })
     }
 
     /// Whether calls that began at `gate` may run.
     #[must_use]
     pub fn waits_for(&self, gate: NodeId) -> bool {
-        self.previous == Some(gate)
+        self.arrival == Arrival::AwaitingPrevious(gate)
     }
 
     /// Whether this gate has the session, and no call of an earlier gate runs.
     #[must_use]
     pub const fn is_settled(&self) -> bool {
-        self.previous.is_none() && self.moved_to().is_none()
+        !matches!(self.arrival, Arrival::AwaitingPrevious(_)) && self.moved_to().is_none()
+    }
+
+    /// Whether the session has left, and this gate still has its calls or relays its pushes. If it returned
+    /// now, later pushes would overtake those; if the gate stopped, they would be lost.
+    #[must_use]
+    pub const fn is_departing(&self) -> bool {
+        matches!(self.departure, Departure::Draining { .. } | Departure::Relaying { .. })
+    }
+
+    /// Whether the session is settled here, and a node with a copy does not know that.
+    #[must_use]
+    pub fn is_unannounced(&self, node: NodeId) -> bool {
+        self.is_settled() && self.uninformed.contains(&node)
+    }
+
+    /// Whether the pushes of a node are not relayed, because the next gate does not reach it.
+    #[must_use]
+    pub fn drops_pushes_of(&self, node: NodeId) -> bool {
+        self.unreached.contains(&node)
     }
 
     /// Another gate has a newer copy, or has ended the session. Returns `true` if this gate has to discard its copy.
     pub const fn handle_revocation(&mut self, by: NodeId, epoch: Epoch) -> bool {
         let is_stale = self.epoch < epoch && self.moved_to().is_none();
         if is_stale {
-            (self.epoch, self.place, self.previous) = (epoch, Place::Moved { to: by, is_done: false }, None);
+            (self.epoch, self.arrival) = (epoch, Arrival::Settled);
+            self.departure = Departure::Draining { to: by, is_idle: false };
         }
         is_stale
     }
@@ -285,9 +380,9 @@ impl Residence {
     /// The session ends here. Returns the gate that may have a copy.
     #[must_use]
     pub const fn end(&mut self) -> Option<Revocation> {
-        match self.place {
-            Place::Frozen { claimer, .. } => Some(self.revoke(claimer)),
-            Place::Here | Place::Moved { .. } => None,
+        match self.departure {
+            Departure::Frozen { claimer, .. } => Some(self.revoke(claimer)),
+            _ => None,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Faults of a handover. They are injected into the simulated gates, so the shipped code does not contain them.
 
+use dunlin_handover::event::{Effect, Output, Step};
+
 use super::world::Trouble;
 
 /// An injected fault.
@@ -19,10 +21,28 @@ pub(crate) enum Fault {
     CallsRepeated,
     /// The new gate does not answer requests that ran at a gate that it has lost.
     AnswersMissing,
+    /// A backend sends pushes to the new gate before its confirmation has arrived there.
+    PushesNotHeld,
+    /// A backend sends its confirmation straight to the new gate.
+    ConfirmedDirectly,
+    /// Gates neither send nor relay confirmations.
+    ConfirmationDropped,
+    /// The new gate does not release a node that has confirmed.
+    ReleaseMissing,
+    /// An announcement is lost with its link, and nothing replaces it.
+    AnnouncementLost,
+    /// The new gate delivers its own pushes while earlier ones go through the old gate.
+    DetourMissing,
+    /// The new gate sends pushes on the detour behind its confirmation.
+    DetourNotHeld,
+    /// No wait has a deadline.
+    TimerMissing,
+    /// The client is not notified of an interrupted move.
+    GapMissing,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::RehomeOvertaken,
         Self::InstalledLost,
         Self::RevokeMissing,
@@ -30,14 +50,45 @@ impl Fault {
         Self::LateDropped,
         Self::CallsRepeated,
         Self::AnswersMissing,
+        Self::PushesNotHeld,
+        Self::ConfirmedDirectly,
+        Self::ConfirmationDropped,
+        Self::ReleaseMissing,
+        Self::AnnouncementLost,
+        Self::DetourMissing,
+        Self::DetourNotHeld,
+        Self::TimerMissing,
+        Self::GapMissing,
     ];
+
+    /// Removes what a gate with this fault does not carry out.
+    pub(crate) fn spoil(self, output: &mut Output) {
+        output.steps.retain(|step| match step {
+            Step::RepeatInstalled(_) => self != Self::InstalledLost,
+            Step::Confirm { .. } => self != Self::ConfirmationDropped,
+            Step::Release(_) => self != Self::ReleaseMissing,
+            Step::RepeatAnnouncement(..) => self != Self::AnnouncementLost,
+            Step::HoldPushes => self != Self::DetourNotHeld,
+            Step::WakeAt(_) => self != Self::TimerMissing,
+            _ => true,
+        });
+        output.effects.retain(|effect| match effect {
+            Effect::ContinueWithout(_) => self != Self::AnswersMissing,
+            Effect::ReportGap(_) => self != Self::GapMissing,
+            _ => true,
+        });
+    }
 
     /// The simulation that looks for the fault.
     pub(crate) const fn trouble(self) -> Trouble {
         match self {
-            Self::InstalledLost | Self::RevokeMissing | Self::CallsRepeated | Self::AnswersMissing => {
-                Trouble::LostLinks
-            }
+            Self::InstalledLost
+            | Self::RevokeMissing
+            | Self::CallsRepeated
+            | Self::AnswersMissing
+            | Self::AnnouncementLost
+            | Self::TimerMissing
+            | Self::GapMissing => Trouble::LostLinks,
             _ => Trouble::Delays,
         }
     }

@@ -22,6 +22,8 @@ pub(crate) struct State {
     pub(crate) waiting: VecDeque<u32>,
     /// Messages that run at earlier gates, and have no answer.
     pub(crate) elsewhere: BTreeSet<u32>,
+    /// The nodes with copies.
+    pub(crate) known_to: Vec<NodeId>,
 }
 
 /// A session at one gate.
@@ -33,16 +35,18 @@ pub(crate) struct Copy {
     pub(crate) exported: usize,
     /// The running message, and the time of its end.
     pub(crate) running: Option<(u32, u64)>,
-    /// Calls of the previous gate may run.
+    /// Calls wait for the end of the arrival.
     pub(crate) is_held: bool,
-    /// The gates that had the session before.
-    pub(crate) before: Vec<NodeId>,
+    /// The copy was stale. A client with one of its tokens gets another session.
+    pub(crate) is_discarded: bool,
+    /// The nodes that have their copies from this gate.
+    pub(crate) nodes: BTreeSet<NodeId>,
 }
 
 impl Copy {
-    pub(crate) fn new(residence: Residence, state: State, before: Vec<NodeId>) -> Self {
-        let is_held = !before.is_empty();
-        Self { residence, state, exported: 0, running: None, is_held, before }
+    pub(crate) fn new(residence: Residence, state: State, nodes: BTreeSet<NodeId>) -> Self {
+        let is_held = !residence.is_settled();
+        Self { residence, state, exported: 0, running: None, is_held, is_discarded: false, nodes }
     }
 
     pub(crate) fn is_here(&self) -> bool {
@@ -54,6 +58,7 @@ impl Copy {
         self.exported = self.state.packets.len();
         let mut state = self.state.clone();
         state.elsewhere.extend(self.running.map(|(message, _)| message));
+        state.known_to = self.nodes.iter().copied().collect();
         state
     }
 }

@@ -6,12 +6,14 @@
 mod fault;
 mod gate;
 mod network;
+mod rules;
 mod world;
-
-use std::time::{Duration, Instant};
 
 use fault::Fault;
 use world::{Trouble, World};
+
+/// The same seeds are clean without a fault, and find each injected one.
+const SEEDS: u64 = 500;
 
 /// A violated guarantee, as text.
 type Verdict<T = ()> = Result<T, String>;
@@ -19,7 +21,7 @@ type Verdict<T = ()> = Result<T, String>;
 #[test]
 fn nothing_is_lost_or_doubled_and_calls_keep_their_order_while_links_hold() {
     let mut moves = 0;
-    for seed in 0..500 {
+    for seed in 0..SEEDS {
         let report = World::new(seed, Trouble::Delays, None).run();
         moves += report.unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}")).moves;
     }
@@ -29,7 +31,7 @@ fn nothing_is_lost_or_doubled_and_calls_keep_their_order_while_links_hold() {
 #[test]
 fn one_copy_remains_and_no_call_runs_twice_when_links_are_lost() {
     let mut ended = 0;
-    for seed in 0..500 {
+    for seed in 0..SEEDS {
         let report = World::new(seed, Trouble::LostLinks, None).run();
         ended += report.unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}")).ended;
     }
@@ -39,10 +41,7 @@ fn one_copy_remains_and_no_call_runs_twice_when_links_are_lost() {
 #[test]
 fn each_injected_fault_is_found() {
     for fault in Fault::ALL {
-        let begin = Instant::now();
         let is_found = |seed: u64| World::new(seed, fault.trouble(), Some(fault)).run().is_err();
-        let found =
-            (0..).take_while(|_| begin.elapsed() < Duration::from_secs(30)).find(|seed| is_found(*seed));
-        assert!(found.is_some(), "{fault:?} was not found");
+        assert!((0..SEEDS).any(is_found), "{fault:?} was not found");
     }
 }

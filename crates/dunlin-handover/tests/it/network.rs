@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use dunlin_handover::Epoch;
+use dunlin_handover::event::Announcement;
 use dunlin_ids::NodeId;
 use fastrand::Rng;
 
@@ -11,7 +12,10 @@ use super::gate::{State, Token};
 /// A packet for a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Packet {
-    Push(u32),
+    /// A push, with its node and its number there.
+    Push(NodeId, u32),
+    /// The notice that pushes may be missing.
+    Gap,
     /// The answer to a message, possibly an error.
     Answer(u32),
 }
@@ -37,9 +41,13 @@ pub(crate) enum Frame {
     Claim(Claim),
     Claimed { id: u64, answer: Answer },
     Installed { session: usize, epoch: Epoch },
-    Late { session: usize, packet: Option<Packet>, is_done: bool },
+    Push { session: usize, packet: Packet },
+    Late { session: usize, packet: Packet },
+    Done { session: usize, nodes: Vec<NodeId> },
+    Confirmation { session: usize, node: NodeId },
+    Unreached { session: usize, node: NodeId },
     Revoke { session: usize, epoch: Epoch },
-    Rehome { session: usize, epoch: Epoch },
+    Rehome { session: usize, epoch: Epoch, announcement: Announcement },
 }
 
 #[derive(Debug, Clone)]
@@ -68,8 +76,9 @@ pub(crate) enum Event {
 
 #[derive(Debug, Default)]
 pub(crate) struct Network {
-    /// Frames on their way, with the time of their arrival.
-    ways: BTreeMap<Way, VecDeque<(u64, Frame)>>,
+    /// Frames on their way, with the time of their arrival. Two nodes have a link opened by each of them;
+    /// the flag is set for that of the sender.
+    ways: BTreeMap<(Way, bool), VecDeque<(u64, Frame)>>,
     /// Pairs of nodes without a link, as one of the two ways, with the time of the next link.
     lost: BTreeMap<Way, u64>,
 }
@@ -89,11 +98,15 @@ impl Network {
         if !self.is_up(way) {
             return;
         }
-        let way = self.ways.entry(way).or_default();
+        let is_opener = matches!(
+            frame,
+            Frame::Claim(_) | Frame::Installed { .. } | Frame::Rehome { .. } | Frame::Unreached { .. }
+        );
+        let way = self.ways.entry((way, is_opener)).or_default();
         let latency_ms = if rng.u8(..) < 30 { rng.u64(0..400) } else { rng.u64(0..20) };
         let due = way.back().map_or(0, |(due, _)| *due).max(now + latency_ms);
-        // Packets of clients have no number: a link delivers them once.
-        let is_packet = matches!(frame, Frame::Late { packet: Some(_), .. });
+        // Packets and confirmations have no number: a link delivers them once.
+        let is_packet = matches!(frame, Frame::Push { .. } | Frame::Late { .. } | Frame::Confirmation { .. });
         if !is_packet && rng.u8(..) < 40 {
             way.push_back((due, frame.clone()));
         }
@@ -106,7 +119,7 @@ impl Network {
             return Vec::new();
         }
         let ways = [way, way.back()];
-        ways.iter().for_each(|way| drop(self.ways.remove(way)));
+        self.ways.retain(|(way, _), _| !ways.contains(way));
         ways.map(Event::LinkLost).into()
     }
 
@@ -118,7 +131,7 @@ impl Network {
             return Some([way, way.back()].map(Event::LinkBack).into());
         }
         let is_due = |frames: &VecDeque<(u64, Frame)>| frames.front().is_some_and(|(due, _)| *due <= now);
-        let (way, frames) = self.ways.iter_mut().find(|(_, frames)| is_due(frames))?;
+        let ((way, _), frames) = self.ways.iter_mut().find(|(_, frames)| is_due(frames))?;
         let (_, frame) = frames.pop_front()?;
         Some(vec![Event::Frame { way: *way, frame }])
     }

@@ -1,18 +1,23 @@
-//! Three gates, a backend that pushes, and clients that change their gates. The results of clients and handlers are checked.
+//! Three gates, two backends, and clients that change their gates. The results of clients and handlers are checked.
+
+mod pushes;
+mod shell;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dunlin_handover::{ClaimDecision, Installation, KnownGate, Reclaim, Residence, Revocation, Search, Time};
+use dunlin_handover::event::{Event as Move, Origin};
+use dunlin_handover::{ClaimDecision, Epoch, Reclaim, Residence, Revocation, Search, Time};
 use dunlin_ids::NodeId;
 use fastrand::Rng;
 
+use self::pushes::{Outlet, PUSHERS};
 use super::Verdict;
 use super::fault::Fault;
 use super::gate::{Copies, Copy, State, Token};
 use super::network::{Answer, Claim, Event, Frame, Network, Packet, Way};
 
 const GATES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
-const BACKEND: NodeId = NodeId(9);
+const BACKENDS: [NodeId; 2] = [NodeId(8), NodeId(9)];
 const CLIENTS: usize = 2;
 /// How long clients send messages and change their gates.
 const BUSY_MS: u64 = 8_000;
@@ -45,6 +50,14 @@ struct Client {
     running: BTreeSet<u32>,
     /// The client has got another session: its gate continued the session, cut off from a newer copy.
     has_ended: bool,
+    /// Two gates have served the session, and one has discarded its copy.
+    was_split: bool,
+    /// A gate has stopped waiting for a confirmation, and had the session back when that came.
+    was_late: bool,
+    /// Nodes whose copies an old gate has ended.
+    ended_copies: BTreeSet<NodeId>,
+    /// Pushes that may be out of order, see [`World::note_shortcut`].
+    shortcuts: BTreeSet<Packet>,
 }
 
 /// What happened to the sessions.
@@ -71,8 +84,8 @@ pub(crate) struct World {
     network: Network,
     copies: Copies,
     clients: Vec<Client>,
-    /// The gate of each session, as the backend knows it.
-    known: Vec<KnownGate>,
+    outlets: BTreeMap<(NodeId, usize), Outlet>,
+    timers: Vec<(Time, NodeId, usize)>,
     last_claim: u64,
     last_token: u64,
     moves: usize,
@@ -82,10 +95,14 @@ impl World {
     pub(crate) fn new(seed: u64, trouble: Trouble, fault: Option<Fault>) -> Self {
         let mut copies = BTreeMap::new();
         let mut clients = Vec::new();
+        let mut outlets = BTreeMap::<_, Outlet>::new();
         for session in 0..CLIENTS {
             let gate = GATES[session % GATES.len()];
             let state = State { connection: 1, tokens: [(gate, 0); 2], ..State::default() };
-            copies.insert((gate, session), Copy::new(Residence::default(), state, Vec::new()));
+            copies.insert((gate, session), Copy::new(Residence::default(), state, PUSHERS.into()));
+            for node in PUSHERS {
+                outlets.entry((node, session)).or_default().leave_for(gate);
+            }
             clients.push(Client {
                 received: Vec::new(),
                 sent: 0,
@@ -98,9 +115,12 @@ impl World {
                 started: Vec::new(),
                 running: BTreeSet::new(),
                 has_ended: false,
+                was_split: false,
+                was_late: false,
+                ended_copies: BTreeSet::new(),
+                shortcuts: BTreeSet::new(),
             });
         }
-        let known = clients.iter().map(|client| KnownGate::new(client.token.0)).collect();
         let (rng, network) = (Rng::with_seed(seed), Network::default());
         Self {
             rng,
@@ -110,7 +130,8 @@ impl World {
             network,
             copies,
             clients,
-            known,
+            outlets,
+            timers: Vec::new(),
             last_claim: 0,
             last_token: 0,
             moves: 0,
@@ -148,17 +169,23 @@ impl World {
                 self.run_client(session, is_busy)?;
             }
             self.finish_calls()?;
+            let now = self.time();
+            for (_, gate, session) in self.timers.extract_if(.., |timer| timer.0 <= now).collect::<Vec<_>>() {
+                self.handle(gate, session, Move::Timer);
+            }
             if is_busy && self.trouble == Trouble::LostLinks && self.rng.u8(..) < 4 {
-                let nodes = [GATES[0], GATES[1], GATES[2], BACKEND];
+                let nodes = [GATES[0], GATES[1], GATES[2], BACKENDS[0]];
                 let link = Way { from: nodes[self.rng.usize(..4)], to: nodes[self.rng.usize(..4)] };
-                let until = self.now + self.rng.u64(50..3_000);
-                let events = if link.from == link.to { Vec::new() } else { self.network.lose(link, until) };
-                for event in events {
-                    self.handle_event(event)?;
-                }
+                self.lose(link)?;
             }
         }
         Ok(())
+    }
+
+    fn lose(&mut self, link: Way) -> Verdict {
+        let until = self.now + self.rng.u64(50..3_000);
+        let events = if link.from == link.to { Vec::new() } else { self.network.lose(link, until) };
+        events.into_iter().try_for_each(|event| self.handle_event(event))
     }
 
     fn send(&mut self, way: Way, frame: Frame) {
@@ -171,11 +198,8 @@ impl World {
         }
     }
 
-    fn push(&mut self, session: usize) {
-        self.clients[session].pushed += 1;
-        let packet = Some(Packet::Push(self.clients[session].pushed));
-        let way = Way { from: BACKEND, to: self.known[session].gate() };
-        self.send(way, Frame::Late { session, packet, is_done: false });
+    fn copy(&mut self, gate: NodeId, session: usize) -> &mut Copy {
+        self.copies.get_mut(&(gate, session)).unwrap()
     }
 
     /// A client's program and its network do something.
@@ -183,7 +207,7 @@ impl World {
         if self.clients[session].has_ended {
             return Ok(());
         }
-        if is_busy && self.rng.u8(..) < 25 {
+        if is_busy && self.rng.u8(..) < 60 {
             self.push(session);
         }
         let client = &mut self.clients[session];
@@ -231,7 +255,7 @@ impl World {
                 // The gate that has issued the token has taken the session in the meantime.
                 None if issuer != gate && !copy.state.tokens.contains(&client.token) => issuer,
                 None => return self.return_to(gate, session),
-                Some(_) if !copy.residence.may_claim() => {
+                Some(_) if copy.residence.is_frozen() || copy.residence.is_departing() => {
                     client.retry_at = self.now + 50;
                     return;
                 }
@@ -297,34 +321,12 @@ impl World {
 
     fn handle_event(&mut self, event: Event) -> Verdict {
         match event {
-            Event::Frame { way: Way { from, to: BACKEND }, frame: Frame::Rehome { session, epoch } } => {
-                if self.has(Fault::RehomeOvertaken) {
-                    self.known[session] = KnownGate::new(from);
-                }
-                self.known[session].handle_rehome(from, epoch);
-            }
             Event::Frame { way, frame } => self.handle_frame(way, frame)?,
             Event::LinkLost(way) => {
-                for session in 0..CLIENTS {
-                    if let Some(copy) = self.copies.get_mut(&(way.to, session)) {
-                        copy.residence.handle_link_lost(way.from);
-                        self.settle(way, session, true)?;
-                    }
-                }
+                (0..CLIENTS).for_each(|session| self.handle_loss(way.to, session, way.from))
             }
             Event::LinkBack(way) => {
-                let is_known = |((at, _), copy): &(&(NodeId, usize), &Copy)| {
-                    *at == way.to && copy.before.contains(&way.from)
-                };
-                // Also those that have moved on since: the other gate forwards what it gets for them.
-                let known = self.copies.iter().filter(is_known);
-                let known = known.map(|((_, session), copy)| (*session, copy.residence.installed_since()));
-                let known: Vec<(usize, u64)> = known.collect();
-                for (session, epoch) in known {
-                    if !self.has(Fault::InstalledLost) {
-                        self.send(way.back(), Frame::Installed { session, epoch });
-                    }
-                }
+                (0..CLIENTS).for_each(|session| self.handle(way.to, session, Move::Linked(way.from)));
             }
         }
         Ok(())
@@ -338,23 +340,16 @@ impl World {
                 self.send(way.back(), Frame::Claimed { id: claim.id, answer });
             }
             Frame::Claimed { id, answer } => self.handle_answer(way, id, answer)?,
-            Frame::Installed { session, epoch } => self.handle_installed(way, session, epoch),
-            Frame::Late { session, packet, is_done } => {
-                if let Some(packet) = packet {
-                    self.handle_packet(gate, session, packet)?;
-                }
-                if is_done {
-                    self.settle(way, session, false)?;
-                }
+            Frame::Installed { session, epoch } => self.handle(gate, session, Move::Installed(from, epoch)),
+            Frame::Push { session, packet } => self.handle_push(way, session, packet),
+            Frame::Late { session, packet } => self.handle_packet(gate, session, packet),
+            Frame::Done { session, nodes } => self.handle(gate, session, Move::Done(from, nodes)),
+            Frame::Confirmation { session, node } => self.handle_confirmation(gate, session, node),
+            Frame::Unreached { session, node } => self.handle(gate, session, Move::Unreached(node)),
+            Frame::Revoke { session, epoch } => self.handle(gate, session, Move::Revoked(from, epoch, None)),
+            Frame::Rehome { session, epoch, announcement } => {
+                self.handle_rehome(way, session, epoch, announcement);
             }
-            Frame::Revoke { session, epoch } => {
-                if let Some(copy) = self.copies.get_mut(&(gate, session))
-                    && copy.residence.handle_revocation(from, epoch)
-                {
-                    copy.state.waiting.clear();
-                }
-            }
-            Frame::Rehome { .. } => {}
         }
         Ok(())
     }
@@ -362,6 +357,9 @@ impl World {
     fn answer_claim(&mut self, way: Way, claim: &Claim) -> Answer {
         let (gate, Claim { session, connection, token, .. }) = (way.to, *claim);
         let Some(copy) = self.copies.get(&(gate, session)) else { return Answer::Busy };
+        if copy.is_discarded {
+            return Answer::Refused;
+        }
         if let Some(to) = copy.residence.gate_for(copy.state.tokens.contains(&token)) {
             return Answer::Moved(to);
         }
@@ -402,15 +400,10 @@ impl World {
             }
             Answer::Granted { epoch, state } => {
                 self.moves += 1;
-                let earlier = self.copies.remove(&(gate, session));
-                let mut before = earlier.map(|copy| copy.before).unwrap_or_default();
-                before.retain(|other| *other != from);
-                before.push(from);
-                let copy = Copy::new(Residence::installed(epoch, from), *state, before);
-                self.copies.insert((gate, session), copy);
-                self.send(way.back(), Frame::Installed { session, epoch });
-                if !self.network.is_up(way) || self.has(Fault::CallsNotHeld) {
-                    self.settle(way, session, true)?;
+                self.install(way, session, epoch, *state);
+                if self.trouble == Trouble::LostLinks && self.now < BUSY_MS && self.rng.u8(..) < 16 {
+                    // The rare moment in which both gates have the session.
+                    self.lose(way)?;
                 }
                 self.return_to(gate, session);
             }
@@ -418,78 +411,33 @@ impl World {
         Ok(())
     }
 
-    fn handle_installed(&mut self, way: Way, session: usize, epoch: u64) {
+    fn install(&mut self, way: Way, session: usize, epoch: Epoch, state: State) {
         let Way { from, to: gate } = way;
-        let Some(copy) = self.copies.get_mut(&(gate, session)) else { return };
-        match copy.residence.handle_installed(from, epoch) {
-            Installation::Complete => {
-                copy.state.waiting.clear();
-                let late = copy.state.packets.split_off(copy.exported);
-                for packet in late {
-                    if !self.has(Fault::LateDropped) {
-                        self.send(way.back(), Frame::Late { session, packet: Some(packet), is_done: false });
-                    }
-                }
-                self.report_done(gate, session);
-            }
-            Installation::Known => {}
-            Installation::Stale(revocation) => self.revoke(gate, session, Some(revocation)),
-        }
-    }
-
-    /// Informs the gate that has the session when no call of it runs here.
-    fn report_done(&mut self, gate: NodeId, session: usize) {
-        let Some(copy) = self.copies.get_mut(&(gate, session)) else { return };
-        if copy.running.is_none()
-            && let Some(to) = copy.residence.handle_idle()
-        {
-            self.send(Way { from: gate, to }, Frame::Late { session, packet: None, is_done: true });
-        }
-    }
-
-    /// The calls of the previous gate, from which `way` comes, have ended, or it is lost.
-    fn settle(&mut self, way: Way, session: usize, is_lost: bool) -> Verdict {
-        let Way { from: previous, to: gate } = way;
-        let is_answered = !self.has(Fault::AnswersMissing);
-        let Some(copy) = self.copies.get_mut(&(gate, session)) else { return Ok(()) };
-        if !copy.residence.handle_previous_done(previous) {
-            return Ok(());
-        }
-        copy.is_held = false;
-        let missing = if is_lost { copy.state.elsewhere.clone() } else { BTreeSet::new() };
-        for message in missing.into_iter().filter(|_| is_answered) {
-            self.handle_packet(gate, session, Packet::Answer(message))?;
-        }
-        let copy = self.copies.get_mut(&(gate, session)).unwrap();
-        if copy.is_here() {
-            let epoch = copy.residence.installed_since();
-            self.send(Way { from: gate, to: BACKEND }, Frame::Rehome { session, epoch });
-            return self.start_next(gate, session);
-        }
-        self.report_done(gate, session);
-        Ok(())
+        let known = self.outlet(gate, session).known.take();
+        let detour = known.map(|known| known.gate()).filter(|_| !self.has(Fault::DetourMissing));
+        self.outlet(gate, session).detour = detour;
+        let earlier = self.copies.remove(&(gate, session)).map(|copy| copy.residence);
+        let origin = Origin { copies: state.known_to.clone(), detour, has_lost_copy: false, earlier };
+        let mut copy = Copy::new(Residence::arriving(epoch, from, origin), state, [from].into());
+        copy.is_held &= !self.has(Fault::CallsNotHeld);
+        self.copies.insert((gate, session), copy);
+        self.send(way.back(), Frame::Installed { session, epoch });
     }
 
     /// A packet for a client arrives at a gate, or is made there.
-    fn handle_packet(&mut self, gate: NodeId, session: usize, packet: Packet) -> Verdict {
-        let Some(copy) = self.copies.get_mut(&(gate, session)) else {
-            return Err(format!(
-                "{packet:?} of session {session} arrived at gate {gate}, which does not know it"
-            ));
-        };
-        if let Some(to) = copy.residence.moved_to() {
-            let frame = Frame::Late { session, packet: Some(packet), is_done: false };
-            self.send(Way { from: gate, to }, frame);
-            return Ok(());
+    fn handle_packet(&mut self, gate: NodeId, session: usize, packet: Packet) {
+        if let Some(known) = self.outlet(gate, session).known {
+            self.note_shortcut(gate, session, packet);
+            return self.send(Way { from: gate, to: known.gate() }, Frame::Late { session, packet });
         }
+        let copy = self.copy(gate, session);
         let is_expected = match packet {
-            Packet::Push(_) => true,
+            Packet::Push(..) | Packet::Gap => true,
             Packet::Answer(message) => copy.state.elsewhere.remove(&message),
         };
         if is_expected {
             copy.state.packets.push(packet);
         }
-        Ok(())
     }
 
     fn start_next(&mut self, gate: NodeId, session: usize) -> Verdict {
@@ -522,13 +470,13 @@ impl World {
             self.clients[session].running.remove(&message);
             if copy.is_here() {
                 copy.state.packets.push(Packet::Answer(message));
-                self.start_next(gate, session)?;
             } else {
-                self.handle_packet(gate, session, Packet::Answer(message))?;
-                self.report_done(gate, session);
+                self.handle_packet(gate, session, Packet::Answer(message));
+                self.report_idle(gate, session);
             }
         }
-        Ok(())
+        let all: Vec<_> = self.copies.keys().copied().collect();
+        all.into_iter().try_for_each(|(gate, session)| self.start_next(gate, session))
     }
 
     fn check_rest(&self) -> Verdict {
@@ -543,10 +491,13 @@ impl World {
                     client.gate
                 ));
             }
-            if self.trouble == Trouble::Delays && self.known[session].gate() != serving[0] {
-                return Err(format!("the backend takes {:?} for the gate of {session}", self.known[session]));
+            let knows_gate =
+                |node: &NodeId| self.outlets[&(*node, session)].known.unwrap().gate() == serving[0];
+            if self.trouble == Trouble::Delays && !BACKENDS.iter().all(knows_gate) {
+                return Err(format!("a backend does not know the gate of session {session}"));
             }
             let mut received = client.received.clone();
+            received.retain(|packet| *packet != Packet::Gap);
             received.sort_unstable();
             if let Some(pair) = received.windows(2).find(|pair| pair[0] == pair[1]) {
                 return Err(format!("client {session} got {:?} twice", pair[0]));
@@ -555,12 +506,7 @@ impl World {
             if let Some(missing) = answers.find(|answer| !client.received.contains(answer)) {
                 return Err(format!("client {session} did not get {missing:?}"));
             }
-            let pushes = (1..=client.pushed).map(Packet::Push);
-            let missing: Vec<Packet> = pushes.filter(|push| !client.received.contains(push)).collect();
-            let is_last_missing = missing.last() == Some(&Packet::Push(client.pushed));
-            if is_last_missing || (self.trouble == Trouble::Delays && !missing.is_empty()) {
-                return Err(format!("client {session} did not get {missing:?}"));
-            }
+            self.check_pushes(session)?;
         }
         Ok(())
     }

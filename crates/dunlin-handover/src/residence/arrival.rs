@@ -1,0 +1,183 @@
+//! The new gate waits for the previous one, announces the move, and collects the confirmations.
+//!
+//! Invariants: a node whose confirmation is missing is released only after the client was notified of a gap;
+//! a gate collects the confirmations of its move also if the session has moved on.
+
+use dunlin_ids::NodeId;
+
+use super::Arrival;
+use super::turn::Turn;
+use crate::Epoch;
+use crate::event::{Announcement, Effect, Event, Step};
+use crate::limits::CONFIRM_TIMEOUT;
+
+/// From `AwaitingPrevious` to `Settled`.
+impl Turn<'_> {
+    pub(super) fn handle_done(&mut self, gate: NodeId, nodes: &[NodeId]) {
+        self.state.add_uninformed(gate, nodes);
+        self.end_previous(gate, false);
+    }
+
+    pub(super) fn end_previous(&mut self, gate: NodeId, is_lost: bool) {
+        if !self.state.handle_previous_done(gate) {
+            return;
+        }
+        self.state.arrival = Arrival::Announcing { is_in_order: !is_lost && self.facts.confirms(gate) };
+        if self.state.has_lost_copy {
+            self.effect(Effect::ReportCopyLost(self.facts.own()));
+        }
+        if is_lost {
+            self.step(Step::EnterClaimedRooms);
+            self.effect(Effect::ContinueWithout(gate));
+            // Pushes of any node may have been on their way through that gate.
+            self.effect(Effect::ReportGap(None));
+        }
+        self.effect(Effect::Then(Event::Arrived));
+    }
+
+    pub(super) fn announce(&mut self) {
+        let Arrival::Announcing { is_in_order } = self.state.arrival else { return };
+        if self.state.moved_to().is_some() {
+            // The next gate announces both moves as one.
+            self.end_detour();
+            return self.settle();
+        }
+        let (facts, own) = (self.facts, self.facts.own());
+        self.step(Step::TakeOver);
+        match self.state.detour.filter(|_| is_in_order) {
+            Some(through) => {
+                self.state.awaited.push(own);
+                self.step(Step::HoldPushes);
+                self.step(Step::Confirm { node: own, through });
+            }
+            None => self.end_detour(),
+        }
+        self.state.uninformed.retain(|node| *node != own && !facts.has_stopped(*node));
+        let announcement = |&node| {
+            (
+                node,
+                if is_in_order && facts.confirms(node) { Announcement::Hold } else { Announcement::Release },
+            )
+        };
+        self.step(Step::Announce(self.state.uninformed.iter().map(announcement).collect()));
+    }
+
+    pub(super) fn announce_late(&mut self, node: NodeId) {
+        if self.state.is_unannounced(node) {
+            self.step(Step::Announce(vec![(node, Announcement::Release)]));
+        }
+    }
+
+    pub(super) fn handle_announced(&mut self, sent: &[(NodeId, Announcement)]) {
+        for (node, announcement) in sent {
+            self.state.uninformed.retain(|other| other != node);
+            self.state.awaited.extend((*announcement == Announcement::Hold).then_some(node));
+        }
+        let Arrival::Announcing { .. } = self.state.arrival else { return };
+        for node in self.state.uninformed.clone() {
+            // A node whose link may still return is handled when that is decided.
+            if self.facts.may_push(node) && self.facts.is_lost(node) {
+                self.report_unreached(node);
+                self.effect(Effect::ReportCopyLost(node));
+            }
+        }
+        if self.state.awaited.is_empty() {
+            return self.settle();
+        }
+        let until = self.now + CONFIRM_TIMEOUT;
+        self.state.arrival = Arrival::AwaitingNodes { until };
+        self.step(Step::WakeAt(until));
+    }
+
+    /// Lets a node send its pushes again. After the last node the arrival is complete.
+    pub(super) fn release(&mut self, node: NodeId) {
+        if node != self.facts.own() {
+            self.step(Step::Release(node));
+        } else if self.state.awaited.contains(&node) {
+            self.end_detour();
+        }
+        if self.state.handle_passed(node) {
+            self.settle();
+        }
+    }
+
+    fn settle(&mut self) {
+        self.state.arrival = Arrival::Settled;
+        match self.state.moved_to() {
+            None => self.effect(Effect::BeginCalls),
+            Some(_) => self.finish_draining(),
+        }
+    }
+}
+
+/// Confirmations that do not come.
+impl Turn<'_> {
+    pub(super) fn stop_awaiting(&mut self, node: NodeId) {
+        if self.state.awaited.contains(&node) {
+            self.release(node);
+        }
+    }
+
+    pub(super) fn limit_awaiting(&mut self) {
+        if matches!(self.state.arrival, Arrival::AwaitingNodes { until } if until <= self.now) {
+            self.give_up_awaiting();
+        }
+    }
+
+    pub(super) fn handle_loss_reported(&mut self, node: NodeId) {
+        // The node has no later pushes. Unless it has stopped in order, the client was notified.
+        self.stop_awaiting(node);
+        if self.state.before.last() == Some(&node) {
+            self.give_up_awaiting();
+        }
+    }
+
+    fn give_up_awaiting(&mut self) {
+        for node in self.state.awaited.clone() {
+            self.effect(Effect::ReportGap(Some(node)));
+            self.effect(Effect::Then(Event::GapReported(node)));
+        }
+    }
+}
+
+/// The detour: pushes of this node go the way of its answers to the calls of an earlier gate.
+impl Turn<'_> {
+    pub(super) fn handle_called(&mut self, gate: NodeId) {
+        if self.state.waits_for(gate) && self.state.moved_to().is_none() && self.state.detour.is_none() {
+            self.lead_detour(gate);
+        }
+    }
+
+    /// Confirms the move to `gate`. Pushes that are held back follow when the move here is complete.
+    pub(super) fn handle_overtaken(&mut self, gate: NodeId, epoch: Epoch) {
+        // The gate repeats it on a new link. A second confirmation would take a shorter way than the pushes.
+        if epoch <= self.state.overtaken {
+            return;
+        }
+        self.state.overtaken = epoch;
+        let earlier = self.state.detour;
+        if earlier.is_some() {
+            self.step(Step::HoldPushes);
+            self.lead_detour(gate);
+        }
+        self.step(Step::Confirm { node: self.facts.own(), through: earlier.unwrap_or(gate) });
+    }
+
+    pub(super) fn handle_gate_lost(&mut self, gate: NodeId) {
+        // A confirmation that was sent may still arrive.
+        if self.state.detour == Some(gate) && !self.state.awaited.contains(&self.facts.own()) {
+            self.effect(Effect::ReportGap(Some(self.facts.own())));
+            self.effect(Effect::Then(Event::DetourLost));
+        }
+    }
+
+    fn lead_detour(&mut self, gate: NodeId) {
+        self.state.detour = Some(gate);
+        self.step(Step::Detour(gate));
+    }
+
+    pub(super) fn end_detour(&mut self) {
+        self.state.detour = None;
+        self.step(Step::EndDetour);
+    }
+}

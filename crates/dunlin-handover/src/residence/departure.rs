@@ -1,0 +1,83 @@
+//! The old gate finishes its calls, gives the rest of the session away, and relays the last pushes.
+//!
+//! Invariant: one gate at a time routes a session's calls to its rooms. So the call that follows a room
+//! reaches the next host before all others.
+
+use dunlin_ids::NodeId;
+
+use super::turn::Turn;
+use super::{Departure, Installation};
+use crate::Epoch;
+use crate::event::{Effect, Event, Step};
+use crate::limits::PASS_TIMEOUT;
+
+/// From `Frozen` to `Gone`.
+impl Turn<'_> {
+    pub(super) fn handle_installed(&mut self, gate: NodeId, epoch: Epoch) {
+        match self.state.handle_installed(gate, epoch) {
+            Installation::Complete => self.effect(Effect::Leave(gate)),
+            Installation::Known => {}
+            Installation::Stale(revoked) => self.effect(Effect::Revoke(revoked)),
+        }
+    }
+
+    pub(super) fn handle_revoked(&mut self, gate: NodeId, epoch: Epoch, reason: Option<String>) {
+        if self.state.handle_revocation(gate, epoch) {
+            // No confirmation would end a hold, and the session ends only when its queue is empty.
+            self.end_detour();
+            self.effect(reason.map_or(Effect::Discard, Effect::End));
+        }
+    }
+
+    pub(super) fn handle_idle(&mut self) {
+        if let Departure::Draining { is_idle, .. } = &mut self.state.departure {
+            *is_idle = true;
+            self.finish_draining();
+        }
+    }
+
+    /// Gives the next gate all that it still lacks, if nothing here changes that any more.
+    pub(super) fn finish_draining(&mut self) {
+        let is_idle = matches!(self.state.departure, Departure::Draining { is_idle: true, .. });
+        if !is_idle || self.facts.are_rooms_held() {
+            return;
+        }
+        let Some(to) = self.state.handle_idle() else { return };
+        let mut nodes = self.facts.copies();
+        nodes.extend(&self.state.uninformed);
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes.retain(|node| self.facts.is_registered(*node));
+        let until = self.now + PASS_TIMEOUT;
+        (self.state.departure, self.state.relayed) = (Departure::Relaying { to, until }, nodes.clone());
+        self.step(Step::SendRooms(to));
+        self.step(Step::WakeAt(until));
+        self.effect(Effect::SendDone(to, nodes));
+        // Without nodes the session is gone, but a gate that stops has to send the frame first.
+        self.effect(Effect::Then(Event::Timer));
+    }
+
+    pub(super) fn relay_confirmation(&mut self, node: NodeId, next: NodeId) {
+        self.step(Step::Confirm { node, through: next });
+        self.state.relayed.retain(|other| *other != node);
+        self.finish_relaying();
+    }
+
+    pub(super) fn finish_relaying(&mut self) {
+        if let Departure::Relaying { to, until } = self.state.departure
+            && (self.state.relayed.is_empty() || until <= self.now)
+        {
+            self.state.departure = Departure::Gone { to };
+        }
+    }
+
+    /// The node still pushes through this gate. The client has lost the node's rooms and enters them
+    /// elsewhere, so it would get the broadcasts of two rooms.
+    pub(super) fn handle_unreached(&mut self, node: NodeId) {
+        if self.state.moved_to().is_some() && !self.state.drops_pushes_of(node) {
+            self.state.unreached.push(node);
+            self.report_unreached(node);
+            self.effect(Effect::EndCopy(node));
+        }
+    }
+}

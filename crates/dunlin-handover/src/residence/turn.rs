@@ -1,0 +1,113 @@
+//! All events of a session at a gate, and the rules for links, which concern arrival and departure alike.
+
+use dunlin_ids::NodeId;
+
+use super::{Arrival, Residence};
+use crate::Time;
+use crate::event::{Announcement, Damage, Effect, Event, Facts, Output, Step};
+
+/// The handling of one event.
+pub(super) struct Turn<'a> {
+    pub(super) state: &'a mut Residence,
+    pub(super) now: Time,
+    pub(super) facts: &'a dyn Facts,
+    output: Output,
+}
+
+impl Residence {
+    /// Decides what follows from an event.
+    pub fn handle(&mut self, now: Time, event: Event, facts: &dyn Facts) -> Output {
+        let mut turn = Turn { state: self, now, facts, output: Output::default() };
+        match event {
+            Event::Installed(gate, epoch) => turn.handle_installed(gate, epoch),
+            Event::Revoked(gate, epoch, reason) => turn.handle_revoked(gate, epoch, reason),
+            Event::Idle => turn.handle_idle(),
+            Event::RoomsReleased => turn.finish_draining(),
+            Event::Done(gate, nodes) => turn.handle_done(gate, &nodes),
+            Event::Called(gate) => turn.handle_called(gate),
+            Event::Overtaken(gate, epoch, Announcement::Hold) => turn.handle_overtaken(gate, epoch),
+            Event::Overtaken(_, _, Announcement::Release) => {}
+            Event::Confirmed(node) => match turn.state.moved_to() {
+                Some(next) if !turn.state.awaited.contains(&node) => turn.relay_confirmation(node, next),
+                _ => turn.release(node),
+            },
+            Event::GapReported(node) => turn.stop_awaiting(node),
+            Event::Unreached(node) => turn.handle_unreached(node),
+            Event::Linked(node) => turn.handle_linked(node),
+            Event::GateUnlinked(gate) => turn.state.handle_link_lost(gate),
+            Event::GateLost(gate) => turn.handle_gate_lost(gate),
+            Event::Lost(node) => turn.end_previous(node, true),
+            Event::Damaged(node, damage) => turn.handle_damage(node, damage),
+            Event::LossReported(node) => turn.handle_loss_reported(node),
+            Event::Timer => {
+                turn.limit_awaiting();
+                turn.finish_relaying();
+            }
+            Event::Arrived => turn.announce(),
+            Event::Reached(node) => turn.announce_late(node),
+            Event::DetourLost => turn.end_detour(),
+            Event::Announced(sent) => turn.handle_announced(&sent),
+        }
+        turn.output
+    }
+}
+
+impl Turn<'_> {
+    pub(super) fn step(&mut self, step: Step) {
+        self.output.steps.push(step);
+    }
+
+    pub(super) fn effect(&mut self, effect: Effect) {
+        self.output.effects.push(effect);
+    }
+
+    /// Sends a node what may have been lost with the link before.
+    fn handle_linked(&mut self, node: NodeId) {
+        if self.state.before.contains(&node) {
+            self.step(Step::RepeatInstalled(node));
+        }
+        if !self.state.is_settled() || matches!(self.state.arrival, Arrival::Announcing { .. }) {
+            return;
+        }
+        if self.facts.copies().contains(&node) {
+            let is_awaited = self.state.awaited.contains(&node);
+            let announcement = if is_awaited { Announcement::Hold } else { Announcement::Release };
+            self.step(Step::RepeatAnnouncement(node, announcement));
+        }
+        if self.state.uninformed.contains(&node) {
+            if self.facts.may_push(node) {
+                // Its pushes may overtake those that it has sent through the previous gate.
+                self.effect(Effect::ReportGap(Some(node)));
+            }
+            self.effect(Effect::Then(Event::Reached(node)));
+        }
+    }
+
+    fn handle_damage(&mut self, node: NodeId, damage: Damage) {
+        let is_routed = !self.state.may_claim() && self.facts.copies().contains(&node);
+        let is_reported = is_routed || self.state.is_unannounced(node);
+        match damage {
+            Damage::Stopped => self.state.uninformed.retain(|other| *other != node),
+            Damage::Copies if is_reported => self.report_unreached(node),
+            // Whether the node still has its copy is decided when it learns of the new gate.
+            _ if !is_reported && self.passes_pushes_of(node) => self.effect(Effect::ReportGap(Some(node))),
+            _ => {}
+        }
+    }
+
+    /// Whether the session is in the middle of a move that a node with a copy has not confirmed.
+    fn passes_pushes_of(&self, node: NodeId) -> bool {
+        let nodes = if self.state.may_claim() { &self.state.relayed } else { &self.state.uninformed };
+        nodes.contains(&node)
+    }
+
+    /// Asks the previous gate to end the copy on a node that may not know of the move.
+    pub(super) fn report_unreached(&mut self, node: NodeId) {
+        // An announcement that the node has not confirmed may have been lost with the link.
+        if (self.state.uninformed.contains(&node) || self.state.awaited.contains(&node))
+            && let Some(&to) = self.state.before.last()
+        {
+            self.effect(Effect::SendUnreached { node, to });
+        }
+    }
+}
