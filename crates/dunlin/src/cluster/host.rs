@@ -28,7 +28,7 @@ use super::keys::Keys;
 use super::kicks::Kicks;
 use super::operators;
 use super::rooms::{self, Leaves, NextAddresses, RoomNode};
-use super::subsystem::SUBSYSTEMS;
+use super::subsystem::{SUBSYSTEMS, SessionEvent};
 use crate::context::AppContext;
 use crate::error::Error;
 use crate::service::{RouteEntry, Router, is_ack_route, service_name};
@@ -49,6 +49,8 @@ pub(crate) struct ClusterHost {
     record: OnceLock<Arc<NodeRecord>>,
     /// Gates that have a link to this node, or had one a moment ago.
     gates: Mutex<HashMap<NodeId, Arc<GateLink>>>,
+    /// Held while a session is looked for and created, so that this node never has two copies of one session.
+    creating: Mutex<()>,
     pub(super) copied: CopiedSessions,
     pub(super) handovers: Handovers,
     pub(super) keys: Keys,
@@ -84,6 +86,7 @@ impl ClusterHost {
             links: OnceLock::new(),
             record: OnceLock::new(),
             gates: Mutex::default(),
+            creating: Mutex::default(),
             copied: CopiedSessions::default(),
             handovers: Handovers::default(),
             keys: Keys::default(),
@@ -216,7 +219,27 @@ impl ClusterHost {
 
     /// A session of this gate: one of which other nodes have copies, that is logged in, or that has just moved away, which the owner of its user may not know yet.
     pub(super) fn session(&self, id: SessionId) -> Option<Session> {
-        self.copied.get(id).or_else(|| self.logins()?.session(id)).or_else(|| self.moved_session(id))
+        self.copied.get(id).or_else(|| self.logins()?.session(id)).or_else(|| self.departed_session(id))
+    }
+
+    /// A session that has moved from this gate to another one.
+    fn departed_session(&self, id: SessionId) -> Option<Session> {
+        SUBSYSTEMS.iter().find_map(|subsystem| subsystem.departed_session(self, id))
+    }
+
+    pub(super) fn creating(&self) -> MutexGuard<'_, ()> {
+        self.creating.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// This node's copy of a session of any other gate.
+    pub(super) fn remote_copy(&self, id: SessionId) -> Option<Session> {
+        self.gates().values().find_map(|gate| gate.known_session(id)).filter(|known| !known.is_closed())
+    }
+
+    /// This node's copy of a session that is new to it as one of `gate`: the call has crossed a move.
+    pub(super) fn session_elsewhere(&self, id: SessionId, gate: &Arc<GateLink>) -> Option<Session> {
+        let own = SUBSYSTEMS.iter().find_map(|subsystem| subsystem.session_for_call(self, gate, id));
+        own.or_else(|| self.remote_copy(id))
     }
 
     /// Calls of other gates' clients that run or wait on this node.
@@ -249,7 +272,7 @@ impl ClusterHost {
 
     /// Sends the end of a session of this gate to all nodes with a copy.
     pub(crate) fn handle_end(&self, session: &Session, reason: &CloseReason) {
-        self.end_handover(session, reason);
+        self.handle_session_event(session, SessionEvent::Ended(reason));
         self.keys.end_session(session.id());
         let Some(copies) = session.take_copies() else { return };
         for peer in copies.peers() {
@@ -291,7 +314,6 @@ impl Host for ClusterHost {
     }
 
     fn lost(&self, peer: &Peer, loss: Loss) {
-        SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_loss(self, peer, loss));
         self.handle_loss(peer, loss);
     }
 

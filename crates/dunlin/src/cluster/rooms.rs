@@ -5,6 +5,7 @@
 //! - `rooms/calls.rs`: sends calls to the nodes that have their rooms.
 //! - `rooms/moves.rs`: moves rooms to other nodes. `rooms/follow.rs`: their members follow them.
 //! - `rooms/stays.rs`: the rooms of a gate's sessions on other nodes. `rooms/leaves.rs`: how a gate removes a session from such a room.
+//! - `rooms/routing.rs`: which gate has the rooms of a session that moves.
 //!
 //! The host of a room knows its members. The gate of a member knows the address of the room: the host sends it with the answer to the call that
 //! has entered, and revokes it when the session has left. So calls of members go straight to the host.
@@ -16,6 +17,7 @@ mod leaves;
 mod lists;
 mod moves;
 mod node;
+mod routing;
 mod stays;
 mod subsystem;
 
@@ -24,5 +26,6 @@ pub(super) use self::follow::NextAddresses;
 pub(super) use self::leaves::Leaves;
 pub(crate) use self::leaves::logout_feature;
 pub(super) use self::node::RoomNode;
+pub(super) use self::routing::RoomsHold;
 pub(super) use self::stays::lose_rooms;
 pub(super) use self::subsystem::RoomSubsystem;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use dunlin_cluster::Cluster as Links;
 use dunlin_files::UsedCertificate;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::ClusterHost;
+use super::subsystem::SUBSYSTEMS;
 
 /// A draining node goes on to stop when it has received no call of other gates' clients for this time: calls that were on their way have
 /// arrived by then. Calls that nodes make themselves do not count, because some nodes make them all the time.
@@ -62,7 +63,11 @@ impl ClusterHost {
     /// Leaves the cluster when the calls of other nodes are answered, at the deadline at the latest.
     pub(crate) async fn leave(&self, deadline: Instant) {
         let Some(links) = self.links() else { return };
-        self.pushes_passed(deadline).await;
+        for subsystem in SUBSYSTEMS {
+            if let Some(finishing) = subsystem.finish(self) {
+                timeout_at(deadline, finishing).await.ok();
+            }
+        }
         while self.running() > 0 && Instant::now() < deadline {
             sleep(CHECK_INTERVAL).await;
         }

@@ -16,7 +16,8 @@ use super::kicks::KickSubsystem;
 use super::logins::LoginSubsystem;
 use super::rooms::RoomSubsystem;
 use crate::error::Result;
-use crate::service::{Reply, RouteEntry, Router};
+use crate::service::{BoxFuture, Reply, RouteEntry, Router};
+use crate::session::{CloseReason, Session, SessionId};
 
 /// All features. A session's move is announced on a new link before its other frames, so handovers are first.
 pub(super) const SUBSYSTEMS: [&dyn Subsystem; 5] =
@@ -40,10 +41,25 @@ impl Sender<'_> {
     }
 }
 
+/// What has happened to a session on this node.
+#[derive(Clone, Copy)]
+pub(super) enum SessionEvent<'a> {
+    Ended(&'a CloseReason),
+    /// An earlier gate has missed frames of this node, and the client was notified.
+    GapRelayed(NodeId),
+    /// A change of its rooms is complete, and its client is at another gate.
+    RoomsReleased,
+}
+
 /// A feature of clusters. Its state is a field of [`ClusterHost`].
 pub(super) trait Subsystem: Sync {
     /// Called once, when this node has joined. Links may be up already.
     fn begin(&self, _host: &Arc<ClusterHost>) {}
+
+    /// What a node that stops waits for before it ends its links.
+    fn finish<'a>(&self, _host: &'a ClusterHost) -> Option<BoxFuture<'a, ()>> {
+        None
+    }
 
     /// Called when a link from this node to another one goes up or down.
     fn handle_link(&self, host: &ClusterHost, peer: &Peer, is_up: bool);
@@ -52,13 +68,47 @@ pub(super) trait Subsystem: Sync {
     fn handle_gate_link(&self, host: &ClusterHost, gate: NodeId, is_up: bool);
 
     /// Called when no link continues the last one from this node to another one.
-    fn handle_loss(&self, _host: &ClusterHost, _peer: &Peer, _loss: Loss) {}
+    /// Returns the sessions to notify, besides those that have called that node from this gate.
+    fn handle_loss(&self, _host: &ClusterHost, _peer: &Peer, _loss: Loss) -> Vec<Session> {
+        Vec::new()
+    }
+
+    /// Called when the sessions were notified of that loss.
+    fn handle_loss_reported(&self, _host: &ClusterHost, _node: NodeId) {}
 
     /// Called when no link continues the last one from another node to this one.
     fn handle_gate_lost(&self, _host: &ClusterHost, _gate: NodeId) {}
 
     /// Handles a frame of this feature, and returns any other.
     fn handle_frame(&self, host: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said>;
+
+    /// Called for sessions of this gate and for copies, without a lock of the session.
+    fn handle_session(&self, _host: &ClusterHost, _session: &Session, _event: SessionEvent<'_>) {}
+
+    /// Called with a gate's first call of a session. Returns the session if it is, or was, one of this gate.
+    fn session_for_call(
+        &self,
+        _host: &ClusterHost,
+        _gate: &Arc<GateLink>,
+        _id: SessionId,
+    ) -> Option<Session> {
+        None
+    }
+
+    /// A session that has left this gate, and for which frames may still arrive.
+    fn departed_session(&self, _host: &ClusterHost, _id: SessionId) -> Option<Session> {
+        None
+    }
+
+    /// Whether this gate still routes the calls of such a session to its rooms.
+    fn keeps_rooms_of(&self, _host: &ClusterHost, _session: &Session) -> bool {
+        false
+    }
+
+    /// Whether the pushes of a node to such a session are dropped.
+    fn drops_pushes(&self, _host: &ClusterHost, _id: SessionId, _from: NodeId) -> bool {
+        false
+    }
 
     /// A built-in route whose calls keep their place among those of their session.
     fn built_in_route(&self, _router: &Router, _route: &str) -> Option<Arc<RouteEntry>> {
@@ -80,6 +130,10 @@ impl ClusterHost {
     /// Starts all features, when this node has joined.
     pub(crate) fn begin_subsystems(self: &Arc<Self>) {
         SUBSYSTEMS.iter().for_each(|subsystem| subsystem.begin(self));
+    }
+
+    pub(super) fn handle_session_event(&self, session: &Session, event: SessionEvent<'_>) {
+        SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_session(self, session, event));
     }
 
     /// Gives a frame to its feature.

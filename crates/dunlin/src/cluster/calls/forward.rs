@@ -10,11 +10,10 @@ use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
 
 use super::convert;
-use super::dispatch::Dispatch;
+use super::dispatch::{Dispatch, KeyedCall};
 use super::target::{Target, takes_calls};
 use crate::cluster::ClusterHost;
-use crate::cluster::handover::KeyedCall;
-use crate::cluster::subsystem::Sender;
+use crate::cluster::subsystem::{SUBSYSTEMS, Sender};
 use crate::error::{Error, Result};
 use crate::group::deliver;
 use crate::service::codegen::{RouteFn, route_fn};
@@ -272,7 +271,8 @@ impl ClusterHost {
             let others = ids.iter().filter(|id| !known.contains(id));
             sessions.extend(others.filter_map(|id| self.session(*id)));
         }
-        sessions.retain(|session| !session.is_remote() || !self.is_unreached(session.id(), from));
+        let is_dropped = |id| SUBSYSTEMS.iter().any(|subsystem| subsystem.drops_pushes(self, id, from));
+        sessions.retain(|session| !session.is_remote() || !is_dropped(session.id()));
         self.leaves.exclude_leavers(push, &mut sessions);
         // Sessions that have ended in the meantime.
         let missing = ids.len() - sessions.len();

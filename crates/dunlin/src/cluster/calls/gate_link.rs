@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use dunlin_cluster::frame::{self, Alive, Answer, BindResult, Client, Frame, Gap, Late, Rehome, Said};
+use dunlin_cluster::frame::{self, Alive, Answer, BindResult, Client, Frame, Gap, Late, Said};
 use dunlin_cluster::limits::FRAME_SESSIONS_MAX;
 use dunlin_cluster::{IncomingLink, LinkHandler, SendError};
 use dunlin_handover::KnownGate;
+use dunlin_handover::event::{Announcement, CopyEffect};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 
@@ -183,7 +184,7 @@ impl GateLink {
     /// The session of the first call that the gate sends for it.
     fn first_session(self: &Arc<Self>, id: SessionId, client: Option<&Client>) -> Option<Session> {
         let cluster = self.app.cluster.get();
-        let _creating = cluster.map(|cluster| cluster.handovers.creating());
+        let _creating = cluster.map(|cluster| cluster.creating());
         let session = cluster.and_then(|cluster| cluster.session_elsewhere(id, self)).or_else(|| {
             // A gate of an earlier version would never send the state again.
             let is_possible = client.is_some() || !self.link().is_resumable();
@@ -257,31 +258,24 @@ impl GateLink {
         }
     }
 
-    /// Adds a session that has moved to the gate, and that this node does not know any more.
-    pub(in crate::cluster) fn add_unknown_session(self: &Arc<Self>, id: SessionId, rehome: &Rehome) {
-        drop(self.session(id, rehome.client.as_ref()));
-        self.note_move(id, rehome.epoch);
-    }
-
-    /// Notes that a session has moved to the gate. Returns `false` if that was known.
-    pub(in crate::cluster) fn note_move(&self, id: SessionId, epoch: u64) -> bool {
-        self.sessions().get_mut(&id).is_some_and(|remote| remote.known.handle_rehome(self.node, epoch))
-    }
-
-    /// Removes a session that has moved to another gate. `None` if a newer move is known.
-    pub(in crate::cluster) fn release_session(
+    /// Gives the announcement of a move to the machine of a copy. Removes the copy if its gate changes.
+    pub(in crate::cluster) fn follow_move(
         &self,
         id: SessionId,
         to: NodeId,
         epoch: u64,
-    ) -> Option<(Session, KnownGate)> {
-        let known = {
-            let mut sessions = self.sessions();
-            let remote = sessions.get_mut(&id)?;
-            remote.known.handle_rehome(to, epoch).then_some(remote.known)?
-        };
-        // Its calls have ended, because the new gate has waited for them.
-        self.remove_session(id).zip(Some(known))
+        announcement: Announcement,
+    ) -> Option<(Session, KnownGate, Vec<CopyEffect>)> {
+        let mut sessions = self.sessions();
+        let remote = sessions.get_mut(&id)?;
+        let effects = remote.known.follow(to, epoch, announcement);
+        let (session, known) = (remote.session.clone(), remote.known);
+        drop(sessions);
+        if effects.contains(&CopyEffect::ChangeGate) {
+            // Its calls have ended, because the new gate has waited for them.
+            self.remove_session(id)?;
+        }
+        Some((session, known, effects))
     }
 
     /// Forgets a session whose gate is this node now.
@@ -360,7 +354,7 @@ impl Handler {
         let known = gate.known_sessions();
         if !repeats_moves {
             // The gate may have confirmed on the lost link that it has all earlier pushes.
-            known.iter().for_each(Session::release_pushes);
+            known.iter().for_each(Session::release_after_move);
         }
         let unconfirmed = known.iter().map(Session::id).collect();
         let router = Arc::new(router.for_shard());

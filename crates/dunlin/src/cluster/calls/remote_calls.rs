@@ -231,7 +231,7 @@ impl Runner {
         if session.id() == SessionId::NONE {
             session.finish(&CloseReason::ByServer, || {});
         }
-        // Held pushes wait for the ordered call that enters a room, or for a move of the session.
+        // Held pushes wait for the ordered call that enters a room.
         let is_ordered = !entry.is_concurrent();
         if is_ordered && session.is_holding() {
             self.gate.send_entered(session, reply_to.id);

@@ -16,7 +16,6 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
 use super::super::ClusterHost;
-use super::departure::Leaving;
 use super::frames::{Arrival, Departure};
 use super::{AgentPlace, Entry};
 use crate::cluster::calls::gate_link::GateLink;
@@ -135,14 +134,12 @@ impl ClusterHost {
         match self.handovers.sessions().get(&token.session) {
             None if is_own => SessionGate::Own,
             None => SessionGate::Other(issuer),
-            Some(entry @ Entry { residence, agent, .. }) => match residence.moved_to() {
+            Some(Entry { residence, agent, .. }) => match residence.moved_to() {
                 None => {
-                    if let Some(agent) = agent {
-                        agent.put_into(token);
-                    }
+                    agent.put_into(token);
                     SessionGate::Own
                 }
-                Some(_) if entry.is_departing() => SessionGate::Changing,
+                Some(_) if residence.is_departing() => SessionGate::Changing,
                 Some(gate) if is_own => SessionGate::Other(gate),
                 // The gate that has issued the token is ahead of what this one knows.
                 Some(_) => SessionGate::Other(issuer),
@@ -171,7 +168,8 @@ impl ClusterHost {
             takes_groups: true,
         };
         let (host, abilities, id) = (self.clone(), claim.abilities(), claim.token.session);
-        let was_here = self.session_here(id).is_some();
+        let is_here = |residence: &Residence| residence.moved_to().is_none();
+        let was_here = self.handovers.session_if(id, is_here).is_some();
         Box::pin(async move {
             let mut outcome = host.search(id, gate, frame.clone(), abilities).await;
             if matches!(outcome, ClaimOutcome::Refused(_)) && !host.has_node(gate) {
@@ -179,7 +177,7 @@ impl ClusterHost {
             }
             let is_unknown =
                 matches!(&outcome, ClaimOutcome::Refused(ending) if ending.reason == ResumeReason::Unknown);
-            if is_unknown && host.session_here(id).is_some() {
+            if is_unknown && host.handovers.session_if(id, is_here).is_some() {
                 // Another page has the session here, or an earlier attempt of this client has just brought it.
                 outcome = if was_here {
                     ClaimOutcome::Refused(ResumeReason::Moved.into())
@@ -202,7 +200,7 @@ impl ClusterHost {
     ) -> ClaimOutcome {
         let mut search = Search::new(self.id(), first);
         loop {
-            if self.handovers.sessions().get(&id).is_some_and(Entry::is_departing) {
+            if self.handovers.session_if(id, Residence::is_departing).is_some() {
                 return ClaimOutcome::Busy;
             }
             let answer = timeout(CLAIM_TIMEOUT, self.ask(search.gate(), claim.clone())).await;
@@ -282,10 +280,6 @@ impl ClusterHost {
         answer
     }
 
-    pub(in crate::cluster) fn handle_claimed(&self, peer: &Arc<Peer>, claimed: Claimed) {
-        self.handovers.claims.finish(claimed.id, (peer.clone(), claimed));
-    }
-
     fn count_claim(&self, gate: NodeId, id: SessionId, outcome: &ClaimOutcome) {
         let result = match outcome {
             ClaimOutcome::Granted(_) => "ok",
@@ -299,7 +293,7 @@ impl ClusterHost {
     }
 
     /// Passes the claim of another gate to the shard of the session.
-    pub(in crate::cluster) fn handle_claim(&self, gate: &Arc<GateLink>, claim: &Claim) {
+    pub(super) fn handle_claim(&self, gate: &Arc<GateLink>, claim: &Claim) {
         let (link, id) = (gate.clone(), claim.id);
         // Without a link, the other gate has given up.
         let send = move |claimed| {
@@ -318,9 +312,7 @@ impl ClusterHost {
             if let Some(to) = residence.moved_to() {
                 return answer.redirect(to);
             }
-            if let Some(agent) = agent {
-                agent.put_into(&mut token);
-            }
+            agent.put_into(&mut token);
         }
         let mut request = ResumeRequest::new(claim.client, claim.connection);
         request.received = claim.received;
@@ -350,12 +342,7 @@ impl ClusterHost {
         session: &Session,
         shard: &Arc<ShardHandle>,
     ) -> ClaimDecision {
-        // Pushes of this node are on their way through an earlier gate, and later ones would reach the next gate before them.
-        if session.detour().is_some() {
-            return ClaimDecision::Busy;
-        }
-        let agent =
-            AgentPlace { shard: claim.token.shard, slot: claim.token.slot, inbox: shard.inbox.clone() };
+        let agent = AgentPlace::new(shard, claim.token.slot);
         let (may_start, decision) = {
             let mut sessions = self.handovers.sessions();
             let entry = sessions.entry(session.id());
@@ -363,7 +350,7 @@ impl ClusterHost {
             let may_start = entry.residence.has_waiting_calls();
             let decision = entry.residence.handle_claim(self.handovers.now(), claim.answer.gate);
             if matches!(decision, Decision::Granted { .. }) {
-                entry.leaving = Leaving::claimed(session);
+                entry.granted = Some(session.description());
             }
             (may_start, decision)
         };

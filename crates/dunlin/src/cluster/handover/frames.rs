@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Call, QueuedPacket, SessionState};
+use dunlin_cluster::frame::{Call, Late, QueuedPacket, SessionState};
 use dunlin_ids::NodeId;
 use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{Kept, SentState};
@@ -13,7 +13,7 @@ use dunlin_wire::resume::{Kept, SentState};
 use super::claims::token_of;
 use crate::edge::MovedSession;
 use crate::service::{CallKind, QueuedCall};
-use crate::session::{Outbox, Queued, QueuedKind, Session};
+use crate::session::{Outbox, Queued, QueuedKind, Session, SessionId};
 
 /// A session that another gate claims.
 pub(crate) struct Departure<'a> {
@@ -38,6 +38,11 @@ pub(crate) struct Arrival {
     /// The gate that had it.
     pub(crate) from: Arc<Peer>,
     pub(crate) abilities: ClientAbilities,
+}
+
+/// The frame with which a node confirms a move.
+pub(super) fn confirmation(id: SessionId, node: NodeId) -> Late {
+    Late { session: id.get(), passed_by: node.0, ..Late::default() }
 }
 
 fn ms(time: Duration) -> u64 {

@@ -16,7 +16,6 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::cluster::ClusterHost;
-use crate::cluster::calls::dispatch::Dispatch;
 use crate::cluster::calls::own::{self, Sent};
 use crate::context::printable;
 use crate::error::{Error, Result};
@@ -31,26 +30,6 @@ pub(crate) const GROUPS_FEATURE: &str = "groups/1";
 const HAS_MEMBERS: &str = "$groups.has_members";
 /// Time for that answer. A later sample asks again.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
-
-/// Number of the [`KeyedCall`] values of a session.
-#[derive(Default)]
-struct KeyedCalls(usize);
-
-/// A call that runs on the session's gate because its key or a function has selected this node.
-pub(in crate::cluster) struct KeyedCall(Session);
-
-impl KeyedCall {
-    pub(in crate::cluster) fn begin(session: &Session) -> Self {
-        session.with_scratch(KeyedCalls::default, |calls| calls.0 += 1);
-        Self(session.clone())
-    }
-}
-
-impl Drop for KeyedCall {
-    fn drop(&mut self) {
-        self.0.with_scratch(KeyedCalls::default, |calls| calls.0 -= 1);
-    }
-}
 
 /// The search for groups that are split by accident.
 #[derive(Default)]
@@ -72,13 +51,6 @@ impl ClusterHost {
         let mut groups = session.named_groups();
         groups.retain(|group| !group.is_keyed());
         groups
-    }
-
-    /// Whether the call that adds a session to a group may be on this node because a key or a function has selected it.
-    pub(crate) fn is_in_keyed_call(&self, session: &Session) -> bool {
-        self.dispatch.values().any(Dispatch::is_for_all_nodes)
-            && (session.is_remote()
-                || session.with_scratch(KeyedCalls::default, |calls| calls.0 > 0) == Some(true))
     }
 
     /// The application has removed a session from a group of which it is not a member here. It may be about to bring the group from another gate.
@@ -125,7 +97,7 @@ impl ClusterHost {
 }
 
 /// The route with which other nodes ask for members of a group.
-pub(in crate::cluster) fn built_in_route(router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
+pub(super) fn built_in_route(router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
     (route == HAS_MEMBERS).then(|| router.built_in(HAS_MEMBERS, route_fn(has_members)))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Links deliver each push once and in order, also when they break and return. Whatever they cannot deliver ends here, at the gate, in its place among the
 //! pushes of the node: a loss of the link ([`ClusterHost::handle_loss`]), a [`Gap`] from the node, or a move between gates that was interrupted
-//! (`handover/passing.rs`). The client gets `$room.lost` for its rooms on that node, and then `$session.gap`. Both are ordinary pushes, so they wait for a client
+//! (`dunlin-handover`). The client gets `$room.lost` for its rooms on that node, and then `$session.gap`. Both are ordinary pushes, so they wait for a client
 //! that is away, and follow a session to its next gate.
 
 use std::collections::HashSet;
@@ -21,9 +21,10 @@ use tokio::time::{Instant, timeout_at};
 use super::ClusterHost;
 use crate::cluster::calls::gate_link::GateLink;
 use crate::cluster::rooms::lose_rooms;
+use crate::cluster::subsystem::{SUBSYSTEMS, SessionEvent};
 use crate::event::{Event, SessionGap};
 use crate::room::RoomLost;
-use crate::session::{CloseReason, Outgoing, RemoteGate as _, Session, SessionId};
+use crate::session::{CloseReason, Outgoing, Session, SessionId};
 
 /// Shortest time for which a stopping node waits until the gates have its last pushes, even after its deadline. They need one round trip.
 const PARTING_TIME_MIN: Duration = Duration::from_millis(250);
@@ -116,7 +117,7 @@ impl ClusterHost {
             self.report_missed(session, Some(node));
             if node != peer.node_id() {
                 // The confirmation may be among the lost frames, and the client has its notice.
-                self.stop_awaiting(session.id(), node);
+                self.handle_session_event(session, SessionEvent::GapRelayed(node));
             }
         }
     }
@@ -124,20 +125,16 @@ impl ClusterHost {
     /// No link continues the last one to a node.
     pub(super) fn handle_loss(&self, peer: &Peer, loss: Loss) {
         let (node, record) = (peer.node_id(), peer.record());
-        self.handle_previous_lost(node);
+        let others: Vec<Session> =
+            SUBSYSTEMS.iter().flat_map(|subsystem| subsystem.handle_loss(self, peer, loss)).collect();
         let ids: Vec<SessionId> = self.copied.known_to(node).into_iter().map(SessionId::of).collect();
         let mut sessions = self.copied.get_all(&ids);
         // Their next gates have links of their own to the node.
         sessions.retain(|session| self.gate_after_move(session).is_none());
-        sessions.extend(self.unannounced_moves(node, loss));
+        sessions.extend(others);
         if record.services.is_empty() {
             // An earlier gate of these sessions, with nothing of them.
             sessions.clear();
-        }
-        if loss != Loss::Stopped && !record.services.is_empty() {
-            // Whether the node still has their copies is decided when it learns of their new gates.
-            let moving = self.moving_sessions(node).into_iter().filter(|moving| !sessions.contains(moving));
-            moving.for_each(|session| self.report_missed(&session, Some(node)));
         }
         let mut notified = sessions.len();
         match loss {
@@ -147,17 +144,12 @@ impl ClusterHost {
                 sessions.iter().for_each(|session| lose_rooms(session, |stay| stay.host() == Some(node)));
                 self.run_lost_hooks(&sessions, node, Some(&record));
             }
-            _ => {
-                for session in &sessions {
-                    self.report_unreached(session.id(), node);
-                }
-                self.report_state_lost(&sessions, node, Some(&record));
-            }
+            _ => self.report_state_lost(&sessions, node, Some(&record)),
         }
         if loss != Loss::Frames {
             self.copied.forget_node(node);
         }
-        self.interrupt_passing(node);
+        SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_loss_reported(self, node));
         if loss != Loss::Stopped {
             notified += self.report_to_users(&record, &sessions);
             if notified > 0 {
@@ -208,17 +200,13 @@ impl ClusterHost {
     pub(super) fn end_copies(&self, gate: &GateLink) {
         if self.is_parting.load(Ordering::Acquire) {
             // Sessions that have moved away continue, so their end is not reported here.
-            return gate.end_all(&CloseReason::BackendStopped, |id| !self.handovers.has_moved(id));
+            return gate.end_all(&CloseReason::BackendStopped, |id| self.departed_session(id).is_none());
         }
         let sessions = gate.known_sessions();
         gate.end_all(&CloseReason::GateLost, |_| true);
         let others: Vec<Arc<GateLink>> = self.gates().values().cloned().collect();
         for session in &sessions {
             self.kicks.handle_lost_copy(session);
-            if session.detour().is_some_and(|detour| detour.node() == gate.node()) {
-                self.report_missed(session, Some(self.id()));
-                session.end_detour();
-            }
             // The session's next gate has called this node before it has announced the move.
             let has_copy = |other: &&Arc<GateLink>| {
                 session.is_closed()

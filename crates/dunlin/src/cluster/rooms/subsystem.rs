@@ -56,10 +56,11 @@ impl Subsystem for RoomSubsystem {
         }
     }
 
-    fn handle_loss(&self, host: &ClusterHost, peer: &Peer, loss: Loss) {
+    fn handle_loss(&self, host: &ClusterHost, peer: &Peer, loss: Loss) -> Vec<Session> {
         if loss != Loss::Frames {
             drop(host.leaves.take(peer.node_id()));
         }
+        Vec::new()
     }
 
     fn handle_frame(&self, host: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said> {

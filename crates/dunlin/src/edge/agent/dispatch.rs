@@ -274,6 +274,12 @@ impl Agent {
     ) -> Result<(), EncodeError> {
         let packet = app.data_packet(head, is_compressed, body)?;
         if let Some(session) = &self.session {
+            #[cfg(feature = "cluster")]
+            if self.has_left() {
+                // The session may be back at this gate, with another agent.
+                session.take_late(packet);
+                return Ok(());
+            }
             // If the queue is full, the session is marked to end as too slow, which the next flush does.
             session.queue_answer(packet);
         }

@@ -212,7 +212,7 @@ impl Agent {
         let Some(ResumeState::Left(Left { running, .. })) = self.resume_state.as_deref() else { return };
         let (Some(session), Some(cluster)) = (&self.session, ctx.app().cluster.get()) else { return };
         if !running.has_ordered() {
-            cluster.handle_idle(session.id(), running.is_empty());
+            cluster.handle_idle(session.id(), ctx.shard, ctx.key);
         }
         if running.is_empty() {
             self.session = None;

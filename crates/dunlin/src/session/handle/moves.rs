@@ -10,6 +10,7 @@ use bytes::Bytes;
 use dunlin_wire::{ClientAbilities, MessageHead, PACKET_HEADER_LEN};
 
 use super::detached::ReturnedSession;
+use super::output::Hold;
 use super::{Home, Session};
 use crate::error::Error;
 use crate::group::Group;
@@ -118,28 +119,19 @@ impl Session {
     }
 
     /// Sends the pushes of this node through the session's previous gate, as the answers to that gate's calls go, so that they keep their order.
-    pub(crate) fn begin_detour(&self, gate: Arc<dyn RemoteGate>) {
-        let mut out = self.out();
-        if out.detour().is_none() {
-            out.set_detour(Some(gate));
-        }
+    pub(crate) fn set_detour(&self, gate: Option<Arc<dyn RemoteGate>>) {
+        self.out().set_detour(gate);
     }
 
-    /// Lets a detour, if there is one, lead through a later gate, and holds pushes back until it ends. Returns the earlier gate.
-    pub(crate) fn replace_detour(&self, gate: Arc<dyn RemoteGate>) -> Option<Arc<dyn RemoteGate>> {
-        let earlier = self.detour()?;
-        self.hold_pushes();
-        self.out().set_detour(Some(gate));
-        Some(earlier)
+    /// Holds back later pushes until [`release_after_move`](Self::release_after_move).
+    pub(crate) fn hold_for_move(&self) {
+        self.hold(Hold::Move);
     }
 
-    /// All pushes have arrived that took the detour. Those that were held back follow.
-    pub(crate) fn end_detour(&self) {
-        let mut out = self.out();
-        if out.detour().is_some() {
-            out.set_detour(None);
-            drop(out);
-            self.release_pushes();
+    /// Ends the hold of a move, if there is one.
+    pub(crate) fn release_after_move(&self) {
+        if self.is_holding() {
+            self.release(Hold::Move);
         }
     }
 

@@ -25,7 +25,7 @@ const _: () = assert!(size_of::<Out>() <= 88);
 
 #[derive(Default)]
 struct Rare {
-    /// Pushes that must not be written before the answer of a running call.
+    /// Pushes that must not be written yet, see [`Hold`].
     held: Option<Held>,
     /// Why the session ends. Set once: no push is taken any more, and the shard ends the connection when the queue is empty.
     closing: Option<CloseReason>,
@@ -35,9 +35,21 @@ struct Rare {
     detour: Option<Arc<dyn RemoteGate>>,
 }
 
+/// A reason to hold pushes back. They are sent when all reasons have ended.
+#[derive(Clone, Copy)]
+pub(super) enum Hold {
+    /// The answer to a call that has entered a room comes first.
+    Call = 1,
+    /// Earlier pushes are on their way through the session's previous gate.
+    #[cfg(feature = "cluster")]
+    Move = 2,
+}
+
 /// Pushes that are held back.
 #[derive(Default)]
 struct Held {
+    /// A bit for each [`Hold`]. None is set while the pushes are being sent.
+    reasons: u8,
     packets: Outbox,
     /// Those to a client of another gate, which encodes them. They are later than the packets.
     contents: Vec<PushContent<'static>>,
@@ -79,6 +91,10 @@ impl Out {
 
     fn has_held(&self) -> bool {
         self.rare.as_ref().is_some_and(|rare| rare.held.is_some())
+    }
+
+    fn held(&mut self) -> Option<&mut Held> {
+        self.rare.as_mut()?.held.as_mut()
     }
 
     fn take_held(&mut self) -> Option<Held> {
@@ -203,12 +219,18 @@ impl Session {
     /// Holds back later pushes until [`release_pushes`](Self::release_pushes), which is called when the answer to the session's ordered call is
     /// written, or sent to the gate of the session.
     pub(crate) fn hold_pushes(&self) {
+        self.hold(Hold::Call);
+    }
+
+    pub(super) fn hold(&self, reason: Hold) {
         if matches!(*self.home(), Home::NoClient(_)) {
             return;
         }
         let mut out = self.out();
-        if !out.has_held() {
-            let mut held = Held::default();
+        if let Some(held) = out.held() {
+            held.reasons |= reason as u8;
+        } else {
+            let mut held = Held { reasons: reason as u8, ..Held::default() };
             // The limits apply to both queues together.
             held.packets.set_unsent(usize::try_from(out.outbox.total_bytes()).unwrap_or(usize::MAX));
             out.rare.get_or_insert_default().held = Some(held);
@@ -227,7 +249,7 @@ impl Session {
             return None;
         }
         let mut out = self.out();
-        let held = out.rare.as_mut()?.held.as_mut().filter(|held| held.has_contents || !is_here)?;
+        let held = out.held().filter(|held| held.has_contents || !is_here)?;
         held.has_contents = true;
         let held = &mut held.contents;
         let len_max = self.app().gate.send_queue.packets_max as usize;
@@ -244,16 +266,23 @@ impl Session {
         Some(Ok(Pushed::Queued))
     }
 
-    /// Queues the pushes that were held back, if there are any.
+    /// Ends the hold of [`hold_pushes`](Self::hold_pushes), if there is one.
     #[inline]
     pub(crate) fn release_pushes(&self) {
         if self.is_holding() {
-            self.release_held();
+            self.release(Hold::Call);
         }
     }
 
     #[cold]
-    fn release_held(&self) {
+    pub(super) fn release(&self, reason: Hold) {
+        if let Some(held) = self.out().held() {
+            let is_last = held.reasons == reason as u8;
+            held.reasons &= !(reason as u8);
+            if !is_last {
+                return;
+            }
+        }
         while let Some(contents) = self.take_held() {
             for content in contents {
                 let mut outgoing = Outgoing::new(self.app(), content);
@@ -270,9 +299,12 @@ impl Session {
     }
 
     /// Queues the packets that were held back, and returns the pushes for another gate. Later ones are held back until these are sent, so that they do not
-    /// overtake them. `None`: all are sent.
+    /// overtake them. `None`: all are sent, or a new hold has begun.
     fn take_held(&self) -> Option<Vec<PushContent<'static>>> {
         let mut out = self.out();
+        if out.held().is_some_and(|held| held.reasons != 0) {
+            return None;
+        }
         let mut held = out.take_held().unwrap_or_default();
         if let Some(gate) = out.detour() {
             std::iter::from_fn(|| held.packets.pop())

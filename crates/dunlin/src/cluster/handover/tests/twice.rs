@@ -11,7 +11,7 @@ use super::player::Player;
 use super::{backend, gate};
 use crate::app::TestCluster;
 use crate::context::Resume;
-use crate::service::Raw;
+use crate::service::{Raw, RouteOptions};
 use crate::session::Session;
 
 const GATES: [&str; 4] = ["one", "two", "three", "four"];
@@ -150,5 +150,45 @@ fn pushes_arrive_once_and_in_order_however_the_client_wanders() {
     for seed in (0..60).chain([131, 846, 902, 1116, 1166, 1279, 1316]) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().start_paused(true).build().unwrap().block_on(wander(seed));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_concurrent_call_of_an_earlier_stay_ends_without_harm_to_the_next_move() {
+    let (mut cluster, end) = (TestCluster::new(), Arc::new(Notify::new()));
+    let ended = end.clone();
+    let slow = move |Raw(body): Raw| {
+        let ended = ended.clone();
+        async move {
+            ended.notified().await;
+            Ok(Raw(body))
+        }
+    };
+    let one = gate().route_with("Slow.call", RouteOptions::default().concurrent(), slow);
+    cluster.start("backend", backend(&Arc::default())).await.unwrap();
+    cluster.start("one", one).await.unwrap();
+    cluster.start("two", gate()).await.unwrap();
+    let mut player = Player::connect(cluster.node("one")).await;
+    player.ask("Slow.call", "slow");
+    player.request("Keep.me", "hi").await;
+    player.link_gates(cluster.node("one"), cluster.node("two")).await;
+    end.notify_one();
+    assert_eq!(player.answer().await, "slow");
+    player.resume_at(cluster.node("two")).await;
+    assert_eq!(player.request("Keep.me", "again").await, "again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_and_a_move_each_end_only_their_own_hold() {
+    let (_cluster, mut player, session, _) = four_gates("four").await;
+    let releases = [Session::release_pushes, Session::release_after_move];
+    for [first, last] in [releases, [releases[1], releases[0]]] {
+        session.hold_pushes();
+        session.hold_for_move();
+        session.push_raw("onNote", "held").unwrap();
+        first(&session);
+        assert!(timeout(MOMENT, player.push()).await.is_err());
+        last(&session);
+        assert_eq!(player.push().await, "held");
     }
 }

@@ -1,0 +1,55 @@
+//! This node's copy of a session follows the session to its new gate, as `KnownGate` decides.
+
+use std::sync::Arc;
+
+use dunlin_cluster::frame::{Gap, Rehome};
+use dunlin_handover::event::{Announcement, CopyEffect, Event};
+use dunlin_wire::ClientAbilities;
+
+use super::effects::handle_from;
+use super::frames::confirmation;
+use crate::cluster::ClusterHost;
+use crate::cluster::calls::gate_link::GateLink;
+use crate::session::{Home, RemoteGate as _, SessionId};
+
+/// A session has moved to `gate`. If a frame to that gate is lost, so is its link, and it stops waiting.
+pub(super) fn handle_rehome(host: &ClusterHost, gate: &Arc<GateLink>, rehome: &Rehome) {
+    let id = SessionId::of(rehome.session);
+    let announcement = if rehome.waits { Announcement::Hold } else { Announcement::Release };
+    let confirm = |through: &GateLink| through.send(confirmation(id, host.id())).is_ok();
+    if host.handovers.session_if(id, |residence| residence.installed_since() > rehome.epoch).is_some() {
+        return handle_from(host, Some(gate), id, Event::Overtaken(gate.node(), rehome.epoch, announcement));
+    }
+    let Some(holder) = host.remote_copy(id).and_then(|session| host.gate(session.gate()?)) else {
+        // This node has ended its copy. A new one has sent nothing the old way.
+        drop(gate.session(id, rehome.client.as_ref()));
+        gate.follow_move(id, gate.node(), rehome.epoch, announcement);
+        gate.send_state_lost([id]);
+        if announcement == Announcement::Hold {
+            confirm(gate);
+        }
+        return;
+    };
+    let followed = holder.follow_move(id, gate.node(), rehome.epoch, announcement);
+    let Some((session, known, effects)) = followed else { return };
+    for effect in effects {
+        match effect {
+            CopyEffect::HoldPushes => session.hold_for_move(),
+            CopyEffect::ChangeGate => {
+                session.move_home(Home::Gate(gate.clone()), ClientAbilities::default());
+                gate.add_moved_session(session.clone(), known);
+                if let Some(client) = &rehome.client {
+                    session.drop_earlier_user(client);
+                    session.refresh(client);
+                }
+            }
+            CopyEffect::Confirm(through) => {
+                if !host.gate(through).is_some_and(|through| confirm(&through)) {
+                    gate.send(Gap { sessions: vec![rehome.session], ..Gap::default() }).ok();
+                    confirm(gate);
+                }
+            }
+            CopyEffect::ReleasePushes => session.release_after_move(),
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! Gives an event to the state machine of a session, and carries out the result.
+//!
+//! A frame that a link refuses is dropped here. The machine repeats it on the next link, or the other node
+//! notices the loss of the link and continues without it.
+
+use std::sync::Arc;
+
+use dunlin_cluster::Peer;
+use dunlin_cluster::frame::{Client, Frame, Gap, Installed, Late, Rehome};
+use dunlin_handover::event::{Announcement, Effect, Event, Facts, Step};
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::NodeRecord;
+
+use super::frames::confirmation;
+use super::{AgentPlace, Entry};
+use crate::cluster::ClusterHost;
+use crate::cluster::calls::convert::{ended, reason_of_text};
+use crate::cluster::calls::forward::lost;
+use crate::cluster::calls::gate_link::GateLink;
+use crate::cluster::downgrade::for_peer;
+use crate::cluster::rooms::RoomsHold;
+use crate::edge::MoveEvent;
+use crate::session::{CloseReason, Copies, RemoteGate as _, Session, SessionChange, SessionId};
+
+/// Handles an event of a session, if that has an entry.
+pub(super) fn handle(host: &ClusterHost, id: SessionId, event: Event) {
+    handle_from(host, None, id, event);
+}
+
+/// Like [`handle`], for an event that has come on the link of a gate.
+pub(super) fn handle_from(host: &ClusterHost, sender: Option<&Arc<GateLink>>, id: SessionId, event: Event) {
+    let mut sessions = host.handovers.sessions();
+    let Some(entry) = sessions.get_mut(&id) else { return };
+    let shell = Shell { host, sender, session: entry.session.clone(), agent: entry.agent.clone() };
+    let (mut next, mut effects) = (Some(event), Vec::new());
+    while let Some(event) = next.take() {
+        let output = entry.residence.handle(host.handovers.now(), event, &shell);
+        for step in output.steps {
+            next = shell.run_step(entry, step).or(next);
+        }
+        effects.extend(output.effects);
+    }
+    drop(sessions);
+    effects.into_iter().for_each(|effect| shell.run_effect(effect));
+    host.handovers.changed.notify_waiters();
+}
+
+/// One session and its node, while an event is handled.
+struct Shell<'a> {
+    host: &'a ClusterHost,
+    sender: Option<&'a Arc<GateLink>>,
+    session: Session,
+    agent: AgentPlace,
+}
+
+impl Shell<'_> {
+    /// Runs under the lock of the entries. Returns the answer for the machine, if the step has one.
+    fn run_step(&self, entry: &mut Entry, step: Step) -> Option<Event> {
+        let Self { host, session, .. } = self;
+        let (id, epoch) = (session.id(), entry.residence.installed_since());
+        let rehome = |client, announcement| Rehome {
+            session: id.get(),
+            epoch,
+            client,
+            waits: announcement == Announcement::Hold,
+        };
+        match step {
+            Step::RepeatInstalled(gate) => drop(self.send(gate, Installed { session: id.get(), epoch })),
+            Step::EnterClaimedRooms => host.enter_rooms(session, &entry.claimed_rooms),
+            Step::TakeOver => {
+                entry.claimed_rooms = Vec::new();
+                host.gates().values().for_each(|gate| gate.forget_session(id));
+            }
+            Step::Announce(mut nodes) => {
+                nodes.retain(|&(node, announcement)| {
+                    let sent = self.send(node, rehome(Some(session.description()), announcement));
+                    sent.inspect(|peer| host.add_copy(session, peer)).is_some()
+                });
+                return Some(Event::Announced(nodes));
+            }
+            Step::RepeatAnnouncement(node, announcement) => {
+                self.send(node, rehome(Some(session.description()), announcement));
+            }
+            Step::Release(node) => drop(self.send(node, rehome(None, Announcement::Release))),
+            Step::Confirm { node, through } => self.gate(through)?.send(confirmation(id, node)).ok()?,
+            Step::Detour(gate) => session.set_detour(Some(self.gate(gate)?)),
+            Step::HoldPushes => session.hold_for_move(),
+            Step::EndDetour => {
+                session.set_detour(None);
+                session.release_after_move();
+            }
+            Step::SendRooms(gate) => host.send_rooms(session, &*self.gate(gate)?),
+            Step::WakeAt(time) => host.handovers.timers.add(time, id),
+        }
+        None
+    }
+
+    fn run_effect(&self, effect: Effect) {
+        let Self { host, session, .. } = self;
+        let id = session.id();
+        match effect {
+            Effect::Leave(gate) => self.leave(gate),
+            Effect::SendDone(gate, nodes) => self.send_done(gate, &nodes),
+            Effect::Revoke(revoked) => host.revoke(id, Some(revoked), None),
+            Effect::Discard => {
+                self.forget_login();
+                host.replace_copies(session, Copies::default());
+                self.agent.send(MoveEvent::Revoked);
+            }
+            // It may have ended in the meantime.
+            Effect::End(reason) => session.end(reason_of_text(&reason)).unwrap_or_default(),
+            Effect::ContinueWithout(gate) => {
+                host.handovers.transits.arrive(session, gate, None);
+                session.fail_elsewhere(&lost());
+            }
+            Effect::BeginCalls => self.agent.send(MoveEvent::PreviousDone),
+            Effect::ReportGap(node) => host.report_missed(session, node),
+            Effect::ReportCopyLost(node) if node == host.id() => {
+                let rooms = host.handovers.sessions().get(&id).map(|entry| entry.claimed_rooms.clone());
+                host.report_own_copy_lost(session, &rooms.unwrap_or_default());
+            }
+            Effect::ReportCopyLost(node) => {
+                host.report_state_lost(std::slice::from_ref(session), node, host.nodes().get(node));
+            }
+            Effect::SendUnreached { node, to } => {
+                self.send(to, Gap { sessions: vec![id.get()], is_state_lost: true, from: node.0 });
+            }
+            Effect::EndCopy(node) => self.end_copy(node),
+            Effect::Then(event) => handle(host, id, event),
+        }
+    }
+
+    /// Sends a frame on the link that this node has opened. Returns the peer if the link has accepted it.
+    fn send(&self, node: NodeId, frame: impl Into<Frame>) -> Option<Arc<Peer>> {
+        self.host.links()?.peer(node).filter(|peer| peer.send(for_peer(peer, frame)).is_ok())
+    }
+
+    /// The link that a gate has opened. If that is lost, the sender of the event takes its place.
+    fn gate(&self, node: NodeId) -> Option<Arc<GateLink>> {
+        self.host.gate(node).or_else(|| self.sender.cloned())
+    }
+
+    fn forget_login(&self) {
+        if let Some(logins) = self.host.logins() {
+            logins.forget(self.session.id());
+        }
+    }
+
+    fn leave(&self, to: NodeId) {
+        let Self { host, session, .. } = self;
+        let Some(gate) = self.gate(to) else { return };
+        self.forget_login();
+        gate.add_session(session.clone());
+        session.leave_for(gate.clone());
+        let granted = host.handovers.sessions().get_mut(&session.id()).and_then(|entry| entry.granted.take());
+        if let Some(granted) = granted {
+            send_changes(session, &granted, &gate);
+        }
+        self.agent.send(MoveEvent::Left);
+    }
+
+    fn send_done(&self, to: NodeId, nodes: &[NodeId]) {
+        let Self { host, session, .. } = self;
+        let (groups, delivered) = host.handovers.transits.depart(session, &host.moving_groups(session, to));
+        let (session, known_to) = (session.id().get(), nodes.iter().map(|node| node.0).collect());
+        let done = Late { session, ends_ordered_call: true, known_to, groups, delivered, ..Late::default() };
+        if let Some(gate) = self.gate(to) {
+            gate.send(done).ok();
+        }
+    }
+
+    fn end_copy(&self, node: NodeId) {
+        let Self { host, session, .. } = self;
+        let holder =
+            session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
+        if let Some(peer) = holder.flatten() {
+            // A node that is not reached gets the list of existing sessions on its next link.
+            peer.send(ended(session.id(), &CloseReason::GateLost, false)).ok();
+        }
+        session.forget_node(node);
+        host.copied.remove(session.id(), node);
+        host.report_state_lost(std::slice::from_ref(session), node, None);
+    }
+}
+
+impl Facts for Shell<'_> {
+    fn own(&self) -> NodeId {
+        self.host.id()
+    }
+
+    fn copies(&self) -> Vec<NodeId> {
+        let nodes = self.session.with_copies(|copies| copies.peers().map(|peer| peer.node_id()).collect());
+        nodes.unwrap_or_default()
+    }
+
+    fn are_rooms_held(&self) -> bool {
+        RoomsHold::exists(&self.session)
+    }
+
+    fn is_registered(&self, node: NodeId) -> bool {
+        self.host.has_node(node)
+    }
+
+    fn may_push(&self, node: NodeId) -> bool {
+        self.host.nodes().get(node).is_none_or(|node| !node.services.is_empty())
+    }
+
+    fn confirms(&self, node: NodeId) -> bool {
+        self.host.nodes().get(node).is_some_and(|node| node.can(NodeRecord::MOVE_IN_ORDER))
+    }
+
+    fn has_stopped(&self, node: NodeId) -> bool {
+        self.host.handovers.stopped().contains(&node)
+    }
+
+    fn is_lost(&self, node: NodeId) -> bool {
+        self.host.links().is_some_and(|links| links.is_lost(node))
+    }
+}
+
+/// Sends the next gate what running calls have changed since it has claimed the session.
+fn send_changes(session: &Session, claimed: &Client, gate: &GateLink) {
+    let current = session.description();
+    if current.attributes != claimed.attributes {
+        gate.change(session, SessionChange::SharedValues);
+    }
+    if current.uid != claimed.uid {
+        let bound = current.uid.as_deref().map(|uid| SessionChange::Bound(uid, None));
+        gate.change(session, bound.unwrap_or(SessionChange::Unbound));
+    }
+    if current.claims != claimed.claims {
+        gate.change(session, SessionChange::Claims);
+    }
+}

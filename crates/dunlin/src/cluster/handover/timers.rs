@@ -1,0 +1,51 @@
+//! The deadlines of all moves of a node, with one task.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use dunlin_handover::Time;
+use dunlin_handover::event::Event;
+use tokio::sync::Notify;
+use tokio::time::timeout_at;
+
+use super::effects::handle;
+use crate::cluster::ClusterHost;
+use crate::session::SessionId;
+
+/// A deadline stays until it is due, which takes seconds. The machine ignores one that it no longer needs.
+#[derive(Default)]
+pub(super) struct Timers {
+    deadlines: Mutex<BTreeSet<(Time, SessionId)>>,
+    added: Notify,
+}
+
+impl Timers {
+    pub(super) fn add(&self, time: Time, id: SessionId) {
+        self.deadlines().insert((time, id));
+        self.added.notify_one();
+    }
+
+    fn deadlines(&self) -> MutexGuard<'_, BTreeSet<(Time, SessionId)>> {
+        self.deadlines.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn take_due(&self, now: Time) -> Option<SessionId> {
+        let mut deadlines = self.deadlines();
+        deadlines.first().filter(|(time, _)| *time <= now)?;
+        deadlines.pop_first().map(|(_, id)| id)
+    }
+
+    pub(super) async fn run(self: Arc<Self>, host: Weak<ClusterHost>) {
+        while let Some(host) = host.upgrade() {
+            while let Some(id) = self.take_due(host.handovers.now()) {
+                handle(&host, id, Event::Timer);
+            }
+            let next = self.deadlines().first().map(|(time, _)| host.handovers.began + *time);
+            drop(host);
+            match next {
+                Some(next) => timeout_at(next, self.added.notified()).await.unwrap_or_default(),
+                None => self.added.notified().await,
+            }
+        }
+    }
+}

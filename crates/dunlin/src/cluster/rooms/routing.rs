@@ -1,0 +1,46 @@
+//! Which gate sends a session's calls to its rooms, while the session moves between gates.
+
+use crate::cluster::ClusterHost;
+use crate::cluster::subsystem::{SUBSYSTEMS, SessionEvent};
+use crate::session::{Home, Session};
+
+/// Number of the [`RoomsHold`] values of a session.
+#[derive(Default)]
+struct Holds(usize);
+
+/// Keeps a gate from giving the rooms of a session to the next one while it changes them.
+pub(in crate::cluster) struct RoomsHold(Session);
+
+impl RoomsHold {
+    pub(in crate::cluster) fn exists(session: &Session) -> bool {
+        session.with_scratch(Holds::default, |holds| holds.0 > 0) == Some(true)
+    }
+}
+
+impl Drop for RoomsHold {
+    fn drop(&mut self) {
+        self.0.with_scratch(Holds::default, |holds| holds.0 -= 1);
+        if let Some(cluster) = self.0.app().cluster.get().filter(|_| self.0.is_remote()) {
+            cluster.handle_session_event(&self.0, SessionEvent::RoomsReleased);
+        }
+    }
+}
+
+impl ClusterHost {
+    /// Whether this node sends the session's calls to their rooms: it is the session's gate, or was so when a
+    /// call began that still runs.
+    pub(super) fn routes_calls_of(&self, session: &Session) -> bool {
+        match &*session.home() {
+            Home::Shard { .. } => true,
+            Home::Gate(_) if !session.has_moved() => false,
+            Home::Gate(_) => SUBSYSTEMS.iter().any(|subsystem| subsystem.keeps_rooms_of(self, session)),
+            Home::NoClient(_) => false,
+        }
+    }
+
+    /// While the result exists, [`routes_calls_of`](Self::routes_calls_of) does not become `false`.
+    pub(in crate::cluster) fn hold_rooms(session: &Session) -> RoomsHold {
+        session.with_scratch(Holds::default, |holds| holds.0 += 1);
+        RoomsHold(session.clone())
+    }
+}
