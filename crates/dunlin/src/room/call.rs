@@ -1,6 +1,7 @@
 //! Finds the room of a call, and opens it if necessary.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use dunlin_directory::{FindMode, RoomKey, RoomToken};
 use dunlin_ids::NodeId;
@@ -10,7 +11,7 @@ use super::actor::own_room;
 use super::handle::{DueCall, Room, is_of_node, with_session_rooms};
 use super::host::OnOpened;
 use super::job::{Access, CallOutcome, RoomCall, Work};
-use super::limits::{ATTEMPTS_MAX, KEY_LEN_MAX};
+use super::limits::{ATTEMPTS_MAX, KEY_LEN_MAX, LOCATE_PAUSES_MS};
 use super::meter::RoomMeter;
 use super::mount::RoomHost;
 use super::packed::PackedRoom;
@@ -263,7 +264,16 @@ impl RoomHost {
 
     /// The room with this key on any node. If it is ending, a session that enters waits until it has ended and opens a new one.
     async fn locate(self: &Arc<Self>, key: &str, session: &Session, mode: FindMode) -> Result<Located> {
+        let (mut is_expected, mut pauses) = (false, LOCATE_PAUSES_MS.iter());
         for _ in 0..ATTEMPTS_MAX {
+            // A room that ends leaves the table before the directory, and one that arrives enters it later.
+            // The thread that takes these two steps may be waiting for a core.
+            if std::mem::take(&mut is_expected)
+                && !self.table.lock().by_key.contains_key(key)
+                && let Some(pause) = pauses.next()
+            {
+                tokio::time::sleep(Duration::from_millis(*pause)).await;
+            }
             let here = self.table.lock().by_key.get(key).cloned();
             match here {
                 // The call would wait for its own caller.
@@ -293,7 +303,7 @@ impl RoomHost {
             }
             match node {
                 // The room was opened here, and may have ended again.
-                Some(node) if node == cluster.node() => {}
+                Some(node) if node == cluster.node() => is_expected = true,
                 Some(node) => return Ok(Located::At(node)),
                 None => return Err(refusal::no_room()),
             }

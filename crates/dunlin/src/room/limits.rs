@@ -33,6 +33,9 @@ pub(super) const SEAT_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 pub(super) const CUT_OFF_WAIT: Duration = Duration::from_secs(1);
 /// Attempts to find a room that ends or moves at the same time.
 pub(super) const ATTEMPTS_MAX: usize = 8;
+/// Pauses between these attempts while the directory names this node for a room that it lacks. Two attempts
+/// have to remain after the last one: to open the next room, and to find it.
+pub(super) const LOCATE_PAUSES_MS: [u64; ATTEMPTS_MAX - 3] = [1, 10, 50, 250, 750];
 /// Period of [`GateConfig::rooms_per_minute_max`](crate::GateConfig::rooms_per_minute_max).
 pub(super) const OPENS_PERIOD: Duration = Duration::from_secs(60);
 /// Calls that a room may have scheduled.
