@@ -4,6 +4,8 @@
 mod idle;
 mod saving;
 mod syncing;
+#[cfg(test)]
+mod tests;
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;

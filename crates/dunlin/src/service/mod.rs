@@ -71,6 +71,8 @@ pub(crate) use mount::RouteOwner;
 pub use mount::{Mount, RouteSpec, Service};
 pub(crate) use output::logged;
 pub use output::{NotifyOutput, RequestOutput};
+#[cfg(test)]
+pub(crate) use pace::tests::Quick;
 pub use parts::{AppParts, Needs};
 pub use payload::{IntoReply, Msg, Raw};
 #[cfg(feature = "protobuf")]

@@ -36,8 +36,24 @@ impl Pace {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
+    use crate::error::Result;
+    use crate::service::{Call, Extract};
+
+    /// An argument that pays the debt of its route before the call reaches the room. Tests on real threads
+    /// need it, because a busy machine makes any call slow.
+    pub(crate) struct Quick;
+
+    impl Extract for Quick {
+        fn extract(call: &mut Call) -> Result<Self> {
+            let pace = &call.entry().pace;
+            while !pace.is_quick() {
+                pace.record(Duration::ZERO);
+            }
+            Ok(Self)
+        }
+    }
 
     /// Number of the calls with these times in microseconds that begin while the route is quick.
     fn quick_count(pace: &Pace, times: impl IntoIterator<Item = u64>) -> usize {

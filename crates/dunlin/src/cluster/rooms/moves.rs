@@ -191,3 +191,6 @@ impl RoomNode {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

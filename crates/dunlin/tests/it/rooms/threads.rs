@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dunlin::{App, CallError, Left, LocalClient, Msg, Node, Result, Room, State, service};
 use serde_json::{Value, json};
-use tokio::task::{block_in_place, try_id};
+use tokio::task::try_id;
 use tokio::time::sleep;
 
 use crate::health::ECHO_TIME;
@@ -146,13 +146,8 @@ impl Mill {
 
     /// Returns the name of its thread.
     #[request]
-    async fn thread(&mut self, Msg(blocks): Msg<bool>) -> Result<Option<String>> {
-        let name = std::thread::current().name().map(str::to_owned);
-        // Blocking is slow on a busy machine. On the threads of rooms it would keep the route there.
-        if blocks && name.as_deref() != Some("dunlin-room") {
-            block_in_place(|| ());
-        }
-        Ok(name)
+    async fn thread(&mut self) -> Result<Option<String>> {
+        Ok(std::thread::current().name().map(str::to_owned))
     }
 
     #[every("500ms")]
@@ -257,26 +252,12 @@ async fn member_of_mill() -> (Node, Wire) {
     (node, wire)
 }
 
-#[tokio::test]
-async fn a_quick_call_stays_on_its_shard_and_may_block_in_place() {
-    let (_node, mut wire) = member_of_mill().await;
-    assert_eq!(call(&mut wire, "Mill.thread", json!(false)).await, "dunlin-room");
-    // A busy machine makes some calls slow.
-    for blocks in [false, true] {
-        let mut threads = Vec::new();
-        while !threads.last().is_some_and(|name: &String| name.starts_with("dunlin-shard")) {
-            assert!(threads.len() < 50_000, "no call has run on a shard");
-            threads.push(call(&mut wire, "Mill.thread", json!(blocks)).await.as_str().unwrap().to_owned());
-        }
-    }
-}
-
 /// Links between nodes make their calls on that runtime, too.
 #[tokio::test]
 async fn no_call_of_a_room_runs_on_the_runtime_of_the_application() {
     let (node, _wire) = member_of_mill().await;
     for _ in 0..1_000 {
-        let thread: String = node.rooms().room("a").call("Mill.thread", &false).await.unwrap();
+        let thread: String = node.rooms().room("a").call("Mill.thread", &()).await.unwrap();
         assert_eq!(thread, "dunlin-room");
     }
 }
