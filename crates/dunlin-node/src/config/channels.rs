@@ -211,10 +211,10 @@ impl ChannelSection {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::{Config, Severity, problems};
+    use crate::config::{Severity, from_text, problems};
 
     fn check(settings: &str) -> Vec<(Severity, String)> {
-        let mut config: Config = toml::from_str(settings).unwrap();
+        let mut config = from_text(settings);
         config.clients.listen = vec!["127.0.0.1:0".to_owned()];
         problems(&config).iter().map(|problem| (problem.severity, problem.to_string())).collect()
     }

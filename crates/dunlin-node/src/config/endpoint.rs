@@ -104,14 +104,14 @@ pub(super) use endpoint;
 #[cfg(test)]
 #[cfg(feature = "http-services")]
 mod tests {
-    use crate::config::{Config, Severity, problems};
+    use crate::config::{Severity, from_text, problems};
 
     /// The problems of settings in which `SECRET` stands for a valid file of secrets.
     fn check(settings: &str) -> Vec<(Severity, String)> {
         let secret = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&secret, dunlin_bridge::new_secret().unwrap()).unwrap();
         let settings = settings.replace("SECRET", &format!("secret_file = {:?}", secret.path()));
-        let mut config: Config = toml::from_str(&settings).unwrap();
+        let mut config = from_text(&settings);
         config.clients.listen = vec!["127.0.0.1:0".to_owned()];
         let problems = problems(&config);
         problems.iter().map(|problem| (problem.severity, problem.to_string())).collect()

@@ -48,6 +48,7 @@ fn advice(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::from_text;
 
     /// Projects of `dunlin new` turn default features off, so they would lose what moves behind a new one.
     #[test]
@@ -75,7 +76,7 @@ mod tests {
             clients = { listen = '127.0.0.1:0', resume_grace = '1m', tls = { certificate = 'a', key = 'a' } }
             cluster = { listen = '127.0.0.1:0', voter = { id = 1, dir = 'a' } }
             store.directory = 'a'";
-        assert_eq!(problems_with(&toml::from_str(settings).unwrap(), &[]), []);
+        assert_eq!(problems_with(&from_text(settings), &[]), []);
     }
 
     #[test]
@@ -93,7 +94,7 @@ mod tests {
             ("store.postgres_url_file = 'a'", "postgres"),
             ("webhooks.app = { url = 'a', secret_file = 'a' }", "http-services"),
         ] {
-            let config = toml::from_str(setting).unwrap();
+            let config = from_text(setting);
             assert_eq!(problems_with(&config, &FEATURES.map(|(other, _)| (other, other == name))), []);
             let found = problems_with(&config, &FEATURES.map(|(other, _)| (other, other != name)));
             assert!(found.len() == 1 && setting.starts_with(found[0].key), "{found:?}");

@@ -4,12 +4,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use dunlin_files::read_text;
-use toml::de::DeTable;
+use serde_path_to_error::Segment;
+use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
 use super::keys::{find, is_section, suggestion};
-use super::sections::Config;
-use super::sources::{ConfigError, message};
+use super::sources::{ConfigError, from_table, message};
 
 /// A TOML file in which all keys are known.
 #[derive(Debug, Clone)]
@@ -49,11 +49,13 @@ impl ConfigFile {
     ///
     /// [`ConfigError::Value`] for the first invalid one.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
-        let Err(error) = toml::from_str::<Config>(&self.text) else { return Ok(()) };
-        let span = error.span().unwrap_or_default();
-        let key = DeTable::parse(&self.text).ok().and_then(|table| key_at(table.get_ref(), "", span.start));
-        let key = key.unwrap_or_else(|| "a setting".to_owned());
-        Err(ConfigError::Value { from: place(&self.path, &self.text, span), key, message: message(&error) })
+        let Err(error) = from_table(self.table.clone()) else { return Ok(()) };
+        let (key, span) = locate(&self.text, error.path()).unwrap_or_else(|| ("a setting".to_owned(), 0..0));
+        Err(ConfigError::Value {
+            from: place(&self.path, &self.text, span),
+            key,
+            message: message(error.inner()),
+        })
     }
 
     /// File and line of a key, or else of its section.
@@ -70,15 +72,22 @@ impl ConfigFile {
     }
 }
 
-/// The innermost key whose value contains the byte at position `at` of the text.
-fn key_at(table: &DeTable<'_>, outer: &str, at: usize) -> Option<String> {
-    table.iter().find_map(|(name, value)| {
-        let path =
-            if outer.is_empty() { name.get_ref().to_string() } else { format!("{outer}.{}", name.get_ref()) };
-        // The span of a table with a header is that of the header alone.
-        let inner = value.get_ref().as_table().and_then(|table| key_at(table, &path, at));
-        inner.or_else(|| value.span().contains(&at).then_some(path))
-    })
+/// The key of the value at `path`, and the position of that value in the text.
+fn locate(text: &str, path: &serde_path_to_error::Path) -> Option<(String, Range<usize>)> {
+    let root = DeValue::Table(DeTable::parse(text).ok()?.into_inner());
+    let (mut value, mut span, mut names) = (&root, None, Vec::new());
+    for segment in path {
+        let inner = match segment {
+            Segment::Map { key } => {
+                names.push(key.as_str());
+                value.get(key.as_str())?
+            }
+            Segment::Seq { index } => value.get(*index)?,
+            Segment::Enum { .. } | Segment::Unknown => break,
+        };
+        (value, span) = (inner.get_ref(), Some(inner.span()));
+    }
+    Some((names.join("."), span?))
 }
 
 fn place(path: &Path, text: &str, span: Range<usize>) -> String {

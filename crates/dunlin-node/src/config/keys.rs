@@ -227,6 +227,7 @@ pub(crate) fn table() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::from_text;
 
     #[test]
     fn every_key_has_a_type_and_a_description() {
@@ -265,7 +266,7 @@ mod tests {
         new.clients.unanswered_max += 1;
         new.log.traces = Some("http://127.0.0.1:4317".to_owned());
         assert_eq!(changed(&old, &new), ["clients.unanswered_max", "log.traces"]);
-        let new = toml::from_str("channels.chat.allow = 'users'\nstore.directory = 'data'").unwrap();
+        let new = from_text("channels.chat.allow = 'users'\nstore.directory = 'data'");
         assert_eq!(changed(&old, &new), ["channels", "store.directory"]);
     }
 

@@ -52,6 +52,8 @@ pub use self::sections::{
 };
 pub use self::sources::ConfigError;
 pub(crate) use self::sources::Sources;
+#[cfg(test)]
+pub(crate) use self::sources::from_text;
 pub use self::store::StoreSection;
 pub use self::tokens::JwtSection;
 pub use self::units::{Limit, Size, Time};

@@ -9,6 +9,7 @@ use toml::Table;
 
 use super::keys::visit_texts;
 use super::sections::Config;
+use super::sources::from_table;
 
 /// Stands for a secret in output.
 const MASK: &str = "***";
@@ -51,7 +52,7 @@ impl Config {
             *text = if is_secret { MASK.to_owned() } else { masked_url(text) };
         });
         // The structure has the order of the documentation, a table that of the alphabet.
-        Ok(toml::to_string(&settings.try_into::<Self>()?)?)
+        Ok(toml::to_string(&from_table(settings)?)?)
     }
 }
 

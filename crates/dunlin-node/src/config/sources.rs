@@ -100,7 +100,7 @@ impl Sources {
                     Some(at) => (overrides[at].from.clone(), overrides[at].path.clone()),
                     None => ("the configuration".to_owned(), "a setting".to_owned()),
                 };
-                Err(ConfigError::Value { from, key, message: message(&error) })
+                Err(ConfigError::Value { from, key, message: message(error.inner()) })
             }
         }
     }
@@ -176,7 +176,7 @@ fn merge(
     file: &Table,
     overrides: &[Override<'_>],
     without: Option<usize>,
-) -> Result<Result<Config, toml::de::Error>, ConfigError> {
+) -> Result<Result<Config, ValueError>, ConfigError> {
     let mut table = file.clone();
     for (at, Override { from, path, text }) in overrides.iter().enumerate() {
         if without != Some(at) {
@@ -184,7 +184,21 @@ fn merge(
         }
     }
     hide_misplaced(&mut table);
-    Ok(table.try_into())
+    Ok(from_table(table))
+}
+
+/// An invalid value, with the path of its setting.
+pub(super) type ValueError = serde_path_to_error::Error<toml::de::Error>;
+
+/// The only place that deserializes the settings: each further deserializer compiles all sections again.
+pub(super) fn from_table(table: Table) -> Result<Config, ValueError> {
+    serde_path_to_error::deserialize(Value::Table(table))
+}
+
+/// The settings of a valid text.
+#[cfg(test)]
+pub(crate) fn from_text(text: &str) -> Config {
+    from_table(text.parse().unwrap()).unwrap()
 }
 
 /// The message of an error about a value. It does not quote a value of the wrong type, a URL or a PEM file, which may be or contain secrets.
@@ -209,6 +223,7 @@ pub(super) fn message(error: &toml::de::Error) -> String {
         Some((before, "u32" | "u64" | "usize")) => {
             format!("{before}expected a whole number without quotes or sign")
         }
+        Some((_, "string only")) => "expected a word in quotes".to_owned(),
         _ => line.to_owned(),
     }
 }

@@ -129,9 +129,10 @@ mod with_feature {
 mod tests {
     use super::*;
     use crate::config::Sources;
+    use crate::config::from_text;
 
     fn check(settings: &str) -> Vec<String> {
-        problems(&toml::from_str(settings).unwrap()).iter().map(ToString::to_string).collect()
+        problems(&from_text(settings)).iter().map(ToString::to_string).collect()
     }
 
     #[test]

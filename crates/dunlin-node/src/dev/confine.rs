@@ -75,12 +75,10 @@ fn is_local(url: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::from_text;
 
     fn confined(settings: &str, store: Option<&str>, voter: Option<&str>) -> Result<Config, Problem> {
-        confine(
-            toml::from_str(settings).unwrap(),
-            &Role { name: "node-1", store: store.map(Path::new), voter },
-        )
+        confine(from_text(settings), &Role { name: "node-1", store: store.map(Path::new), voter })
     }
 
     #[test]

@@ -4,9 +4,10 @@ use std::io::{Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
 
 use super::*;
+use crate::config::from_text;
 
 fn found(text: &str) -> Vec<String> {
-    let problems = problems(&toml::from_str(text).unwrap());
+    let problems = problems(&from_text(text));
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
     errors.map(ToString::to_string).collect()
 }
@@ -164,7 +165,7 @@ fn ports_of_two_kinds_with_one_address_are_refused() {
 #[test]
 fn a_relative_directory_causes_a_warning() {
     let text = "[cluster]\nlisten = '127.0.0.1:7001'\nvoters = { 1 = 'http://127.0.0.1:7001' }\nvoter = { id = 1, dir = 'log' }\n";
-    let problems = problems(&toml::from_str(text).unwrap());
+    let problems = problems(&from_text(text));
     let [Problem { key: "cluster.voter.dir", severity: Severity::Warning, message }] = &*problems else {
         panic!("{problems:#?}")
     };
@@ -174,7 +175,7 @@ fn a_relative_directory_causes_a_warning() {
 #[test]
 fn settings_for_resumed_sessions_warn_without_a_grace_period() {
     let keys = |text: &str| -> Vec<_> {
-        let problems = problems(&toml::from_str(text).unwrap());
+        let problems = problems(&from_text(text));
         problems.iter().map(|problem| (problem.key, problem.severity)).collect()
     };
     let set = "[clients]\nlisten = '127.0.0.1:0'\nresume_url = 'wss://gate-2.game.example'\nresume_validate = true\n";
