@@ -21,6 +21,11 @@ pub(super) trait Leased: HasOwners {
     fn handle_renewed(&self, until: Instant, view: u64);
 }
 
+/// How long a node counts on a renewal of its record for `ttl`. The rest allows for clocks of different speeds.
+fn lease_time(ttl: Duration) -> Duration {
+    ttl * 4 / 5
+}
+
 /// Extends the lease whenever the record of this node was renewed for `ttl`, until the node stops.
 pub(super) async fn keep<D: Leased>(
     directory: Arc<D>,
@@ -29,7 +34,7 @@ pub(super) async fn keep<D: Leased>(
     ttl: Duration,
 ) {
     loop {
-        let until = *renewals.borrow_and_update() + ttl * 4 / 5;
+        let until = *renewals.borrow_and_update() + lease_time(ttl);
         let view = if directory.is_cut_off() {
             owners::read_view::<D>(&registry).await.map(|view| view.number)
         } else {
@@ -60,7 +65,7 @@ impl Standing {
     /// Follows the renewals of this node's record, until the node stops.
     pub(super) async fn keep(self, mut renewals: watch::Receiver<Instant>, ttl: Duration) {
         loop {
-            self.extend(*renewals.borrow_and_update() + ttl * 4 / 5);
+            self.extend(*renewals.borrow_and_update() + lease_time(ttl));
             if renewals.changed().await.is_err() {
                 return;
             }
@@ -84,7 +89,7 @@ impl ClusterHost {
     /// See [`Cluster::may_have_been_absent`](crate::Cluster::may_have_been_absent).
     pub(crate) fn may_have_been_absent(&self, since: Instant) -> bool {
         let Some(links) = self.links() else { return true };
-        let is_leased = links.renewals().borrow().elapsed() < self.lease_ttl * 4 / 5;
+        let is_leased = links.renewals().borrow().elapsed() < lease_time(self.lease_ttl);
         // The other nodes need a moment to notice that this one is back.
         let was_absent = links.absent_at().is_some_and(|at| since < at + DOUBT_TIME);
         was_absent || !is_leased || !self.has_node(self.id())
