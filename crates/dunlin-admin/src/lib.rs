@@ -63,6 +63,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use dunlin::{CertificateWarning, Node, ServerTls, TlsFiles};
 use dunlin_port::{BoundPort, Port};
+use futures_util::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 
 pub use self::access::Token;
@@ -219,7 +220,12 @@ impl Admin {
     /// # Cancel safety
     ///
     /// When the future is dropped, the port does not start.
-    pub async fn start(config: AdminConfig) -> Result<Self, AdminError> {
+    pub fn start(config: AdminConfig) -> impl Future<Output = Result<Self, AdminError>> + Send {
+        // Boxed, so that each calling crate does not compile it again.
+        Self::open(config).boxed()
+    }
+
+    async fn open(config: AdminConfig) -> Result<Self, AdminError> {
         let AdminConfig { listen, token, tls, authority, set_log_level, get_log_level } = config;
         let tls = tls.map(ServerTls::load).transpose().map_err(Arc::new)?.map(Arc::new);
         let others = OtherNodes::new(token.clone(), authority.as_deref())?;

@@ -35,6 +35,7 @@ use std::sync::Arc;
 use dunlin::service::RouteOptions;
 use dunlin::{App, CertificateWarning, Node, Raw, ServerTls, TlsError, TlsFiles};
 use dunlin_port::{BoundPort, Port};
+use futures_util::FutureExt as _;
 
 use self::http::Server;
 pub use self::keys::{CALLS_PER_SECOND_MAX_DEFAULT, KeysError, add_channel_key, add_key};
@@ -154,7 +155,12 @@ impl Api {
     /// # Cancel safety
     ///
     /// When the future is dropped, the API does not start.
-    pub async fn start(config: ApiConfig, node: &Node) -> Result<Self, ApiError> {
+    pub fn start(config: ApiConfig, node: &Node) -> impl Future<Output = Result<Self, ApiError>> + Send {
+        // Boxed, so that each calling crate does not compile it again.
+        Self::open(config, node).boxed()
+    }
+
+    async fn open(config: ApiConfig, node: &Node) -> Result<Self, ApiError> {
         let ApiConfig { listen, keys_file, tls } = config;
         let runner: Runner = node.extract().map_err(ApiError::Missing)?;
         let keys = KeysFile::read(keys_file)?;

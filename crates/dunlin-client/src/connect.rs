@@ -59,13 +59,16 @@ impl fmt::Debug for Connector {
     }
 }
 
+/// An attempt to connect. Boxed, so that each calling crate does not compile it again.
+type Connecting<'a> = Pin<Box<dyn Future<Output = Result<Connection, ConnectError>> + Send + 'a>>;
+
 impl Connector {
     /// Opens a connection and performs the handshake, both within the timeout.
     ///
     /// # Cancel safety
     ///
     /// Cancel safe: dropping the future closes the socket.
-    pub(crate) async fn connect(&self, kept: &mut Option<Session>) -> Result<Connection, ConnectError> {
+    pub(crate) fn connect<'a>(&'a self, kept: &'a mut Option<Session>) -> Connecting<'a> {
         self.within_timeout(async {
             // Before the socket opens, because that starts the server's timeout for the handshake.
             let greeting = self.greeting().await?;
@@ -85,21 +88,21 @@ impl Connector {
             };
             self.open(io, address, greeting, kept).await
         })
-        .await
     }
 
     /// As [`Connector::connect`], over an open stream, which contains TLS if the caller wants it.
-    pub(crate) async fn connect_over(&self, io: Box<dyn Io>) -> Result<Connection, ConnectError> {
+    pub(crate) fn connect_over(&self, io: Box<dyn Io>) -> Connecting<'_> {
         self.within_timeout(async { self.open(io, &self.address, self.greeting().await?, &mut None).await })
-            .await
     }
 
-    async fn within_timeout(
-        &self,
-        connecting: impl Future<Output = Result<Connection, ConnectError>>,
-    ) -> Result<Connection, ConnectError> {
-        let timed_out = || Err(ConnectError::TimedOut { timeout: self.timeout });
-        within(deadline_after(self.timeout), connecting).await.unwrap_or_else(timed_out)
+    fn within_timeout<'a>(
+        &'a self,
+        connecting: impl Future<Output = Result<Connection, ConnectError>> + Send + 'a,
+    ) -> Connecting<'a> {
+        Box::pin(async move {
+            let timed_out = || Err(ConnectError::TimedOut { timeout: self.timeout });
+            within(deadline_after(self.timeout), connecting).await.unwrap_or_else(timed_out)
+        })
     }
 
     async fn greeting(&self) -> Result<Greeting<'_>, ConnectError> {

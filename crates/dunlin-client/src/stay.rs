@@ -57,6 +57,9 @@ impl Drop for Stay {
     }
 }
 
+/// Takes the route and the outcome of an entering call, and may return another call for the next entry.
+type Report = dyn FnMut(&str, Result<Bytes, RequestError>) -> Option<(String, Value)> + Send;
+
 impl Client {
     /// Makes a call that enters a room of a dunlin server, or subscribes to something else. The call is repeated when a new session begins, when pushes
     /// may be missing, and when the room is lost or ends with its node. The repetition [ends](Stay::ended) when the service closes the room or removes the
@@ -117,12 +120,13 @@ impl Client {
         mut entered: impl FnMut(Result<Res, RequestError>) + Send + 'static,
     ) -> Stay {
         let place = self.shared().places.add(route, payload.as_deref().unwrap_or_default());
-        self.visit(place, route, payload, move |route, outcome| {
+        let report = move |route: &str, outcome: Result<Bytes, RequestError>| {
             let outcome = outcome.and_then(|answer| decode_answer(route, &answer));
             let call = outcome.as_ref().ok().and_then(&mut again);
             entered(outcome);
             call
-        })
+        };
+        self.visit(place, route, payload, Box::new(report))
     }
 
     /// Starts the task of a place. `report` gets the route and the outcome of calls, and may return the call for the repetitions.
@@ -131,7 +135,7 @@ impl Client {
         place: Arc<Place>,
         route: &str,
         payload: Result<Bytes, RequestError>,
-        mut report: impl FnMut(&str, Result<Bytes, RequestError>) -> Option<(String, Value)> + Send + 'static,
+        mut report: Box<Report>,
     ) -> Stay {
         let mut visit = Visit::new(self, Arc::clone(&place));
         let route = route.to_owned();

@@ -142,14 +142,15 @@ impl Client {
         let place = self.shared().places.add(route, payload.as_deref().unwrap_or_default());
         let mut synced = Synced::follow(self.downgrade(), self.shared(), Arc::clone(&place), room);
         let reported = Arc::clone(&synced.mirror);
-        let stay = self.visit(place, route, payload, move |route, outcome| {
+        let report = move |route: &str, outcome: Result<Bytes, RequestError>| {
             let again = entered(route, outcome.as_ref());
             outcome.and(again).unwrap_or_else(|error| {
                 let is_final = !is_repeated(&error, reported.place.was_entered());
                 reported.handle_error(route, error, is_final);
                 None
             })
-        });
+        };
+        let stay = self.visit(place, route, payload, Box::new(report));
         synced.stay = Some(stay);
         synced
     }
@@ -225,7 +226,7 @@ impl<T> Synced<T> {
     ) -> Self {
         let (mirror, states) = (shared.mirrors.add(place, room), StateWatch::new(shared.state.subscribe()));
         let changes = mirror.subscribe();
-        let follower = tokio::spawn(Follower::new(client, states.clone(), Arc::clone(&mirror)).run());
+        let follower = Follower::spawn(client, states.clone(), Arc::clone(&mirror));
         Self { stay: None, follower, mirror, changes, states, value: PhantomData }
     }
 

@@ -13,6 +13,7 @@ use dunlin_registry::nodes::{
     AnnounceError, Announced, NodeRecord, NodeRole, NodeState, NodeTable, Nodes, remove_earlier,
 };
 use dunlin_registry::{Health, Node as Voter, Registry, RegistryError};
+use futures_util::FutureExt as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -112,7 +113,17 @@ impl Cluster {
     /// # Cancel safety
     ///
     /// Like [`start`](Self::start).
-    pub async fn start_with(
+    pub fn start_with(
+        config: &ClusterConfig,
+        offer: Offer,
+        options: StartOptions,
+        host: Arc<dyn Host>,
+    ) -> impl Future<Output = Result<Self, StartError>> + Send {
+        // Boxed, so that each calling crate does not compile it again.
+        Self::join(config, offer, options, host).boxed()
+    }
+
+    async fn join(
         config: &ClusterConfig,
         offer: Offer,
         options: StartOptions,
@@ -253,8 +264,7 @@ impl Cluster {
 
     /// Runs a task until it ends or the node stops.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.stop.clone();
-        self.tasks.spawn(async move { stop.run_until_cancelled(task).await });
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(task.boxed()));
     }
 
     /// The other nodes that have a service, with and without a link.
@@ -334,7 +344,11 @@ impl Cluster {
     /// # Cancel safety
     ///
     /// Steps that were started are completed.
-    pub async fn stop(&self) {
+    pub fn stop(&self) -> impl Future<Output = ()> + Send {
+        self.leave().boxed()
+    }
+
+    async fn leave(&self) {
         if let Some(bridge) = &self.bridge {
             bridge.leave().await;
         }

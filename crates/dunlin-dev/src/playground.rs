@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use dunlin_port::BoundPort;
+use futures_util::FutureExt as _;
 use futures_util::future::{join_all, select_all, try_join_all};
 use serde_json::Value;
 use tokio::net::{TcpListener, lookup_host};
@@ -250,7 +251,7 @@ impl Playground {
 
     /// Runs a task until the playground stops.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(task));
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(task.boxed()));
     }
 
     pub(crate) fn nodes(&self) -> Option<&Nodes> {

@@ -300,7 +300,8 @@ impl Clients {
             return Ok(Reached { answer, missing: Vec::new() });
         }
         let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
-        let notice = || Some(encode(&request.notice()?).ok()?.into());
+        // Of one type for all requests, so that the calls are compiled once.
+        let notice: &(dyn Fn() -> Option<_> + Sync) = &|| Some(encode(&request.notice()?).ok()?.into());
         let others = self.0.cluster.push_others(R::ROUTE, encode(request)?.into(), &options, notice).await?;
         let mut answered = BTreeSet::new();
         for node in others {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use dunlin_wire::sync::Call;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::mirror::Mirror;
@@ -28,11 +28,11 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    pub(super) fn new(client: WeakClient, states: StateWatch, mirror: Arc<Mirror>) -> Self {
-        Self { client, states, mirror, syncing: JoinSet::new(), entered_again_at: None }
+    pub(super) fn spawn(client: WeakClient, states: StateWatch, mirror: Arc<Mirror>) -> JoinHandle<()> {
+        tokio::spawn(Self { client, states, mirror, syncing: JoinSet::new(), entered_again_at: None }.run())
     }
 
-    pub(super) async fn run(mut self) {
+    async fn run(mut self) {
         let mirror = Arc::clone(&self.mirror);
         let mut entry = None;
         loop {

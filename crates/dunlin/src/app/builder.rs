@@ -423,7 +423,7 @@ impl App {
     ///
     /// Not cancel safe: the shutdown hooks of services that have started do not run.
     pub async fn start(self) -> Result<Node, StartError> {
-        Box::pin(start::start(self.take_parts()?, true)).await
+        start::start(self.take_parts()?, true).await
     }
 
     /// Serves clients on `addr` and on the addresses of [`listen`](Self::listen), until SIGINT or SIGTERM. A second signal stops at once.
@@ -476,7 +476,7 @@ impl App {
     ///
     /// Not cancel safe the first time, see [`App::start`].
     pub async fn local(&self) -> Result<Arc<Node>, StartError> {
-        let start = async { Ok(Arc::new(Box::pin(start::start(self.take_parts()?, false)).await?)) };
+        let start = async { Ok(Arc::new(start::start(self.take_parts()?, false).await?)) };
         self.local.get_or_try_init(|| start).await.cloned()
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use dunlin_files::UsedCertificate;
 use dunlin_wire::ClientConfig;
+use futures_util::FutureExt as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -191,8 +192,13 @@ impl Node {
     /// # Cancel safety
     ///
     /// Dropped early, the client is disconnected.
-    pub async fn connect_with(&self, config: ClientConfig) -> Result<LocalClient, ConnectError> {
+    pub fn connect_with(
+        &self,
+        config: ClientConfig,
+    ) -> impl Future<Output = Result<LocalClient, ConnectError>> + Send {
+        async move {
         LocalClient::connect(self.connect_stream()?, config, self.shared().serializer.clone()).await
+}.boxed()
     }
 
     /// Opens a connection inside the process, without a handshake; only for an application started by [`App::local`](crate::App::local). With
@@ -245,12 +251,16 @@ impl Node {
     /// # Cancel safety
     ///
     /// If the future is dropped early, the steps that have begun go on, and another call continues with the next one.
-    pub async fn stop(&self) -> Stopped {
-        self.is_stop_asked.send_replace(true);
-        for inbox in &self.shared().inboxes {
-            inbox.stop_accepting();
+    pub fn stop(&self) -> impl Future<Output = Stopped> + Send {
+        // Boxed, so that each calling crate does not compile it again.
+        async move {
+            self.is_stop_asked.send_replace(true);
+            for inbox in &self.shared().inboxes {
+                inbox.stop_accepting();
+            }
+            self.ending.lock().await.run(self.shared(), &self.last_work, self.parts.stop_timeout).await
         }
-        self.ending.lock().await.run(self.shared(), &self.last_work, self.parts.stop_timeout).await
+        .boxed()
     }
 
     /// Adds work to the [stop](Self::stop), for the time when the clients have gone and the other nodes can still be reached. A port whose requests need
@@ -317,7 +327,11 @@ impl Node {
     /// # Cancel safety
     ///
     /// As [`run_until_signal`](Self::run_until_signal).
-    pub async fn run_until(&self, mut signals: StopSignals) -> Result<(), ServeError> {
+    pub fn run_until(&self, signals: StopSignals) -> impl Future<Output = Result<(), ServeError>> + Send {
+        self.serve_and_stop(signals).boxed()
+    }
+
+    async fn serve_and_stop(&self, mut signals: StopSignals) -> Result<(), ServeError> {
         let mut ended = self.parts.ended.clone();
         let voter_failed = async {
             #[cfg(feature = "cluster")]

@@ -25,7 +25,7 @@ use crate::edge::{
 };
 use crate::group::Groups;
 use crate::login::LoginDirectory;
-use crate::service::{BuildError, Lifecycle, Router, StartError as ServiceError};
+use crate::service::{BoxFuture, BuildError, Lifecycle, Router, StartError as ServiceError};
 use crate::session::{SessionIds, Sessions};
 
 /// Why an application did not start.
@@ -90,7 +90,12 @@ impl PartialEq for StartError {
 }
 
 /// Starts an application, on its addresses or inside the process.
-pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, StartError> {
+pub(super) fn start(parts: Parts, with_sockets: bool) -> BoxFuture<'static, Result<Node, StartError>> {
+    // Boxed, so that each calling crate does not compile it again. The loop of the shards is part of it.
+    Box::pin(start_parts(parts, with_sockets))
+}
+
+async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, StartError> {
     let shard_count = if with_sockets { threads_or_cores(parts.config.shards) } else { 1 };
     let room_thread_count = threads_or_cores(parts.config.room_threads);
     let end_with_node = parts.config.room_threads_end_with_node;
@@ -115,9 +120,8 @@ pub(super) async fn start(mut parts: Parts, with_sockets: bool) -> Result<Node, 
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;
     // An application starts once.
     shared.own_routes.set(router.for_shard()).ok();
-    // Boxed, because the future is large and most applications have no cluster.
     #[cfg(feature = "cluster")]
-    if let Err(error) = Box::pin(cluster.join(&shared, &router, !with_sockets || !listens.is_empty())).await {
+    if let Err(error) = cluster.join(&shared, &router, !with_sockets || !listens.is_empty()).await {
         return Err(give_up(&shared, lifecycle, stop_timeout, error).await);
     }
     if let Some(logins) = shared.logins.as_ref().filter(|logins| logins.cluster().is_none()) {

@@ -13,7 +13,7 @@ use super::{AppContext, deadline_in};
 use crate::edge::run_until;
 use crate::error::{Error, Result};
 use crate::room::RoomAddress;
-use crate::service::{AppParts, Call, CallKind, Extract, FromApp, Reply, Router};
+use crate::service::{AppParts, BoxFuture, Call, CallKind, Extract, FromApp, Reply, Router};
 use crate::session::{CloseReason, Session, SessionId};
 
 /// Calls services of any node of the cluster. On a node without a cluster it calls the services of that node.
@@ -242,34 +242,44 @@ impl AppContext {
     }
 
     /// Makes a call of the application to a service of any node.
-    async fn answer(self: &Arc<Self>, call: &OwnCall<'_>) -> Result<Reply> {
-        #[cfg(feature = "cluster")]
-        if let Some(cluster) = self.cluster.get() {
-            return cluster.call(self, call).await;
-        }
-        self.call_here(call).await
+    fn answer<'a>(self: &'a Arc<Self>, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>> {
+        // Boxed, so that each calling crate does not compile it again.
+        Box::pin(async move {
+            #[cfg(feature = "cluster")]
+            if let Some(cluster) = self.cluster.get() {
+                return cluster.call(self, call).await;
+            }
+            self.call_here(call).await
+        })
     }
 
     /// Makes a call on each node that has its service.
-    async fn answer_on_all(self: &Arc<Self>, call: &OwnCall<'_>) -> Vec<NodeAnswer<Reply>> {
-        #[cfg(feature = "cluster")]
-        if let Some(cluster) = self.cluster.get() {
-            return cluster.call_all(self, call).await;
-        }
-        if !self.serves(call.route) {
-            return Vec::new();
-        }
-        vec![NodeAnswer { node: 0, answer: self.call_here(call).await }]
+    fn answer_on_all<'a>(
+        self: &'a Arc<Self>,
+        call: &'a OwnCall<'_>,
+    ) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>> {
+        Box::pin(async move {
+            #[cfg(feature = "cluster")]
+            if let Some(cluster) = self.cluster.get() {
+                return cluster.call_all(self, call).await;
+            }
+            if !self.serves(call.route) {
+                return Vec::new();
+            }
+            vec![NodeAnswer { node: 0, answer: self.call_here(call).await }]
+        })
     }
 
     /// The same without this node.
     #[cfg_attr(not(feature = "cluster"), expect(unused_variables, reason = "there are no other nodes"))]
-    async fn answer_on_others(&self, call: &OwnCall<'_>) -> Vec<NodeAnswer<Reply>> {
-        #[cfg(feature = "cluster")]
-        if let Some(cluster) = self.cluster.get() {
-            return cluster.call_others(call).await;
-        }
-        Vec::new()
+    fn answer_on_others<'a>(&'a self, call: &'a OwnCall<'_>) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>> {
+        Box::pin(async move {
+            #[cfg(feature = "cluster")]
+            if let Some(cluster) = self.cluster.get() {
+                return cluster.call_others(call).await;
+            }
+            Vec::new()
+        })
     }
 
     /// The routes of this node, for calls of the application.
