@@ -4,10 +4,13 @@
 FROM rust:1-slim-trixie AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --profile dist --no-default-features
+# The caches keep the compiled dependencies from one build to the next.
+RUN --mount=type=cache,target=/usr/local/cargo/registry \
+    --mount=type=cache,target=/src/target,id={{name}}-target,sharing=locked \
+    cargo build --profile dist --no-default-features && cp target/dist/{{name}} /usr/local/bin/
 
 FROM debian:trixie-slim
-COPY --from=build /src/target/dist/{{name}} /usr/local/bin/{{name}}
+COPY --from=build /usr/local/bin/{{name}} /usr/local/bin/{{name}}
 COPY dunlin.toml /etc/dunlin.toml
 USER 10001
 EXPOSE 3250
