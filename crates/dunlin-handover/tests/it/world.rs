@@ -323,7 +323,7 @@ impl World {
         match event {
             Event::Frame { way, frame } => self.handle_frame(way, frame)?,
             Event::LinkLost(way) => {
-                (0..CLIENTS).for_each(|session| self.handle_loss(way.to, session, way.from))
+                (0..CLIENTS).for_each(|session| self.handle_loss(way.to, session, way.from));
             }
             Event::LinkBack(way) => {
                 (0..CLIENTS).for_each(|session| self.handle(way.to, session, Move::Linked(way.from)));

@@ -54,7 +54,7 @@ impl World {
         }
         match (outlet.known, outlet.detour) {
             (Some(known), _) => {
-                self.send(Way { from: node, to: known.gate() }, Frame::Push { session, packet })
+                self.send(Way { from: node, to: known.gate() }, Frame::Push { session, packet });
             }
             (None, Some(to)) => self.send(Way { from: node, to }, Frame::Late { session, packet }),
             (None, None) => self.handle_packet(node, session, packet),

@@ -131,7 +131,7 @@ impl World {
             }
             Effect::BeginCalls => self.copy(gate, session).is_held = false,
             Effect::ReportGap(_) | Effect::ReportCopyLost(_) => {
-                self.handle_packet(gate, session, Packet::Gap)
+                self.handle_packet(gate, session, Packet::Gap);
             }
             Effect::EndCopy(node) => {
                 self.clients[session].ended_copies.insert(node);
