@@ -61,8 +61,10 @@ mod tests {
                 found.insert(manifest["package"]["name"].as_str().unwrap().to_owned(), default.clone());
             }
         }
+        // `jwt` was optional in all releases, so a program without it loses nothing.
         let released = "
             dunlin = ['cluster', 'nano', 'protobuf']
+            dunlin-cli = ['jwt']
             dunlin-client = ['tls']
             dunlin-node = ['api', 'etcd', 'http-services', 'nano']";
         assert_eq!(found, released.parse().unwrap());

@@ -302,6 +302,23 @@ mod tests {
     }
 
     #[test]
+    fn an_invalid_value_is_reported_with_its_own_line() {
+        for (text, expected) in [
+            (
+                "[clients]\nlisten = [\n'a:1',\n5]",
+                ":4: `clients.listen`: invalid type: integer, expected a string",
+            ),
+            ("\n[clients.tls]\nkey = 'a.pem'", ":2: `clients.tls`: missing field `certificate`"),
+            ("[log]\n\nformat = 5", ":3: `log.format`: expected a word in quotes"),
+        ] {
+            let file = file(text);
+            let sources = Sources { file: Some(file.path().to_owned()), ..Sources::default() };
+            let error = sources.load().unwrap_err().to_string();
+            assert!(error.ends_with(expected), "{error}");
+        }
+    }
+
+    #[test]
     fn the_environment_wins_over_the_file_and_the_command_line_over_both() {
         let file = file("[node]\nname = \"a\"\n[clients]\nlisten = [\"127.0.0.1:1\"]\nunanswered_max = 5\n");
         let mut sources = Sources { file: Some(file.path().to_owned()), ..Sources::default() };
