@@ -69,3 +69,23 @@ async fn a_kick_names_a_gate_that_has_missed_it_or_outlasts_its_sender() {
     sleep(Duration::from_secs(8)).await;
     assert_eq!(cluster.node("far").users().sessions("ann").len(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn another_gate_repeats_a_kick_that_a_listed_gate_has_missed() {
+    let mut cluster = TestCluster::new();
+    for name in ["near", "other", "far"] {
+        cluster.start(name, gate().server_api()).await.unwrap();
+    }
+    let ann = cluster.connect("far").await.unwrap();
+    ann.request::<String>("Me.login", "ann").await.unwrap();
+    cluster.cut("near", "far");
+    cluster.cut("other", "far");
+    let clients: Clients = cluster.node("near").extract().unwrap();
+    let kick = Kick { client: Client::User("ann".to_owned()), reason: "out".to_owned() };
+    assert_eq!(clients.kick(&kick).await.unwrap().missing, ["far"]);
+    cluster.kill("near");
+    assert_eq!(cluster.node("far").users().sessions("ann").len(), 1);
+    cluster.heal_between("other", "far");
+    sleep(Duration::from_secs(8)).await;
+    assert_eq!(cluster.node("far").users().sessions("ann").len(), 0);
+}

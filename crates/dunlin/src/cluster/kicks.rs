@@ -2,7 +2,7 @@
 //!
 //! A directory or a single call to all gates misses such a gate, and a session that is between two gates. So
 //! a kick also ends copies of sessions, which pass it on to their gate, and is repeated until each gate in
-//! the registry has confirmed it. A gate outside of the registry gets it from any node that had it, since its
+//! the registry has confirmed it. A gate that has missed it gets it from any node that had it, since its
 //! sender may stop first. `kicks/journal.rs` decides what to repeat.
 
 mod journal;
@@ -75,21 +75,26 @@ impl ClusterHost {
         self.apply_kick(&kick);
         let (began, nodes, gates) = (Instant::now(), self.nodes(), self.gates_for_kicks());
         let number = self.kicks.lock().add(began, kick.clone());
-        let kick = Kick { covered: gates.iter().map(|gate| gate.0).chain([self.id().0]).collect(), ..kick };
-        let results = join_all(gates.iter().map(|gate| self.send_kicks(*gate, vec![kick.clone()]))).await;
-        let mut missing = Vec::new();
-        for (gate, has_confirmed) in gates.into_iter().zip(results) {
-            if has_confirmed {
-                self.kicks.lock().handle_confirmed(gate, number);
-            } else {
-                missing.extend(nodes.get(gate).map(|node| node.name.clone()));
-            }
+        let confirmed = self.spread_kick(&gates, kick.clone()).await;
+        confirmed.iter().for_each(|gate| self.kicks.lock().handle_confirmed(*gate, number));
+        let missing = gates.iter().filter(|gate| !confirmed.contains(gate));
+        let mut missing: Vec<_> = missing.filter_map(|gate| Some(nodes.get(*gate)?.name.clone())).collect();
+        if confirmed.len() < gates.len() {
+            // The receivers assume that all gates of the first attempt have the kick.
+            self.spread_kick(&confirmed, Kick { age: began.elapsed(), ..kick }).await;
         }
         if missing.is_empty() && self.may_have_been_absent(began) {
             // Its list of gates may be outdated.
             missing.extend(self.record().map(|record| record.name.clone()));
         }
         missing
+    }
+
+    /// Sends a kick that `gates` repeat to any other gate. Returns those that have confirmed it.
+    async fn spread_kick(&self, gates: &[NodeId], kick: Kick) -> Vec<NodeId> {
+        let kick = Kick { covered: gates.iter().map(|gate| gate.0).chain([self.id().0]).collect(), ..kick };
+        let results = join_all(gates.iter().map(|gate| self.send_kicks(*gate, vec![kick.clone()]))).await;
+        gates.iter().zip(results).filter_map(|(gate, has_confirmed)| has_confirmed.then_some(*gate)).collect()
     }
 
     async fn repeat_kicks(&self, gate: NodeId) {

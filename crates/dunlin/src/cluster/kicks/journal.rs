@@ -27,7 +27,7 @@ pub(super) struct Kick {
     pub(super) reason: String,
     /// Time since the kick; later logins stay. Unlike a time of day, it needs no common clock.
     pub(super) age: Duration,
-    /// In the first attempt, its sender and all receivers. Each receiver repeats the kick to any other gate.
+    /// Its sender and all receivers, if each receiver has to repeat the kick to any other gate.
     pub(super) covered: Vec<u64>,
 }
 
