@@ -197,8 +197,10 @@ impl Node {
         config: ClientConfig,
     ) -> impl Future<Output = Result<LocalClient, ConnectError>> + Send {
         async move {
-        LocalClient::connect(self.connect_stream()?, config, self.shared().serializer.clone()).await
-}.boxed()
+            let stream = self.connect_stream()?;
+            LocalClient::connect(stream, config, self.shared().serializer.clone()).await
+        }
+        .boxed()
     }
 
     /// Opens a connection inside the process, without a handshake; only for an application started by [`App::local`](crate::App::local). With
