@@ -11,8 +11,8 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState};
 use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{ResumeReason, ResumeRequest};
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::time::timeout;
 
 use super::super::ClusterHost;
@@ -116,15 +116,15 @@ impl ClusterHost {
             || self.handovers.sessions().contains_key(&token.session)
     }
 
-    /// The other gates that take sessions over.
-    fn other_gates(&self) -> Vec<NodeId> {
+    /// The other gates whose sessions can move. One that drains still has sessions, but takes no more.
+    fn other_gates(&self) -> Vec<(NodeId, NodeState)> {
         let is_gate = |node: &&NodeRecord| {
             node.node_id() != self.id()
-                && node.state() == NodeState::Up
+                && node.state() != NodeState::Joining
                 && node.can(NodeRecord::MOVE)
                 && node.roles().any(|role| role == NodeRole::Gate)
         };
-        self.nodes().iter().filter(is_gate).map(NodeRecord::node_id).collect()
+        self.nodes().iter().filter(is_gate).map(|node| (node.node_id(), node.state())).collect()
     }
 
     /// Finds the gate of a session. If that is this one, the token gets the place of the session here.
@@ -173,16 +173,17 @@ impl ClusterHost {
         Box::pin(async move {
             let mut outcome = host.search(id, gate, frame.clone(), abilities).await;
             if matches!(outcome, ClaimOutcome::Refused(_)) && !host.has_node(gate) {
-                outcome = host.ask_all(&frame, abilities).await.unwrap_or(outcome);
+                outcome = host.ask_all(id, frame, abilities).await.unwrap_or(outcome);
             }
-            let is_unknown =
-                matches!(&outcome, ClaimOutcome::Refused(ending) if ending.reason == ResumeReason::Unknown);
-            if is_unknown && host.handovers.session_if(id, is_here).is_some() {
-                // Another page has the session here, or an earlier attempt of this client has just brought it.
-                outcome = if was_here {
-                    ClaimOutcome::Refused(ResumeReason::Moved.into())
-                } else {
-                    ClaimOutcome::Busy
+            if let ClaimOutcome::Refused(ending) = &outcome
+                && host.handovers.session_if(id, is_here).is_some()
+            {
+                outcome = match (ending.reason, was_here) {
+                    // Another page has the session here.
+                    (ResumeReason::Unknown, true) => ClaimOutcome::Refused(ResumeReason::Moved.into()),
+                    // An earlier attempt of this client has just brought it.
+                    (ResumeReason::Unknown | ResumeReason::GateLost, false) => ClaimOutcome::Busy,
+                    _ => outcome,
                 };
             }
             host.count_claim(gate, id, &outcome);
@@ -236,17 +237,26 @@ impl ClusterHost {
     }
 
     /// Asks all other gates for a session whose gate has left the cluster. The session may have moved, and the client has missed its new token.
-    async fn ask_all(&self, claim: &Claim, abilities: ClientAbilities) -> Option<ClaimOutcome> {
-        let ask = |gate| timeout(CLAIM_TIMEOUT, self.ask(gate, claim.clone()));
+    async fn ask_all(&self, id: SessionId, claim: Claim, abilities: ClientAbilities) -> Option<ClaimOutcome> {
+        let ask = |(gate, _)| {
+            timeout(CLAIM_TIMEOUT, self.ask(gate, claim.clone())).map(move |answer| (gate, answer))
+        };
         let mut answers: FuturesUnordered<_> = self.other_gates().into_iter().map(ask).collect();
-        while let Some(answer) = answers.next().await {
-            let Ok(Some((from, Claimed { status, state, reason, kick, .. }))) = answer else { continue };
+        let (mut next, mut is_incomplete) = (None, false);
+        while let Some((gate, answer)) = answers.next().await {
+            is_incomplete |= answer.is_err() && self.may_answer(gate);
+            let Ok(Some((from, Claimed { status, state, reason, kick, node, .. }))) = answer else {
+                continue;
+            };
             match (ClaimStatus::try_from(status), state) {
                 (Ok(ClaimStatus::Ok), Some(state)) => {
                     let arrival = Arrival::read(*state, from, abilities, &claim.resume_token)?;
                     return Some(ClaimOutcome::Granted(Box::new(arrival)));
                 }
                 (Ok(ClaimStatus::Busy), _) => return Some(ClaimOutcome::Busy),
+                (Ok(ClaimStatus::Moved), _) if node != self.id().0 && self.has_node(NodeId(node)) => {
+                    next = Some(NodeId(node));
+                }
                 (Ok(ClaimStatus::Refused), _) => {
                     if let Some(reason) =
                         ResumeReason::parse(&reason).filter(|reason| *reason != ResumeReason::Unknown)
@@ -257,7 +267,12 @@ impl ClusterHost {
                 _ => {}
             }
         }
-        None
+        match next {
+            _ if is_incomplete => Some(ClaimOutcome::Busy),
+            // That gate may have answered just before the session arrived there.
+            Some(next) => Some(self.search(id, next, claim.clone(), abilities).await),
+            None => None,
+        }
     }
 
     /// Whether a gate that has not answered in time may only be busy: this one has a link to it, or opens the first one.
@@ -367,7 +382,8 @@ impl ClusterHost {
 
     /// Whether a stopping gate can hand the session over: another gate is there, all nodes that know the session can follow it, and no part of it has to stay.
     pub(crate) fn can_hand_over(&self, session: &Session) -> bool {
-        !self.other_gates().is_empty() && session.can_move() && !session.must_stay(true)
+        let has_taker = self.other_gates().iter().any(|(_, state)| *state == NodeState::Up);
+        has_taker && session.can_move() && !session.must_stay(true)
     }
 }
 

@@ -67,6 +67,22 @@ async fn a_client_finds_its_session_after_it_has_missed_the_answers_of_two_gates
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_client_whose_token_names_a_stopped_gate_finds_its_session_at_a_draining_one() {
+    let (mut cluster, _) = two_gates().await;
+    cluster.start("three", gate()).await.unwrap();
+    let mut player = Player::connect(cluster.node("one")).await;
+    // The client misses the answer of this gate.
+    player.begin_return(cluster.node("two").pipe(), b"").await;
+    sleep(MOMENT).await;
+    assert!(stop(cluster.node("one")).await.unwrap());
+    sleep(MOMENT).await;
+    let stopping = stop(cluster.node("two"));
+    sleep(MOMENT).await;
+    player.resume_at(cluster.node("three")).await;
+    assert!(stopping.await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_session_moves_from_a_gate_that_stops_before_the_return_is_acknowledged() {
     let (cluster, _) = two_gates().await;
     let (one, two) = (cluster.node("one"), cluster.node("two"));
