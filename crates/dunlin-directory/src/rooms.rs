@@ -12,12 +12,14 @@
 //! - `rooms/finder.rs`: the searches of a node. `rooms/owner.rs`: the keys of which a node is the owner. `rooms/host.rs`: the rooms of a node.
 //! - `rooms/mover.rs`: rooms on their way to another host. `rooms/lease.rs`: when strict rooms may run. `rooms/ended.rs`: the rooms that have ended last.
 //! - `rooms/directory.rs`: a node, which is all of these. `rooms/message.rs`: their messages. `rooms/output.rs`: what the user of the node has to do.
+//! - `rooms/absence.rs`: the rooms of a node that the others have continued without.
 //! - `rooms/lists.rs`: lists of rooms, which are independent of the directory.
 //!
 //! Invariants: of two rooms with one key, the one with the smaller token ends, also if the other one has ended; an owner opens a room after all hosts have reported their rooms of its
 //! partition, or after [`HOST_WAIT`](crate::limits::HOST_WAIT); an entry outlives a broken link, and ends with the room or with the host's record in the
 //! registry; a search ends at an open room; of two hosts between which a room moves, one goes on with it.
 
+mod absence;
 mod directory;
 mod ended;
 mod finder;

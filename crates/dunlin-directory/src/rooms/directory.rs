@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dunlin_ids::NodeId;
 
+use super::absence::Absence;
 use super::finder::Finder;
 use super::host::Host;
 use super::message::{FindMode, Hosts, OpenError, RoomId, RoomKey, RoomMessage};
@@ -20,6 +21,7 @@ use crate::placement::Placement;
 pub struct RoomDirectory {
     node: NodeId,
     now: Time,
+    absence: Absence,
     finder: Finder,
     host: Host,
     mover: Mover,
@@ -36,6 +38,7 @@ impl RoomDirectory {
         Self {
             node,
             now: Time::ZERO,
+            absence: Absence::new(node),
             finder: Finder::new(node),
             host: Host::new(node),
             mover: Mover::new(node),
@@ -146,6 +149,8 @@ impl RoomDirectory {
         self.host.handle_view(placement);
         self.owner.handle_view(now, placement);
         self.finder.handle_view(placement);
+        self.absence.handle_view(placement);
+        self.end_outdated();
         self.host.retry_renewal(now, &mut self.finder);
     }
 
@@ -155,6 +160,15 @@ impl RoomDirectory {
         self.host.handle_hosts(hosts);
         self.owner.handle_hosts(now, hosts);
         self.finder.handle_hosts(hosts);
+        self.absence.handle_hosts(hosts);
+        self.end_outdated();
+    }
+
+    /// Ends the rooms of this node that a lost host may have replaced.
+    fn end_outdated(&mut self) {
+        if let Some(view) = self.absence.poll_outdated(|host| self.owner.is_lost(host)) {
+            self.host.end_before(view);
+        }
     }
 
     /// A link from this node to another one has begun or ended. It carries messages with [`RoomMessage::is_from_opener`], and their answers.
@@ -171,6 +185,7 @@ impl RoomDirectory {
     pub fn handle_host_link(&mut self, now: Time, host: NodeId, is_up: bool) {
         self.now = now;
         self.owner.handle_host_link(now, host, is_up);
+        self.end_outdated();
     }
 
     /// Takes a message of another node.
@@ -183,7 +198,10 @@ impl RoomDirectory {
             RoomMessage::Open(room) => self.host.handle_open(now, from, room),
             RoomMessage::Opened { room, result } => self.owner.handle_opened(now, from, &room, result),
             RoomMessage::Shut(room) => self.host.handle_shut(from, room),
-            RoomMessage::Hosted(hosted) => self.owner.handle_hosted(now, from, hosted),
+            RoomMessage::Hosted(hosted) => {
+                self.absence.handle_hosted(from, &hosted);
+                self.owner.handle_hosted(now, from, hosted);
+            }
             RoomMessage::Carry(carry) => {
                 let is_free = self.host.is_free(&carry.room.key);
                 self.mover.handle_carry(from, carry, is_free);

@@ -290,6 +290,12 @@ impl Host {
         }
     }
 
+    /// Ends the rooms that were opened in earlier views than this one.
+    pub(super) fn end_before(&mut self, view: u64) {
+        let earlier: Vec<RoomId> = self.rooms().filter(|room| room.token.view() < view).collect();
+        self.out.extend(earlier.into_iter().map(RoomOutput::End));
+    }
+
     /// Another node searches among the rooms of this one.
     pub(super) fn handle_find(&mut self, from: NodeId, find: &Find) {
         let found = match self.rooms.get(&find.key.map_key()).filter(|room| room.is_called) {

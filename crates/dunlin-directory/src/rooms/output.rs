@@ -26,7 +26,7 @@ pub enum RoomOutput {
     /// Open a room on this node, and then call [`handle_opened`](super::RoomDirectory::handle_opened). Ticks begin with the first call of the room, so a
     /// room that is opened too late does nothing.
     Open(RoomId),
-    /// End a room of this node, because there is a later one with its key, and then call [`handle_ended`](super::RoomDirectory::handle_ended).
+    /// End a room of this node, because there is or may have been a later one with its key, and then call [`handle_ended`](super::RoomDirectory::handle_ended).
     End(RoomId),
     /// A strict room may run again: its owner has confirmed it after an interruption of the lease, or after a move.
     Confirmed(RoomId),

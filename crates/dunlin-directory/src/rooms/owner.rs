@@ -492,12 +492,14 @@ impl Owner {
         }
     }
 
-    /// Removes the entries of hosts that have left the list and have no link.
+    /// Whether a host has left the list and has no link.
+    pub(super) fn is_lost(&self, host: NodeId) -> bool {
+        !self.hosts.contains_key(&host) && !self.tenure.reporters.is_linked(host)
+    }
+
+    /// Removes the entries of lost hosts.
     fn drop_lost(&mut self, now: Time) {
-        let is_lost = |entry: &Entry| {
-            !self.hosts.contains_key(&entry.host) && !self.tenure.reporters.is_linked(entry.host)
-        };
-        for key in self.keys_where(None, is_lost) {
+        for key in self.keys_where(None, |entry| self.is_lost(entry.host)) {
             match self.entry(&key).map(|entry| entry.opening.is_some()) {
                 Some(true) => self.try_another(now, &key),
                 _ => self.remove(&key, &Found::NoRoom),

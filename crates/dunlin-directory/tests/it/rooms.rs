@@ -1,5 +1,6 @@
 //! Rooms of a cluster whose nodes start, stop, crash and stall: each key has one room, which all nodes find.
 
+mod absence;
 mod fault;
 mod lists;
 mod moves;

@@ -1,0 +1,76 @@
+//! What a node has to find out when the other nodes have continued without it.
+//!
+//! Each owner of a view without this node may have opened successors of its rooms. When the node is back, the
+//! reports of these hosts show that, and the owners end the earlier rooms. A host that is lost before its
+//! report takes that knowledge with it. Then all earlier rooms of the node end, because each may be outdated.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use dunlin_ids::NodeId;
+
+use super::message::{Hosted, Hosts};
+use crate::placement::Placement;
+
+/// The hosts from which this node needs a report.
+#[derive(Debug)]
+pub(super) struct Absence {
+    node: NodeId,
+    placement: Arc<Placement>,
+    /// Whether a view has had this node. The views before that are no absence.
+    has_joined: bool,
+    /// A node that drains is in no view either, but its rooms are not replaced.
+    is_draining: bool,
+    /// Number of the last view without this node.
+    missed: u64,
+    /// Hosts that may have opened successors, and have not reported for a later view.
+    awaited: BTreeSet<NodeId>,
+}
+
+impl Absence {
+    pub(super) fn new(node: NodeId) -> Self {
+        let (placement, awaited) = Default::default();
+        Self { node, placement, has_joined: false, is_draining: false, missed: 0, awaited }
+    }
+
+    pub(super) fn handle_view(&mut self, placement: &Arc<Placement>) {
+        if placement.view() <= self.placement.view() {
+            return;
+        }
+        let previous = std::mem::replace(&mut self.placement, placement.clone());
+        if placement.nodes().contains(&self.node) {
+            self.has_joined = true;
+        } else if self.has_joined {
+            self.missed = placement.view();
+            self.awaited.extend(placement.nodes());
+            // The owners of the previous view may have been in those that this node has not seen.
+            if previous.view() + 1 < placement.view() {
+                self.awaited.extend(previous.nodes().iter().filter(|node| **node != self.node));
+            }
+        }
+    }
+
+    pub(super) fn handle_hosts(&mut self, hosts: &Hosts) {
+        if let Some(offer) = hosts.get(&self.node) {
+            self.is_draining = !offer.takes_new;
+        }
+    }
+
+    pub(super) fn handle_hosted(&mut self, host: NodeId, hosted: &Hosted) {
+        if hosted.is_last && hosted.view > self.missed {
+            self.awaited.remove(&host);
+        }
+    }
+
+    /// Returns a view, once, if the rooms from before it have to end. `is_lost`: a host has neither a record
+    /// nor a link.
+    pub(super) fn poll_outdated(&mut self, is_lost: impl Fn(NodeId) -> bool) -> Option<u64> {
+        // The list of hosts may be older than the view.
+        let is_gone = |host: &NodeId| is_lost(*host) && !self.placement.nodes().contains(host);
+        if self.is_draining || !self.awaited.iter().any(is_gone) {
+            return None;
+        }
+        self.awaited.clear();
+        Some(self.missed)
+    }
+}

@@ -1,0 +1,105 @@
+//! A host that returns after the other nodes have continued without it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use dunlin_directory::{
+    HostOffer, Hosted, Placement, RoomDirectory, RoomId, RoomKey, RoomMessage, RoomOutput, RoomToken, Time,
+    View,
+};
+use dunlin_ids::NodeId;
+
+const OWN: NodeId = NodeId(1);
+const TWO: NodeId = NodeId(2);
+const THREE: NodeId = NodeId(3);
+
+struct Host(RoomDirectory);
+
+impl Host {
+    /// One of three nodes, with a room of view 1.
+    fn new() -> Self {
+        let mut host = Self(RoomDirectory::new(OWN));
+        host.change(1, &[OWN, TWO, THREE]);
+        let room = RoomId { key: RoomKey::new("Table", "a"), token: RoomToken::new(1, 1) };
+        host.0.handle_message(Time::ZERO, TWO, RoomMessage::Open(room.clone()));
+        host.0.handle_opened(Time::ZERO, &room, Ok(()));
+        host
+    }
+
+    fn list(&mut self, up: &[NodeId], draining: &[NodeId]) {
+        let offer = |takes_new| HostOffer {
+            services: BTreeSet::from(["Table".into()]),
+            takes_new,
+            ..HostOffer::default()
+        };
+        let up = up.iter().map(|node| (*node, offer(true)));
+        let hosts = up.chain(draining.iter().map(|node| (*node, offer(false)))).collect();
+        self.0.handle_hosts(Time::ZERO, &Arc::new(hosts));
+    }
+
+    fn view(&mut self, number: u64, nodes: &[NodeId]) {
+        self.0.handle_view(Time::ZERO, &Arc::new(Placement::new(View { number, nodes: nodes.to_vec() })));
+    }
+
+    fn change(&mut self, number: u64, nodes: &[NodeId]) {
+        self.list(nodes, &[]);
+        self.view(number, nodes);
+    }
+
+    fn report(&mut self, from: NodeId, view: u64) {
+        let report = Hosted { view, is_last: true, ..Hosted::default() };
+        self.0.handle_message(Time::ZERO, from, RoomMessage::Hosted(report));
+    }
+
+    fn ends_its_room(mut self) -> bool {
+        std::iter::from_fn(|| self.0.poll_output()).any(|output| matches!(output, RoomOutput::End(_)))
+    }
+}
+
+#[test]
+fn a_room_ends_if_a_host_that_may_have_replaced_it_is_lost_before_its_report() {
+    let mut lost_before_return = Host::new();
+    lost_before_return.change(2, &[TWO, THREE]);
+    lost_before_return.change(3, &[THREE]);
+    assert!(lost_before_return.ends_its_room());
+
+    let mut lost_in_unseen_view = Host::new();
+    lost_in_unseen_view.change(3, &[THREE]);
+    assert!(lost_in_unseen_view.ends_its_room());
+
+    let mut lost_after_return = Host::new();
+    lost_after_return.change(2, &[TWO, THREE]);
+    lost_after_return.change(3, &[OWN, TWO, THREE]);
+    lost_after_return.report(THREE, 3);
+    lost_after_return.change(4, &[OWN, THREE]);
+    assert!(lost_after_return.ends_its_room());
+}
+
+#[test]
+fn a_room_continues_if_the_lost_host_has_reported_since_the_return() {
+    let mut host = Host::new();
+    host.change(2, &[TWO, THREE]);
+    host.change(3, &[OWN, TWO, THREE]);
+    host.report(TWO, 3);
+    host.change(4, &[OWN, THREE]);
+    assert!(!host.ends_its_room());
+}
+
+#[test]
+fn a_room_continues_if_all_nodes_were_away_and_return_one_by_one() {
+    let mut host = Host::new();
+    host.list(&[], &[]);
+    host.change(2, &[TWO]);
+    host.change(3, &[OWN, TWO]);
+    assert!(!host.ends_its_room());
+}
+
+#[test]
+fn the_rooms_of_a_draining_node_continue_when_another_node_is_lost() {
+    let mut host = Host::new();
+    host.list(&[TWO, THREE], &[OWN]);
+    host.view(2, &[TWO, THREE]);
+    host.list(&[THREE], &[OWN]);
+    host.view(3, &[THREE]);
+    assert!(!host.ends_its_room());
+}
