@@ -286,6 +286,13 @@ impl Cluster {
         self.peers.get(id.into())
     }
 
+    /// Like [`peer`](Self::peer), but also a node whose record has expired while its link lasts. Use it for frames that are repeated only on a new
+    /// link: if the node announces itself again, it keeps this one.
+    #[must_use]
+    pub fn peer_or_expired(&self, id: NodeId) -> Option<Arc<Peer>> {
+        self.peers.get_or_expired(id)
+    }
+
     /// Whether there is no link to a node that goes on or may be continued. For one that has left the registry in its stop it is `false` until
     /// [`Host::lost`](crate::Host::lost) tells how its link has ended.
     #[must_use]

@@ -51,6 +51,13 @@ impl SharedPeers {
         self.read().by_id.get(&id).cloned()
     }
 
+    /// Like [`get`](Self::get), and the peer of a node whose record has expired while its link lasts.
+    pub(crate) fn get_or_expired(&self, id: NodeId) -> Option<Arc<Peer>> {
+        let peers = self.read();
+        let expired = || peers.leaving.get(&id).filter(|peer| peer.record().state() == NodeState::Up);
+        peers.by_id.get(&id).or_else(expired).cloned()
+    }
+
     pub(crate) fn is_lost(&self, id: NodeId) -> bool {
         let peers = self.read();
         let stopping = peers.leaving.get(&id).filter(|peer| peer.record().state() != NodeState::Up);

@@ -209,7 +209,7 @@ impl ClusterHost {
     /// directory sends its content again on the next one.
     pub(super) fn send_directory(&self, to: NodeId, is_opener: bool, frame: Frame) {
         if is_opener {
-            if let Some(peer) = self.links().and_then(|links| links.peer(to)) {
+            if let Some(peer) = self.links().and_then(|links| links.peer_or_expired(to)) {
                 peer.send(for_peer(&peer, frame)).ok();
             }
         } else if let Some(gate) = self.gate(to) {

@@ -132,7 +132,7 @@ impl Shell<'_> {
 
     /// Sends a frame on the link that this node has opened. Returns the peer if the link has accepted it.
     fn send(&self, node: NodeId, frame: impl Into<Frame>) -> Option<Arc<Peer>> {
-        self.host.links()?.peer(node).filter(|peer| peer.send(for_peer(peer, frame)).is_ok())
+        self.host.links()?.peer_or_expired(node).filter(|peer| peer.send(for_peer(peer, frame)).is_ok())
     }
 
     /// The link that a gate has opened. If that is lost, the sender of the event takes its place.

@@ -1,6 +1,7 @@
 //! Rooms on several nodes: each key has one room, which clients of all gates enter.
 
 pub(crate) mod earlier_gates;
+mod expired_owners;
 
 use std::time::Duration;
 
