@@ -2,7 +2,8 @@
 //!
 //! Each owner of a view without this node may have opened successors of its rooms. When the node is back, the
 //! reports of these hosts show that, and the owners end the earlier rooms. A host that is lost before its
-//! report takes that knowledge with it. Then all earlier rooms of the node end, because each may be outdated.
+//! report takes that knowledge with it. Then the earlier rooms of the node end, because each may be outdated.
+//! Saved rooms continue: their store has the tokens of their successors.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -46,6 +46,12 @@ impl RoomDirectory {
         }
     }
 
+    /// Notes that a store refuses the rooms of a service once they were replaced. So they continue when this node returns after an absence, even if a
+    /// host that may have had their successors is lost.
+    pub fn add_saved_service(&mut self, service: &str) {
+        self.host.saved.insert(service.into());
+    }
+
     /// Starts to search for a room, and returns the number of the search. [`RoomOutput::Found`] reports the result.
     pub fn find(&mut self, now: Time, key: RoomKey, mode: FindMode) -> u64 {
         self.now = now;

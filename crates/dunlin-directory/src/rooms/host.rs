@@ -36,6 +36,8 @@ pub(super) struct Host {
     ended: Ended,
     /// Services with strict rooms.
     strict: BTreeSet<Arc<str>>,
+    /// Services whose rooms are saved in a store.
+    pub(super) saved: BTreeSet<Arc<str>>,
     lease: Lease,
     /// A renewal that waits for a view: when the lease ends, and the number of the view.
     early: Option<(Time, u64)>,
@@ -67,6 +69,7 @@ impl Host {
             rooms: BTreeMap::new(),
             ended: Ended::default(),
             strict: BTreeSet::new(),
+            saved: BTreeSet::new(),
             lease: Lease::default(),
             early: None,
             searches: BTreeMap::new(),
@@ -290,9 +293,10 @@ impl Host {
         }
     }
 
-    /// Ends the rooms that were opened in earlier views than this one.
+    /// Ends the rooms without a store that were opened in earlier views than this one.
     pub(super) fn end_before(&mut self, view: u64) {
-        let earlier: Vec<RoomId> = self.rooms().filter(|room| room.token.view() < view).collect();
+        let is_meant = |room: &RoomId| room.token.view() < view && !self.saved.contains(&room.key.service);
+        let earlier: Vec<RoomId> = self.rooms().filter(is_meant).collect();
         self.out.extend(earlier.into_iter().map(RoomOutput::End));
     }
 

@@ -36,6 +36,9 @@ pub(crate) trait HostsRooms: Send + Sync {
     /// Whether two rooms with one key never run at the same time.
     fn is_strict(&self) -> bool;
 
+    /// Whether the rooms are saved in a store.
+    fn is_saved(&self) -> bool;
+
     /// Whether a member leaves when its user logs out.
     fn leaves_at_logout(&self) -> bool;
 
@@ -93,6 +96,10 @@ impl RoomHost {
 impl HostsRooms for RoomHost {
     fn is_strict(&self) -> bool {
         self.table.options.is_strict
+    }
+
+    fn is_saved(&self) -> bool {
+        self.table.is_saved()
     }
 
     fn leaves_at_logout(&self) -> bool {

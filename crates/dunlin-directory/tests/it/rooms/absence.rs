@@ -76,6 +76,15 @@ fn a_room_ends_if_a_host_that_may_have_replaced_it_is_lost_before_its_report() {
 }
 
 #[test]
+fn a_saved_room_continues_without_that_report() {
+    let mut host = Host::new();
+    host.0.add_saved_service("Table");
+    host.change(2, &[TWO, THREE]);
+    host.change(3, &[THREE]);
+    assert!(!host.ends_its_room());
+}
+
+#[test]
 fn a_room_continues_if_the_lost_host_has_reported_since_the_return() {
     let mut host = Host::new();
     host.change(2, &[TWO, THREE]);

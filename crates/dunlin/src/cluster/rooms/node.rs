@@ -77,8 +77,13 @@ impl Drop for Search<'_> {
 }
 
 impl RoomNode {
-    pub(super) fn new(cluster: &Arc<ClusterHost>) -> Arc<Self> {
-        let directory = RoomDirectory::new(cluster.id());
+    pub(super) fn new(cluster: &Arc<ClusterHost>, services: &[RoomService]) -> Arc<Self> {
+        let mut directory = RoomDirectory::new(cluster.id());
+        for RoomService { name, .. } in services {
+            if cluster.router.parts().rooms.get(name).is_some_and(|service| service.is_saved()) {
+                directory.add_saved_service(name);
+            }
+        }
         let state = State { directory, searches: HashMap::new(), moves: HashMap::new(), moved_len_max: 0 };
         Arc::new(Self {
             cluster: Arc::downgrade(cluster),

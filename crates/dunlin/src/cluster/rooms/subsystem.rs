@@ -32,7 +32,7 @@ pub(in crate::cluster) struct RoomSubsystem;
 impl Subsystem for RoomSubsystem {
     fn begin(&self, host: &Arc<ClusterHost>) {
         let Some(links) = host.links().filter(|links| !links.record().rooms.is_empty()) else { return };
-        let node = host.rooms.get_or_init(|| RoomNode::new(host));
+        let node = host.rooms.get_or_init(|| RoomNode::new(host, &links.record().rooms));
         host.begin_directory(node);
         links.spawn(node.clone().report_load());
         links.spawn(node.standing.clone().keep(links.renewals(), host.lease_ttl));
@@ -189,7 +189,7 @@ impl RoomCluster for ClusterHost {
     fn send_list_message(&self, to: NodeId, message: ListMessage) -> bool {
         match message {
             ListMessage::List { service, is_end } => {
-                if let Some(peer) = self.links().and_then(|links| links.peer(to)) {
+                if let Some(peer) = self.links().and_then(|links| links.peer_or_expired(to)) {
                     // If the link has ended, the next one has another number, and this node asks again.
                     peer.send(frame::List { service: service.to_string(), is_end }).ok();
                 }
