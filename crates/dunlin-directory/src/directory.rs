@@ -100,11 +100,12 @@ impl Directory {
         directory
     }
 
-    /// The record of a [`strict`](Self::strict) node in the registry was renewed: its sessions may log in until `until`, which has to be before the record
-    /// could expire. If the node [`is_cut_off`](Self::is_cut_off), `view` is the number of the view that the registry had after the renewal; otherwise it
-    /// may be 0.
+    /// The record of this node in the registry was renewed until `until`, which has to be before the record could expire. After that the sessions of a
+    /// [`strict`](Self::strict) node cannot log in, and any node gives tokens only while most owners have links to it. If the node
+    /// [`is_cut_off`](Self::is_cut_off), `view` is the number of the view that the registry had after the renewal; otherwise it may be 0.
     pub fn handle_renewed(&mut self, now: Time, until: Time, view: u64) {
         self.now = now;
+        self.owner.registered_until = self.owner.registered_until.max(Some(until));
         self.logins.handle_renewed(now, until, view);
     }
 

@@ -38,6 +38,8 @@ pub(crate) struct Owner {
     sums: Sums,
     /// Whether logins fail instead of succeeding while a gate has not reported.
     pub(crate) is_strict: bool,
+    /// End of the time for which this node counts on its record in the registry; `None` without a registry.
+    pub(crate) registered_until: Option<Time>,
     pub(crate) repairs: u64,
     pub(crate) displaced: u64,
     /// Messages to gates.
@@ -82,6 +84,7 @@ impl Owner {
             newest: LoginToken::new(0, 0),
             sums: Sums::default(),
             is_strict: false,
+            registered_until: None,
             repairs: 0,
             displaced: 0,
             out: VecDeque::new(),
@@ -206,7 +209,16 @@ impl Owner {
         self.handle_waiting(now, WaitingRequest { gate, partition, arrived: now, until: now, request });
     }
 
+    /// Whether the other nodes may have a later view, in which any token of this node would lose to an earlier
+    /// login. If most owners still have links to it, it is rather the voters that have no quorum.
+    fn is_left_behind(&self, now: Time) -> bool {
+        self.registered_until.is_some_and(|until| until <= now) && !self.tenure.has_most_owners()
+    }
+
     fn decide(&self, now: Time, waiting: &WaitingRequest) -> Decision {
+        if self.is_left_behind(now) {
+            return Decision::Answer(LoginStatus::Unavailable);
+        }
         let (until, late) = match self.tenure.standing(waiting.request.view, waiting.partition) {
             Standing::SenderIsBehind => return Decision::Answer(LoginStatus::NewerView),
             Standing::IsNoOwner => return Decision::Answer(LoginStatus::Unavailable),

@@ -68,6 +68,12 @@ impl<T: Default> Tenure<T> {
         !self.since.is_empty()
     }
 
+    /// Whether more than half of the owners in the view have links to this node, which counts as one of them.
+    pub(crate) fn has_most_owners(&self) -> bool {
+        let owners = self.placement.nodes();
+        2 * owners.iter().filter(|owner| self.reporters.is_linked(**owner)).count() > owners.len()
+    }
+
     pub(crate) fn owns(&self, partition: Partition) -> bool {
         self.since.contains_key(&partition)
     }

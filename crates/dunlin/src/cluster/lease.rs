@@ -1,4 +1,4 @@
-//! The lease of strict rooms and strict logins: it lasts while this node renews its record in the registry, and ends before the record can expire.
+//! The lease of strict rooms and of logins: it lasts while this node renews its record in the registry, and ends before the record can expire.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -44,9 +44,7 @@ impl Subsystem for LoginSubsystem {
         let cluster: Weak<ClusterHost> = Arc::downgrade(host);
         logins.join(host.id(), cluster);
         host.begin_directory(&logins);
-        if logins.is_strict() {
-            links.spawn(lease::keep(logins, links.registry(), links.renewals(), host.lease_ttl));
-        }
+        links.spawn(lease::keep(logins, links.registry(), links.renewals(), host.lease_ttl));
     }
 
     fn handle_link(&self, host: &ClusterHost, peer: &Peer, is_up: bool) {

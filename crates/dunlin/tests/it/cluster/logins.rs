@@ -333,6 +333,29 @@ async fn tokens_of_a_user_grow_while_the_nodes_that_decide_change() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_later_login_at_a_node_that_is_cut_off_stays_when_the_node_is_back() {
+    let cluster = games(&["one", "two", "three"]).await;
+    cluster.cut_registry("one");
+    cluster.cut("one", "two");
+    cluster.cut("one", "three");
+    sleep(Duration::from_secs(10)).await;
+    let mut pairs = Vec::new();
+    for uid in (0..30).map(|at| format!("user-{at}")) {
+        let (old, new) = (cluster.connect("two").await.unwrap(), cluster.connect("one").await.unwrap());
+        assert!(login(&old, &uid).await.unwrap().is_some());
+        sleep(Duration::from_millis(100)).await;
+        assert_eq!(login(&new, &uid).await.unwrap(), None, "its token would be the smaller one");
+        pairs.push((uid, old, new));
+    }
+    cluster.heal();
+    sleep(Duration::from_secs(30)).await;
+    for (uid, old, _new) in &pairs {
+        assert_eq!(old.closed().await, LocalEnd::Kicked { reason: "logged in elsewhere".into() });
+        assert_eq!(cluster.node("one").sessions().of_uid(uid).len(), 1, "{uid}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn after_a_split_one_of_two_sessions_stays_and_the_other_one_has_ended_once() {
     let names = ["one", "two", "three"];
     let journal = Journal::default();
