@@ -8,8 +8,12 @@ mod libraries;
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
+
+use flate2::Compression;
+use flate2::write::DeflateEncoder;
 
 use crate::libraries::{without_omitted_tables, without_tests};
 
@@ -49,8 +53,19 @@ fn main() -> Result<(), Box<dyn Error>> {
         println!("cargo::rerun-if-changed=../../{path}");
     }
     remove_tests(&mut files);
-    let list = format!("&{:?}\n", Vec::from_iter(files));
-    Ok(fs::write(PathBuf::from(env::var("OUT_DIR")?).join("files.rs"), list)?)
+    Ok(fs::write(PathBuf::from(env::var("OUT_DIR")?).join("files.deflate"), pack(&files)?)?)
+}
+
+/// Paths and contents in turn, each followed by NUL, and compressed to less than a quarter.
+fn pack(files: &Files) -> io::Result<Vec<u8>> {
+    let mut packed = DeflateEncoder::new(Vec::new(), Compression::new(4));
+    for (path, text) in files {
+        if text.contains('\0') {
+            return Err(io::Error::other(format!("{path} contains NUL")));
+        }
+        write!(packed, "{path}\0{text}\0")?;
+    }
+    packed.finish()
 }
 
 /// Adds the source files at or below `path`, which is relative to `root`.

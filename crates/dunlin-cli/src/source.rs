@@ -9,16 +9,23 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use dunlin_node::cli::{OutputClosed, dunlin_version};
+use flate2::bufread::DeflateDecoder;
 
 use self::origin::{Checksums, Origin, RECORD, checksum, is_ignored, objection};
 use crate::new::{is_free, write};
 
-/// Paths from the root of the workspace, with their contents.
-static FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
+/// Contents by path from the root of the workspace.
+static FILES: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
+    let packed: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/files.deflate"));
+    let text = io::read_to_string(DeflateDecoder::new(packed)).expect("the build script packs text");
+    let mut parts = text.split_terminator('\0').map(str::to_owned);
+    std::iter::from_fn(|| parts.next().zip(parts.next())).collect()
+});
 
 /// The modules that a page with synchronized rooms needs, and their types, by file name.
 pub(crate) static WEB_MODULES: [(&str, &str); 4] = [
@@ -96,7 +103,7 @@ pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
 pub(crate) fn write_to(folder: &Path) -> Result<()> {
     let manifest = format!("{MARK}{WORKSPACE}\n{}", embedded("Cargo.toml"));
     let commit = format!("{}\n", dunlin_admin::commit().unwrap_or("unknown"));
-    let mut files: BTreeMap<&str, &str> = FILES.iter().copied().collect();
+    let mut files: BTreeMap<&str, &str> = FILES.iter().map(|(path, text)| (&**path, &**text)).collect();
     files.remove("Cargo.lock");
     files.insert("Cargo.toml", &manifest);
     files.insert(".gitignore", GITIGNORE);
@@ -116,7 +123,7 @@ pub(crate) fn lock_file() -> &'static str {
 }
 
 fn embedded(name: &str) -> &'static str {
-    FILES.iter().find(|(path, _)| *path == name).expect("the build script lists the file").1
+    FILES.get(name).expect("the build script lists the file")
 }
 
 fn check_replaceable(folder: &Path) -> Result<()> {
