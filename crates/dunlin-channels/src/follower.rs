@@ -1,6 +1,6 @@
 //! Polls the store for new items, and lets the channels of this node read those that they lack. It also deletes expired items.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,7 +11,7 @@ use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 
 use crate::host::{Host, Namespaces, call, limited};
-use crate::limits::{CATCH_UP_TIME, CATCH_UPS_MAX};
+use crate::limits::{CATCH_UP_TIME, CATCH_UPS_MAX, POSITIONS_MAX};
 use crate::open::lock;
 use crate::payloads::Key;
 use crate::refusal;
@@ -22,20 +22,28 @@ pub(crate) struct Follower {
     store: Arc<dyn HistoryStore>,
     /// Whether the last poll has failed.
     is_down: AtomicBool,
+    /// Whether any open channel may lack items, because the comparison of their positions has failed.
+    is_in_doubt: AtomicBool,
     failures: LogLimit<60>,
 }
 
 #[service(name = "$channels")]
 impl Follower {
     pub(crate) fn new(host: Arc<Host>, store: Arc<dyn HistoryStore>) -> Self {
-        Self { host, store, is_down: AtomicBool::new(false), failures: LogLimit::default() }
+        Self {
+            host,
+            store,
+            is_down: AtomicBool::new(false),
+            is_in_doubt: AtomicBool::new(false),
+            failures: LogLimit::default(),
+        }
     }
 
     #[every("50ms")]
     async fn poll(&self, cluster: Cluster, State(namespaces): State<Namespaces>) {
-        let changes = limited(self.store.poll()).await;
-        metrics::gauge!("dunlin_channel_store_up").set(f64::from(u8::from(changes.is_ok())));
-        match (&changes, self.is_down.swap(changes.is_err(), Ordering::Relaxed)) {
+        let behind = self.behind(&namespaces).await;
+        metrics::gauge!("dunlin_channel_store_up").set(f64::from(u8::from(behind.is_ok())));
+        match (&behind, self.is_down.swap(behind.is_err(), Ordering::Relaxed)) {
             (Ok(_), true) => tracing::info!("the store of channels is available again"),
             (Err(error), was_down) if self.failures.admit().is_some() || !was_down => {
                 tracing::error!(
@@ -45,22 +53,8 @@ impl Follower {
             }
             _ => {}
         }
+        let Ok(behind) = behind else { return };
         let open = &self.host.open;
-        let is_stored = |name: &str| {
-            name.split_once(':')
-                .and_then(|(name, _)| namespaces.0.get(name))
-                .is_some_and(|namespace| namespace.store.is_some())
-        };
-        let behind = match changes {
-            Ok(Changes::Known(channels)) => {
-                let stored = channels.iter().filter(|(name, _)| is_stored(name));
-                stored
-                    .filter_map(|(name, newest)| open.find(name, |history| !history.has_passed(*newest)))
-                    .collect()
-            }
-            Ok(Changes::Unknown) => open.names(is_stored),
-            Err(_) => return,
-        };
         let mut due = std::mem::take(&mut *lock(&open.behind));
         // The next node of a channel that has moved lets it catch up.
         due.retain(|name| open.room(name).is_some());
@@ -84,6 +78,38 @@ impl Follower {
                 );
             }
         }
+    }
+}
+
+impl Follower {
+    /// Polls the store, and returns the open channels that may lack items.
+    async fn behind(&self, namespaces: &Namespaces) -> dunlin::Result<Vec<Arc<str>>> {
+        let open = &self.host.open;
+        let is_stored = |name: &str| {
+            name.split_once(':')
+                .and_then(|(name, _)| namespaces.0.get(name))
+                .is_some_and(|namespace| namespace.store.is_some())
+        };
+        if let Changes::Known(channels) = limited(self.store.poll()).await?
+            && !self.is_in_doubt.load(Ordering::Relaxed)
+        {
+            let stored = channels.iter().filter(|(name, _)| is_stored(name));
+            let lacking =
+                |(name, newest): &(String, _)| open.find(name, |history| !history.has_passed(*newest));
+            return Ok(stored.filter_map(lacking).collect());
+        }
+        // Comparing positions costs one statement for many channels. Reading each one would flood a store that
+        // has just been slow, and delay the channels that do have new items.
+        self.is_in_doubt.store(true, Ordering::Relaxed);
+        let mut behind = Vec::new();
+        for names in open.names(is_stored).chunks(POSITIONS_MAX) {
+            let asked: Vec<&str> = names.iter().map(|name| &**name).collect();
+            let newest: HashMap<_, _> = limited(self.store.positions(&asked)).await?.into_iter().collect();
+            let differs = |name: &str| open.find(name, |history| newest.get(name) != Some(&history.last()));
+            behind.extend(asked.into_iter().filter_map(differs));
+        }
+        self.is_in_doubt.store(false, Ordering::Relaxed);
+        Ok(behind)
     }
 }
 

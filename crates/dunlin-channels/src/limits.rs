@@ -63,6 +63,8 @@ pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_millis(250);
 pub(crate) const CATCH_UP_PAGES_MAX: usize = 8;
 /// Channels of a node that catch up with the store at the same time: as many as it has connections.
 pub(crate) const CATCH_UPS_MAX: usize = 8;
+/// Channels whose positions one call asks the store for: a few hundred kilobytes of names.
+pub(crate) const POSITIONS_MAX: usize = 5_000;
 /// Time after which no further channel begins to catch up before the next poll.
 pub(crate) const CATCH_UP_TIME: Duration = Duration::from_millis(100);
 /// Interval in which a channel checks whether it was superseded, and tries to notify the later one.

@@ -42,6 +42,13 @@ pub trait HistoryStore: Send + Sync + 'static {
     /// The channels that have got items since the last call that returned them. A node makes one such call at a time, every 50 ms.
     fn poll(&self) -> StoreFuture<'_, Changes>;
 
+    /// The newest positions of channels. After [`Changes::Unknown`] a node reads only the channels whose positions differ from its own, or are
+    /// missing here. By default all are missing.
+    fn positions<'a>(&'a self, channels: &'a [&'a str]) -> StoreFuture<'a, Vec<(String, Position)>> {
+        let _ = channels;
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
     /// Deletes items of a namespace that are older than `age`, but keeps the position before the remaining ones. Each node calls it every 10 s.
     fn expire<'a>(&'a self, namespace: &'a str, age: Duration) -> StoreFuture<'a, ()>;
 }

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use humantime::parse_rfc3339;
 use rustls::crypto::ring::default_provider;
-use rustls_pki_types::CertificateDer;
+use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
 
 use crate::der::{Element, Reader, tag};
 
@@ -39,6 +39,8 @@ pub struct Validity {
 
 /// The parts of a certificate that are checked here.
 struct Certificate<'a> {
+    /// Version 1 has no field for its version, and no extensions.
+    is_version_1: bool,
     /// The part that the issuer has signed.
     signed: &'a [u8],
     /// Algorithm of the signature, as in `AlgorithmIdentifier` of rustls.
@@ -50,6 +52,8 @@ struct Certificate<'a> {
     /// Algorithm of the subject's public key, as in `AlgorithmIdentifier` of rustls.
     key_algorithm: &'a [u8],
     key: &'a [u8],
+    /// Algorithm and key together, as in DER.
+    key_info: &'a [u8],
 }
 
 /// When a certificate is valid, if it can be parsed.
@@ -80,7 +84,22 @@ pub fn may_be_signed_by(certificate: &CertificateDer<'_>, issuer: &CertificateDe
     else {
         return true;
     };
-    certificate.issuer == issuer.subject && issuer.may_have_signed(&certificate)
+    certificate.issuer == issuer.subject && issuer.has_signed(&certificate).unwrap_or(true)
+}
+
+/// Whether a certificate has the name and the signature of another one. Nothing else is checked.
+#[must_use]
+pub fn is_signed_by(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> bool {
+    Certificate::parse(certificate).zip(Certificate::parse(issuer)).is_some_and(|(certificate, issuer)| {
+        certificate.issuer == issuer.subject && issuer.has_signed(&certificate) == Some(true)
+    })
+}
+
+/// The public key of a certificate of X.509 version 1, which rustls does not read; `None` for other versions.
+#[must_use]
+pub fn key_of_version_1<'a>(certificate: &'a CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'a>> {
+    let certificate = Certificate::parse(certificate)?;
+    certificate.is_version_1.then(|| certificate.key_info.into())
 }
 
 /// The kind of a certificate's key, if it is one that rustls with ring cannot sign with.
@@ -98,7 +117,8 @@ impl<'a> Certificate<'a> {
 
         let mut fields = Reader(signed.content);
         // The serial number, after an optional version.
-        if fields.element()?.tag == tag::CONTEXT_0 {
+        let is_version_1 = fields.element()?.tag != tag::CONTEXT_0;
+        if !is_version_1 {
             fields.content(tag::INTEGER)?;
         }
         // The algorithm of the signature once more.
@@ -107,22 +127,34 @@ impl<'a> Certificate<'a> {
         let mut times = fields.sequence()?;
         let validity = Validity { not_before: time(times.element()?)?, not_after: time(times.element()?)? };
         let subject = fields.content(tag::SEQUENCE)?;
-        let mut key = fields.sequence()?;
+        let key_info = fields.element().filter(|element| element.tag == tag::SEQUENCE)?;
+        let mut key = Reader(key_info.content);
         let key_algorithm = key.content(tag::SEQUENCE)?;
         let key = key.bits()?;
-        let signed = signed.encoding;
-        Some(Self { signed, signature_algorithm, signature, issuer, subject, validity, key_algorithm, key })
+        let (signed, key_info) = (signed.encoding, key_info.encoding);
+        Some(Self {
+            is_version_1,
+            signed,
+            signature_algorithm,
+            signature,
+            issuer,
+            subject,
+            validity,
+            key_algorithm,
+            key,
+            key_info,
+        })
     }
 
-    /// Whether the signature of a certificate can be one of this certificate's key. One that rustls cannot check can.
-    fn may_have_signed(&self, certificate: &Certificate<'_>) -> bool {
+    /// Whether the signature of a certificate is one of this certificate's key; `None` if rustls cannot check it.
+    fn has_signed(&self, certificate: &Certificate<'_>) -> Option<bool> {
         let supported = default_provider().signature_verification_algorithms.all;
         let mut usable = supported.iter().filter(|algorithm| {
             *algorithm.public_key_alg_id() == *self.key_algorithm
                 && *algorithm.signature_alg_id() == *certificate.signature_algorithm
         });
-        let Some(algorithm) = usable.next().filter(|_| self.unsupported_key().is_none()) else { return true };
-        algorithm.verify_signature(self.key, certificate.signed, certificate.signature).is_ok()
+        let algorithm = usable.next().filter(|_| self.unsupported_key().is_none())?;
+        Some(algorithm.verify_signature(self.key, certificate.signed, certificate.signature).is_ok())
     }
 
     fn unsupported_key(&self) -> Option<&'static str> {

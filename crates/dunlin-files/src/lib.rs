@@ -26,12 +26,14 @@ mod text;
 mod used;
 
 pub use authorities::trust;
-pub use certificate::{Validity, common_name, may_be_signed_by, unsupported_key, validity};
+pub use certificate::{
+    Validity, common_name, is_signed_by, key_of_version_1, may_be_signed_by, unsupported_key, validity,
+};
 pub use credentials::{CertificateWarning, Credentials, certificates, private_key};
 pub use error::{FileError, Reason, chain};
 pub use from_files::{FromFiles, LOOK_INTERVAL};
 pub use pem::{Section, sections};
 pub use renewed::Renewed;
 pub use replace::replace_secret;
-pub use text::{FILE_LEN_MAX, decode_text, read_text};
+pub use text::{FILE_LEN_MAX, decode_text, read_text, trimmed};
 pub use used::UsedCertificate;

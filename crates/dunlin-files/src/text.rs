@@ -63,6 +63,18 @@ pub fn decode_text(bytes: &[u8]) -> Option<String> {
     str::from_utf8(bytes).ok().map(str::to_owned)
 }
 
+/// Removes what files and secrets add to a value when it becomes a variable: surrounding whitespace and line ends, a byte-order mark, and the quotes that
+/// `docker --env-file` keeps.
+#[must_use]
+pub fn trimmed(text: &str) -> &str {
+    let text = text.trim_matches(|character: char| character.is_whitespace() || character == '\u{feff}');
+    let unquoted = ['"', '\''].into_iter().find_map(|quote| {
+        let inner = text.strip_prefix(quote)?.strip_suffix(quote)?;
+        (!inner.contains(quote)).then(|| inner.trim())
+    });
+    unquoted.unwrap_or(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

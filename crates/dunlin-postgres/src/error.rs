@@ -22,7 +22,10 @@ pub enum UrlError {
     /// A parameter for TLS is unknown or invalid.
     #[error("invalid URL of the database: {0}")]
     Tls(&'static str),
-    /// A file with certificates or a key cannot be used.
+    /// The URL, or a variable of libpq such as `PGGSSENCMODE`, demands something that this store cannot do.
+    #[error("the URL of the database, or a variable of libpq, demands {0}, which is not supported")]
+    Unsupported(&'static str),
+    /// A file with the URL, certificates or a key cannot be used.
     #[error(transparent)]
     File(#[from] FileError),
     /// The system has refused a thread.
@@ -40,6 +43,8 @@ pub struct PostgresError(pub(crate) Failure);
 pub(crate) enum Failure {
     #[error("cannot connect to the database {server}")]
     Connect { server: Arc<str>, source: Arc<tokio_postgres::Error> },
+    #[error("cannot connect to the database {server}")]
+    Lookup { server: Arc<str>, source: Arc<io::Error> },
     #[error("the database {server} has not answered within {time:?}")]
     Timeout { server: Arc<str>, time: Duration },
     #[error("the database has not answered in time, or another transaction keeps the channel locked")]
@@ -98,7 +103,7 @@ impl Failure {
                     || source.code().is_some_and(|code| is_of_class(code, &["08", "25", "40", "53", "55", "57"]))
             }
             Self::Migration(cause) => cause.is_retryable(),
-            Self::Timeout { .. } | Self::Locked => true,
+            Self::Lookup { .. } | Self::Timeout { .. } | Self::Locked => true,
             Self::Schema { .. } | Self::Invalid(_) | Self::Ended => false,
         }
     }

@@ -20,6 +20,7 @@ const READ_BEFORE: &str = "SELECT number, time_us, previous_us, is_json, event, 
 const READ_AFTER: &str = "SELECT number, time_us, previous_us, is_json, event, body, uid, id FROM dunlin.read_after($1, $2, $3, $4)";
 const CREATE: &str = "SELECT dunlin.lock_channel($1, 0)";
 const CHANGES: &str = "SELECT mark, names, numbers, times FROM dunlin.changes($1, $2)";
+const POSITIONS: &str = "SELECT name, last, time_us FROM dunlin.channels WHERE name = ANY ($1)";
 const EXPIRE: &str = "SELECT dunlin.expire($1, $2, $3)";
 
 impl HistoryStore for Postgres {
@@ -83,6 +84,14 @@ impl HistoryStore for Postgres {
             let positions = positions.map(|(number, time_us)| position(number, time_us));
             Ok(names
                 .map_or(Changes::Unknown, |names| Changes::Known(names.into_iter().zip(positions).collect())))
+        })
+    }
+
+    fn positions<'a>(&'a self, channels: &'a [&'a str]) -> StoreFuture<'a, Vec<(String, Position)>> {
+        Box::pin(async move {
+            let rows = self.pool.query(CALL_TIME, POSITIONS, &[(&channels, Type::TEXT_ARRAY)]).await?;
+            let read = |row: &Row| Ok((row.try_get(0)?, position(row.try_get(1)?, row.try_get(2)?)));
+            rows.iter().map(read).collect()
         })
     }
 

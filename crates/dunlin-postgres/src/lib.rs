@@ -17,23 +17,27 @@
 //!
 //! - `store.rs`: the value that programs use. `schema.rs` applies `migrations/`, which have the tables and the functions.
 //! - `rooms.rs`, `history.rs`: the two interfaces of a store. `batches.rs`: items that share a transaction. `copy.rs`: from a directory.
-//! - `pool.rs`: connections. `url.rs`, `tls.rs`: how they are made. `limits.rs`, `error.rs`.
+//! - `pool.rs`: connections. `dialer.rs`, `tls.rs`: how they are made. `config.rs`, `url.rs`, `settings.rs`: from what. `limits.rs`, `error.rs`.
 //!
 //! Invariants: each statement is a transaction of its own and leaves nothing in its session, so a pooler can be in between; names and payloads are
 //! only parameters; no connection waits long for the lock of a channel; no error or `Debug` output contains the password.
 
 mod batches;
+mod config;
 mod copy;
+mod dialer;
 mod error;
 mod history;
 mod limits;
 mod pool;
 mod rooms;
 mod schema;
+mod settings;
 mod store;
 mod tls;
 mod url;
 
+pub use self::config::PostgresConfig;
 pub use self::copy::{Copied, CopyError};
 pub use self::error::{PostgresError, UrlError};
 pub use self::schema::migrations_sql;

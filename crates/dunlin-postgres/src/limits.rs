@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-/// Connections of a node: ten nodes fit in the default of a server.
+/// Default limit on the connections of a node: ten nodes fit in the default of a server.
 pub(crate) const CONNECTIONS_MAX: usize = 8;
-/// Time limit on a new connection, with TLS and login. It continues without its caller, because a hosted database may have to wake up.
+/// Time after which an unused connection closes. A new one costs milliseconds.
+pub(crate) const IDLE_TIME: Duration = Duration::from_secs(10);
+/// Time limit on a new connection to the only address, with TLS and login. It continues without its caller, because a hosted database may have to wake up.
 pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(10);
-/// Time after which the next address of the server is tried, unless the URL sets it.
+/// Time after which the next host or address is tried, unless the URL sets it.
 pub(crate) const ADDRESS_TIME: Duration = Duration::from_secs(3);
 /// Time after a failed connection in which no other is tried.
 pub(crate) const CONNECT_PAUSE: Duration = Duration::from_millis(250);

@@ -4,37 +4,31 @@
 //! delays no caller that an open one can serve.
 //!
 //! Invariants: an idle connection has no statement in progress, because one whose caller has gone is closed; sockets belong to the store's own
-//! runtime, so a blocked or stopped runtime of one caller delays no other.
+//! runtime, so a blocked or stopped runtime of one caller delays no other; connections to an earlier server are not used again.
+//!
+//! deadpool and bb8 let a caller open its own connection, or do not cancel the statement of a caller that has gone.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dunlin_net::retry_pause;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::task::{AbortHandle, block_in_place};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Config, Row};
 
+use crate::dialer::{Dialed, Dialer};
 use crate::error::Failure;
-use crate::limits::{
-    CANCEL_TIME, CONFLICT_RETRIES_MAX, CONNECT_PAUSE, CONNECT_TIME, CONNECTIONS_MAX, RETRY_PAUSES,
-};
-use crate::tls::Tls;
-use crate::url;
+use crate::limits::{CANCEL_TIME, CONFLICT_RETRIES_MAX, CONNECT_PAUSE, IDLE_TIME, RETRY_PAUSES};
 
 /// Values with their types. So a statement needs no preparation, which poolers cannot keep.
 pub(crate) type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
 
 pub(crate) struct Pool {
     pub(crate) runtime: Handle,
-    /// Host, port and database.
-    pub(crate) server: Arc<str>,
-    tls: Tls,
     queue: Mutex<Queue>,
     /// Notified when a caller begins to wait.
     demand: Notify,
@@ -43,14 +37,16 @@ pub(crate) struct Pool {
 /// At least one of its lists is empty.
 #[derive(Default)]
 struct Queue {
-    idle: Vec<Connection>,
+    /// Host, port and database of the newest connection.
+    server: Arc<str>,
+    /// With the time of their last use, the latest one last.
+    idle: Vec<(Connection, Instant)>,
     /// Each has a time limit.
     callers: VecDeque<oneshot::Sender<Result<Connection, Failure>>>,
 }
 
 struct Connection {
-    client: Client,
-    task: AbortHandle,
+    dialed: Dialed,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -61,11 +57,17 @@ struct Lease<'a> {
 }
 
 impl Pool {
-    pub(crate) fn start(config: Config, tls: Tls, runtime: Handle) -> Arc<Self> {
-        let server = url::server(&config).into();
-        let pool = Arc::new(Self { runtime, server, tls, queue: Mutex::default(), demand: Notify::new() });
-        pool.runtime.spawn(pool.clone().keep_connecting(config));
+    pub(crate) fn start(dialer: Dialer, connections_max: usize, runtime: Handle) -> Arc<Self> {
+        let queue = Mutex::new(Queue { server: dialer.place(), ..Queue::default() });
+        let pool = Arc::new(Self { runtime, queue, demand: Notify::new() });
+        pool.runtime.spawn(pool.clone().keep_connecting(dialer, connections_max));
+        pool.runtime.spawn(pool.clone().keep_closing_idle());
         pool
+    }
+
+    /// Host, port and database.
+    pub(crate) fn server(&self) -> Arc<str> {
+        lock(&self.queue).server.clone()
     }
 
     /// Runs a statement as a transaction, within a time limit. It is repeated after conflicts, which stricter isolation levels cause.
@@ -104,15 +106,15 @@ impl Pool {
     }
 
     pub(crate) fn timeout(&self, time: Duration) -> Failure {
-        Failure::Timeout { server: self.server.clone(), time }
+        Failure::Timeout { server: self.server(), time }
     }
 
     async fn lease(&self) -> Result<Lease<'_>, Failure> {
         let (caller, connection) = oneshot::channel();
         {
             let mut queue = lock(&self.queue);
-            queue.idle.retain(|connection| !connection.client.is_closed());
-            if let Some(connection) = queue.idle.pop() {
+            queue.idle.retain(|(connection, _)| !connection.dialed.client.is_closed());
+            if let Some((connection, _)) = queue.idle.pop() {
                 return Ok(Lease { pool: self, connection: Some(connection) });
             }
             queue.drop_gone();
@@ -124,24 +126,31 @@ impl Pool {
 
     fn release(&self, mut connection: Connection) {
         let mut queue = lock(&self.queue);
+        if connection.dialed.place != queue.server {
+            return;
+        }
         while let Some(caller) = queue.callers.pop_front() {
             let Err(Ok(unused)) = caller.send(Ok(connection)) else { return };
             connection = unused;
         }
-        queue.idle.push(connection);
+        queue.idle.push((connection, Instant::now()));
     }
 
     /// Opens connections while callers wait. They get a failure only if there is no other connection.
-    async fn keep_connecting(self: Arc<Self>, config: Config) {
-        let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    async fn keep_connecting(self: Arc<Self>, mut dialer: Dialer, connections_max: usize) {
+        let slots = Arc::new(Semaphore::new(connections_max));
         while let Ok(slot) = slots.clone().acquire_owned().await {
             while !self.has_callers() {
                 self.demand.notified().await;
             }
-            match self.connect(&config, slot).await {
-                Ok(connection) => self.release(connection),
+            match dialer.dial().await {
+                Ok(dialed) => {
+                    lock(&self.queue).follow(&dialed.place);
+                    self.release(Connection { dialed, _slot: slot });
+                }
                 Err(failure) => {
-                    if slots.available_permits() == CONNECTIONS_MAX {
+                    drop(slot);
+                    if slots.available_permits() == connections_max {
                         let callers = std::mem::take(&mut lock(&self.queue).callers);
                         callers.into_iter().for_each(|caller| drop(caller.send(Err(failure.clone()))));
                     }
@@ -157,19 +166,24 @@ impl Pool {
         !queue.callers.is_empty()
     }
 
-    async fn connect(&self, config: &Config, slot: OwnedSemaphorePermit) -> Result<Connection, Failure> {
-        let mut connecting = pin!(config.connect(self.tls.clone()));
-        // A login hashes the password thousands of times, which must not stop the other connections.
-        let connected =
-            timeout(CONNECT_TIME, poll_fn(|cx| block_in_place(|| connecting.as_mut().poll(cx)))).await;
-        let (client, connection) = connected
-            .map_err(|_| self.timeout(CONNECT_TIME))?
-            .map_err(|error| Failure::Connect { server: self.server.clone(), source: Arc::new(error) })?;
-        Ok(Connection { client, task: self.runtime.spawn(connection).abort_handle(), _slot: slot })
+    /// Closes the connections that a burst has left, because the application may need them.
+    async fn keep_closing_idle(self: Arc<Self>) {
+        loop {
+            sleep(IDLE_TIME / 4).await;
+            lock(&self.queue).idle.retain(|(_, used)| used.elapsed() < IDLE_TIME);
+        }
     }
 }
 
 impl Queue {
+    /// Notes the server of a new connection.
+    fn follow(&mut self, server: &Arc<str>) {
+        if self.server != *server {
+            self.server = server.clone();
+            self.idle.clear();
+        }
+    }
+
     fn drop_gone(&mut self) {
         while self.callers.front().is_some_and(oneshot::Sender::is_closed) {
             self.callers.pop_front();
@@ -179,11 +193,16 @@ impl Queue {
 
 impl Lease<'_> {
     async fn query(mut self, statement: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Failure> {
-        let client = &self.connection.as_ref().ok_or(Failure::Ended)?.client;
+        let client = &self.connection.as_ref().ok_or(Failure::Ended)?.dialed.client;
         let result = client.query_typed(statement, parameters).await.map_err(Failure::from);
         // The server may be closing the connection, or have become a standby.
         let is_suspect =
             result.as_ref().is_err_and(|failure| failure.is_retryable() && !failure.is_conflict());
+        if result.as_ref().is_err_and(|failure| failure.code() == Some(&SqlState::READ_ONLY_SQL_TRANSACTION))
+        {
+            // Polls would continue on them, and hide that nothing can be written.
+            lock(&self.pool.queue).idle.clear();
+        }
         if let Some(connection) = self.connection.take().filter(|_| !is_suspect) {
             self.pool.release(connection);
         }
@@ -194,11 +213,11 @@ impl Lease<'_> {
 impl Drop for Lease<'_> {
     fn drop(&mut self) {
         let Some(connection) = self.connection.take() else { return };
-        let tls = self.pool.tls.clone();
         self.pool.runtime.spawn(async move {
+            let Dialed { client, task, tls, .. } = &connection.dialed;
             // A server process that waits for a lock does not notice a closed socket. A failure changes nothing.
-            timeout(CANCEL_TIME, connection.client.cancel_token().cancel_query(tls)).await.ok();
-            connection.task.abort();
+            timeout(CANCEL_TIME, client.cancel_token().cancel_query(tls.clone())).await.ok();
+            task.abort();
             drop(connection);
         });
     }

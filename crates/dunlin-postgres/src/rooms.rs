@@ -27,6 +27,10 @@ const EXPIRE: &str = "UPDATE dunlin.rooms SET value = NULL, changed = now() WHER
     SELECT key FROM dunlin.rooms WHERE service = $1 AND changed < $2 AND value IS NOT NULL LIMIT $3 FOR UPDATE SKIP LOCKED
 )) RETURNING true";
 
+/// Changes with a restart, a failover and a restore, also behind a pooler.
+const ORIGIN: &str = "SELECT concat_ws('/', extract(epoch FROM pg_postmaster_start_time()),
+    (SELECT oid FROM pg_database WHERE datname = current_database()), pg_relation_filenode('dunlin.rooms'))";
+
 impl Postgres {
     async fn room_state(&self, service: &str, key: &str) -> Result<Option<Row>, Failure> {
         Ok(self
@@ -87,6 +91,10 @@ impl RoomStore for Postgres {
         let Some(row) = self.room_state(service, key).await? else { return Ok(None) };
         let bytes = column::<&[u8]>(&row, 1)?.try_into().map_err(|_| Failure::Invalid("token"))?;
         Ok(Some(RoomToken::from_bytes(bytes)))
+    }
+
+    async fn origin(&self) -> Result<Option<String>, RoomStoreError> {
+        Ok(column(&self.pool.query_one(CALL_TIME, ORIGIN, &[]).await?, 0)?)
     }
 
     async fn expire(&self, service: &str, before: SystemTime) -> Result<(), RoomStoreError> {

@@ -45,7 +45,7 @@ pub(crate) async fn prepare(pool: &Pool, migrate: bool) -> Result<(), Failure> {
     }
     match pool.query(SCAN_TIME, &migrations_sql(), &[]).await {
         Ok(_) => tracing::info!(
-            database = &*pool.server,
+            database = &*pool.server(),
             version = needed,
             "the schema of the store is up to date"
         ),

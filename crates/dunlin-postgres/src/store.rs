@@ -6,20 +6,21 @@ use std::sync::{Arc, Mutex};
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::types::Type;
 
 use crate::batches::Batches;
+use crate::config::PostgresConfig;
+use crate::dialer::Dialer;
 use crate::error::{Failure, PostgresError, UrlError};
-use crate::limits::{DELETE_COUNT_MAX, FORGET_EVERY, PREPARE_PAUSE, SCAN_TIME, START_TIME};
+use crate::limits::{CONNECTIONS_MAX, DELETE_COUNT_MAX, FORGET_EVERY, PREPARE_PAUSE, SCAN_TIME, START_TIME};
 use crate::pool::Pool;
-use crate::tls::Tls;
-use crate::{schema, url};
+use crate::schema;
 
 /// A database as [`RoomStore`](dunlin::RoomStore) and [`HistoryStore`](dunlin_channels::HistoryStore).
 ///
-/// Clones share at most 8 connections, which run on a thread of their own. It is displayed as `host:port/database`.
+/// Clones share their connections, which run on a thread of their own. It is displayed as `host:port/database`, with the host in use.
 pub struct Postgres {
     pub(crate) pool: Arc<Pool>,
     pub(crate) batches: Batches,
@@ -39,12 +40,23 @@ impl Postgres {
     ///
     /// [`UrlError`].
     pub fn new(url: &str) -> Result<Self, UrlError> {
-        let (config, tls) = url::parse(url)?;
-        let tls = Tls::new(&tls)?;
+        Self::with_config(PostgresConfig::url(url))
+    }
+
+    /// Like [`new`](Self::new), with a file for the URL, or another number of connections.
+    ///
+    /// # Errors
+    ///
+    /// [`UrlError`].
+    pub fn with_config(config: PostgresConfig) -> Result<Self, UrlError> {
+        let dialer = Dialer::new(config.url)?;
+        let by_url = dialer.settings().connections_max.unwrap_or(usize::MAX).min(CONNECTIONS_MAX);
+        let connections_max =
+            config.connections_max.map_or(by_url, |max| max.get().min(Semaphore::MAX_PERMITS));
         let runtime =
             Builder::new_multi_thread().worker_threads(1).thread_name("dunlin-postgres").enable_all().build();
         let runtime = runtime.map_err(UrlError::Thread)?;
-        let pool = Pool::start(config, tls, runtime.handle().clone());
+        let pool = Pool::start(dialer, connections_max, runtime.handle().clone());
         runtime.spawn(keep_forgetting(pool.clone()));
         Ok(Self {
             batches: Batches::start(&pool),
@@ -105,7 +117,7 @@ async fn keep_preparing(pool: &Pool, migrate: bool) {
     loop {
         sleep(PREPARE_PAUSE).await;
         match schema::prepare(pool, migrate).await {
-            Ok(()) => return tracing::info!(database = &*pool.server, "the database is ready"),
+            Ok(()) => return tracing::info!(database = &*pool.server(), "the database is ready"),
             Err(failure) if failures.admit().is_some() => {
                 tracing::error!(error = chain(&failure), "the database is not ready; retrying");
             }
@@ -147,13 +159,13 @@ impl Clone for Postgres {
 
 impl fmt::Display for Postgres {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.pool.server)
+        f.write_str(&self.pool.server())
     }
 }
 
 impl fmt::Debug for Postgres {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Postgres").field(&self.pool.server).finish()
+        f.debug_tuple("Postgres").field(&self.pool.server()).finish()
     }
 }
 

@@ -1,5 +1,7 @@
 //! TLS for the driver by rustls, with the checks of libpq's `sslmode` and with channel binding.
 
+mod verifier;
+
 use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -7,20 +9,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::SystemTime;
 
-use dunlin_files::{Credentials, trust};
+use dunlin_files::{Credentials, read_text};
 use futures_util::future::BoxFuture;
 use ring::digest::{self, Algorithm, SHA256, SHA384, SHA512};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use rustls::version::{TLS12, TLS13};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::Socket;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_rustls::TlsConnector;
 
+use self::verifier::Verifier;
 use crate::error::UrlError;
 
 /// Algorithms that sign certificates, by their identifiers in DER, each with its hash for channel binding (RFC 5929): RSA, then ECDSA.
@@ -50,32 +50,41 @@ pub(crate) struct TlsSettings {
     pub(crate) certificate: Option<PathBuf>,
     /// `None`: it is in the file of the certificate.
     pub(crate) key: Option<PathBuf>,
+    pub(crate) needs_1_3: bool,
+    pub(crate) excludes_1_3: bool,
+}
+
+impl TlsSettings {
+    /// Prisma names the authority in `sslcert`. Returns whether that is so: the file has no key, and no other one has.
+    pub(crate) fn take_authority_of_prisma(&mut self) -> Result<bool, UrlError> {
+        let (Some(path), None, None) = (&self.certificate, &self.key, &self.authorities) else {
+            return Ok(false);
+        };
+        if read_text(path)?.contains("PRIVATE KEY") {
+            return Ok(false);
+        }
+        (self.authorities, self.check) = (self.certificate.take(), self.check.max(Check::Authority));
+        Ok(true)
+    }
 }
 
 #[derive(Clone)]
 pub(crate) struct Tls {
     connector: TlsConnector,
-    /// Set for each connection. Empty for a Unix socket, whose server declines TLS.
+    /// Set for each connection. Empty for a Unix socket, which has no TLS.
     host: String,
 }
 
 impl Tls {
     pub(crate) fn new(settings: &TlsSettings) -> Result<Self, UrlError> {
-        let mut roots = RootCertStore::empty();
-        match &settings.authorities {
-            _ if settings.check == Check::Nothing => {}
-            Some(path) => drop(trust(&mut roots, path)?),
-            None => {
-                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-                roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-            }
-        }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier =
-            Verifier { check: settings.check, roots, algorithms: provider.signature_verification_algorithms };
+        let verifier = Verifier::new(settings, provider.signature_verification_algorithms)?;
+        let versions = [(&TLS12, settings.needs_1_3), (&TLS13, settings.excludes_1_3)];
+        let versions: Vec<_> =
+            versions.into_iter().filter(|(_, is_out)| !is_out).map(|(version, _)| version).collect();
         let builder = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions")
+            .with_protocol_versions(&versions)
+            .map_err(|_| UrlError::Tls("ssl_min_protocol_version is above ssl_max_protocol_version"))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match (&settings.certificate, &settings.key) {
@@ -154,60 +163,5 @@ impl AsyncWrite for Stream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_shutdown(cx)
-    }
-}
-
-#[derive(Debug)]
-struct Verifier {
-    check: Check,
-    roots: RootCertStore,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let certificate = ParsedCertificate::try_from(certificate)?;
-        if self.check >= Check::Authority {
-            verify_server_cert_signed_by_trust_anchor(
-                &certificate,
-                &self.roots,
-                intermediates,
-                now,
-                self.algorithms.all,
-            )?;
-        }
-        if self.check >= Check::Name {
-            verify_server_name(&certificate, name)?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
     }
 }

@@ -1,190 +1,170 @@
-//! URLs of databases as hosting providers and web frameworks write them. The driver parses what remains without the parameters for TLS.
+//! Splits a URL, or libpq's other form `host=db dbname=app`, into named values. Pure; `settings.rs` gives them
+//! their meaning.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
-use tokio_postgres::Config;
-use tokio_postgres::config::{Host, SslMode};
 
 use crate::error::UrlError;
-use crate::limits::ADDRESS_TIME;
-use crate::tls::{Check, TlsSettings};
 
-/// Parameters that the driver gets. Others are for other drivers, such as `pgbouncer=true` or `schema=public`.
-const DRIVER_PARAMETERS: [&str; 18] = [
-    "application_name",
-    "channel_binding",
-    "connect_timeout",
-    "dbname",
-    "host",
-    "hostaddr",
-    "keepalives",
-    "keepalives_idle",
-    "keepalives_interval",
-    "keepalives_retries",
-    "load_balance_hosts",
-    "options",
-    "password",
-    "port",
-    "sslnegotiation",
-    "target_session_attrs",
-    "tcp_user_timeout",
-    "user",
+/// Variables of libpq that stand in for a missing value: the password, and demands for security.
+const VARIABLES: [(&str, &str); 17] = [
+    ("channel_binding", "PGCHANNELBINDING"),
+    ("gssencmode", "PGGSSENCMODE"),
+    ("passfile", "PGPASSFILE"),
+    ("password", "PGPASSWORD"),
+    ("require_auth", "PGREQUIREAUTH"),
+    ("requirepeer", "PGREQUIREPEER"),
+    ("requiressl", "PGREQUIRESSL"),
+    ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION"),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
+    ("sslcert", "PGSSLCERT"),
+    ("sslcertmode", "PGSSLCERTMODE"),
+    ("sslcrl", "PGSSLCRL"),
+    ("sslcrldir", "PGSSLCRLDIR"),
+    ("sslkey", "PGSSLKEY"),
+    ("sslmode", "PGSSLMODE"),
+    ("sslnegotiation", "PGSSLNEGOTIATION"),
+    ("sslrootcert", "PGSSLROOTCERT"),
 ];
 
-pub(crate) fn parse(url: &str) -> Result<(Config, TlsSettings), UrlError> {
-    let (scheme, rest) = url.trim().split_once("://").ok_or(UrlError::Form)?;
-    // SQLAlchemy names its driver after a plus.
-    if !matches!(scheme.split('+').next(), Some("postgres" | "postgresql")) {
-        return Err(UrlError::Form);
-    }
-    let (login, rest) = split_login(rest);
-    let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let (mut kept, mut mode, mut tls) = (Vec::new(), None, TlsSettings::default());
-    for parameter in query.split('&') {
-        let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-        let value = percent_decode_str(value).decode_utf8_lossy().into_owned();
-        match (name, &*value) {
-            (_, "") | ("sslcompression" | "sslsni", _) => {}
-            ("sslmode", _) => mode = Some(value),
-            ("ssl", "true" | "1") => mode = mode.or_else(|| Some("verify-full".to_owned())),
-            ("ssl", "false" | "0") => mode = mode.or_else(|| Some("disable".to_owned())),
-            ("ssl", _) => mode = mode.or(Some(value)),
-            ("sslrootcert", _) => tls.authorities = Some(PathBuf::from(value)),
-            ("sslcert", _) => tls.certificate = Some(PathBuf::from(value)),
-            ("sslkey", _) => tls.key = Some(PathBuf::from(value)),
-            _ if DRIVER_PARAMETERS.contains(&name) => kept.push(parameter.replace('@', "%40")),
-            // A typing error must not turn a check off.
-            _ if name.to_ascii_lowercase().starts_with("ssl") => {
-                return Err(UrlError::Tls(
-                    "the parameters for TLS are sslmode, sslrootcert, sslcert and sslkey",
-                ));
+/// Variables that select the database. They count only for a URL without a host: in 0.1.0 any other URL has
+/// named its database alone.
+const PLACE_VARIABLES: [(&str, &str); 5] = [
+    ("dbname", "PGDATABASE"),
+    ("host", "PGHOST"),
+    ("hostaddr", "PGHOSTADDR"),
+    ("port", "PGPORT"),
+    ("user", "PGUSER"),
+];
+
+/// Returns the value of an environment variable.
+pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// Values by the names of libpq. None is empty. They are bytes, because a password need not be text.
+#[derive(Default)]
+pub(crate) struct Values(BTreeMap<String, Vec<u8>>);
+
+impl Values {
+    pub(crate) fn parse(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
+        let (text, mut values) = (text.trim(), Self::default());
+        match text.split_once("://") {
+            // SQLAlchemy names its driver after a plus.
+            Some((scheme, rest)) if matches!(scheme.split('+').next(), Some("postgres" | "postgresql")) => {
+                values.read_url(rest);
             }
-            _ => {}
+            _ => values.read_pairs(text).ok_or(UrlError::Form)?,
+        }
+        let has_host = values.0.contains_key("host") || values.0.contains_key("hostaddr");
+        for (name, variable) in VARIABLES.iter().chain(PLACE_VARIABLES.iter().filter(|_| !has_host)) {
+            // `ssl` is the name of other drivers for `sslmode`.
+            let is_set = values.0.contains_key(*name) || (*name == "sslmode" && values.0.contains_key("ssl"));
+            if let Some(value) = environment(variable).filter(|_| !is_set) {
+                values.set(name, value.into_bytes());
+            }
+        }
+        Ok(values)
+    }
+
+    /// Removes a value.
+    pub(crate) fn take(&mut self, name: &str) -> Option<String> {
+        self.take_bytes(name).map(|value| String::from_utf8_lossy(&value).into_owned())
+    }
+
+    pub(crate) fn take_bytes(&mut self, name: &str) -> Option<Vec<u8>> {
+        self.0.remove(name)
+    }
+
+    /// The names of the values that were not taken.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    fn set(&mut self, name: &str, value: Vec<u8>) {
+        if !value.is_empty() {
+            self.0.insert(name.to_owned(), value);
         }
     }
-    let login = login.map(|login| login.replace('@', "%40") + "@").unwrap_or_default();
-    let config = format!("postgres://{login}{place}?{}", kept.join("&")).parse();
-    let mut config: Config = config.map_err(|error| UrlError::Part(Box::new(error)))?;
-    if config.get_hosts().is_empty() {
-        return Err(UrlError::Form);
+
+    /// Reads what follows the scheme. A parameter replaces the part of the URL with the same meaning.
+    fn read_url(&mut self, rest: &str) {
+        let mut set = |name: &str, encoded: &str| self.set(name, percent_decode_str(encoded).collect());
+        let (login, rest) = split_login(rest);
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (servers, database) = place.split_once('/').unwrap_or((place, ""));
+        let (hosts, ports): (Vec<_>, Vec<_>) = servers.split(',').map(split_port).unzip();
+        set("user", user);
+        set("password", password);
+        set("host", &hosts.join(","));
+        set("port", &ports.join(","));
+        set("dbname", database);
+        for (name, value) in query.split('&').filter_map(|parameter| parameter.split_once('=')) {
+            set(name, value);
+        }
     }
-    config.ssl_mode(apply_mode(mode.as_deref(), &mut tls)?);
-    if config.get_application_name().is_none() {
-        config.application_name("dunlin");
+
+    /// Reads at least one `name=value`. A value with spaces stands in single quotes; a backslash escapes.
+    fn read_pairs(&mut self, mut text: &str) -> Option<()> {
+        loop {
+            let (name, rest) = text.split_once('=')?;
+            let (name, rest) = (name.trim_end(), rest.trim_start());
+            if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_') {
+                return None;
+            }
+            let is_quoted = rest.starts_with('\'');
+            let (mut characters, mut value) =
+                (rest.strip_prefix('\'').unwrap_or(rest).chars(), String::new());
+            loop {
+                match characters.next() {
+                    Some('\\') => value.push(characters.next()?),
+                    Some('\'') if is_quoted => break,
+                    Some(character) if is_quoted || !character.is_whitespace() => value.push(character),
+                    None if is_quoted => return None,
+                    _ => break,
+                }
+            }
+            self.set(name, value.into_bytes());
+            text = characters.as_str().trim_start();
+            if text.is_empty() {
+                return Some(());
+            }
+        }
     }
-    if config.get_connect_timeout().is_none() {
-        config.connect_timeout(ADDRESS_TIME);
-    }
-    Ok((config, tls))
 }
 
-/// Splits at the last `@` before the parameters, so that no part of a password that lacks its percent-encoding is shown as the host.
-fn split_login(rest: &str) -> (Option<&str>, &str) {
+/// Splits at the last `@` before the parameters, so that no part of a password that lacks its percent-encoding
+/// is shown as the host.
+fn split_login(rest: &str) -> (&str, &str) {
     let has_parameter = |text: &str| {
         let query = text.split_once('/').and_then(|(_, path)| path.split_once('?'));
         query.is_some_and(|(_, query)| query.contains('='))
     };
     let mut parts =
         rest.rmatch_indices('@').filter_map(|(index, _)| rest.get(..index).zip(rest.get(index + 1..)));
-    parts.find(|(login, _)| !has_parameter(login)).map_or((None, rest), |(login, rest)| (Some(login), rest))
+    parts.find(|(login, _)| !has_parameter(login)).unwrap_or(("", rest))
 }
 
-/// Sets the check of `sslmode` as libpq does, and returns whether TLS is needed.
-fn apply_mode(mode: Option<&str>, tls: &mut TlsSettings) -> Result<SslMode, UrlError> {
-    let is_system = tls.authorities.take_if(|path| path.as_os_str() == "system").is_some();
-    let has_file = tls.authorities.is_some();
-    let (mode, check) = match mode {
-        Some("disable") => (SslMode::Disable, Check::Nothing),
-        None | Some("allow" | "prefer" | "require" | "verify-ca") if is_system => {
-            (SslMode::Require, Check::Name)
-        }
-        None | Some("allow" | "prefer" | "require" | "verify-ca") if has_file => {
-            (SslMode::Require, Check::Authority)
-        }
-        None | Some("allow" | "prefer") => (SslMode::Prefer, Check::Nothing),
-        Some("require" | "no-verify") => (SslMode::Require, Check::Nothing),
-        // Public authorities sign a certificate for any owner of a name.
-        Some("verify-ca" | "verify-full") => (SslMode::Require, Check::Name),
-        Some(_) => {
-            return Err(UrlError::Tls(
-                "sslmode is disable, allow, prefer, require, verify-ca or verify-full",
-            ));
-        }
-    };
-    tls.check = check;
-    Ok(mode)
-}
-
-/// The first host with its port, and the database.
-pub(crate) fn server(config: &Config) -> String {
-    let host = config.get_hosts().first().map(|host| match host {
-        Host::Tcp(name) if name.contains(':') => format!("[{name}]"),
-        Host::Tcp(name) => name.clone(),
-        Host::Unix(path) => path.display().to_string(),
-    });
-    let (port, database) =
-        (config.get_ports().first().unwrap_or(&5432), config.get_dbname().or_else(|| config.get_user()));
-    format!("{}:{port}/{}", host.unwrap_or_default(), database.unwrap_or_default())
-}
-
-#[cfg(test)]
-mod tests {
-    use dunlin_files::chain;
-
-    use super::*;
-
-    #[test]
-    fn urls_of_providers_and_frameworks_are_accepted() {
-        use {Check::*, SslMode::*};
-        for (url, place, mode, check) in [
-            ("postgres://u:p@db/app\r\n", "db:5432/app", Prefer, Nothing),
-            (
-                "postgresql://u:p@db/app?sslmode=require&channel_binding=require",
-                "db:5432/app",
-                Require,
-                Nothing,
-            ),
-            (
-                "postgres://u.ref:p@db:6543/app?pgbouncer=true&supa=base-pooler.x&",
-                "db:6543/app",
-                Prefer,
-                Nothing,
-            ),
-            ("postgresql+psycopg://u:p@[::1]/app?sslmode=disable", "[::1]:5432/app", Disable, Nothing),
-            ("postgres://db/app?user=u@server&password=p&ssl=true", "db:5432/app", Require, Name),
-            ("postgres://u:p@db/app?sslmode=require&sslrootcert=ca.pem", "db:5432/app", Require, Authority),
-            ("postgres://u:p@db/app?sslrootcert=system", "db:5432/app", Require, Name),
-            ("postgres://u:p@db/app?sslmode=verify-ca", "db:5432/app", Require, Name),
-            ("postgres://u:p@/app?host=/run/postgresql", "/run/postgresql:5432/app", Prefer, Nothing),
-        ] {
-            let (config, tls) = parse(url).unwrap_or_else(|error| panic!("{url}: {error}"));
-            assert_eq!((&*server(&config), config.get_ssl_mode(), tls.check), (place, mode, check), "{url}");
-            assert_eq!(config.get_password(), Some(&b"p"[..]), "{url}");
-        }
+/// Splits `HOST:PORT` or `[ADDRESS]:PORT`. The port may be empty.
+fn split_port(server: &str) -> (&str, &str) {
+    match server.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((address, rest)) => (address, rest.strip_prefix(':').unwrap_or(rest)),
+        None => server.split_once(':').unwrap_or((server, "")),
     }
+}
 
-    #[test]
-    fn a_password_may_have_special_characters_and_is_never_shown() {
-        for password in ["hunter2@x", "x@hunter2", "x/hunter2?y", "x?hunter2=y", "x:hunter2#y"] {
-            let (config, _) = parse(&format!("postgres://u:{password}@db/app?sslmode=require")).unwrap();
-            assert_eq!(
-                (config.get_password(), &*server(&config)),
-                (Some(password.as_bytes()), "db:5432/app")
-            );
+/// The password in the first line of a `.pgpass` whose fields match host, port, database and user.
+pub(crate) fn password_in(file: &str, wanted: [&str; 4]) -> Option<String> {
+    file.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
+        let (mut fields, mut characters) = (vec![String::new()], line.chars());
+        while let Some(character) = characters.next() {
+            match character {
+                ':' => fields.push(String::new()),
+                '\\' => fields.last_mut()?.extend(characters.next()),
+                _ => fields.last_mut()?.push(character),
+            }
         }
-        for url in [
-            "",
-            "host=db password=hunter2",
-            "mysql://u:hunter2@db/app",
-            "postgres://u:hunter2/app",
-            "postgres://u:hunter2@/app",
-            "postgres://u:hunter2@db/app?sslmode=hunter2",
-            "postgres://u:hunter2@db/app?sslmod=require",
-            "postgres://u:hunter2@db/app?sslMode=require",
-        ] {
-            let Err(error) = parse(url) else { panic!("{url} is accepted") };
-            assert!(!format!("{} {error:?}", chain(&error)).contains("hunter2"), "{error:?}");
-        }
-    }
+        let matches = fields.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
+        fields.into_iter().nth(wanted.len()).filter(|_| matches)
+    })
 }

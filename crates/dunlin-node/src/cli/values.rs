@@ -4,23 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
+pub use dunlin_files::trimmed;
 
 use crate::config::Time;
 
 /// Upper bound of durations: in practice no limit, and within the range of the clock.
 const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-
-/// Removes what files and secrets add to a value when it becomes a variable: surrounding whitespace and line ends, a byte-order mark, and the quotes that
-/// `docker --env-file` keeps.
-#[must_use]
-pub fn trimmed(text: &str) -> &str {
-    let text = text.trim_matches(|character: char| character.is_whitespace() || character == '\u{feff}');
-    let unquoted = ['"', '\''].into_iter().find_map(|quote| {
-        let inner = text.strip_prefix(quote)?.strip_suffix(quote)?;
-        (!inner.contains(quote)).then(|| inner.trim())
-    });
-    unquoted.unwrap_or(text)
-}
 
 /// Parses text, [`trimmed`].
 ///

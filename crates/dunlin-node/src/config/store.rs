@@ -1,5 +1,6 @@
 //! `[store]`: where saved rooms and stored channels are kept. PostgreSQL needs the feature `postgres`.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
@@ -20,12 +21,14 @@ pub struct StoreSection {
     /// Directory for saved rooms and stored channels, on a node without a cluster. It is created if needed.
     #[serde(deserialize_with = "unless_empty")]
     pub directory: Option<PathBuf>,
-    /// File with the URL of a PostgreSQL database, instead of a directory. The same database for every node. Read at the start.
+    /// File with the URL of a PostgreSQL database, instead of a directory. The same database for every node. Read for each new connection.
     #[serde(deserialize_with = "unless_empty")]
     pub postgres_url_file: Option<PathBuf>,
     /// URL of the database instead of its file, for platforms that put it into a variable.
     #[serde(deserialize_with = "unless_empty")]
     pub postgres_url: Option<String>,
+    /// Limit on the node's connections to the database. 8 unless set, or a smaller `connection_limit` of the URL.
+    pub postgres_connections_max: Option<NonZeroUsize>,
     /// Whether a starting node updates the schema of the database. Otherwise it only checks it.
     pub migrate: bool,
     /// Memory for the histories of all channels on the node. Beyond it the longest are shortened. 256MiB unless set.
@@ -38,6 +41,7 @@ impl Default for StoreSection {
             directory: None,
             postgres_url_file: None,
             postgres_url: None,
+            postgres_connections_max: None,
             migrate: true,
             history_memory_max: None,
         }
@@ -102,17 +106,19 @@ pub(super) async fn apply(app: App, store: &StoreSection) -> anyhow::Result<App>
 
 #[cfg(feature = "postgres")]
 mod with_feature {
-    use dunlin_files::read_text;
-    use dunlin_postgres::Postgres;
+    use dunlin_postgres::{Postgres, PostgresConfig};
 
     use super::StoreSection;
-    use crate::cli::trimmed;
     use crate::config::check::{Problem, is_any_pipe};
 
     /// The database of the section, if it has one. No connection is made.
     pub(super) fn postgres(store: &StoreSection) -> anyhow::Result<Option<Postgres>> {
-        let url = store.postgres_url_file.as_deref().map(read_text).transpose()?;
-        Ok(url.as_ref().or(store.postgres_url.as_ref()).map(|url| Postgres::new(trimmed(url))).transpose()?)
+        let from_file = store.postgres_url_file.as_ref().map(PostgresConfig::url_file);
+        let Some(config) = from_file.or_else(|| store.postgres_url.as_ref().map(PostgresConfig::url)) else {
+            return Ok(None);
+        };
+        let config = store.postgres_connections_max.into_iter().fold(config, PostgresConfig::connections_max);
+        Ok(Some(Postgres::with_config(config)?))
     }
 
     pub(super) fn problem(store: &StoreSection) -> Option<Problem> {

@@ -17,6 +17,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use self::idle::Cause;
 pub(super) use self::idle::{Borrower, Turn, Turned};
+pub(super) use self::saving::follow_store;
 use self::saving::{NotLoaded, Saver};
 use super::handle::Room;
 use super::host::OnStopped;

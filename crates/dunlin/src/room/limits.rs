@@ -50,6 +50,8 @@ pub(super) const LOAD_TIME: Duration = Duration::from_secs(3);
 pub(super) const SAVE_TIME: Duration = Duration::from_secs(10);
 /// Time between two searches for expired rooms in a store. Each one may list a whole directory.
 pub(super) const EXPIRE_EVERY: Duration = Duration::from_secs(5 * 60);
+/// Time between two checks whether the store may have lost saves. A failover itself takes longer.
+pub(super) const ORIGIN_EVERY: Duration = Duration::from_secs(1);
 /// Rooms that are saved at the same time: enough for a disk or a database, and few enough for its other users.
 pub(super) const SAVES_MAX: usize = 64;
 /// Shortest and longest pause after a failed save; in between it is the time between two saves.

@@ -9,6 +9,7 @@ use dunlin_directory::RoomToken;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::actor::follow_store;
 use super::codec::{Codec, EarlierRoom, Migrate, Version};
 use super::handle::Room;
 use super::limits::EXPIRE_EVERY;
@@ -373,6 +374,10 @@ impl Component for RoomComponent {
         if let Some((storage, time)) = parts.rooms.storage.clone().zip(self.0.table.options.expires) {
             let service = self.0.table.name.clone();
             parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;
+        }
+        if self.0.table.is_saved() {
+            // Not a timer of the application, for which a stop would wait.
+            tokio::spawn(follow_store(Arc::downgrade(&self.0), Arc::downgrade(parts)));
         }
         Ok(())
     }

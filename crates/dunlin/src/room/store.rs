@@ -126,6 +126,16 @@ pub trait RoomStore: Send + Sync + 'static {
         std::future::ready(Ok(()))
     }
 
+    /// A text that changes when the store may have lost saves, as in a failover to a replica that was behind. Open rooms then save their values
+    /// again. A node calls this once a second for each service with such rooms. `None`, the default: the store loses no save.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`].
+    fn origin(&self) -> impl Future<Output = Result<Option<String>, RoomStoreError>> + Send {
+        std::future::ready(Ok(None))
+    }
+
     /// Whether all nodes of a cluster find the same rooms in the store. A node whose store is not shared joins no cluster.
     fn is_shared(&self) -> bool {
         true
@@ -176,6 +186,7 @@ pub(super) trait AnyStore: Send + Sync {
     fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>>;
     fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool>;
     fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()>;
+    fn origin(&self) -> StoreFuture<'_, Option<String>>;
 }
 
 impl<T: RoomStore> AnyStore for T {
@@ -208,5 +219,9 @@ impl<T: RoomStore> AnyStore for T {
 
     fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()> {
         Box::pin(RoomStore::expire(self, service, before))
+    }
+
+    fn origin(&self) -> StoreFuture<'_, Option<String>> {
+        Box::pin(RoomStore::origin(self))
     }
 }

@@ -4,6 +4,8 @@ mod connections;
 mod copy;
 mod faults;
 mod functions;
+mod hosted;
+mod like_psql;
 mod schema;
 mod server;
 mod stores;

@@ -34,16 +34,30 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn new(way: Way) -> Self {
-        let reserve = || dunlin_test_ports::reserve().unwrap().port();
-        let (dir, port) = (tempfile::tempdir().unwrap(), reserve());
-        give(dir.path());
-        let entry = if way == Way::Pooled { reserve() } else { port };
-        let mut server = Self { dir, port, entry, process: None, pooler: None };
+        let mut server = Self::empty(way);
         server.install();
         if way == Way::Pooled {
             server.start_pooler();
         }
         server
+    }
+
+    /// A further server that follows this one by streaming replication.
+    pub(crate) fn standby(&self) -> Self {
+        let mut standby = Self::empty(Way::Direct);
+        let options = ["--pgdata=data", "--write-recovery-conf", "--checkpoint=fast", "--no-sync"];
+        let primary = ["--host", &self.socket(), "--port", &self.port.to_string()];
+        output(standby.command("pg_basebackup").args(options).args(primary));
+        standby.start(&[]);
+        standby
+    }
+
+    fn empty(way: Way) -> Self {
+        let reserve = || dunlin_test_ports::reserve().unwrap().port();
+        let (dir, port) = (tempfile::tempdir().unwrap(), reserve());
+        give(dir.path());
+        let entry = if way == Way::Pooled { reserve() } else { port };
+        Self { dir, port, entry, process: None, pooler: None }
     }
 
     /// Replaces the server by a new one with an empty database.
@@ -112,7 +126,33 @@ impl Server {
     }
 
     pub(crate) fn url(&self) -> String {
-        format!("postgres://dunlin:hunter2@127.0.0.1:{}/app", self.entry)
+        format!("postgres://dunlin:hunter2@{}/app", self.host())
+    }
+
+    pub(crate) fn host(&self) -> String {
+        format!("127.0.0.1:{}", self.entry)
+    }
+
+    pub(crate) const fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// The directory of the Unix socket, and of all files.
+    pub(crate) fn socket(&self) -> String {
+        self.dir.path().display().to_string()
+    }
+
+    pub(crate) fn accepts_psql(&self, url: &str) -> bool {
+        self.command("psql").args([url, "-Xwc", "SELECT"]).output().unwrap().status.success()
+    }
+
+    /// The number of lines of the server's log that contain a text.
+    pub(crate) fn logged(&self, text: &str) -> usize {
+        fs::read_to_string(self.dir.path().join("log"))
+            .unwrap()
+            .lines()
+            .filter(|line| line.contains(text))
+            .count()
     }
 
     /// The store of one more node.

@@ -1,6 +1,6 @@
 //! How the task of a room loads it from the store, and saves it there. `saves.rs` decides when.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,13 +8,13 @@ use dunlin_directory::Raise;
 use dunlin_files::chain;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Actor, Beginning, SUPERSEDED};
 use crate::context::unix_ms;
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
-use crate::room::limits::LAST_SAVE_PATIENCE;
+use crate::room::limits::{LAST_SAVE_PATIENCE, ORIGIN_EVERY};
 use crate::room::mount::RoomHost;
 use crate::room::packed::PackedRoom;
 use crate::room::refusal;
@@ -39,9 +39,18 @@ pub(super) struct Saver {
     pub(super) saves: Saves,
     /// Receives the result of the running save. Dropping it cancels the save.
     running: Option<oneshot::Receiver<Saved>>,
+    /// The epoch of the storage that `saves` describes.
+    epoch: u64,
 }
 
 impl Saver {
+    /// Notes that the store may have lost the room, if the storage has a new epoch.
+    fn follow_epoch(&mut self) {
+        if std::mem::replace(&mut self.epoch, self.storage.epoch()) != self.epoch {
+            self.saves.handle_loss(Instant::now());
+        }
+    }
+
     /// Takes the result of the running save, if it has ended.
     fn take_result(&mut self) {
         let result = match self.running.as_mut().map(oneshot::Receiver::try_recv) {
@@ -84,7 +93,7 @@ impl RoomHost {
             Beginning::New | Beginning::Loaded => Saves::new(interval, beginning == Beginning::Loaded, now),
             Beginning::Moved => Saves::resume(interval, save_wait, now),
         };
-        Some(Saver { storage, saves, running: None })
+        Some(Saver { epoch: storage.epoch(), storage, saves, running: None })
     }
 
     /// Loads a room from the store; `None` if it is not there.
@@ -116,6 +125,20 @@ impl RoomHost {
         };
         self.table.log_unloadable(room, &chain(&error));
         Err(NotLoaded::Refused(error))
+    }
+}
+
+/// Lets all saved rooms save again when the store may have lost them, until the node stops. A service without open rooms does not ask.
+pub(in crate::room) async fn follow_store(service: Weak<RoomHost>, parts: Weak<AppParts>) {
+    loop {
+        sleep(ORIGIN_EVERY).await;
+        let has_rooms = service.upgrade().is_some_and(|service| !service.table.lock().by_key.is_empty());
+        let Some(parts) = parts.upgrade().filter(|parts| !parts.losses.is_stopping()) else { return };
+        if let Some(storage) = parts.rooms.storage.as_ref().filter(|_| has_rooms)
+            && storage.check_origin().await
+        {
+            parts.rooms.rooms().iter().filter(|room| room.table().is_saved()).for_each(Room::wake);
+        }
     }
 }
 
@@ -165,6 +188,7 @@ impl Actor {
     pub(super) fn save(&mut self, is_urgent: bool) -> Option<Instant> {
         let saver = self.saver.as_mut()?;
         saver.take_result();
+        saver.follow_epoch();
         // A task with a clone of the room may have scheduled a call.
         if self.has_begun && self.instance.room.take_schedule_change() {
             saver.saves.handle_change();
@@ -216,6 +240,7 @@ impl Actor {
             return false;
         }
         saver.settle().await;
+        saver.follow_epoch();
         // The time of a room that expires counts from its end.
         let is_current = saver.saves.is_stored() && self.host.table.options.expires.is_none();
         if is_current || !self.instance.room.is_used() {

@@ -66,6 +66,14 @@ impl Saves {
         (self.has_changes, self.is_stored) = (true, false);
     }
 
+    /// The store may have lost the saves so far, and the running one.
+    pub(in crate::room) fn handle_loss(&mut self, now: Instant) {
+        if self.is_stored || self.is_saving {
+            self.handle_change();
+        }
+        self.next = self.next.min(now.max(self.retry));
+    }
+
     /// When the next save is due: now at the latest if it is urgent, unless the store has just failed. `None`: there is nothing to save, or a save is running.
     pub(in crate::room) fn due(&self, is_urgent: bool, now: Instant) -> Option<Instant> {
         let at = if is_urgent { now.max(self.retry) } else { self.next };
@@ -159,6 +167,16 @@ mod tests {
         saves.handle_result(Saved::Refused, start + RETRY_PAUSE_MAX);
         assert!(saves.is_refused());
         assert_eq!(saves.due(true, start + hour), None);
+    }
+
+    #[test]
+    fn a_stored_room_is_saved_at_once_after_a_loss_of_the_store_and_a_new_one_is_not() {
+        let start = Instant::now();
+        for (is_stored, due) in [(true, Some(start)), (false, None)] {
+            let mut saves = Saves::new(INTERVAL, is_stored, start);
+            saves.handle_loss(start);
+            assert_eq!((saves.due(false, start), saves.is_stored()), (due, false));
+        }
     }
 
     /// A room with a store that needs time and may fail.

@@ -33,6 +33,10 @@ pub(crate) struct Storage {
     failures: LogLimit,
     /// Number of the last change of any room.
     last: AtomicU64,
+    /// The last answer of [`RoomStore::origin`].
+    origin: Mutex<Option<String>>,
+    /// Number of changes of that answer.
+    epoch: AtomicU64,
 }
 
 /// A change of a stored room.
@@ -51,6 +55,8 @@ impl Storage {
             worked: Mutex::default(),
             failures: LogLimit::default(),
             last: AtomicU64::new(0),
+            origin: Mutex::default(),
+            epoch: AtomicU64::new(0),
         }
     }
 
@@ -85,6 +91,30 @@ impl Storage {
                 "cannot drop expired rooms from their store"
             );
         }
+    }
+
+    /// A number that grows when the store may have lost earlier saves.
+    pub(in crate::room) fn epoch(&self) -> u64 {
+        self.epoch.load(Ordering::Relaxed)
+    }
+
+    /// Asks the store whether it may have lost saves, and returns whether that has begun a new epoch. The first answer does so too, because the store
+    /// may have had another origin for the saves before it.
+    pub(in crate::room) async fn check_origin(&self) -> bool {
+        // Not `limited`: a store that answers this may still be unable to save.
+        let origin = timeout(LOAD_TIME, contain("store of rooms", self.store.origin())).await;
+        let Ok(Some(Ok(Some(origin)))) = origin else { return false };
+        let previous = self.origin.lock().unwrap_or_else(PoisonError::into_inner).replace(origin.clone());
+        if previous.as_ref() == Some(&origin) {
+            return false;
+        }
+        if previous.is_some() {
+            tracing::warn!(
+                "the store of rooms was restarted, replaced or restored; open rooms are saved again"
+            );
+        }
+        self.epoch.fetch_add(1, Ordering::Relaxed);
+        true
     }
 
     /// A change that follows all earlier ones, in whichever order they reach the store.

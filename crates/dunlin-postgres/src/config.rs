@@ -1,0 +1,58 @@
+//! [`PostgresConfig`]: where the URL of a database is, and the settings of the store that it does not have.
+
+use std::fmt;
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+
+/// The settings for [`Postgres::with_config`](crate::Postgres::with_config).
+///
+/// ```no_run
+/// use std::num::NonZeroUsize;
+///
+/// use dunlin_postgres::{Postgres, PostgresConfig};
+///
+/// let config = PostgresConfig::url_file("/run/secrets/database").connections_max(NonZeroUsize::MIN);
+/// let postgres = Postgres::with_config(config)?;
+/// # Ok::<(), dunlin_postgres::UrlError>(())
+/// ```
+#[derive(Clone)]
+pub struct PostgresConfig {
+    pub(crate) url: UrlSource,
+    pub(crate) connections_max: Option<NonZeroUsize>,
+}
+
+#[derive(Clone)]
+pub(crate) enum UrlSource {
+    Text(String),
+    File(PathBuf),
+}
+
+impl PostgresConfig {
+    /// A database with this URL.
+    #[must_use]
+    pub fn url(url: impl Into<String>) -> Self {
+        Self { url: UrlSource::Text(url.into()), connections_max: None }
+    }
+
+    /// A database whose URL is in a file. Each new connection reads the file, so the password can change.
+    #[must_use]
+    pub fn url_file(path: impl Into<PathBuf>) -> Self {
+        Self { url: UrlSource::File(path.into()), connections_max: None }
+    }
+
+    /// Limits the connections of the store. The default is 8, or a smaller `connection_limit` of the URL.
+    #[must_use]
+    pub const fn connections_max(mut self, count: NonZeroUsize) -> Self {
+        self.connections_max = Some(count);
+        self
+    }
+}
+
+/// Without the URL, which has the password.
+impl fmt::Debug for PostgresConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PostgresConfig")
+            .field("connections_max", &self.connections_max)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,135 @@
+//! URLs as hosting providers, web frameworks and users of `psql` write them.
+
+use dunlin_files::chain;
+
+use super::*;
+use crate::url::password_in;
+
+fn parse_with(url: &str, variables: &[(&str, &str)]) -> Result<Settings, UrlError> {
+    let environment = |name: &str| Some(variables.iter().find(|(known, _)| *known == name)?.1.to_owned());
+    Settings::parse(url, &environment)
+}
+
+fn parse(url: &str) -> Settings {
+    parse_with(url, &[]).unwrap_or_else(|error| panic!("{url}: {error}"))
+}
+
+fn place(settings: &Settings) -> String {
+    let servers: Vec<_> = settings.servers.iter().map(Server::to_string).collect();
+    format!("{}/{}", servers.join(","), settings.database())
+}
+
+#[test]
+fn urls_of_providers_and_frameworks_are_accepted() {
+    use {Check::*, SslMode::*};
+    for (url, expected, mode, check) in [
+        ("postgres://u:p@db/app\r\n", "db:5432/app", Prefer, Nothing),
+        ("postgresql://u:p@db/app?sslmode=require&channel_binding=require", "db:5432/app", Require, Nothing),
+        ("postgres://u.ref:p@db:6543/app?pgbouncer=true&supa=base-pooler.x&", "db:6543/app", Prefer, Nothing),
+        ("postgresql+psycopg://u:p@[::1]/app?sslmode=disable", "[::1]:5432/app", Disable, Nothing),
+        ("postgres://db/app?user=u@server&password=p&ssl=true", "db:5432/app", Require, Name),
+        ("postgres://u:p@db/app?sslmode=require&sslrootcert=ca.pem", "db:5432/app", Require, Authority),
+        ("postgres://u:p@db/app?sslrootcert=system", "db:5432/app", Require, Name),
+        ("postgres://u:p@db/app?sslmode=verify-ca", "db:5432/app", Require, Name),
+        ("postgres://u:p@/app?host=/run/postgresql", "/run/postgresql:5432/app", Prefer, Nothing),
+        ("postgres://u:p@%2Frun%2Fpostgresql/app", "/run/postgresql:5432/app", Prefer, Nothing),
+        ("postgres://u:p@a:1,[::1]:2,c/app", "a:1,[::1]:2,c:5432/app", Prefer, Nothing),
+        ("postgres://u:p@/app?host=a,b&port=1,2", "a:1,b:2/app", Prefer, Nothing),
+        ("postgres://u:p@a,b/app?port=7", "a:7,b:7/app", Prefer, Nothing),
+        ("postgres://u:p@db:7/app?port=7&target_session_attrs=primary", "db:7/app", Prefer, Nothing),
+        ("postgres://u:p@db/app?sslaccept=strict", "db:5432/app", Require, Name),
+        (
+            "postgres://u:p@db/app?sslaccept=accept_invalid_certs&requiressl=1",
+            "db:5432/app",
+            Require,
+            Nothing,
+        ),
+        (
+            "postgres://u:p@db/app?ssl_min_protocol_version=TLSv1.3&gssencmode=disable",
+            "db:5432/app",
+            Prefer,
+            Nothing,
+        ),
+        (
+            "host=db dbname = 'my \\'app' user=u password=p sslmode=require",
+            "db:5432/my 'app",
+            Require,
+            Nothing,
+        ),
+        ("hostaddr=10.0.0.1 user=u password='p'", "10.0.0.1:5432/u", Prefer, Nothing),
+    ] {
+        let settings = parse(url);
+        let found = (&*place(&settings), settings.login.get_ssl_mode(), settings.tls.check);
+        assert_eq!(found, (expected, mode, check), "{url}");
+        assert_eq!(settings.login.get_password(), Some(&b"p"[..]), "{url}");
+    }
+}
+
+#[test]
+fn a_password_may_have_special_characters_and_is_never_shown() {
+    for password in ["hunter2@x", "x@hunter2", "x/hunter2?y", "x?hunter2=y", "x:hunter2#y"] {
+        let settings = parse(&format!("postgres://u:{password}@db/app?sslmode=require"));
+        assert_eq!(
+            (settings.login.get_password(), &*place(&settings)),
+            (Some(password.as_bytes()), "db:5432/app")
+        );
+    }
+    for url in [
+        "",
+        "hunter2",
+        "password=hunter2",
+        "host=db password='hunter2",
+        "mysql://u:hunter2@db/app?a=b",
+        "postgres://u:hunter2/app",
+        "postgres://u:hunter2@/app",
+        "postgres://u:hunter2@/app?host=a,b,c&port=1,2",
+        "postgres://u:hunter2@db/app?sslmode=hunter2",
+        "postgres://u:hunter2@db/app?keepalives=hunter2",
+        "postgres://u:hunter2@db/app?sslmod=require",
+        "postgres://u:hunter2@db/app?sslMode=require",
+    ] {
+        let Err(error) = parse_with(url, &[]) else { panic!("{url} is accepted") };
+        assert!(!format!("{} {error:?}", chain(&error)).contains("hunter2"), "{error:?}");
+    }
+}
+
+#[test]
+fn a_demand_for_security_is_met_or_refused() {
+    for demand in
+        ["gssencmode=require", "require_auth=md5", "require_auth=!scram-sha-256", "sslcrl=a", "requirepeer=a"]
+    {
+        let refused = parse_with(&format!("postgres://db/app?{demand}"), &[]);
+        assert!(matches!(refused, Err(UrlError::Unsupported(_))), "{demand}");
+    }
+    assert!(parse_with("postgres://db/app", &[("PGGSSENCMODE", "require")]).is_err());
+    for methods in ["scram-sha-256", "md5,scram-sha-256", "!password,!none"] {
+        let settings = parse(&format!("postgres://db/app?require_auth={methods}"));
+        assert_eq!(settings.login.get_channel_binding(), ChannelBinding::Require, "{methods}");
+    }
+    assert!(parse("postgres://db/app?ssl_min_protocol_version=TLSv1.3").tls.needs_1_3);
+}
+
+#[test]
+fn variables_add_the_password_and_checks_but_do_not_lead_a_url_to_another_database() {
+    let variables = [
+        ("PGPASSWORD", "p"),
+        ("PGSSLMODE", "verify-full"),
+        ("PGHOST", "other"),
+        ("PGPORT", "7"),
+        ("PGDATABASE", "b"),
+    ];
+    let settings = parse_with("postgres://u@db", &variables).unwrap();
+    assert_eq!((&*place(&settings), settings.tls.check), ("db:5432/u", Check::Name));
+    assert_eq!(settings.login.get_password(), Some(&b"p"[..]));
+    let settings = parse_with("postgres://u:q@?sslmode=disable", &variables).unwrap();
+    assert_eq!((&*place(&settings), settings.tls.check), ("other:7/b", Check::Nothing));
+    assert_eq!(settings.login.get_password(), Some(&b"q"[..]));
+}
+
+#[test]
+fn the_first_matching_line_of_a_password_file_counts() {
+    let file = "#db:*:*:*:comment\r\nother:*:*:*:a\r\ndb:5432:app\r\ndb:*:app:u:p\\:\\\\q\r\n*:*:*:*:last";
+    assert_eq!(password_in(file, ["db", "5432", "app", "u"]).as_deref(), Some("p:\\q"));
+    assert_eq!(password_in(file, ["db", "5432", "app", "v"]).as_deref(), Some("last"));
+    assert_eq!(password_in("db:*:*:*:p", ["other", "5432", "app", "u"]), None);
+}
