@@ -270,3 +270,23 @@ async fn a_member_reaches_its_channel_from_a_gate_that_has_an_earlier_one() {
     assert_eq!(ann.call("unsubscribe", json!({})).await.err(), None);
     assert_eq!(channels(other).members("chat:pond", None).await.unwrap().sessions, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_unsubscribes_while_the_record_of_its_channels_host_is_missing() {
+    let mut cluster = TestCluster::new();
+    let app = || chat(ChannelRules::anyone().presence());
+    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("host", app()).await.unwrap();
+    cluster.settle().await;
+    let ann = Member::connect(cluster.node("gate"), "", false).await;
+    ann.call("subscribe", json!({})).await.unwrap();
+    cluster.start("other", app()).await.unwrap();
+    cluster.settle().await;
+    cluster.cut_registry("host");
+    cluster.expire("host").await.unwrap();
+    pause(1.0).await;
+    assert_eq!(ann.call("unsubscribe", json!({})).await.err(), None);
+    cluster.heal();
+    pause(5.0).await;
+    assert_eq!(channels(cluster.node("other")).members("chat:pond", None).await.unwrap().sessions, 0);
+}

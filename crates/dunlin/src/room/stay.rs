@@ -31,7 +31,7 @@ pub(crate) struct RemoteRoom {
 }
 
 impl Stay {
-    pub(super) fn service(&self) -> &str {
+    pub(crate) fn service(&self) -> &str {
         match self {
             Self::Here(room) => room.service(),
             Self::Away(room) => &room.service,

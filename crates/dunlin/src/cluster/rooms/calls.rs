@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use dunlin_cluster::{Peer, SendError, frame};
 use dunlin_ids::NodeId;
+use dunlin_registry::nodes::NodeState;
 use tokio::time::Instant;
 
 use crate::cluster::ClusterHost;
@@ -18,7 +19,7 @@ use crate::cluster::calls::own::{self, Sent};
 use crate::cluster::calls::target::Target;
 use crate::context::{AppContext, OwnCall};
 use crate::error::{Error, Result};
-use crate::room::{RoomAddress, refusal as room_refusal, synced_room, with_session_rooms};
+use crate::room::{RoomAddress, Stay, refusal as room_refusal, synced_room, with_session_rooms};
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, Reply, Router, service_name};
 use crate::session::{Home, Session};
@@ -85,7 +86,10 @@ impl ClusterHost {
             (_, Some(_)) => self.id(),
             // It has passed no layers, so only that of a member goes to another node.
             (None, None) if call.entry().is_ack() => return Ok(Reply::empty()),
-            (_, None) => self.any_node(&call)?,
+            (_, None) => match self.expired_host(call.session(), service) {
+                Some(host) => host,
+                None => self.any_node(&call)?,
+            },
         };
         let is_of_node = matches!(*call.session().home(), Home::NoClient(_));
         for _ in 0..HOPS_MAX {
@@ -179,6 +183,19 @@ impl ClusterHost {
         let holder =
             || session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
         self.links()?.peer(node).or_else(|| holder()?)
+    }
+
+    /// A linked node without a record on which the session is in a room of the service. Other nodes would not
+    /// find that room, so a call that ends the membership would be lost although the node returns.
+    fn expired_host(&self, session: &Session, service: &str) -> Option<NodeId> {
+        let nodes = self.nodes();
+        let is_expired = |peer: &&Arc<Peer>| {
+            nodes.get(peer.node_id()).is_none() && peer.is_up() && peer.record().state() == NodeState::Up
+        };
+        let host =
+            session.with_copies(|copies| copies.peers().find(is_expired).map(|peer| peer.node_id()))??;
+        let is_there = |stay: &Stay| stay.host() == Some(host) && stay.service() == service;
+        with_session_rooms(session, |rooms| rooms.all().any(is_there))?.then_some(host)
     }
 
     /// Any node that has the service of a call.
