@@ -19,6 +19,12 @@ pub enum UrlError {
     /// A part is malformed.
     #[error("invalid URL of the database; special characters of a password have to be percent-encoded")]
     Part(#[source] Box<dyn Error + Send + Sync>),
+    /// The text is not one URL, or its parts are not separated as they have to be.
+    #[error("invalid URL of the database: {0}")]
+    Syntax(&'static str),
+    /// A parameter has an invalid value.
+    #[error("invalid URL of the database: invalid value of `{0}`")]
+    Value(&'static str),
     /// A parameter for TLS is unknown or invalid.
     #[error("invalid URL of the database: {0}")]
     Tls(&'static str),

@@ -101,7 +101,12 @@ impl Settings {
             connections_max: limit.filter(|limit| *limit > 0),
         };
         // A typing error must not turn a check off.
-        if values.names().any(|name| name.to_ascii_lowercase().starts_with("ssl")) {
+        let is_about_tls = |(name, value): (&str, &[u8])| {
+            name.to_ascii_lowercase().starts_with("ssl")
+                || value == b"require"
+                || value.starts_with(b"verify-")
+        };
+        if values.rest().any(is_about_tls) {
             return Err(UrlError::Tls("the parameters for TLS are sslmode, sslrootcert, sslcert and sslkey"));
         }
         Ok(settings)
@@ -125,13 +130,8 @@ impl fmt::Display for Server {
     }
 }
 
-/// The error does not have the value, which may be a part of a password that lacks its percent-encoding.
-fn invalid(name: &str) -> UrlError {
-    UrlError::Part(format!("invalid value of `{name}`").into())
-}
-
-fn number<T: FromStr>(values: &mut Values, name: &str) -> Result<Option<T>, UrlError> {
-    values.take(name).map(|text| text.parse().map_err(|_| invalid(name))).transpose()
+fn number<T: FromStr>(values: &mut Values, name: &'static str) -> Result<Option<T>, UrlError> {
+    values.take(name).map(|text| text.parse().map_err(|_| UrlError::Value(name))).transpose()
 }
 
 /// Hosts, addresses and ports are lists of one length, but one port counts for all hosts.
@@ -150,8 +150,10 @@ fn servers(values: &mut Values) -> Result<Vec<Server>, UrlError> {
     }
     let server = |index: usize| {
         let at = |list: &[String]| list.get(index).or(list.first()).filter(|text| !text.is_empty()).cloned();
-        let address = at(&addresses).map(|text| text.parse().map_err(|_| invalid("hostaddr"))).transpose()?;
-        let port = at(&ports).map_or(Ok(PORT), |text| text.parse().map_err(|_| invalid("port")))?;
+        let address =
+            at(&addresses).map(|text| text.parse().map_err(|_| UrlError::Value("hostaddr"))).transpose()?;
+        let port = at(&ports)
+            .map_or(Ok(PORT), |text| text.parse().map_err(|_| UrlError::Part("invalid port".into())))?;
         Ok(Server { host: at(&hosts).or_else(|| at(&addresses)).ok_or(UrlError::Form)?, address, port })
     };
     (0..count).map(server).collect()
@@ -178,7 +180,7 @@ fn login(values: &mut Values) -> Result<Config, UrlError> {
         None | Some("read-write" | "primary" | "prefer-standby") => TargetSessionAttrs::ReadWrite,
         Some("read-only" | "standby") => TargetSessionAttrs::ReadOnly,
         Some("any") => TargetSessionAttrs::Any,
-        Some(_) => return Err(invalid("target_session_attrs")),
+        Some(_) => return Err(UrlError::Value("target_session_attrs")),
     });
     if let Some(methods) = values.take("require_auth") {
         let has = |method| methods.split(',').any(|listed| listed == method);
@@ -242,11 +244,11 @@ fn mode(values: &mut Values) -> Result<Option<String>, UrlError> {
 }
 
 /// Whether a limit of the versions of TLS is 1.3. Earlier ones count as 1.2, the oldest of rustls.
-fn is_1_3(values: &mut Values, name: &str) -> Result<Option<bool>, UrlError> {
+fn is_1_3(values: &mut Values, name: &'static str) -> Result<Option<bool>, UrlError> {
     let is_1_3 = |version: String| match &*version.to_ascii_lowercase() {
         "tlsv1.3" => Ok(true),
         "tlsv1" | "tlsv1.1" | "tlsv1.2" => Ok(false),
-        _ => Err(invalid(name)),
+        _ => Err(UrlError::Value(name)),
     };
     values.take(name).map(is_1_3).transpose()
 }

@@ -49,11 +49,22 @@ impl Values {
     pub(crate) fn parse(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
         let (text, mut values) = (text.trim(), Self::default());
         match text.split_once("://") {
+            _ if text.is_empty() => return Err(UrlError::Syntax("it is empty")),
+            Some(_) if text.contains('\n') => return Err(UrlError::Syntax("it has more than one line")),
             // SQLAlchemy names its driver after a plus.
             Some((scheme, rest)) if matches!(scheme.split('+').next(), Some("postgres" | "postgresql")) => {
                 values.read_url(rest);
             }
-            _ => values.read_pairs(text).ok_or(UrlError::Form)?,
+            Some((start, _)) if start.contains("URL=") => {
+                return Err(UrlError::Syntax("remove the name of the variable before it"));
+            }
+            _ => values.read_pairs(text)?,
+        }
+        // Errors, also those of the server, show most other values.
+        let has_password =
+            |value: &[u8]| value.windows(9).any(|part| part.eq_ignore_ascii_case(b"password="));
+        if values.0.iter().any(|(name, value)| name != "password" && has_password(value)) {
+            return Err(UrlError::Syntax("`password=` follows a wrong separator or an empty value"));
         }
         let has_host = values.0.contains_key("host") || values.0.contains_key("hostaddr");
         for (name, variable) in VARIABLES.iter().chain(PLACE_VARIABLES.iter().filter(|_| !has_host)) {
@@ -75,9 +86,9 @@ impl Values {
         self.0.remove(name)
     }
 
-    /// The names of the values that were not taken.
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
+    /// The values that were not taken, with their names.
+    pub(crate) fn rest(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.0.iter().map(|(name, value)| (&**name, &**value))
     }
 
     fn set(&mut self, name: &str, value: Vec<u8>) {
@@ -105,29 +116,29 @@ impl Values {
     }
 
     /// Reads at least one `name=value`. A value with spaces stands in single quotes; a backslash escapes.
-    fn read_pairs(&mut self, mut text: &str) -> Option<()> {
+    fn read_pairs(&mut self, mut text: &str) -> Result<(), UrlError> {
         loop {
-            let (name, rest) = text.split_once('=')?;
+            let (name, rest) = text.split_once('=').ok_or(UrlError::Form)?;
             let (name, rest) = (name.trim_end(), rest.trim_start());
             if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_') {
-                return None;
+                return Err(UrlError::Form);
             }
             let is_quoted = rest.starts_with('\'');
             let (mut characters, mut value) =
                 (rest.strip_prefix('\'').unwrap_or(rest).chars(), String::new());
             loop {
                 match characters.next() {
-                    Some('\\') => value.push(characters.next()?),
+                    Some('\\') => value.extend(characters.next()),
                     Some('\'') if is_quoted => break,
                     Some(character) if is_quoted || !character.is_whitespace() => value.push(character),
-                    None if is_quoted => return None,
+                    None if is_quoted => return Err(UrlError::Syntax("a quote is not closed")),
                     _ => break,
                 }
             }
             self.set(name, value.into_bytes());
             text = characters.as_str().trim_start();
             if text.is_empty() {
-                return Some(());
+                return Ok(());
             }
         }
     }

@@ -87,9 +87,29 @@ fn a_password_may_have_special_characters_and_is_never_shown() {
         "postgres://u:hunter2@db/app?keepalives=hunter2",
         "postgres://u:hunter2@db/app?sslmod=require",
         "postgres://u:hunter2@db/app?sslMode=require",
+        "postgres://u:hunter2@db/app?slmode=require",
+        "postgres://u@db/app&password=hunter2",
+        "postgres://u@db/app;Password=hunter2",
+        "host=db dbname= password=hunter2",
+        "host=db user= password=hunter2",
     ] {
         let Err(error) = parse_with(url, &[]) else { panic!("{url} is accepted") };
         assert!(!format!("{} {error:?}", chain(&error)).contains("hunter2"), "{error:?}");
+    }
+}
+
+#[test]
+fn an_error_names_the_mistake() {
+    for (url, mistake) in [
+        (" \n", "it is empty"),
+        ("DATABASE_URL=\"postgres://db/app\"", "remove the name of the variable before it"),
+        ("# production\npostgres://db/app", "it has more than one line"),
+        ("postgres://u:p@a/app\npostgres://u:p@b/app", "it has more than one line"),
+        ("host='db", "a quote is not closed"),
+        ("postgres://db/app?connect_timeout=2s", "invalid value of `connect_timeout`"),
+    ] {
+        let Err(error) = parse_with(url, &[]) else { panic!("{url} is accepted") };
+        assert_eq!(error.to_string(), format!("invalid URL of the database: {mistake}"));
     }
 }
 
