@@ -12,7 +12,6 @@ mod rooms;
 mod world;
 
 use std::fmt::Debug;
-use std::time::{Duration, Instant};
 
 use self::fault::Fault;
 use self::world::{Trouble, World};
@@ -50,9 +49,8 @@ fn each_injected_fault_is_found() {
     }
 }
 
-/// Runs simulations with an injected fault until one fails, for half a minute at most.
+/// Runs simulations with an injected fault until one fails. The limit is not a time, which a slow machine would reach.
 fn must_find(fault: impl Debug, fails: impl Fn(u64) -> bool) {
-    let begin = Instant::now();
-    let found = (0..).take_while(|_| begin.elapsed() < Duration::from_secs(30)).find(|seed| fails(*seed));
+    let found = (0..1_000).find(|seed| fails(*seed));
     assert!(found.is_some(), "{fault:?} was not found");
 }
