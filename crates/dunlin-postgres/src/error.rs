@@ -19,7 +19,7 @@ pub enum UrlError {
     /// A part is malformed.
     #[error("invalid URL of the database; special characters of a password have to be percent-encoded")]
     Part(#[source] Box<dyn Error + Send + Sync>),
-    /// The text is not one URL, or its parts are not separated as they have to be.
+    /// The text is empty, has more than the URL, or has a wrong separator.
     #[error("invalid URL of the database: {0}")]
     Syntax(&'static str),
     /// A parameter has an invalid value.
