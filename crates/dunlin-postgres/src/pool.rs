@@ -5,8 +5,6 @@
 //!
 //! Invariants: an idle connection has no statement in progress, because one whose caller has gone is closed; sockets belong to the store's own
 //! runtime, so a blocked or stopped runtime of one caller delays no other; connections to an earlier server are not used again.
-//!
-//! deadpool and bb8 let a caller open its own connection, or do not cancel the statement of a caller that has gone.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
