@@ -20,10 +20,12 @@ fn alone() -> MutexGuard<'static, ()> {
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Resident memory of this process, in bytes.
+/// Resident memory of this process without the pages of files, in bytes. The kernel maps code in blocks when
+/// it first runs, and their number depends on the random address of the program.
 fn resident() -> i64 {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
-    statm.split(' ').nth(1).unwrap().parse::<i64>().unwrap() * 4096
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+    line.trim_end_matches("kB").trim().parse::<i64>().unwrap() * 1024
 }
 
 fn mib(bytes: i64) -> f64 {
