@@ -88,6 +88,12 @@ impl LocalNode {
         let link = IncomingLink::new(gate, name.to_owned(), sender.clone());
         (self.host.accept(Arc::new(link)), sender)
     }
+
+    /// Ends the sessions of a gate, after its earlier frames. See [`Host::forget`].
+    pub fn forget(&self, gate: NodeId) {
+        let host = self.host.clone();
+        self.host.defer(Box::new(move || host.forget(gate.0)));
+    }
 }
 
 impl fmt::Debug for LocalNode {

@@ -159,7 +159,8 @@ impl Cluster {
             stop: node.stop.clone(),
             tasks: node.tasks.clone(),
         };
-        node.tasks.spawn(async move { port.serve(&mut *listening).await });
+        let host = node.host.clone();
+        node.tasks.spawn(async move { port.serve(&mut *listening, &*host).await });
 
         let registry = registry(&node, voter.as_ref(), &group)?;
         #[expect(deprecated, reason = "programs of earlier versions use it")]

@@ -4,6 +4,8 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 use crate::frame::{Call, Frame, Outcome, Refusal};
 use crate::link::{IncomingLink, Peer};
@@ -47,6 +49,28 @@ pub trait Host: Send + Sync + 'static {
 
     /// A peer has sent a frame that is not the answer to a call, such as a push.
     fn handle_peer_frame(&self, peer: &Arc<Peer>, frame: Frame);
+
+    /// The runtime for the next connection to or from another node. Default: the one that has started the node.
+    fn runtime(&self) -> Option<Handle> {
+        None
+    }
+
+    /// Runs work of a link: answers, and calls of [`handle_peer_frame`](Self::handle_peer_frame), [`lost`](Self::lost)
+    /// and [`forget`](Self::forget). Default: at once. A host may run it later, outside of the link's runtime, where
+    /// blocking delays no heartbeat. Work of one runtime has to start in order, together with the frames that
+    /// the runtime has given to a [`LinkHandler`].
+    fn defer(&self, work: Box<dyn FnOnce() + Send>) {
+        work();
+    }
+}
+
+/// Waits until the host has taken all work that this task has deferred.
+pub(crate) async fn settled(host: &dyn Host) {
+    let (sender, mut done) = oneshot::channel::<()>();
+    host.defer(Box::new(move || drop(sender)));
+    if done.try_recv() == Err(oneshot::error::TryRecvError::Empty) {
+        done.await.ok();
+    }
 }
 
 /// What a node has lost with its link to a peer.

@@ -11,6 +11,9 @@ pub const ACK_LEN: usize = 256 * 1024;
 /// Approximate bytes of frames in one batch: large compared to the overhead of a batch, small compared to the windows of HTTP/2.
 pub const BATCH_LEN_MAX: usize = 256 * 1024;
 
+/// Batches that a link reads before it waits until the host has handled them: about 4 MiB.
+pub(crate) const BATCHES_AHEAD_MAX: usize = 16;
+
 /// Bytes of a gRPC message between nodes: a batch with one frame for the longest packet of a client.
 pub const MESSAGE_LEN_MAX: usize = 20 * 1024 * 1024;
 

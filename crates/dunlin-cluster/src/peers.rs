@@ -7,6 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -215,7 +216,8 @@ impl PeerUpdater {
                 }
                 None => {
                     let peer = Arc::new(Peer::new(record.clone()));
-                    self.dialer.node.tasks.spawn(self.clone().keep(peer.clone()));
+                    let runtime = self.dialer.node.host.runtime().unwrap_or_else(Handle::current);
+                    self.dialer.node.tasks.spawn_on(self.clone().keep(peer.clone()), &runtime);
                     peer
                 }
             },

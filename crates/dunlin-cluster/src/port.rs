@@ -3,17 +3,20 @@
 mod counted;
 
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use dunlin_net::accept_connections;
+use dunlin_net::{Listener, accept_connections};
 use dunlin_rafthttp::Transport;
 use dunlin_registry::grpc::LateFlush;
 use http::{Extensions, Request, Response};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -23,6 +26,7 @@ use tower_service::Service as _;
 
 use self::counted::{CountedIo, PREFACE_LEN};
 use crate::bridge::ForeignNodes;
+use crate::host::Host;
 use crate::limits::{CONNECTIONS_MAX, HELLO_TIMEOUT, STREAMS_MAX, STREAMS_PENDING_RESET_MAX, WINDOW_LEN};
 use crate::net::{Io, Listening};
 use crate::tls::Tls;
@@ -38,13 +42,46 @@ pub(crate) struct Port {
     pub(crate) tasks: TaskTracker,
 }
 
+/// Accepts each connection for the runtime that the host selects, so that no other one has to wait for its socket.
+struct Spreading<'a> {
+    listening: &'a mut dyn Listening,
+    host: &'a dyn Host,
+}
+
+impl Listener for Spreading<'_> {
+    type Connection = (Box<dyn Io>, Option<SocketAddr>, Option<Handle>);
+
+    fn addr(&self) -> String {
+        Listening::addr(self.listening)
+    }
+
+    async fn next_connection(&mut self) -> io::Result<Self::Connection> {
+        let (runtime, mut accepting) = (self.host.runtime(), self.listening.accept());
+        let io = poll_fn(|context| {
+            let _runtime = runtime.as_ref().map(Handle::enter);
+            accepting.as_mut().poll(context)
+        });
+        let io = io.await?;
+        drop(accepting);
+        Ok((io, self.listening.remote_addr(), runtime))
+    }
+}
+
 impl Port {
     /// Serves until the node stops.
-    pub(crate) async fn serve(self, listening: &mut dyn Listening) {
-        let serve = |(io, from)| {
+    pub(crate) async fn serve(self, listening: &mut dyn Listening, host: &dyn Host) {
+        let serve = |(io, from, runtime): (_, _, Option<Handle>)| {
             let stop = self.stop.clone();
-            stop.run_until_cancelled_owned(self.clone().serve_connection(io, from))
+            let serving = Box::pin(stop.run_until_cancelled_owned(self.clone().serve_connection(io, from)));
+            async move {
+                match runtime {
+                    // The hook has reported a panic.
+                    Some(runtime) => runtime.spawn(serving).await.unwrap_or_default(),
+                    None => serving.await,
+                }
+            }
         };
+        let listening = &mut Spreading { listening, host };
         accept_connections(listening, CONNECTIONS_MAX, &self.tasks, self.stop.cancelled(), serve).await;
     }
 

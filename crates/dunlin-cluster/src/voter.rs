@@ -232,7 +232,7 @@ impl Starting<'_> {
         let _stop = stop.drop_guard();
         tokio::select! {
             done = work => done,
-            () = port.serve(listening) => std::future::pending().await,
+            () = port.serve(listening, &*self.node.host) => std::future::pending().await,
         }
     }
 

@@ -1,6 +1,7 @@
 //! A member of a cluster. Changes of its availability are logged.
 
 use std::error::Error as _;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tonic::Status;
@@ -13,7 +14,11 @@ use crate::tls::Connector;
 /// One member.
 #[derive(Debug)]
 pub(crate) struct Member {
-    client: Etcd,
+    /// Made by the first request, because its connections belong to the runtime of that moment. In a node, that is
+    /// the runtime of renewals.
+    client: OnceLock<Etcd>,
+    endpoint: Endpoint,
+    tls: Option<Connector>,
     /// `host:port`, without the other parts of its URL.
     addr: String,
     /// Whether the last request failed because the member could not serve it.
@@ -31,17 +36,24 @@ impl Member {
     /// The member at an endpoint. It connects with the first request.
     pub(crate) fn new(endpoint: &Endpoint, tls: Option<&Connector>) -> Self {
         let uri = endpoint.uri();
-        let channel = match tls {
-            Some(tls) if uri.scheme_str() == Some("https") => tls.lazy_channel(endpoint),
-            _ => endpoint.connect_lazy(),
-        };
+        let tls = tls.filter(|_| uri.scheme_str() == Some("https")).cloned();
         let (host, port) = (uri.host().unwrap_or_default(), uri.port_u16());
         let addr = port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
-        Self { client: Etcd::new(channel), addr, is_failing: AtomicBool::new(false) }
+        Self {
+            client: OnceLock::new(),
+            endpoint: endpoint.clone(),
+            tls,
+            addr,
+            is_failing: AtomicBool::new(false),
+        }
     }
 
     pub(crate) fn client(&self) -> Etcd {
-        self.client.clone()
+        let channel = || match &self.tls {
+            Some(tls) => tls.lazy_channel(&self.endpoint),
+            None => self.endpoint.connect_lazy(),
+        };
+        self.client.get_or_init(|| Etcd::new(channel())).clone()
     }
 
     /// Notes a response.

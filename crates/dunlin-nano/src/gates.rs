@@ -251,7 +251,7 @@ impl Gates {
         gate.sender.close();
         let handler = gate.handler().take();
         drop(handler);
-        self.node.host.forget(gate.id.0);
+        self.node.forget(gate.id);
     }
 }
 

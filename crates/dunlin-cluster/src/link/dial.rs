@@ -17,7 +17,7 @@ use super::sender::FrameSender;
 use crate::bridge::LocalNode;
 use crate::core::Receipt;
 use crate::frame::{Alive, Batch, Frame, Hello, Position, Said};
-use crate::host::{Host, Loss};
+use crate::host::{Host, Loss, settled};
 use crate::limits::{FRAME_SESSIONS_MAX, HELLO_TIMEOUT, MESSAGE_LEN_MAX, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN};
 
 /// What all links need that this node dials.
@@ -70,6 +70,7 @@ struct Links<'a> {
 pub(crate) async fn keep_connected(dialer: &Dialer, peer: &Arc<Peer>) {
     let links = Links { dialer, peer, receipt: Receipt::default(), resumable_until: None };
     dialer.node.stop.run_until_cancelled(links.keep()).await;
+    settled(&*dialer.node.host).await;
     peer.end();
     dialer.node.host.unlinked(peer);
 }
@@ -96,7 +97,7 @@ impl Links<'_> {
             self.or_give_up(sleep(backoff.pause(fastrand::f64()))).await;
         }
         if self.resumable_until.is_some() {
-            self.give_up(Loss::Sessions);
+            self.give_up(Loss::Sessions).await;
         }
     }
 
@@ -105,22 +106,24 @@ impl Links<'_> {
         let Some(deadline) = self.resumable_until else { return Some(work.await) };
         let result = timeout_at(deadline, work).await.ok();
         if result.is_none() {
-            self.give_up(Loss::Sessions);
+            self.give_up(Loss::Sessions).await;
         }
         result
     }
 
     /// The next link asks for a new sequence, for which the node ends its copies of this node's sessions.
-    fn give_up(&mut self, loss: Loss) {
+    async fn give_up(&mut self, loss: Loss) {
         (self.receipt, self.resumable_until) = (Receipt::default(), None);
         self.peer.set_lost();
-        self.dialer.node.host.lost(self.peer, loss);
+        let (host, peer) = (self.dialer.node.host.clone(), self.peer.clone());
+        self.dialer.node.host.defer(Box::new(move || host.lost(&peer, loss)));
+        settled(&*self.dialer.node.host).await;
     }
 
     /// Handles the frames of a link until it ends.
     async fn run(&mut self, Opened { sender, mut stream, sequence, early }: Opened) {
         let (peer, host, timing) = (self.peer, &*self.dialer.node.host, self.dialer.node.config.timing);
-        self.begin(sequence);
+        self.begin(sequence).await;
         // Before the list of sessions is made: a session that ends from now on is reported on this link, so the other node misses no end.
         peer.begin(sender.clone());
         send_alive(host, peer, &sender);
@@ -132,10 +135,12 @@ impl Links<'_> {
             self.handle_frame(&sender, frame);
         }
         let end = tokio::select! {
-            end = exchange_frames(&timing, &sender, &mut stream, |frame| self.handle_frame(&sender, frame)) => end,
+            end = exchange_frames(&self.dialer.node, &sender, &mut stream, |frame| self.handle_frame(&sender, frame)) => end,
             // Other nodes take over its rooms and keys, so its sessions have to leave it, as they leave a node that is cut off.
             () = peer.gone_for(timing.silence_max + timing.comeback) => LinkEnd::Unregistered,
         };
+        // Answers that have arrived count.
+        settled(host).await;
         peer.end();
         host.unlinked(peer);
         // The record of a node that stops in order is in one of these states before its links end.
@@ -147,20 +152,20 @@ impl Links<'_> {
             tracing::warn!(node = %name, error = chain(&end), "the link to the node ended");
         }
         if self.receipt.is_complete() {
-            self.give_up(Loss::Stopped);
+            self.give_up(Loss::Stopped).await;
         } else {
             self.resumable_until = Some(Instant::now() + timing.comeback);
         }
     }
 
     /// Notifies the host unless the new link continues the one before.
-    fn begin(&mut self, sequence: u64) {
+    async fn begin(&mut self, sequence: u64) {
         let is_in_time = self.resumable_until.take().is_some();
         if sequence != 0 && sequence == self.receipt.position().sequence {
             return;
         }
         if self.peer.links() > 0 {
-            self.give_up(if sequence == 0 && is_in_time { Loss::Frames } else { Loss::Sessions });
+            self.give_up(if sequence == 0 && is_in_time { Loss::Frames } else { Loss::Sessions }).await;
         }
         self.receipt = Receipt::new(sequence);
     }
@@ -170,11 +175,14 @@ impl Links<'_> {
         if self.receipt.handle_frame(&frame) && sender.send(self.receipt.position().into()).is_ok() {
             self.receipt.handle_acked();
         }
-        match frame.said {
-            Some(Said::Answer(answer)) => self.peer.handle_answer(answer),
-            Some(Said::Ping(_) | Said::Pong(_) | Said::Parting(_)) | None => {}
-            _ => self.dialer.node.host.handle_peer_frame(self.peer, frame),
+        if matches!(frame.said, Some(Said::Ping(_) | Said::Pong(_) | Said::Parting(_)) | None) {
+            return;
         }
+        let (host, peer) = (self.dialer.node.host.clone(), self.peer.clone());
+        self.dialer.node.host.defer(Box::new(move || match frame.said {
+            Some(Said::Answer(answer)) => peer.handle_answer(answer),
+            _ => host.handle_peer_frame(&peer, frame),
+        }));
     }
 }
 

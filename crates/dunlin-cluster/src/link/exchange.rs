@@ -1,12 +1,17 @@
 //! What both ends of a link do while it is connected: handle frames, send pings, and end the link after too long a silence.
 
+use std::pin::pin;
+
+use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tonic::{Status, Streaming};
 
 use super::sender::FrameSender;
-use crate::config::Timing;
+use crate::bridge::LocalNode;
 use crate::core::Liveness;
 use crate::frame::{Batch, Frame, Hello, Ping, Pong, Position, Said};
+use crate::host::settled;
+use crate::limits::BATCHES_AHEAD_MAX;
 
 /// Why a link has ended.
 #[derive(Debug, thiserror::Error)]
@@ -34,14 +39,15 @@ pub(super) fn introduction(first: Batch) -> Option<(Hello, Option<Position>, Vec
     Some((hello, position, frames.skip(usize::from(position.is_some())).collect()))
 }
 
-/// Passes all frames but pongs to `handle` until the link ends.
+/// Passes all frames but pongs to `handle` until the link ends. While the host is behind, the link reads nothing,
+/// and only sends pings.
 pub(super) async fn exchange_frames(
-    timing: &Timing,
+    node: &LocalNode,
     sender: &FrameSender,
     stream: &mut Streaming<Batch>,
     mut handle: impl FnMut(Frame),
 ) -> LinkEnd {
-    let started_at = Instant::now();
+    let (timing, started_at) = (&node.config.timing, Instant::now());
     let now_us = || u64::try_from(started_at.elapsed().as_micros()).unwrap_or(u64::MAX);
     let mut handle_frame = |frame: Frame| match frame.said {
         Some(Said::Ping(Ping { sent_us })) => {
@@ -56,19 +62,26 @@ pub(super) async fn exchange_frames(
     let mut liveness = Liveness::new(started_at.into_std(), timing.silence_max);
     let mut pings = interval(timing.heartbeat);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut settling, mut batches) = (pin!(Fuse::terminated()), 0_usize);
     loop {
+        let is_reading = settling.is_terminated();
         tokio::select! {
-            message = stream.message() => match message {
+            message = stream.message(), if is_reading => match message {
                 Ok(Some(batch)) => {
                     liveness.handle_received(Instant::now().into_std());
                     batch.frames.into_iter().for_each(&mut handle_frame);
+                    batches = (batches + 1) % BATCHES_AHEAD_MAX;
+                    if batches == 0 {
+                        settling.set(settled(&*node.host).fuse());
+                    }
                 }
                 Ok(None) => return LinkEnd::Closed,
                 Err(status) => return LinkEnd::Failed(Box::new(status)),
             },
+            () = &mut settling, if !is_reading => liveness.handle_received(Instant::now().into_std()),
             // A full queue proves as much as a ping.
             _ = pings.tick() => drop(sender.send(Ping { sent_us: now_us() }.into())),
-            () = sleep_until(Instant::from_std(liveness.expires_at())) => return LinkEnd::Silent,
+            () = sleep_until(Instant::from_std(liveness.expires_at())), if is_reading => return LinkEnd::Silent,
             () = sender.overflowed() => return LinkEnd::Overflowed,
         }
     }

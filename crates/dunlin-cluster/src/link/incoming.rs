@@ -21,6 +21,7 @@ use super::sequence::Sequence;
 use crate::bridge::LocalNode;
 use crate::error::SendError;
 use crate::frame::{Answer, Batch, Frame, Hello, Parting, Position, Said};
+use crate::host::settled;
 use crate::limits::{HELLO_TIMEOUT, MESSAGE_LEN_MAX};
 
 /// A link that another node has dialed. It is about sessions of that node.
@@ -153,14 +154,20 @@ impl IncomingLinks {
     }
 
     /// The sequence for a new link: the current one if it can continue at `position`, or else a new one.
-    fn sequence(&self, turn: &mut Turn, position: Position, sender: &Arc<FrameSender>) -> Arc<Sequence> {
+    async fn sequence(
+        &self,
+        turn: &mut Turn,
+        position: Position,
+        sender: &Arc<FrameSender>,
+    ) -> Arc<Sequence> {
         match turn.current.take() {
             Some(sequence) if sequence.resume(position, sender) => {
                 return turn.current.insert(sequence).clone();
             }
             Some(lost) => {
                 lost.end();
-                self.node.host.forget(turn.node.0);
+                self.node.forget(turn.node);
+                settled(&*self.node.host).await;
             }
             None => {}
         }
@@ -177,7 +184,8 @@ impl IncomingLinks {
         if let Some(sequence) = current.take() {
             sequence.end();
         }
-        self.node.host.forget(node.0);
+        self.node.forget(node);
+        settled(&*self.node.host).await;
         let mut by_node = self.by_node();
         if by_node.get(&node).filter(is_last).is_some() {
             by_node.remove(&node);
@@ -229,7 +237,10 @@ impl Link for Service {
         let mut turn = links.take_turn(node).await;
         let sender = Arc::new(FrameSender::default());
         sender.append(Hello { group: links.group.get(), ..links.me.clone() }.into());
-        let sequence = position.map(|position| links.sequence(&mut turn, position, &sender));
+        let sequence = match position {
+            Some(position) => Some(links.sequence(&mut turn, position, &sender).await),
+            None => None,
+        };
         let link = Arc::new(IncomingLink { node, name: hello.name, sender: sender.clone(), sequence });
         let tasks = links.node.tasks.clone();
         tasks.spawn(run(links, link, stream, early, turn));
@@ -269,12 +280,15 @@ async fn run(
         _ => handler.handle_frame(frame),
     };
     early.into_iter().for_each(&mut handle);
-    let exchanging = exchange_frames(&links.node.config.timing, &link.sender, &mut stream, handle);
+    let exchanging = exchange_frames(&links.node, &link.sender, &mut stream, handle);
     let end = turn.stop.run_until_cancelled(exchanging).await;
     let reason =
         end.map_or_else(|| "the node opened another link, or this node stops".to_owned(), |end| chain(&end));
     link.sender.close();
-    drop((handler, turn.current));
+    drop(handler);
+    // The next link may have another runtime.
+    settled(&*links.node.host).await;
+    drop(turn.current);
     tracing::info!(node = %link.name, reason, "the link of a node ended");
     links.forget(turn.node, turn.number).await;
 }

@@ -1,10 +1,11 @@
 //! The application: [`App`] builds it, and [`Node`] is a running one. The top layer: no other module imports it.
 //!
 //! - `builder.rs`: [`App`]. `extension.rs`: parts that other crates add. `start.rs`: how an application starts. `node.rs`: a running application. `health.rs`: its health checks.
-//! - `stop.rs`: how it stops. `signals.rs`: the signals that stop it. `shards.rs` and `room_threads.rs`: its threads.
+//! - `stop.rs`: how it stops. `signals.rs`: the signals that stop it. `shards.rs` and `room_threads.rs`: its threads. `blocked.rs` logs code that blocks one.
 //! - `cluster/`: the application as one node of a cluster.
 //! - `local/`: clients inside the process, for tests.
 
+mod blocked;
 mod builder;
 #[cfg(feature = "cluster")]
 mod cluster;

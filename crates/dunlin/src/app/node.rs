@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
+use super::blocked::BlockedLog;
 use super::local::{ConnectError, LocalClient};
 use super::room_threads::RoomThreads;
 use super::start::StartError;
@@ -61,6 +62,7 @@ pub struct Node {
     /// Whether the node is stopping, or code of this process has asked it to.
     is_stop_asked: watch::Sender<bool>,
     _room_threads: Option<RoomThreads>,
+    _blocked_log: Option<BlockedLog>,
 }
 
 /// The parts of a node that has started.
@@ -78,7 +80,12 @@ pub(super) struct NodeParts {
 }
 
 impl Node {
-    pub(super) fn new(mut parts: NodeParts, lifecycle: Lifecycle, room_threads: Option<RoomThreads>) -> Self {
+    pub(super) fn new(
+        mut parts: NodeParts,
+        lifecycle: Lifecycle,
+        room_threads: Option<RoomThreads>,
+        blocked_log: Option<BlockedLog>,
+    ) -> Self {
         let shards = std::mem::take(&mut parts.shards);
         let services = lifecycle.parts().clone();
         let ending = Ending::new(lifecycle, shards);
@@ -90,6 +97,7 @@ impl Node {
             last_work: LastWork::default(),
             is_stop_asked,
             _room_threads: room_threads,
+            _blocked_log: blocked_log,
         }
     }
 

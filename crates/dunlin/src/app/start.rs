@@ -10,6 +10,7 @@ use dunlin_files::CertificateWarning;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
+use super::blocked::BlockedLog;
 use super::builder::Parts;
 use super::node::{Node, NodeParts};
 use super::room_threads::RoomThreads;
@@ -81,6 +82,9 @@ pub enum StartError {
     /// The system has no descriptor for the threads of rooms.
     #[error("could not start the threads of rooms")]
     RoomThreads(#[source] Arc<io::Error>),
+    /// The system has no thread or descriptor for the links to other nodes, or for the log of blocked threads.
+    #[error("could not start a thread of the node")]
+    Thread(#[source] Arc<io::Error>),
 }
 
 impl PartialEq for StartError {
@@ -113,15 +117,16 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let gate = ConnectionLimiter::new(limits);
     let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count)?;
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
-    let room_threads = (with_sockets && lifecycle.has_actors())
-        .then(|| RoomThreads::start(room_thread_count, end_with_node, &lifecycle.parts().tasks))
-        .transpose()
-        .map_err(|source| StartError::RoomThreads(Arc::new(source)))?;
+    let (room_threads, blocked_log) = if with_sockets {
+        start_threads(&lifecycle, room_thread_count, end_with_node)?
+    } else {
+        (None, None)
+    };
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;
     // An application starts once.
     shared.own_routes.set(router.for_shard()).ok();
     #[cfg(feature = "cluster")]
-    if let Err(error) = cluster.join(&shared, &router, !with_sockets || !listens.is_empty()).await {
+    if let Err(error) = cluster.join(&shared, &router, with_sockets.then_some(&listens)).await {
         return Err(give_up(&shared, lifecycle, stop_timeout, error).await);
     }
     if let Some(logins) = shared.logins.as_ref().filter(|logins| logins.cluster().is_none()) {
@@ -152,14 +157,25 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
         ((shards, Shards::default()), Some(connector))
     };
     let routes = router.infos();
-    let node = Node::new(
-        NodeParts { shared, routes, shards, threads, ended, addrs, tls, gate, connector, stop_timeout },
-        lifecycle,
-        room_threads,
-    );
+    let parts =
+        NodeParts { shared, routes, shards, threads, ended, addrs, tls, gate, connector, stop_timeout };
+    let node = Node::new(parts, lifecycle, room_threads, blocked_log);
     node.follow_tls_files();
     on_started.iter().for_each(|hook| contain("on_started hook", || hook(&node)));
     Ok(node)
+}
+
+/// Starts the threads of rooms, if the application needs them, and the log of blocked threads.
+fn start_threads(
+    lifecycle: &Lifecycle,
+    room_thread_count: usize,
+    end_with_node: bool,
+) -> Result<(Option<RoomThreads>, Option<BlockedLog>), StartError> {
+    let start = || RoomThreads::start(room_thread_count, end_with_node, &lifecycle.parts().tasks);
+    let room_threads = lifecycle.has_actors().then(start).transpose();
+    let room_threads = room_threads.map_err(|source| StartError::RoomThreads(Arc::new(source)))?;
+    let log = BlockedLog::start(lifecycle.parts()).map_err(|source| StartError::Thread(Arc::new(source)))?;
+    Ok((room_threads, Some(log)))
 }
 
 /// The number of threads for a setting in which 0 means one for each core.
@@ -189,6 +205,10 @@ async fn give_up(
 ) -> StartError {
     for inbox in &shared.inboxes {
         inbox.stop(Instant::now());
+    }
+    #[cfg(feature = "cluster")]
+    if let Some(cluster) = shared.cluster.get() {
+        cluster.abort();
     }
     let deadline = deadline_in(stop_timeout);
     lifecycle.before_shutdown(deadline).await;

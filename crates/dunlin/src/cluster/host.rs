@@ -14,6 +14,7 @@ use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Pe
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 
 pub(super) use self::gaps::notify;
 use self::notices::Notices;
@@ -21,7 +22,8 @@ use super::calls::convert::ended;
 use super::calls::copied_sessions::CopiedSessions;
 use super::calls::dispatch::Dispatch;
 use super::calls::forward;
-use super::calls::gate_link::{self, GateLink};
+use super::calls::gate_link::GateLink;
+use super::calls::incoming;
 use super::downgrade::for_peer;
 use super::handover::Handovers;
 use super::keys::Keys;
@@ -29,6 +31,7 @@ use super::kicks::Kicks;
 use super::operators;
 use super::rooms::{self, Leaves, NextAddresses, RoomNode};
 use super::subsystem::{SUBSYSTEMS, SessionEvent};
+use super::threads::{Lane, LinkThreads};
 use crate::context::AppContext;
 use crate::error::Error;
 use crate::service::{RouteEntry, Router, is_ack_route, service_name};
@@ -45,6 +48,8 @@ pub(crate) struct ClusterHost {
     pub(super) dispatch: HashMap<String, Dispatch>,
     /// The links to other nodes. Unset while the node joins.
     links: OnceLock<Links>,
+    /// `None` for a node inside the process.
+    pub(crate) threads: Option<LinkThreads>,
     /// The record of this node. Unset while the node joins.
     record: OnceLock<Arc<NodeRecord>>,
     /// Gates that have a link to this node, or had one a moment ago.
@@ -78,12 +83,14 @@ impl ClusterHost {
         router: &Router,
         dispatch: HashMap<String, Dispatch>,
         timing: &Timing,
+        threads: Option<LinkThreads>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|cluster| Self {
             app: Arc::downgrade(app),
             router: rooms::distribute(router.for_shard(), cluster),
             dispatch,
             links: OnceLock::new(),
+            threads,
             record: OnceLock::new(),
             gates: Mutex::default(),
             creating: Mutex::default(),
@@ -112,6 +119,15 @@ impl ClusterHost {
     /// The links to other nodes; `None` while the node joins.
     pub(crate) fn links(&self) -> Option<&Links> {
         self.links.get()
+    }
+
+    /// Runs a task beside the renewals until the node stops, so that no blocked handler delays it. It must run no
+    /// code of the application.
+    pub(super) fn spawn_vital(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let _runtime = self.threads.as_ref().and_then(LinkThreads::first).map(Handle::enter);
+        if let Some(links) = self.links() {
+            links.spawn(task);
+        }
     }
 
     /// The record of this node; `None` while the node joins.
@@ -288,7 +304,15 @@ impl Host for ClusterHost {
     fn accept(&self, link: Arc<IncomingLink>) -> Box<dyn LinkHandler> {
         let Some(app) = self.app.upgrade() else { return Box::new(IgnoreFrames) };
         let gate = self.gates().entry(link.node_id()).or_insert_with(|| GateLink::new(&link, app)).clone();
-        Box::new(gate_link::Handler::new(gate, link, &self.router))
+        Box::new(incoming::Handler::new(gate, link, &self.router))
+    }
+
+    fn runtime(&self) -> Option<Handle> {
+        self.threads.as_ref()?.next().cloned()
+    }
+
+    fn defer(&self, work: Box<dyn FnOnce() + Send>) {
+        Lane::current().run(work);
     }
 
     fn forget(&self, node: u64) {

@@ -44,7 +44,7 @@ impl Subsystem for LoginSubsystem {
         let cluster: Weak<ClusterHost> = Arc::downgrade(host);
         logins.join(host.id(), cluster);
         host.begin_directory(&logins);
-        links.spawn(lease::keep(logins, links.registry(), links.renewals(), host.lease_ttl));
+        host.spawn_vital(lease::keep(logins, links.registry(), links.renewals(), host.lease_ttl));
     }
 
     fn handle_link(&self, host: &ClusterHost, peer: &Peer, is_up: bool) {

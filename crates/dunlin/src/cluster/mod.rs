@@ -1,6 +1,7 @@
 //! This node in a cluster: calls to services of other nodes are forwarded, and calls that other nodes forward are answered.
 //!
 //! - `host.rs`: [`ClusterHost`], this node as the others see it. `health.rs`: whether it is of use. `stop.rs`: how it leaves.
+//! - `threads.rs`: the threads of links, which no code of the application can block.
 //! - `calls/`: calls between nodes, and the copies of sessions.
 //! - Features: `handover/` moves sessions from gate to gate, `rooms/` has rooms on several nodes, `keys/` keeps the keys of calls on their nodes, and
 //!   `logins/` has one login for each user on all gates. Each plugs in by the trait of `subsystem.rs`.
@@ -26,6 +27,7 @@ mod owners;
 mod rooms;
 mod stop;
 mod subsystem;
+mod threads;
 
 pub(crate) use calls::dispatch::Dispatch;
 pub(crate) use handover::{
@@ -37,3 +39,4 @@ pub(crate) use host::ClusterHost;
 pub(crate) use kicks::KICKS_FEATURE;
 pub use operators::{MovedRooms, Operator, RunningRoom};
 pub(crate) use rooms::logout_feature;
+pub(crate) use threads::LinkThreads;

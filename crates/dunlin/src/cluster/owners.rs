@@ -158,8 +158,8 @@ impl ClusterHost {
             self.linked_peers().into_iter().for_each(|peer| D::handle_link(state, now, peer, true));
             self.linked_gates().into_iter().for_each(|gate| D::handle_gate_link(state, now, gate, true));
         });
-        links.spawn(follow(links.registry(), links.subscribe(), Arc::downgrade(directory), unix_ms()));
-        links.spawn(run_timer(Arc::downgrade(directory)));
+        self.spawn_vital(follow(links.registry(), links.subscribe(), Arc::downgrade(directory), unix_ms()));
+        self.spawn_vital(run_timer(Arc::downgrade(directory)));
     }
 
     /// Gives the list a greater number, with the same nodes. A node that is cut off from the voters cannot do that.

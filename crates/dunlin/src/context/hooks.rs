@@ -4,6 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::{Resumed, Stats};
 use crate::group::Group;
+use crate::service::Run;
 use crate::session::{CloseReason, Session};
 
 type Opened = Box<dyn Fn(&Session) + Send + Sync>;
@@ -102,6 +103,7 @@ impl Hooks {
 
 /// Runs code of the application, and contains its panics.
 pub(crate) fn contain(what: &'static str, work: impl FnOnce()) {
+    let _run = Run::of_hook(what);
     if catch_unwind(AssertUnwindSafe(work)).is_err() {
         tracing::error!(what, "code of the application panicked");
     }

@@ -32,7 +32,7 @@ use super::stay::RemoteRoom;
 use super::sync::Syncer;
 use crate::error::{Error, Result};
 use crate::service::{
-    AnyValue, AppParts, EndedTick, Job, Stage, TickOwner, Ticks, contain, hand_over_timers, run_limited,
+    AnyValue, AppParts, Code, EndedTick, Job, Stage, TickOwner, Ticks, contain, hand_over_timers, run_limited,
 };
 use crate::session::Session;
 
@@ -230,7 +230,8 @@ impl Actor {
     async fn enter(&mut self, stage: Stage) -> Result<()> {
         let Instance { value, room } = &mut self.instance;
         for hook in self.host.hooks.of(stage) {
-            run_limited("hook", &self.parts, hook(value, room, &self.parts)).await??;
+            let name = Some((Code::Hook, &*self.host.table.name));
+            run_limited("hook", name, &self.parts, hook(value, room, &self.parts)).await??;
         }
         Ok(())
     }
@@ -389,7 +390,7 @@ impl Actor {
         let (Instance { value, room }, leaver) = (&mut self.instance, Leaver { session, why });
         for hook in &self.host.left {
             let work = hook(value, &leaver, room, &self.parts);
-            let outcome = run_limited("hook", &self.parts, work).await;
+            let outcome = run_limited("hook", Some((Code::Hook, room.service())), &self.parts, work).await;
             log_hook(&self.host.table.name, outcome.and_then(|outcome| outcome));
         }
         self.changed();

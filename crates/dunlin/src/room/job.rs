@@ -12,7 +12,7 @@ use super::handle::{DueCall, Room, is_of_node};
 use super::refusal;
 use super::state::Left;
 use crate::error::{Error, Result};
-use crate::service::{AnyValue, AppParts, BoxFuture, Call, CallKind, Job, Reply, run_limited};
+use crate::service::{AnyValue, AppParts, BoxFuture, Call, CallKind, Code, Job, Reply, run_limited};
 use crate::session::Session;
 
 /// The value of a room with its handle, owned by the room's task.
@@ -91,7 +91,9 @@ impl RoomCall {
         let outcome = match check(room, &call, access, needs_room) {
             Ok(()) => {
                 let work = async { room.within_lease(work(value, room, &call)).await };
-                run_limited("room handler", parts, work).await.and_then(|outcome| outcome)
+                run_limited("room handler", Some((Code::Call, call.route())), parts, work)
+                    .await
+                    .and_then(|outcome| outcome)
             }
             Err(refusal) => Err(refusal),
         };

@@ -11,6 +11,7 @@
 //! `call_order.rs` is the order of a session's calls, which they share.
 
 mod any_value;
+mod blocking;
 mod call;
 mod call_order;
 mod catch_all;
@@ -52,6 +53,9 @@ use std::future::Future;
 use std::pin::Pin;
 
 pub(crate) use any_value::AnyValue;
+#[cfg(feature = "cluster")]
+pub(crate) use blocking::ThreadNote;
+pub(crate) use blocking::{Code, Run, SeenRun};
 pub(crate) use call::ReplyTo;
 pub use call::{Call, CallFuture, CallKind, Handler, Reply};
 pub(crate) use call_order::{CallOrder, CallQueue, QueuedCall};

@@ -215,5 +215,6 @@ type SerialWork = Box<dyn for<'a> FnOnce(&'a mut AnyValue) -> BoxFuture<'a, AnyV
 
 #[inline(never)]
 fn send_work(call: &Call, work: SerialWork) -> Result<impl Future<Output = Result<AnyValue>> + Send> {
-    service_of::<serial::Mailbox<AnyValue>>(call)?.ask(work)
+    let entry = call.entry().clone();
+    service_of::<serial::Mailbox<AnyValue>>(call)?.ask(move |service| entry.noted_work(work(service)))
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use dunlin_net::LogLimit;
 
+use super::blocking::Threads;
 use super::losses::LossCounter;
 use super::tasks::Tasks;
 use crate::group::Groups;
@@ -22,6 +23,7 @@ pub struct AppParts {
     pub(super) groups: Groups,
     pub(super) timers: Timers,
     pub(crate) tasks: Tasks,
+    pub(crate) threads: Threads,
     pub(crate) call_timeout: Duration,
     pub(crate) rooms: RoomHosts,
     pub(crate) losses: LossCounter,
@@ -38,6 +40,7 @@ impl AppParts {
             groups,
             timers,
             tasks,
+            threads: Threads::default(),
             call_timeout,
             rooms,
             losses: LossCounter::default(),

@@ -200,12 +200,20 @@ impl Router {
         let handler = call.entry().index.and_then(|index| starters.get_mut(index));
         let boxed: &mut dyn Start = &mut Boxed;
         let handler = handler.unwrap_or(boxed);
-        if call.entry().skips_layers() { handler.start(call) } else { self.layers.start(call, handler) }
+        let entry = call.entry().clone();
+        let _run = entry.begin_run();
+        match if entry.skips_layers() { handler.start(call) } else { self.layers.start(call, handler) } {
+            Started::Pending(future) => Started::Pending(entry.noted(future)),
+            started => started,
+        }
     }
 
     /// The future of a whole call, for callers outside of a shard.
     pub(crate) fn run(&self, call: Call) -> CallFuture {
-        if call.entry().skips_layers() { RouteEntry::handle(call) } else { self.layers.dispatch(call) }
+        let entry = call.entry().clone();
+        let _run = entry.begin_run();
+        let future = if entry.skips_layers() { RouteEntry::handle(call) } else { self.layers.dispatch(call) };
+        entry.noted(future)
     }
 
     /// The routes of services, sorted by name.

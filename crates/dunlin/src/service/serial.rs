@@ -25,7 +25,7 @@ use super::hooks::Hooks;
 use super::lifecycle::{Component, Stage};
 use super::mount::{Mount, RouteOwner, RouteSpec, Service};
 use super::parts::{AppParts, Needs};
-use super::{AnyValue, BoxFuture, contain};
+use super::{AnyValue, BoxFuture, Code, contain};
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
 use crate::session::Session;
@@ -167,18 +167,25 @@ where
     {
         let Self { work, answer, .. } = *self;
         Box::pin(async move {
-            let outcome = run_limited("serial handler", parts, async { work(service).await }).await;
+            let outcome = run_limited("serial handler", None, parts, async { work(service).await }).await;
             // The caller may have gone while the handler ran, so a failed send is not an error.
             drop(answer.send(outcome));
         })
     }
 }
 
-/// Runs user code with the time limit of calls from its first wait on. A panic is contained and counted.
-pub(crate) async fn run_limited<R>(what: &str, parts: &AppParts, work: impl Future<Output = R>) -> Result<R> {
+/// Runs user code with the time limit of calls from its first wait on. A panic is contained and counted. `name`
+/// is for the log, if the code blocks.
+pub(crate) async fn run_limited<R>(
+    what: &str,
+    name: Option<(Code, &str)>,
+    parts: &AppParts,
+    work: impl Future<Output = R>,
+) -> Result<R> {
     // Most code never waits, and needs no timer.
     let (mut work, mut timer) = (pin!(contain(what, work)), pin!(None));
     poll_fn(|context| {
+        let _run = name.map(|(code, name)| parts.threads.begin(code, name));
         if let Poll::Ready(output) = work.as_mut().poll(context) {
             return Poll::Ready(output.ok_or_else(|| {
                 parts.groups.app().upgrade().inspect(|app| app.stats.panics.add(1));

@@ -1,6 +1,7 @@
 //! Services whose handlers take `&self`: calls run concurrently, on the shard of the caller.
 
 use std::any::Any;
+use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::BoxFuture;
+use super::Code;
 use super::hooks::Hooks;
 use super::lifecycle::{Component, Stage};
 use super::mount::{Mount, RouteOwner, RouteSpec, Service};
@@ -138,7 +140,12 @@ impl SharedComponent {
                 let (name, service, app, tick) = (name.clone(), service.clone(), app.clone(), tick.clone());
                 async move {
                     let began = Instant::now();
-                    let outcome = tick(&*service, &app).await;
+                    let mut ticking = tick(&*service, &app);
+                    let outcome = poll_fn(|context| {
+                        let _run = app.threads.begin(Code::Tick, &name);
+                        ticking.as_mut().poll(context)
+                    });
+                    let outcome = outcome.await;
                     let owner = TickOwner { parts: &app, service: &name, key: None };
                     owner.report(EndedTick { period, time: began.elapsed() }, outcome);
                 }

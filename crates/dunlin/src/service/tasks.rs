@@ -2,6 +2,7 @@
 //! stops.
 
 use std::any::Any;
+use std::cell::Cell;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +16,11 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::capacity::shrink_if_sparse;
+
+thread_local! {
+    /// Whether this thread uses the application's runtime without being one of its threads.
+    static MAY_BORROW: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Why a task was not spawned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,10 +87,16 @@ impl Tasks {
         self.0.are_room_threads_blocked.load(Ordering::Relaxed)
     }
 
-    /// Whether this thread belongs to the application's runtime, which serves links and health checks, while rooms have their own.
+    /// Whether this thread belongs to the application's runtime, which serves channels and health checks, while rooms have their own.
     pub(crate) fn is_reserved_thread(&self) -> bool {
-        let own = self.room_runtime().and(self.0.runtime.get());
+        let own = self.room_runtime().and(self.0.runtime.get()).filter(|_| !MAY_BORROW.get());
         own.is_some_and(|own| Handle::try_current().is_ok_and(|current| current.id() == own.id()))
+    }
+
+    /// Exempts this thread from [`is_reserved_thread`](Self::is_reserved_thread): it is replaced if it blocks.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn let_thread_borrow() {
+        MAY_BORROW.set(true);
     }
 
     /// Spawns a task, unless the set has ended.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use dunlin_files::chain;
 use tokio::time::Instant;
 
+use super::Code;
 use super::hooks::Hooks;
 use super::parts::AppParts;
 use super::serial::run_limited;
@@ -84,7 +85,8 @@ impl<H: Clone> Ticks<H> {
     ) -> Option<EndedTick> {
         let tick = self.0.iter_mut().find(|tick| tick.due <= now)?;
         let began = Instant::now();
-        let outcome = run_limited("tick", owner.parts, start(&tick.work)).await;
+        let outcome =
+            run_limited("tick", Some((Code::Tick, owner.service)), owner.parts, start(&tick.work)).await;
         let ended = EndedTick { period: tick.period, time: began.elapsed() };
         tick.due = following(tick.due, tick.period, began + ended.time);
         owner.report(ended, outcome.and_then(|outcome| outcome));
@@ -115,7 +117,9 @@ impl TickOwner<'_> {
         if let Err(error) = outcome {
             tracing::error!(service, key, error = %chain(&error), "a tick failed");
         }
+        // The ticks of built-in services wait for a store or for other nodes, which have their own lines.
         if time > period.max(LONG_TICK_MIN)
+            && !service.starts_with('$')
             && let Some(left_out) = parts.long_ticks.admit()
         {
             let (took_ms, period_ms) = (time.as_millis(), period.as_millis());

@@ -39,6 +39,18 @@ impl Lines {
         (lines, tracing::subscriber::set_default(subscriber))
     }
 
+    /// The warnings of all threads without a subscriber of their own, also those of other tests.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn of_all_threads() -> Self {
+        static ALL: std::sync::LazyLock<Lines> = std::sync::LazyLock::new(|| {
+            let (lines, subscriber) = (Lines::default(), tracing_subscriber::fmt().with_ansi(false));
+            let writer = lines.clone();
+            subscriber.with_max_level(Level::WARN).with_writer(move || writer.clone()).init();
+            lines
+        });
+        ALL.clone()
+    }
+
     pub(crate) fn with(&self, text: &str) -> Vec<String> {
         let all = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
         all.lines().filter(|line| line.contains(text)).map(str::to_owned).collect()

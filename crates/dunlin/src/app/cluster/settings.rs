@@ -1,6 +1,7 @@
 //! The part of [`App`] that makes an application one node of a cluster.
 
 use std::collections::HashMap;
+use std::io;
 use std::sync::Arc;
 
 use dunlin_cluster::bridge::StartBridge;
@@ -10,8 +11,9 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, RoomService};
 
 use crate::app::{App, StartError};
-use crate::cluster::{ClusterHost, Dispatch, GROUPS_FEATURE, KICKS_FEATURE, logout_feature};
+use crate::cluster::{ClusterHost, Dispatch, GROUPS_FEATURE, KICKS_FEATURE, LinkThreads, logout_feature};
 use crate::context::AppContext;
+use crate::edge::Listen;
 use crate::service::{Call, RouteInfo, Router, service_name};
 use crate::session::Session;
 
@@ -101,21 +103,25 @@ const BRIDGE: Option<StartBridge> = None;
 
 impl ClusterSettings {
     /// Joins the cluster, if the application has one. Other nodes may send calls before this returns.
+    /// `listens` is `None` for an application inside the process, which has no threads.
     pub(crate) async fn join(
         self,
         shared: &Arc<AppContext>,
         router: &Router,
-        is_gate: bool,
+        listens: Option<&[Listen]>,
     ) -> Result<(), StartError> {
         let Some(config) = self.config else { return Ok(()) };
         if router.parts().rooms.are_saved_here_only() {
             return Err(StartError::RoomStoreNotShared);
         }
-        let host = ClusterHost::new(shared, router, self.dispatch, &config.timing);
+        let threads = listens.map(|_| LinkThreads::start()).transpose();
+        let (threads, _starting) = threads.map_err(|source| StartError::Thread(Arc::new(source)))?.unzip();
+        let host = ClusterHost::new(shared, router, self.dispatch, &config.timing, threads);
         // An application starts once.
         shared.cluster.set(host.clone()).ok();
         shared.room_cluster.set(host.clone()).ok();
         let routes = router.infos();
+        let is_gate = listens.is_none_or(|listens| !listens.is_empty());
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
         // Gates without the service learn from this that it has synchronized state.
         offer.idempotent_routes.extend(router.ack_routes());
@@ -128,8 +134,14 @@ impl ClusterSettings {
             offer.features.extend(rooms.leaves_at_logout().then(|| logout_feature(&service.name)));
         }
         let options = StartOptions { bridge: BRIDGE, ..StartOptions::default() };
-        let links = Links::start_with(&config, offer, options, host.clone());
-        let links = links.await.map_err(StartError::Cluster)?;
+        let joining = host.clone();
+        let joining = Box::pin(async move { Links::start_with(&config, offer, options, joining).await });
+        let links = match &host.threads {
+            Some(threads) => threads.run(joining).await,
+            None => Some(joining.await),
+        };
+        let ended = || StartError::Thread(Arc::new(io::Error::other("it ended while the node was joining")));
+        let links = links.ok_or_else(ended)?.map_err(StartError::Cluster)?;
         shared.session_ids.set_node(u16::try_from(links.record().number).unwrap_or_default());
         host.set_links(links);
         host.begin_subsystems();

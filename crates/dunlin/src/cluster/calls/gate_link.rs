@@ -1,27 +1,27 @@
 //! Another gate as this node sees it: the sessions of its clients that have made calls here, and the messages to and from it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use dunlin_cluster::frame::{self, Alive, Answer, BindResult, Client, Frame, Gap, Late, Said};
+use dunlin_cluster::frame::{Answer, BindResult, Client, Frame, Gap, Late};
 use dunlin_cluster::limits::FRAME_SESSIONS_MAX;
-use dunlin_cluster::{IncomingLink, LinkHandler, SendError};
+use dunlin_cluster::{IncomingLink, SendError};
 use dunlin_handover::KnownGate;
 use dunlin_handover::event::{Announcement, CopyEffect};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 
 use super::convert;
-use super::remote_calls::{RemoteSession, Runner};
+use super::remote_calls::RemoteSession;
 use super::requests::Requests;
 use crate::cluster::downgrade::for_node;
-use crate::cluster::subsystem::{SUBSYSTEMS, Sender};
+use crate::cluster::subsystem::SUBSYSTEMS;
 use crate::context::{AppContext, contain};
 use crate::error::{Error, Result};
 use crate::serializer::exact::reads_format_2;
-use crate::service::{BoxFuture, Reply, Router, Starters};
+use crate::service::{BoxFuture, Reply};
 use crate::session::altered;
 use crate::session::{
     BindError, CloseReason, Home, PushContent, PushError, REMOTE_SESSIONS_MAX, RemoteGate, Session,
@@ -106,7 +106,11 @@ impl GateLink {
         self.is_linked.load(Ordering::Relaxed)
     }
 
-    fn set_linked(&self, is_up: bool) {
+    pub(super) fn set_link(&self, link: Arc<IncomingLink>) {
+        *self.link.lock().unwrap_or_else(PoisonError::into_inner) = link;
+    }
+
+    pub(super) fn set_linked(&self, is_up: bool) {
         self.is_linked.store(is_up, Ordering::Relaxed);
         if let Some(host) = self.app.cluster.get() {
             SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_gate_link(host, self.node, is_up));
@@ -195,7 +199,7 @@ impl GateLink {
     }
 
     /// Ends a session of the gate, with its callbacks. Hooks of the application run if `has_hooks` is set.
-    fn end_session(&self, id: SessionId, reason: &CloseReason, has_hooks: bool) {
+    pub(super) fn end_session(&self, id: SessionId, reason: &CloseReason, has_hooks: bool) {
         let ended = self.remove_session(id);
         // It may have moved to another gate.
         let Some(session) = ended.filter(|session| self.is_home_of(session)) else { return };
@@ -335,94 +339,5 @@ fn seed(id: SessionId, home: Home, client: Option<&Client>) -> SessionSeed {
         // Only the gate encodes packets for the client.
         abilities: dunlin_wire::ClientAbilities::default(),
         is_pitaya: false,
-    }
-}
-
-/// Handles the messages of one link.
-pub(in crate::cluster) struct Handler {
-    gate: Arc<GateLink>,
-    runner: Runner,
-    starters: Starters,
-    /// Sessions from before this link that the gate has not confirmed yet. Those that it never confirms have ended while there was no link.
-    unconfirmed: HashSet<SessionId>,
-}
-
-impl Handler {
-    pub(in crate::cluster) fn new(gate: Arc<GateLink>, link: Arc<IncomingLink>, router: &Router) -> Self {
-        let repeats_moves = link.is_resumable();
-        *gate.link.lock().unwrap_or_else(PoisonError::into_inner) = link;
-        let known = gate.known_sessions();
-        if !repeats_moves {
-            // The gate may have confirmed on the lost link that it has all earlier pushes.
-            known.iter().for_each(Session::release_after_move);
-        }
-        let unconfirmed = known.iter().map(Session::id).collect();
-        let router = Arc::new(router.for_shard());
-        let starters = router.starters();
-        gate.set_linked(true);
-        Self { runner: Runner { gate: gate.clone(), router }, gate, starters, unconfirmed }
-    }
-
-    fn handle_call(&mut self, call: frame::Call) {
-        self.gate.app.stats.forwarded_in.add(1);
-        self.gate.app.stats.forwarded_in_of_clients.add(u64::from(call.session != 0));
-        self.unconfirmed.remove(&SessionId::of(call.session));
-        if call.route.starts_with('$')
-            && let Some(host) = self.gate.app.cluster.get()
-            && let Some(result) =
-                SUBSYSTEMS.iter().find_map(|subsystem| subsystem.answer_at_once(host, &self.gate, &call))
-        {
-            return self.gate.answer(call.id, result);
-        }
-        self.runner.handle_call(call, &mut self.starters);
-    }
-
-    fn handle_alive(&mut self, alive: &Alive) {
-        for session in &alive.sessions {
-            self.unconfirmed.remove(&SessionId::of(*session));
-        }
-        if alive.is_last {
-            for session in std::mem::take(&mut self.unconfirmed) {
-                self.gate.end_session(session, &CloseReason::ByClient, true);
-            }
-        }
-    }
-}
-
-impl LinkHandler for Handler {
-    fn handle_frame(&mut self, frame: Frame) {
-        match frame.said {
-            Some(Said::Call(call)) => self.handle_call(call),
-            Some(Said::Ended(ended)) => {
-                let session = SessionId::of(ended.session);
-                if convert::has_client_left(&ended) {
-                    let copy = self.gate.sessions().get(&session).map(|known| known.session.clone());
-                    copy.iter().for_each(Session::set_client_left);
-                }
-                self.gate.end_session(session, &convert::reason(ended), true);
-            }
-            Some(Said::Altered(change)) => {
-                let sessions = self.gate.sessions();
-                let session = sessions.get(&SessionId::of(change.session)).map(|known| known.session.clone());
-                drop(sessions);
-                if let Some(session) = session {
-                    session.apply_change(&change);
-                }
-            }
-            Some(Said::Alive(alive)) => self.handle_alive(&alive),
-            Some(said) => {
-                if let Some(cluster) = self.gate.app.cluster.get() {
-                    cluster.handle_feature_frame(Sender::Gate(&self.gate), said);
-                }
-            }
-            None => {}
-        }
-    }
-}
-
-impl Drop for Handler {
-    /// The link has ended.
-    fn drop(&mut self) {
-        self.gate.set_linked(false);
     }
 }

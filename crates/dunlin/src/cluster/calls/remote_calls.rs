@@ -14,6 +14,7 @@ use tracing::Instrument as _;
 use super::gate_link::{GateLink, copy_lost};
 use crate::cluster::rooms::TakesAddress;
 use crate::cluster::subsystem::SUBSYSTEMS;
+use crate::cluster::threads::Lane;
 use crate::context::{printable, who};
 use crate::edge::{RunResult, run_until};
 use crate::error::{Error, Result};
@@ -73,6 +74,7 @@ impl Label {
 pub(in crate::cluster) struct Runner {
     pub(in crate::cluster) gate: Arc<GateLink>,
     pub(in crate::cluster) router: Arc<Router>,
+    pub(in crate::cluster) lane: Lane,
 }
 
 impl Runner {
@@ -154,6 +156,8 @@ impl Runner {
             // A session that has just ended needs no answer.
             let remote = sessions.get_mut(&session.id())?;
             if !remote.order.must_wait(Some(&remote.waiting)) {
+                // Before the first poll: if that blocks, further calls of the session arrive meanwhile.
+                remote.order.begin();
                 return Some(job);
             }
             if remote.waiting.len() < WAITING_MAX {
@@ -172,35 +176,39 @@ impl Runner {
         let Job { entry, reply_to, body, context: JobContext { deadline, trace } } = job;
         let label = Label { entry, reply_to };
         let call = label.call(session, body);
-        match carried_span(&trace).in_scope(|| self.router.start(call, starters)) {
-            Started::Done(result) => self.answer(session, &label, RunResult::Returned(result)),
-            Started::Panicked => self.answer(session, &label, RunResult::Panicked),
+        self.gate.begin_call();
+        let outcome = match carried_span(&trace).in_scope(|| self.router.start(call, starters)) {
+            Started::Done(result) => RunResult::Returned(result),
+            Started::Panicked => RunResult::Panicked,
             Started::Pending(future) => {
-                if is_ordered && let Some(remote) = self.gate.sessions().get_mut(&session.id()) {
-                    remote.order.begin();
-                }
-                self.gate.begin_call();
                 let (runner, session) = (self.clone(), session.clone());
-                tokio::spawn(async move {
+                return self.lane.spawn(Box::pin(async move {
                     runner.finish(&session, &label, deadline, future).await;
                     runner.gate.end_call();
                     if is_ordered {
-                        runner.run_waiting(&session).await;
+                        runner.run_waiting(&session, runner.next_waiting(&session)).await;
                     }
-                });
+                }));
             }
+        };
+        self.answer(session, &label, outcome);
+        self.gate.end_call();
+        if is_ordered && let next @ Some(_) = self.next_waiting(session) {
+            let (runner, session) = (self.clone(), session.clone());
+            self.lane.spawn(Box::pin(async move { runner.run_waiting(&session, next).await }));
         }
     }
 
-    /// Runs the waiting calls of a session one after another.
-    async fn run_waiting(&self, session: &Session) {
-        while let Some(job) = self.next_waiting(session) {
+    /// Runs the waiting calls of a session one after another, beginning with `next`.
+    async fn run_waiting(&self, session: &Session, mut next: Option<Job>) {
+        while let Some(job) = next {
             let Job { entry, reply_to, body, context: JobContext { deadline, trace } } = job;
             let label = Label { entry, reply_to };
             let call = label.call(session, body);
             let running = self.finish(session, &label, deadline, self.router.run(call));
             running.instrument(carried_span(&trace)).await;
             self.gate.end_call();
+            next = self.next_waiting(session);
         }
     }
 

@@ -34,10 +34,10 @@ impl Subsystem for RoomSubsystem {
         let Some(links) = host.links().filter(|links| !links.record().rooms.is_empty()) else { return };
         let node = host.rooms.get_or_init(|| RoomNode::new(host, &links.record().rooms));
         host.begin_directory(node);
-        links.spawn(node.clone().report_load());
-        links.spawn(node.standing.clone().keep(links.renewals(), host.lease_ttl));
+        host.spawn_vital(node.clone().report_load());
+        host.spawn_vital(node.standing.clone().keep(links.renewals(), host.lease_ttl));
         if links.record().rooms.iter().any(|service| service.is_strict) {
-            links.spawn(lease::keep(node.clone(), links.registry(), links.renewals(), host.lease_ttl));
+            host.spawn_vital(lease::keep(node.clone(), links.registry(), links.renewals(), host.lease_ttl));
         }
     }
 

@@ -115,7 +115,7 @@ impl<'a> Turn<'a> {
                     && call.entry().pace.is_quick()
                     // Turns of rooms that call each other would pile up on one stack.
                     && OWN_ROOM.try_with(|_| ()).is_err()
-                    // One unexpectedly long call on the thread of a link would cut the node off.
+                    // One unexpectedly long call there would delay all channels and health checks.
                     && !tasks.is_reserved_thread()
             }
         };

@@ -252,7 +252,7 @@ async fn member_of_mill() -> (Node, Wire) {
     (node, wire)
 }
 
-/// Links between nodes make their calls on that runtime, too.
+/// Channels and health checks use that runtime, too.
 #[tokio::test]
 async fn no_call_of_a_room_runs_on_the_runtime_of_the_application() {
     let (node, _wire) = member_of_mill().await;

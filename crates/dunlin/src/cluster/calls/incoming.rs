@@ -1,0 +1,129 @@
+//! Handles the frames of a link that a gate has opened. They are jobs of a lane, since most may run code of the
+//! application. If that code blocks, later frames are handled meanwhile, so no lock is held around it.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use dunlin_cluster::frame::{self, Alive, Frame, Said};
+use dunlin_cluster::{IncomingLink, LinkHandler};
+
+use super::convert;
+use super::gate_link::GateLink;
+use super::remote_calls::Runner;
+use crate::cluster::subsystem::{SUBSYSTEMS, Sender};
+use crate::cluster::threads::Lane;
+use crate::service::{Router, Starters};
+use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
+
+/// See the module. The link has ended when this is dropped.
+pub(in crate::cluster) struct Handler(Arc<Incoming>);
+
+struct Incoming {
+    runner: Runner,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// Taken while a call starts.
+    starters: Option<Starters>,
+    /// Sessions from before this link that the gate has not confirmed yet. Those that it never confirms have ended
+    /// while there was no link.
+    unconfirmed: HashSet<SessionId>,
+}
+
+impl Handler {
+    pub(in crate::cluster) fn new(gate: Arc<GateLink>, link: Arc<IncomingLink>, router: &Router) -> Self {
+        let repeats_moves = link.is_resumable();
+        gate.set_link(link);
+        let known = gate.known_sessions();
+        if !repeats_moves {
+            // The gate may have confirmed on the lost link that it has all earlier pushes.
+            known.iter().for_each(Session::release_after_move);
+        }
+        let state =
+            Mutex::new(State { starters: None, unconfirmed: known.iter().map(Session::id).collect() });
+        gate.set_linked(true);
+        let runner = Runner { gate, router: Arc::new(router.for_shard()), lane: Lane::current() };
+        Self(Arc::new(Incoming { runner, state }))
+    }
+}
+
+impl LinkHandler for Handler {
+    fn handle_frame(&mut self, frame: Frame) {
+        let incoming = self.0.clone();
+        self.0.runner.lane.run(Box::new(move || incoming.handle_frame(frame)));
+    }
+}
+
+impl Drop for Handler {
+    fn drop(&mut self) {
+        let gate = self.0.runner.gate.clone();
+        self.0.runner.lane.run(Box::new(move || gate.set_linked(false)));
+    }
+}
+
+impl Incoming {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn handle_frame(&self, frame: Frame) {
+        let gate = &self.runner.gate;
+        match frame.said {
+            Some(Said::Call(call)) => self.handle_call(call),
+            Some(Said::Ended(ended)) => {
+                let session = SessionId::of(ended.session);
+                if convert::has_client_left(&ended) {
+                    gate.known_session(session).iter().for_each(Session::set_client_left);
+                }
+                gate.end_session(session, &convert::reason(ended), true);
+            }
+            Some(Said::Altered(change)) => {
+                if let Some(session) = gate.known_session(SessionId::of(change.session)) {
+                    session.apply_change(&change);
+                }
+            }
+            Some(Said::Alive(alive)) => self.handle_alive(&alive),
+            Some(said) => {
+                if let Some(cluster) = gate.app().cluster.get() {
+                    cluster.handle_feature_frame(Sender::Gate(gate), said);
+                }
+            }
+            None => {}
+        }
+    }
+
+    fn handle_call(&self, call: frame::Call) {
+        let (gate, app) = (&self.runner.gate, self.runner.gate.app());
+        app.stats.forwarded_in.add(1);
+        app.stats.forwarded_in_of_clients.add(u64::from(call.session != 0));
+        let starters = {
+            let mut state = self.lock();
+            state.unconfirmed.remove(&SessionId::of(call.session));
+            state.starters.take()
+        };
+        let mut starters = starters.unwrap_or_else(|| self.runner.router.starters());
+        if call.route.starts_with('$')
+            && let Some(host) = app.cluster.get()
+            && let Some(result) =
+                SUBSYSTEMS.iter().find_map(|subsystem| subsystem.answer_at_once(host, gate, &call))
+        {
+            gate.answer(call.id, result);
+        } else {
+            self.runner.handle_call(call, &mut starters);
+        }
+        self.lock().starters = Some(starters);
+    }
+
+    fn handle_alive(&self, alive: &Alive) {
+        let mut state = self.lock();
+        for session in &alive.sessions {
+            state.unconfirmed.remove(&SessionId::of(*session));
+        }
+        let ended = if alive.is_last { std::mem::take(&mut state.unconfirmed) } else { HashSet::new() };
+        drop(state);
+        for session in ended {
+            self.runner.gate.end_session(session, &CloseReason::ByClient, true);
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! The jobs of one thread of links, and the threads that run them: the **leader**, which also drives the runtime
+//! between jobs, and a **driver**, which does that while a job takes long.
+
+use std::cell::OnceCell;
+use std::collections::VecDeque;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Wake, Waker};
+use std::time::{Duration, Instant};
+
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::Notify;
+
+use crate::service::{BoxFuture, Tasks, ThreadNote};
+
+/// Time after which the leader drives the runtime before it takes further jobs.
+const SLICE: Duration = Duration::from_millis(1);
+/// Replaced leaders of a lane that are still blocked. With more, the jobs wait and only the links continue.
+const BLOCKED_MAX: usize = 64;
+
+thread_local! {
+    /// The jobs of the runtime that this thread drives.
+    static OWN: OnceCell<Arc<Queue>> = const { OnceCell::new() };
+}
+
+/// Where a link hands work that may run code of the application. A node inside the process has no threads of
+/// links: its work runs in place.
+#[derive(Clone)]
+pub(in crate::cluster) struct Lane(Option<Arc<Queue>>);
+
+/// The jobs of a lane. Links bound them: each reads a limited number of frames ahead, and a task is queued once.
+pub(super) struct Queue {
+    app: Handle,
+    runtime: Weak<Runtime>,
+    state: Mutex<State>,
+    /// Wakes the leader.
+    filled: Notify,
+    /// Wakes the driver.
+    returned: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    jobs: VecDeque<Job>,
+    /// Jobs so far, which is the number of the last one.
+    taken: u64,
+    /// The thread of the leader, while it runs a job.
+    running: Option<Arc<ThreadNote>>,
+    /// Leaders so far, which is the number of the current one.
+    leader: u64,
+    blocked: usize,
+    has_driver: bool,
+    is_closed: bool,
+}
+
+enum Job {
+    Work(Box<dyn FnOnce() + Send>),
+    Poll(Arc<Task>),
+}
+
+/// A call that has to wait. Its polls are jobs.
+struct Task {
+    queue: Arc<Queue>,
+    state: Mutex<TaskState>,
+}
+
+struct TaskState {
+    /// `None` during a poll, and after the end.
+    future: Option<BoxFuture<'static, ()>>,
+    is_woken: bool,
+}
+
+impl Lane {
+    /// The lane of this thread.
+    pub(in crate::cluster) fn current() -> Self {
+        Self(OWN.with(|own| own.get().cloned()))
+    }
+
+    /// Runs `work` after all earlier work has started.
+    pub(in crate::cluster) fn run(&self, work: Box<dyn FnOnce() + Send>) {
+        match &self.0 {
+            Some(queue) => queue.push(Job::Work(work)),
+            None => work(),
+        }
+    }
+
+    /// Runs a task.
+    pub(in crate::cluster) fn spawn(&self, future: BoxFuture<'static, ()>) {
+        let Some(queue) = &self.0 else { return drop(tokio::spawn(future)) };
+        let state = Mutex::new(TaskState { future: Some(future), is_woken: true });
+        queue.push(Job::Poll(Arc::new(Task { queue: queue.clone(), state })));
+    }
+}
+
+impl Queue {
+    pub(super) fn new(app: Handle, runtime: &Arc<Runtime>) -> Arc<Self> {
+        let (runtime, state) = (Arc::downgrade(runtime), Mutex::default());
+        Arc::new(Self { app, runtime, state, filled: Notify::new(), returned: Notify::new() })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn push(&self, job: Job) {
+        let mut state = self.lock();
+        if state.is_closed {
+            drop(state);
+            return drop(self.app.spawn(async { job.run() }));
+        }
+        state.jobs.push_back(job);
+        // A leader that runs a job looks for the next one itself.
+        let is_awaited = state.jobs.len() == 1 && state.running.is_none();
+        drop(state);
+        if is_awaited {
+            self.filled.notify_one();
+        }
+    }
+
+    /// The number of the job that the leader is running.
+    pub(super) fn running_job(&self) -> Option<u64> {
+        let state = self.lock();
+        state.running.as_ref().map(|_| state.taken)
+    }
+
+    /// Ends the threads. Remaining and later jobs run on the runtime of the application.
+    pub(super) fn close(&self) {
+        let mut state = self.lock();
+        state.is_closed = true;
+        let jobs = std::mem::take(&mut state.jobs);
+        drop(state);
+        self.app.spawn(async { jobs.into_iter().for_each(Job::run) });
+        self.filled.notify_one();
+        self.returned.notify_one();
+    }
+
+    fn start_thread(self: &Arc<Self>, work: impl FnOnce(&Self) + Send + 'static) -> io::Result<()> {
+        let queue = self.clone();
+        let run = move || {
+            OWN.with(|own| own.set(queue.clone()).ok());
+            Tasks::let_thread_borrow();
+            work(&queue);
+        };
+        std::thread::Builder::new().name("dunlin-link".to_owned()).spawn(run).map(drop)
+    }
+
+    pub(super) fn start_leader(self: &Arc<Self>) -> io::Result<()> {
+        self.start_thread(|queue| queue.lead(0))
+    }
+
+    /// Starts another leader, if the current one is still in this job, and there in code of the application.
+    pub(super) fn replace_leader(self: &Arc<Self>, job: u64) -> io::Result<()> {
+        let mut state = self.lock();
+        let is_blocked = state.taken == job && state.running.as_deref().is_some_and(ThreadNote::is_running);
+        if is_blocked && state.blocked < BLOCKED_MAX {
+            let leader = state.leader + 1;
+            self.start_thread(move |queue| queue.lead(leader))?;
+            (state.leader, state.running, state.blocked) = (leader, None, state.blocked + 1);
+            self.returned.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Starts a driver, unless the leader has one or needs none.
+    pub(super) fn start_driver(self: &Arc<Self>) -> io::Result<()> {
+        let mut state = self.lock();
+        if state.running.is_some() && !state.has_driver {
+            self.start_thread(Self::drive)?;
+            state.has_driver = true;
+        }
+        Ok(())
+    }
+
+    fn drive(&self) {
+        let Some(runtime) = self.runtime.upgrade() else { return };
+        let is_needed = || {
+            let mut state = self.lock();
+            state.has_driver = state.running.is_some() && !state.is_closed;
+            state.has_driver
+        };
+        runtime.block_on(async {
+            while is_needed() {
+                self.returned.notified().await;
+            }
+        });
+    }
+
+    fn lead(&self, leader: u64) {
+        let own = ThreadNote::own();
+        // A blocked leader does not keep the runtime.
+        while self.runtime.upgrade().is_some_and(|runtime| runtime.block_on(self.await_jobs())) {
+            let began = Instant::now();
+            loop {
+                let mut state = self.lock();
+                if state.leader != leader {
+                    state.blocked -= 1;
+                    return;
+                }
+                let Some(job) = (began.elapsed() < SLICE).then(|| state.jobs.pop_front()).flatten() else {
+                    state.running = None;
+                    if state.has_driver {
+                        self.returned.notify_one();
+                    }
+                    break;
+                };
+                state.taken += 1;
+                state.running.get_or_insert_with(|| own.clone());
+                drop(state);
+                // As in a task of the application, with its timers and with a budget that makes a busy call yield.
+                self.app.block_on(async { job.run() });
+            }
+        }
+    }
+
+    /// Returns `false` when the lane is closed. The runtime has had a turn by then, however many jobs wait.
+    async fn await_jobs(&self) -> bool {
+        if !self.lock().jobs.is_empty() {
+            tokio::task::yield_now().await;
+        }
+        loop {
+            {
+                let state = self.lock();
+                if state.is_closed || !state.jobs.is_empty() {
+                    return !state.is_closed;
+                }
+            }
+            self.filled.notified().await;
+        }
+    }
+}
+
+impl Job {
+    fn run(self) {
+        let run = || match self {
+            Self::Work(work) => work(),
+            Self::Poll(task) => task.poll(),
+        };
+        // The panic hook has reported it.
+        catch_unwind(AssertUnwindSafe(run)).ok();
+    }
+}
+
+impl Task {
+    fn lock(&self) -> MutexGuard<'_, TaskState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn poll(self: Arc<Self>) {
+        let taken = std::mem::replace(&mut *self.lock(), TaskState { future: None, is_woken: false });
+        let Some(mut future) = taken.future else { return };
+        if future.as_mut().poll(&mut Context::from_waker(&Waker::from(self.clone()))).is_ready() {
+            return;
+        }
+        let mut state = self.lock();
+        state.future = Some(future);
+        let is_woken = state.is_woken;
+        drop(state);
+        if is_woken {
+            self.queue.push(Job::Poll(self.clone()));
+        }
+    }
+}
+
+impl Wake for Task {
+    fn wake(self: Arc<Self>) {
+        let mut state = self.lock();
+        let is_due = !std::mem::replace(&mut state.is_woken, true) && state.future.is_some();
+        drop(state);
+        if is_due {
+            self.queue.push(Job::Poll(self.clone()));
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Notes which code each thread is running, so that another thread can name code that blocks while it does.
+//!
+//! A note costs an uncontended lock and a copy of the name. It reads no clock and writes to no memory that other
+//! threads write to: the observer measures the time, by finding the same note in several checks.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use super::{BoxFuture, CallFuture, RouteEntry};
+
+thread_local! {
+    static OWN: Own = Own::default();
+}
+
+/// Code that may block its thread.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Code {
+    /// A handler with its layers and arguments. Its name is the route.
+    #[default]
+    Call,
+    /// Its name is the service.
+    Tick,
+    /// Its name is the service, or the kind of a hook that belongs to none.
+    Hook,
+}
+
+/// The threads that have run code of one application.
+#[derive(Debug, Default)]
+pub(crate) struct Threads(Arc<Notes>);
+
+type Notes = Mutex<Vec<Weak<ThreadNote>>>;
+
+/// The code that one thread is running.
+#[derive(Debug, Default)]
+pub(crate) struct ThreadNote {
+    /// Number of the current run among those of the thread; 0 between two.
+    run: AtomicU64,
+    last: Mutex<Last>,
+}
+
+/// The current run of a thread, or its last one.
+#[derive(Debug, Default)]
+struct Last {
+    code: Code,
+    name: String,
+    /// The application. Several can share a thread.
+    threads: Weak<Notes>,
+}
+
+#[derive(Default)]
+struct Own {
+    note: Arc<ThreadNote>,
+    runs: Cell<u64>,
+}
+
+/// A run of code on this thread. It ends when this is dropped. A run within another one is part of that.
+pub(crate) struct Run {
+    is_outermost: bool,
+}
+
+/// A run that an observer has found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SeenRun {
+    /// The thread, and the number of the run there.
+    id: (usize, u64),
+    pub(crate) code: Code,
+    pub(crate) name: String,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Threads {
+    /// Notes that this thread runs code of the application.
+    pub(crate) fn begin(&self, code: Code, name: &str) -> Run {
+        Run::begin(Some(&self.0), code, name)
+    }
+
+    /// The runs of this moment.
+    pub(crate) fn runs(&self) -> Vec<SeenRun> {
+        let notes: Vec<_> = lock(&self.0).iter().filter_map(Weak::upgrade).collect();
+        let run_of = |note: &Arc<ThreadNote>| {
+            let last = lock(&note.last);
+            let id = (Arc::as_ptr(note).addr(), note.run.load(Ordering::Relaxed));
+            let is_own = id.1 != 0 && last.threads.as_ptr() == Arc::as_ptr(&self.0);
+            is_own.then(|| SeenRun { id, code: last.code, name: last.name.clone() })
+        };
+        notes.iter().filter_map(run_of).collect()
+    }
+}
+
+impl Run {
+    /// Notes a hook whose caller lacks the application. It counts for the one that this thread has served last.
+    pub(crate) fn of_hook(name: &str) -> Self {
+        Self::begin(None, Code::Hook, name)
+    }
+
+    fn begin(threads: Option<&Arc<Notes>>, code: Code, name: &str) -> Self {
+        let begin = |Own { note, runs }: &Own| {
+            if note.is_running() {
+                return false;
+            }
+            let mut last = lock(&note.last);
+            if let Some(threads) = threads.filter(|threads| last.threads.as_ptr() != Arc::as_ptr(threads)) {
+                last.threads = add(threads, note);
+            }
+            last.code = code;
+            name.clone_into(&mut last.name);
+            runs.set(runs.get() + 1);
+            note.run.store(runs.get(), Ordering::Relaxed);
+            true
+        };
+        // A thread that is ending has no note.
+        Self { is_outermost: OWN.try_with(begin).unwrap_or(false) }
+    }
+}
+
+#[cold]
+fn add(threads: &Arc<Notes>, note: &Arc<ThreadNote>) -> Weak<Notes> {
+    let mut notes = lock(threads);
+    notes.retain(|known| known.strong_count() > 0 && known.as_ptr() != Arc::as_ptr(note));
+    notes.push(Arc::downgrade(note));
+    Arc::downgrade(threads)
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        if self.is_outermost {
+            OWN.try_with(|own| own.note.run.store(0, Ordering::Relaxed)).ok();
+        }
+    }
+}
+
+impl ThreadNote {
+    /// The note of this thread.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn own() -> Arc<Self> {
+        OWN.with(|own| own.note.clone())
+    }
+
+    /// Whether the thread is in code of an application.
+    pub(crate) fn is_running(&self) -> bool {
+        self.run.load(Ordering::Relaxed) != 0
+    }
+}
+
+impl RouteEntry {
+    /// Notes that this thread runs a call to the route.
+    #[inline]
+    pub(super) fn begin_run(&self) -> Run {
+        self.parts.threads.begin(Code::Call, self.name())
+    }
+
+    /// Notes each poll of a call to the route. A call to another node runs no handler here.
+    pub(super) fn noted(self: Arc<Self>, call: CallFuture) -> CallFuture {
+        if self.is_forwarded { call } else { self.noted_work(call) }
+    }
+
+    /// Notes each poll of a part of a call to the route.
+    pub(super) fn noted_work<'a, T: 'a>(self: Arc<Self>, mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+        Box::pin(poll_fn(move |context| {
+            let _run = self.begin_run();
+            work.as_mut().poll(context)
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(threads: &Threads) -> Vec<String> {
+        threads.runs().into_iter().map(|run| run.name).collect()
+    }
+
+    #[test]
+    fn a_run_is_seen_only_by_its_application_and_only_while_it_lasts() {
+        let (one, other) = (Threads::default(), Threads::default());
+        drop(other.begin(Code::Call, "Other.call"));
+        let run = one.begin(Code::Call, "One.call");
+        drop(Run::of_hook("within"));
+        assert_eq!((names(&one), names(&other)), (vec!["One.call".to_owned()], vec![]));
+        drop(run);
+        assert_eq!(one.runs(), []);
+    }
+
+    #[test]
+    fn two_calls_of_one_route_are_two_runs() {
+        let threads = Threads::default();
+        let seen = || (threads.begin(Code::Call, "One.call"), threads.runs()).1;
+        assert_ne!(seen(), seen());
+    }
+}
