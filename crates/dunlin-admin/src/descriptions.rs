@@ -135,6 +135,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     ("dunlin_room_sync_snapshots_total", "Snapshots of synchronized state that members got."),
     ("dunlin_blocked_seconds_total", "Whole seconds in which a call, tick or hook has blocked its thread."),
+    ("dunlin_room_members_expelled_total", "Members that have not followed their room to this node in time."),
+    (
+        "dunlin_room_pauses_total",
+        "Strict rooms that began to refuse calls, because the lease was interrupted.",
+    ),
     ("dunlin_room_threads_blocked_seconds_total", "Whole seconds in which no thread of rooms was free."),
     ("dunlin_room_tick_seconds", "Time that a tick had exclusive use of a room."),
     ("dunlin_room_turn_seconds", "Time that a call had exclusive use of a room."),

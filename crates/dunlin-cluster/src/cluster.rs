@@ -4,6 +4,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use dunlin_files::UsedCertificate;
 use dunlin_ids::NodeId;
@@ -15,7 +16,7 @@ use dunlin_registry::nodes::{
 use dunlin_registry::{Health, Node as Voter, Registry, RegistryError};
 use futures_util::FutureExt as _;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
@@ -31,6 +32,7 @@ use crate::missing::Reporter;
 use crate::net::{Connector, Listening};
 use crate::peers::{PeerUpdater, SharedPeers};
 use crate::port::Port;
+use crate::quorum;
 use crate::retry::{patiently, retry};
 use crate::tls::Tls;
 use crate::{sole, voter};
@@ -48,6 +50,8 @@ pub struct Cluster {
     bridge: Option<Arc<dyn ForeignNodes>>,
     voter: Option<Voter>,
     tls: Option<Tls>,
+    /// Longest wait for the registry in a stop.
+    step_time: Duration,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
@@ -195,6 +199,7 @@ impl Cluster {
             bridge,
             voter,
             tls,
+            step_time: STOP_TIMEOUT * config.timing.slowness(),
             stop,
             tasks,
         })
@@ -353,18 +358,30 @@ impl Cluster {
     ///
     /// Steps that were started are completed.
     pub fn stop(&self) -> impl Future<Output = ()> + Send {
-        self.leave().boxed()
+        self.stop_by(Instant::now())
     }
 
-    async fn leave(&self) {
+    /// Like [`stop`](Self::stop). A voter without which other stopping nodes would have no quorum stays until they
+    /// have left the registry, or until the deadline.
+    ///
+    /// # Cancel safety
+    ///
+    /// Steps that were started are completed.
+    pub fn stop_by(&self, deadline: Instant) -> impl Future<Output = ()> + Send {
+        self.leave(deadline).boxed()
+    }
+
+    async fn leave(&self, deadline: Instant) {
         if let Some(bridge) = &self.bridge {
             bridge.leave().await;
         }
         if let Some(announced) = self.announced.lock().await.take() {
             // Without a quorum the record cannot be removed, and expires.
-            let withdrawn = timeout(STOP_TIMEOUT, announced.withdraw()).await;
-            if !matches!(withdrawn, Ok(Ok(()))) {
+            let time = deadline.saturating_duration_since(Instant::now()).clamp(STOP_TIMEOUT, self.step_time);
+            if !matches!(timeout(time, announced.withdraw()).await, Ok(Ok(()))) {
                 tracing::warn!("cannot remove the record of this node; it expires with its lease");
+            } else if let Some(voter) = &self.voter {
+                timeout_at(deadline, quorum::stay(voter, self.node_id(), self.subscribe())).await.ok();
             }
         }
         self.stop.cancel();

@@ -8,6 +8,7 @@ use std::time::Duration;
 use dunlin_registry::Registry;
 use dunlin_registry::store::Member;
 
+use crate::limits::SLOWNESS_MAX;
 use crate::net::{Network, TcpNetwork};
 use crate::tls::TlsConfig;
 use crate::voter::{VoterRefusal, check_configuration};
@@ -116,6 +117,17 @@ pub struct Timing {
     pub lease_ttl: Duration,
     /// How long a starting node waits for the registry. Default 60 s.
     pub join_timeout: Duration,
+}
+
+impl Timing {
+    /// How many times longer than by default a link may be silent and return, rounded up: from 1 to 1,000. Waits for
+    /// other nodes that are sufficient with the default times are multiplied by it.
+    #[must_use]
+    pub fn slowness(&self) -> u32 {
+        let patience = |timing: &Self| timing.silence_max.saturating_add(timing.comeback).as_millis();
+        let factor = patience(self).div_ceil(patience(&Self::default()));
+        u32::try_from(factor).unwrap_or(u32::MAX).clamp(1, SLOWNESS_MAX)
+    }
 }
 
 impl Default for Timing {

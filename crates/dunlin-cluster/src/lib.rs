@@ -29,6 +29,7 @@ mod missing;
 mod net;
 mod peers;
 mod port;
+mod quorum;
 mod remote;
 mod retry;
 mod sole;

@@ -57,6 +57,12 @@ pub const STREAMS_PENDING_RESET_MAX: usize = 4_096;
 /// How long a stopping node waits for each step.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a voter that has stayed for other stopping nodes still does after the last one has left, so that this one gets its answer: two ticks.
+pub(crate) const LAST_ANSWER_TIME: Duration = Duration::from_millis(200);
+
+/// Greatest factor for waits, so that they fit every clock.
+pub(crate) const SLOWNESS_MAX: u32 = 1_000;
+
 /// How long a service counts as restarting after its last node was stopped in order: the time that a new process or container needs.
 pub const RESTART_TIME_MAX: Duration = Duration::from_secs(60);
 

@@ -56,6 +56,9 @@ pub(crate) const fn displacement_delay(displacements: u32) -> Duration {
 /// How long a search for a room may take: less than a client waits for an answer.
 pub const FIND_TIMEOUT: Duration = Duration::from_secs(9);
 
+/// How long a search may take when all hosts are stopping: an owner that has left gets no successor.
+pub(crate) const LAST_FIND_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// How long a node waits before it asks an owner again that could not decide.
 pub const FIND_PAUSE: Duration = Duration::from_millis(200);
 

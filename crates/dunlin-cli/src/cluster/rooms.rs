@@ -41,6 +41,12 @@ pub(super) async fn run(
                     format_args!("{} rooms moved, {} stay on {}", result.moved, result.left, node.name),
                 )?,
             }
+            if result.expelled > 0 {
+                bail!(
+                    "{} members have not followed their rooms in time, and have to enter them again",
+                    result.expelled
+                );
+            }
         }
         (Some(RoomsCommand::End { service, key }), None) => end(&operator, &nodes, service, key).await?,
         (None, service) => list(&operator, &nodes, service.as_deref(), args.at.json, out).await?,

@@ -85,7 +85,10 @@ impl Links<'_> {
     async fn keep(mut self) {
         let (dialer, peer, mut backoff) = (self.dialer, self.peer, redial_backoff());
         while !peer.is_gone() {
-            let opening = timeout(HELLO_TIMEOUT, open(dialer, peer, self.receipt.position()));
+            let opening = timeout(
+                HELLO_TIMEOUT * dialer.node.config.timing.slowness(),
+                open(dialer, peer, self.receipt.position()),
+            );
             let Some(opened) = self.or_give_up(opening).await else { continue };
             match opened.unwrap_or(Err(LinkError::TimedOut)) {
                 Ok(opened) => {

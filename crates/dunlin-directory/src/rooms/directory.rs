@@ -12,6 +12,7 @@ use super::message::{FindMode, Hosts, OpenError, RoomId, RoomKey, RoomMessage};
 use super::mover::Mover;
 use super::output::RoomOutput;
 use super::owner::Owner;
+use crate::limits::CARRY_TIMEOUT;
 use crate::login::Time;
 use crate::placement::Placement;
 
@@ -50,6 +51,17 @@ impl RoomDirectory {
     /// host that may have had their successors is lost.
     pub fn add_saved_service(&mut self, service: &str) {
         self.host.saved.insert(service.into());
+    }
+
+    /// Multiplies the time for which a room that moves waits for its next host, for links that may be slow. Call it before the first move.
+    pub fn set_slowness(&mut self, factor: u32) {
+        self.mover.carry_timeout = CARRY_TIMEOUT.saturating_mul(factor);
+    }
+
+    /// The host that has sent the room of [`RoomOutput::Begin`].
+    #[must_use]
+    pub fn sender_of(&self, room: &RoomId) -> Option<NodeId> {
+        self.mover.sender_of(room)
     }
 
     /// Starts to search for a room, and returns the number of the search. [`RoomOutput::Found`] reports the result.
@@ -165,7 +177,7 @@ impl RoomDirectory {
         self.now = now;
         self.host.handle_hosts(hosts);
         self.owner.handle_hosts(now, hosts);
-        self.finder.handle_hosts(hosts);
+        self.finder.handle_hosts(now, hosts);
         self.absence.handle_hosts(hosts);
         self.end_outdated();
     }

@@ -12,7 +12,7 @@ use dunlin_ids::NodeId;
 
 use super::message::{Find, FindMode, Found, Hosts, RoomKey, RoomMessage};
 use super::output::RoomOutput;
-use crate::limits::{FIND_PAUSE, FIND_TIMEOUT};
+use crate::limits::{FIND_PAUSE, FIND_TIMEOUT, LAST_FIND_TIMEOUT};
 use crate::login::Time;
 use crate::placement::{Partition, Placement};
 
@@ -64,7 +64,7 @@ impl Finder {
 
     /// Starts a search, and returns its number.
     pub(super) fn find(&mut self, now: Time, key: RoomKey, mode: FindMode) -> u64 {
-        let until = now + FIND_TIMEOUT;
+        let until = now + if self.do_all_hosts_stop() { LAST_FIND_TIMEOUT } else { FIND_TIMEOUT };
         let (id, partition) = (self.next_number(), key.partition());
         let search = Search { key, partition, mode, until, request: 0, owner: None, armed: until };
         self.searches.insert(id, search);
@@ -98,8 +98,20 @@ impl Finder {
         }
     }
 
-    pub(super) fn handle_hosts(&mut self, hosts: &Arc<Hosts>) {
+    pub(super) fn handle_hosts(&mut self, now: Time, hosts: &Arc<Hosts>) {
         self.hosts = hosts.clone();
+        if self.do_all_hosts_stop() {
+            for (id, armed) in self.due.iter().map(|(armed, id)| (*id, *armed)).collect::<Vec<_>>() {
+                self.searches
+                    .entry(id)
+                    .and_modify(|search| search.until = search.until.min(now + LAST_FIND_TIMEOUT));
+                self.arm(id, armed);
+            }
+        }
+    }
+
+    fn do_all_hosts_stop(&self) -> bool {
+        !self.hosts.is_empty() && self.hosts.values().all(|host| !host.takes_new)
     }
 
     /// A link to another node has begun or ended.

@@ -28,6 +28,8 @@ use crate::token::RoomToken;
 #[derive(Debug)]
 pub(super) struct Mover {
     node: NodeId,
+    /// [`CARRY_TIMEOUT`], or a multiple.
+    pub(super) carry_timeout: Time,
     leaving: BTreeMap<RoomId, Leaving>,
     /// Rooms whose state was sent, in the order of their deadlines. The first one is still [`Leaving::Carried`] until this time.
     carried: VecDeque<(Time, RoomId)>,
@@ -55,6 +57,7 @@ impl Mover {
     pub(super) const fn new(node: NodeId) -> Self {
         Self {
             node,
+            carry_timeout: CARRY_TIMEOUT,
             leaving: BTreeMap::new(),
             carried: VecDeque::new(),
             arriving: BTreeMap::new(),
@@ -76,8 +79,8 @@ impl Mover {
         let Some(leaving) = self.leaving.get_mut(room) else { return };
         let Leaving::Stopping { next, token } = *leaving else { return };
         let Some(state) = state.filter(|_| finder.is_linked(next)) else { return self.keep(room) };
-        *leaving = Leaving::Carried { next, token, until: now + CARRY_TIMEOUT };
-        self.carried.push_back((now + CARRY_TIMEOUT, room.clone()));
+        *leaving = Leaving::Carried { next, token, until: now + self.carry_timeout };
+        self.carried.push_back((now + self.carry_timeout, room.clone()));
         let message = RoomMessage::Carry(Carry { room: room.clone(), next: token, state });
         self.out.push_back(RoomOutput::Send { to: next, message });
     }
@@ -138,6 +141,11 @@ impl Mover {
         } else if self.arriving.contains_key(room) {
             self.ask(now, room, FindMode::Take(room.token), finder);
         }
+    }
+
+    /// The host that has sent a room which arrives.
+    pub(super) fn sender_of(&self, room: &RoomId) -> Option<NodeId> {
+        self.arriving.get(room).map(|(from, _)| *from)
     }
 
     /// Answers the host that has sent a room.

@@ -72,7 +72,7 @@ pub struct NodeSection {
     pub room_threads: usize,
     /// Whether rooms that need format 2 are saved in format 1 as well, for a rollback to release `b0d6e39`.
     pub saves_format_1: bool,
-    /// Threads for everything else, such as links between nodes; 0 is one for every two cores, since each core also has a shard.
+    /// Threads for links between nodes with their calls, and as many for everything else; 0 is one for every two cores, since each core also has a shard.
     pub workers: usize,
 }
 

@@ -75,6 +75,8 @@ pub struct ProbeStatus {
 pub(crate) struct Prober {
     round_trip: Option<Duration>,
     drift: Option<Duration>,
+    /// Greatest error of `drift`: the peer read its clock at any time of the round trip.
+    drift_error: Duration,
     health: ProbeHealth,
     next_probe_at: Instant,
     next_report_at: Instant,
@@ -87,6 +89,7 @@ impl Prober {
         Self {
             round_trip: None,
             drift: None,
+            drift_error: Duration::ZERO,
             health: ProbeHealth::Unknown,
             next_probe_at: now,
             next_report_at: now + PROBE_LOOK_INTERVAL_UNHEALTHY,
@@ -102,7 +105,7 @@ impl Prober {
                 self.round_trip = Some(self.round_trip.map_or(probed.round_trip, |smoothed| {
                     (smoothed - smoothed / 8).saturating_add(probed.round_trip / 8)
                 }));
-                self.drift = Some(probed.drift());
+                (self.drift, self.drift_error) = (Some(probed.drift()), probed.round_trip / 2);
                 self.health = ProbeHealth::Healthy;
             }
             Err(reason) => {
@@ -136,7 +139,8 @@ impl Prober {
         self.next_report_at =
             now + if is_healthy { PROBE_LOOK_INTERVAL_HEALTHY } else { PROBE_LOOK_INTERVAL_UNHEALTHY };
         // The difference is outdated when the peer no longer responds.
-        let drift = self.drift.filter(|drift| is_healthy && *drift > CLOCK_DRIFT_MAX);
+        let drift =
+            self.drift.filter(|drift| is_healthy && drift.saturating_sub(self.drift_error) > CLOCK_DRIFT_MAX);
         Some(ProbeStatus { round_trip: self.round_trip, health: self.health.clone(), drift })
     }
 

@@ -6,7 +6,7 @@
 //! | `before_shutdown` hooks run; the remaining rooms end and are saved | a half; what takes longer continues during the next step |
 //! | clients leave, their sessions move, running calls end | all |
 //! | the work of [`Node::before_leaving`](super::Node::before_leaving) | all, and at least a second |
-//! | the node leaves its cluster | limits of its own |
+//! | the members of moved rooms follow them; the node leaves its cluster | all, and limits of its own |
 //! | `shutdown` hooks run | all, and at least a fifth of `stop_timeout` |
 //!
 //! Invariants: no step takes the whole time of a later one; the node leaves its cluster after its rooms have ended, or at the deadline.
@@ -30,7 +30,8 @@ const GRACE_TIME: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stopped {
-    /// Whether nothing was lost: all running calls have finished, all rooms that move or are saved have done so, and all hooks have succeeded.
+    /// Whether nothing was lost: all running calls have finished, all rooms that move or are saved have done so, their members have
+    /// followed them, and all hooks have succeeded.
     pub is_clean: bool,
     losses: Losses,
 }

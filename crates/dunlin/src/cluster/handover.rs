@@ -52,6 +52,8 @@ use crate::session::{ClientId, CloseReason, Copies, Home, Session, SessionId, Se
 /// The sessions of this node that have moved, or are about to.
 pub(super) struct Handovers {
     began: Instant,
+    /// The clock of the machines is this many times slower, so that their waits follow the timing of links.
+    slowness: u32,
     sessions: Mutex<HashMap<SessionId, Entry>>,
     /// Claims of this gate that have no answer yet.
     claims: Requests<(Arc<Peer>, Claimed)>,
@@ -112,10 +114,11 @@ pub(crate) enum Reclaimed {
     Elsewhere,
 }
 
-impl Default for Handovers {
-    fn default() -> Self {
+impl Handovers {
+    pub(super) fn new(slowness: u32) -> Self {
         Self {
             began: Instant::now(),
+            slowness,
             sessions: Mutex::default(),
             claims: Requests::default(),
             timers: Arc::default(),
@@ -125,9 +128,7 @@ impl Default for Handovers {
             stopped: Mutex::default(),
         }
     }
-}
 
-impl Handovers {
     fn sessions(&self) -> MutexGuard<'_, HashMap<SessionId, Entry>> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -137,7 +138,7 @@ impl Handovers {
     }
 
     fn now(&self) -> Time {
-        self.began.elapsed()
+        self.began.elapsed() / self.slowness
     }
 
     fn session_if(&self, id: SessionId, is_wanted: impl FnOnce(&Residence) -> bool) -> Option<Session> {

@@ -69,8 +69,8 @@ pub(crate) struct ClusterHost {
     pub(super) leaves: Leaves,
     pub(super) next_addresses: NextAddresses,
     notices: Notices,
-    /// Time in which a new link may continue one that has ended.
-    comeback: Duration,
+    /// The factor for waits that are sufficient with the default timing, see [`Timing::slowness`].
+    pub(super) slowness: u32,
     /// TTL of the record of this node.
     pub(super) lease_ttl: Duration,
     /// Whether this node has notified the gates that it stops.
@@ -95,7 +95,7 @@ impl ClusterHost {
             gates: Mutex::default(),
             creating: Mutex::default(),
             copied: CopiedSessions::default(),
-            handovers: Handovers::default(),
+            handovers: Handovers::new(timing.slowness()),
             keys: Keys::default(),
             kicks: Kicks::default(),
             routes: RwLock::default(),
@@ -104,7 +104,7 @@ impl ClusterHost {
             leaves: Leaves::default(),
             next_addresses: NextAddresses::default(),
             notices: Notices::default(),
-            comeback: timing.comeback,
+            slowness: timing.slowness(),
             lease_ttl: timing.lease_ttl,
             is_parting: AtomicBool::new(false),
         })

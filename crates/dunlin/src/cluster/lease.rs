@@ -54,7 +54,8 @@ pub(super) async fn keep<D: Leased>(
     }
 }
 
-/// Time after an interruption of the lease in which a node may still learn that its rooms were superseded.
+/// Time after an interruption of the lease in which a node may still learn that its rooms were superseded. It grows with the
+/// timing of links.
 const DOUBT_TIME: Duration = Duration::from_secs(3);
 
 /// The time in which the other nodes count on this one, so that they replace none of its rooms.
@@ -63,19 +64,19 @@ pub(super) struct Standing(Arc<Mutex<Option<Range<Instant>>>>);
 
 impl Standing {
     /// Follows the renewals of this node's record, until the node stops.
-    pub(super) async fn keep(self, mut renewals: watch::Receiver<Instant>, ttl: Duration) {
+    pub(super) async fn keep(self, mut renewals: watch::Receiver<Instant>, ttl: Duration, slowness: u32) {
         loop {
-            self.extend(*renewals.borrow_and_update() + lease_time(ttl));
+            self.extend(*renewals.borrow_and_update() + lease_time(ttl), DOUBT_TIME * slowness);
             if renewals.changed().await.is_err() {
                 return;
             }
         }
     }
 
-    fn extend(&self, until: Instant) {
+    fn extend(&self, until: Instant, doubt_time: Duration) {
         let (mut time, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
         let from =
-            time.as_ref().map_or(now, |time| if now < time.end { time.start } else { now + DOUBT_TIME });
+            time.as_ref().map_or(now, |time| if now < time.end { time.start } else { now + doubt_time });
         *time = Some(from..until);
     }
 
@@ -91,7 +92,7 @@ impl ClusterHost {
         let Some(links) = self.links() else { return true };
         let is_leased = links.renewals().borrow().elapsed() < lease_time(self.lease_ttl);
         // The other nodes need a moment to notice that this one is back.
-        let was_absent = links.absent_at().is_some_and(|at| since < at + DOUBT_TIME);
+        let was_absent = links.absent_at().is_some_and(|at| since < at + DOUBT_TIME * self.slowness);
         was_absent || !is_leased || !self.has_node(self.id())
     }
 }

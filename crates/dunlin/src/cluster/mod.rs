@@ -38,5 +38,5 @@ pub(crate) use health::{other_peers, unreached_services};
 pub(crate) use host::ClusterHost;
 pub(crate) use kicks::KICKS_FEATURE;
 pub use operators::{MovedRooms, Operator, RunningRoom};
-pub(crate) use rooms::logout_feature;
+pub(crate) use rooms::{FOLLOWERS_FEATURE, logout_feature};
 pub(crate) use threads::LinkThreads;

@@ -7,6 +7,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::ClusterHost;
 use super::calls::convert;
@@ -55,6 +56,9 @@ pub struct MovedRooms {
     pub moved: usize,
     /// Rooms that have not moved.
     pub left: usize,
+    /// Members that have not followed their rooms in time. Nodes of earlier versions do not count them.
+    #[serde(default)]
+    pub expelled: usize,
 }
 
 /// Sends requests of an operator to single nodes, at their URLs for other nodes. Only with the feature `cluster`, which is on by default.
@@ -151,9 +155,10 @@ impl ClusterHost {
             Request::Move => {
                 tracing::info!("an operator moves the rooms of this node to others");
                 let time_max = Duration::from_millis(call.timeout_ms.into()).saturating_sub(ANSWER_TIME);
-                let count = self.rooms_here()?.len();
+                let (count, deadline) = (self.rooms_here()?.len(), Instant::now() + time_max);
                 let moved = self.move_rooms_away(time_max).await;
-                reply(&MovedRooms { moved, left: count.saturating_sub(moved) })
+                let expelled = self.await_followers(deadline).await;
+                reply(&MovedRooms { moved, left: count.saturating_sub(moved), expelled })
             }
             Request::End { service, key } => {
                 let mut rooms = self.rooms_here()?.into_iter();

@@ -3,7 +3,7 @@
 //! - `rooms/node.rs`: the directory, which decides where rooms run. `rooms/frames.rs`: its messages as frames.
 //! - `rooms/lists.rs`: lists of rooms. `rooms/subsystem.rs`: connects all this to links and rooms.
 //! - `rooms/calls.rs`: sends calls to the nodes that have their rooms.
-//! - `rooms/moves.rs`: moves rooms to other nodes. `rooms/follow.rs`: their members follow them.
+//! - `rooms/moves.rs`: moves rooms to other nodes. `rooms/follow.rs`: their members follow them. `rooms/followers.rs`: whether they have.
 //! - `rooms/stays.rs`: the rooms of a gate's sessions on other nodes. `rooms/leaves.rs`: how a gate removes a session from such a room.
 //! - `rooms/routing.rs`: which gate has the rooms of a session that moves.
 //!
@@ -12,6 +12,7 @@
 
 mod calls;
 mod follow;
+mod followers;
 mod frames;
 mod leaves;
 mod lists;
@@ -23,6 +24,7 @@ mod subsystem;
 
 pub(super) use self::calls::{TakesAddress, distribute, forward_fn};
 pub(super) use self::follow::NextAddresses;
+pub(crate) use self::followers::FOLLOWERS_FEATURE;
 pub(super) use self::leaves::Leaves;
 pub(crate) use self::leaves::logout_feature;
 pub(super) use self::node::RoomNode;

@@ -38,7 +38,7 @@ impl ClusterHost {
             let tried: BTreeSet<_> = tried.into_iter().collect();
             opened.retain(|room| !tried.contains(room));
         }
-        self.move_rooms(opened.clone(), share(5), share(5)).await;
+        self.move_rooms(opened.clone(), share(5), share(2)).await;
         if !opened.is_empty() {
             // Their members have yet to follow them.
             sleep(QUIET_TIME.min(share(10))).await;
@@ -60,7 +60,7 @@ impl ClusterHost {
         }
     }
 
-    /// Leaves the cluster when the calls of other nodes are answered, at the deadline at the latest.
+    /// Leaves the cluster when members have followed their rooms and the calls of other nodes are answered, at the deadline at the latest.
     pub(crate) async fn leave(&self, deadline: Instant) {
         let Some(links) = self.links() else { return };
         for subsystem in SUBSYSTEMS {
@@ -68,6 +68,8 @@ impl ClusterHost {
                 timeout_at(deadline, finishing).await.ok();
             }
         }
+        let members = self.await_followers(deadline).await;
+        self.router.parts().losses.count(|losses| losses.members = losses.members.saturating_add(members));
         while self.running() > 0 && Instant::now() < deadline {
             sleep(CHECK_INTERVAL).await;
         }
@@ -80,7 +82,7 @@ impl ClusterHost {
             self.router.parts().losses.count(|losses| losses.calls += calls);
         }
         self.part(deadline).await;
-        links.stop().await;
+        links.stop_by(deadline).await;
         self.end_remote_sessions();
     }
 

@@ -39,7 +39,7 @@ impl RunResult<Result<Reply>> {
         route: &str,
         kind: CallKind,
         app: &AppContext,
-        who: impl FnOnce() -> Who,
+        who: impl Fn() -> Who,
     ) -> Result<Reply> {
         match self {
             Self::Returned(Ok(reply)) => Ok(reply),
@@ -51,6 +51,11 @@ impl RunResult<Result<Reply>> {
                 app.stats.panics.add(1);
                 app.call_log.panicked(route, who);
                 Err(Error::internal("internal error"))
+            }
+            // Built-in services limit the time of their calls to each other, and report what that loses.
+            Self::TimedOut if route.starts_with('$') && who().0 == 0 => {
+                tracing::debug!(route, "a call of a built-in service took too long and was dropped");
+                Err(Error::timeout("the handler did not finish in time"))
             }
             Self::TimedOut => {
                 app.stats.timeouts.add(1);

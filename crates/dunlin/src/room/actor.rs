@@ -22,7 +22,7 @@ use self::saving::{NotLoaded, Saver};
 use super::handle::Room;
 use super::host::OnStopped;
 use super::job::Instance;
-use super::limits::{CUT_OFF_WAIT, FOLLOW_TIME, MOVE_TIME, SHUTDOWN_TIME};
+use super::limits::{CUT_OFF_WAIT, FOLLOW_TIME, MOVE_TIME, SETTLE_TIME, SHUTDOWN_TIME};
 use super::meter::RoomMeter;
 use super::mount::{Hook, Leaver, RoomHost};
 use super::packed::{PackedRoom, PackedSync};
@@ -240,8 +240,9 @@ impl Actor {
     async fn arrive(&mut self) {
         let outcome = self.enter(Stage::AfterInit).await;
         log_hook(&self.host.table.name, outcome);
-        timeout(FOLLOW_TIME, self.instance.room.all_followed()).await.ok();
-        self.instance.room.drop_expected();
+        let room = &self.instance.room;
+        timeout(FOLLOW_TIME * room.slowness(), room.all_followed()).await.ok();
+        self.parts.report_expelled(room, room.drop_expected());
         self.start_ticks();
     }
 
@@ -324,15 +325,17 @@ impl Actor {
 
     /// Waits until a strict room may run, or ends. Its calls wait, too, but not for long.
     async fn pause(&mut self) {
-        let mut waiting = pin!(sleep(CUT_OFF_WAIT));
+        let (mut waiting, mut is_late) = (pin!(sleep(CUT_OFF_WAIT)), false);
         while self.instance.room.is_paused() {
             if let Some(on_stopped) = self.instance.room.take_stop_request() {
                 on_stopped(None);
             }
-            let is_late = waiting.is_elapsed();
             tokio::select! {
                 () = self.instance.room.changed() => {}
-                () = waiting.as_mut(), if !is_late => {}
+                () = waiting.as_mut(), if !is_late => {
+                    is_late = true;
+                    self.parts.report_paused(&self.instance.room);
+                }
                 Some(job) = self.jobs.recv(), if is_late => job.refuse(Some(&refusal::cut_off())),
             }
         }
@@ -341,10 +344,11 @@ impl Actor {
     /// Stops the room, so that it can move. Calls wait in the mailbox meanwhile. Returns the next place of the room; `None` if it goes on here.
     async fn stop(&mut self, on_stopped: OnStopped) -> Option<RemoteRoom> {
         let began = std::time::Instant::now();
-        let answered = timeout(FOLLOW_TIME, self.instance.room.members_answered()).await;
+        let slowness = self.instance.room.slowness();
+        let answered = timeout(SETTLE_TIME * slowness, self.instance.room.members_answered()).await;
         if let Some(saver) = &mut self.saver {
             // A late save of this node must not follow a removal by the next one.
-            timeout(FOLLOW_TIME, saver.settle()).await.ok();
+            timeout(SETTLE_TIME * slowness, saver.settle()).await.ok();
         }
         self.run_left_hooks().await;
         self.with_syncer(Syncer::flush);
@@ -352,7 +356,7 @@ impl Actor {
         let state = if self.has_begun && answered.is_ok() { self.pack(sync) } else { None };
         let decision = self.instance.room.decision();
         on_stopped(state);
-        let next = timeout(MOVE_TIME, decision).await.ok().and_then(Result::ok).flatten();
+        let next = timeout(MOVE_TIME * slowness, decision).await.ok().and_then(Result::ok).flatten();
         self.host.table.count(|meter| meter.moved(next.is_some(), began));
         next
     }

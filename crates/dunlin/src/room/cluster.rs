@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use dunlin_directory::{FindMode, ListMessage, Raise, RoomId, RoomKey};
-use dunlin_ids::NodeId;
+use dunlin_ids::{NodeId, SessionId};
 use tokio::time::Instant;
 
 use super::{RemoteRoom, Room};
@@ -15,6 +15,9 @@ use crate::session::Session;
 pub(crate) trait RoomCluster: Send + Sync {
     /// ID of this node.
     fn node(&self) -> NodeId;
+
+    /// The factor for waits that are sufficient with the default timing of links.
+    fn slowness(&self) -> u32;
 
     /// Finds the node that has a room; `None` if there is no room.
     fn find_room(&self, key: RoomKey, mode: FindMode) -> BoxFuture<'_, Result<Option<NodeId>>>;
@@ -48,6 +51,9 @@ pub(crate) trait RoomCluster: Send + Sync {
 
     /// Lets a member follow a room of this node to the next one.
     fn send_moved(&self, session: &Session, room: &Room, next: &RemoteRoom);
+
+    /// Tells the next host of a room that a member has left, and will not follow.
+    fn excuse_member(&self, session: SessionId, next: &RemoteRoom);
 
     /// Removes a session of this gate from a room of another node.
     fn leave_room(&self, session: &Session, room: &RemoteRoom);

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dunlin_directory::{RoomChange, RoomId, RoomToken};
 
 use super::call::Origin;
+use super::followers::Followers;
 use super::handle::Room;
 use super::lobby::lists::Lists;
 use super::logout::OnLogout;
@@ -19,7 +20,7 @@ use super::stay::RemoteRoom;
 use super::store::storage::Storage;
 use crate::context::contain;
 use crate::error::Result;
-use crate::session::Session;
+use crate::session::{Session, SessionId};
 
 /// Receives the result of opening a room.
 pub(crate) type OnOpened = Box<dyn FnOnce(Result<()>) + Send>;
@@ -72,8 +73,11 @@ pub(crate) trait HostsRooms: Send + Sync {
     /// Reads a room of another node. `false`: that is not possible.
     fn read(&self, key: &Arc<str>, token: RoomToken, state: &[u8]) -> bool;
 
-    /// Begins with a room that was read. `false`: that is not possible.
-    fn begin(self: Arc<Self>, key: &Arc<str>, token: RoomToken) -> bool;
+    /// Begins with a room that was read. `false`: that is not possible. `followers` counts its members.
+    fn begin(self: Arc<Self>, key: &Arc<str>, token: RoomToken, followers: Followers) -> bool;
+
+    /// A member will not follow its room to this node.
+    fn excuse(&self, key: &str, token: RoomToken, session: SessionId);
 
     /// Drops a room that was read.
     fn discard(&self, key: &Arc<str>, token: RoomToken);
@@ -175,10 +179,18 @@ impl HostsRooms for RoomHost {
         }
     }
 
-    fn begin(self: Arc<Self>, key: &Arc<str>, token: RoomToken) -> bool {
+    fn begin(self: Arc<Self>, key: &Arc<str>, token: RoomToken, followers: Followers) -> bool {
         let Some(moving) = self.arriving().remove(&(key.clone(), token)) else { return false };
         let mut rooms = self.table.lock();
-        self.open_in(&mut rooms, key.clone(), token, Origin::Moved(moving)).is_ok()
+        let room = self.open_in(&mut rooms, key.clone(), token, Origin::Moved(moving));
+        drop(rooms);
+        room.map(|room| room.count_followers(followers)).is_ok()
+    }
+
+    fn excuse(&self, key: &str, token: RoomToken, session: SessionId) {
+        if let Some(room) = self.room(key, token) {
+            room.excuse(session);
+        }
     }
 
     fn discard(&self, key: &Arc<str>, token: RoomToken) {

@@ -18,9 +18,13 @@ pub(super) const FIRST_CALL_TIME: Duration = Duration::from_secs(10);
 pub(super) const STATE_LEN_MAX: usize = 4 << 20;
 /// Levels of such a room's value: arrays, structs and options within each other. Dropping a deeper one could overflow the stack.
 pub(super) const STATE_DEPTH_MAX: usize = 2_048;
-/// Time in which the members of a room that has moved follow it: their gates know the next node within milliseconds. The calls of the room wait for them.
-pub(super) const FOLLOW_TIME: Duration = Duration::from_secs(1);
-/// Longest time for which a room is stopped to move: more than the directory needs to decide, see `CARRY_TIMEOUT` and `FIND_TIMEOUT` there.
+/// Time in which the members of a room that has moved follow it: as long as the link of a gate can be silent and return. The calls of the room wait for
+/// them, usually for milliseconds. It grows with the cluster's timing.
+pub(super) const FOLLOW_TIME: Duration = Duration::from_secs(3);
+/// How long a room that stops to move waits for the answers to entering calls, and for a save. It grows with the cluster's timing.
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// Longest time for which a room is stopped to move: more than the directory needs to decide, see `CARRY_TIMEOUT` and `FIND_TIMEOUT` there. It grows
+/// with the cluster's timing.
 pub(super) const MOVE_TIME: Duration = Duration::from_secs(15);
 /// Length of the information about a room in lists, as JSON. Each node that lists has a copy.
 pub(super) const INFO_LEN_MAX: usize = 1_024;

@@ -27,6 +27,7 @@ pub(crate) mod channel_pushes;
 mod cluster;
 mod codec;
 mod event;
+mod followers;
 mod handle;
 mod host;
 mod job;
@@ -61,6 +62,8 @@ pub use call::{RoomTarget, in_room, room_key};
 pub(crate) use cluster::RoomCluster;
 pub use codec::EarlierRoom;
 pub use event::{RoomEnded, RoomLeft, RoomLost};
+#[cfg(feature = "cluster")]
+pub(crate) use followers::{FollowerCounts, Followers};
 pub use handle::Room;
 pub(crate) use handle::with_session_rooms;
 pub(crate) use host::RoomHosts;

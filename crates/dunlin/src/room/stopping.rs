@@ -1,4 +1,6 @@
-//! Reports lost rooms. The log names each one, and a stop counts each one once.
+//! Reports lost rooms, expelled members and paused rooms. The log names each lost room, and a stop counts it once.
+
+use metrics::counter;
 
 use super::handle::Room;
 use crate::service::AppParts;
@@ -11,11 +13,55 @@ impl AppParts {
         }
     }
 
-    /// Reports the rooms that could not be moved and have no store. `is_unmoved` selects those for which another node was available.
+    /// Reports members that have not followed their room to this node.
+    pub(super) fn report_expelled(&self, room: &Room, members: usize) {
+        if members == 0 {
+            return;
+        }
+        let (service, key) = (&**room.service(), room.key());
+        counter!("dunlin_room_members_expelled_total", "service" => service.to_owned())
+            .increment(u64::try_from(members).unwrap_or(u64::MAX));
+        if let Some(left_out) = self.expulsions.admit() {
+            tracing::warn!(
+                service,
+                key,
+                members,
+                left_out,
+                "a room has moved here without some of its members"
+            );
+        }
+    }
+
+    /// Reports a strict room that begins to refuse calls.
+    pub(super) fn report_paused(&self, room: &Room) {
+        let (service, key) = (&**room.service(), room.key());
+        counter!("dunlin_room_pauses_total", "service" => service.to_owned()).increment(1);
+        if let Some(left_out) = self.pauses.admit() {
+            tracing::warn!(
+                service,
+                key,
+                left_out,
+                "a strict room is paused, because its node's lease was not renewed or confirmed in time"
+            );
+        }
+    }
+
+    /// Reports the rooms that could not be moved; of those in a store only the members. `is_unmoved` selects those for which another node was available.
     #[cfg(feature = "cluster")]
     pub(crate) fn report_unmoved_rooms(&self, is_unmoved: impl Fn(&Room) -> bool) {
-        for room in self.rooms.rooms().iter().filter(|room| !room.table().is_saved() && is_unmoved(room)) {
-            self.report_lost_room(room, "it could not be moved to another node");
+        let mut members = 0;
+        for room in self.rooms.rooms().iter().filter(|room| is_unmoved(room)) {
+            match room.table().is_saved() {
+                true => members += room.count(),
+                false => self.report_lost_room(room, "it could not be moved to another node"),
+            }
+        }
+        if members > 0 {
+            tracing::warn!(
+                members,
+                "members have to enter their saved rooms again, which could not be moved"
+            );
+            self.losses.count(|losses| losses.members += members);
         }
     }
 

@@ -11,6 +11,8 @@ pub(crate) struct Losses {
     pub(crate) calls: usize,
     /// Rooms that should have been moved or saved, and rooms that did not end in time.
     pub(crate) rooms: usize,
+    /// Members that have lost their place in a room that should have moved with them.
+    pub(crate) members: usize,
     /// Hooks of services and rooms that failed or did not end in time.
     pub(crate) hooks: usize,
     /// Background tasks that were aborted, and shards that were blocked or had panicked.
@@ -47,6 +49,7 @@ impl fmt::Display for Losses {
         let counts = [
             ("calls cut off", self.calls),
             ("rooms not moved or saved", self.rooms),
+            ("members expelled", self.members),
             ("hooks failed", self.hooks),
             ("tasks aborted", self.tasks),
         ];

@@ -29,6 +29,9 @@ pub struct AppParts {
     pub(crate) losses: LossCounter,
     /// Limits the log lines about ticks that take longer than their period.
     pub(super) long_ticks: LogLimit,
+    /// The same for members that have not followed their rooms, and for strict rooms that pause.
+    pub(crate) expulsions: LogLimit<1>,
+    pub(crate) pauses: LogLimit,
 }
 
 impl AppParts {
@@ -45,6 +48,8 @@ impl AppParts {
             rooms,
             losses: LossCounter::default(),
             long_ticks: LogLimit::default(),
+            expulsions: LogLimit::default(),
+            pauses: LogLimit::default(),
         }
     }
 

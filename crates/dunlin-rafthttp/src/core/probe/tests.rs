@@ -75,7 +75,7 @@ fn an_unhealthy_peer_is_reported_with_the_time_and_the_latest_error() {
 fn a_clock_difference_of_more_than_a_second_is_reported_in_both_directions() {
     let round_trip = Duration::from_millis(400);
     let half = round_trip / 2;
-    let far = SECOND + Duration::from_millis(1);
+    let far = SECOND + half + Duration::from_millis(1);
     for (local_clock, remote_clock, drift) in [
         (clock(0) + half, clock(0), Duration::ZERO),
         (clock(0) + half + SECOND, clock(0), SECOND),
@@ -89,10 +89,21 @@ fn a_clock_difference_of_more_than_a_second_is_reported_in_both_directions() {
         prober.handle_result(now, Ok(Probed { round_trip, local_clock, remote_clock }));
         assert_eq!(prober.status().drift, Some(drift));
         let status = prober.poll_report(now + 5 * SECOND).expect("it is time");
-        assert_eq!(status.drift, (drift > SECOND).then_some(drift));
+        assert_eq!(status.drift, (drift > SECOND + half).then_some(drift));
         prober.handle_result(now, Err("refused"));
         let silent = prober.poll_report(now + 60 * SECOND).expect("it is time");
         assert_eq!(silent.drift, None, "its clock is unknown");
+    }
+}
+
+#[test]
+fn a_slow_probe_is_not_reported_as_a_clock_difference() {
+    let (now, round_trip) = (Instant::now(), 4 * SECOND);
+    for remote_clock in [clock(0), clock(0) + round_trip] {
+        let mut prober = Prober::new(now);
+        prober
+            .handle_result(now, Ok(Probed { round_trip, local_clock: clock(0) + round_trip, remote_clock }));
+        assert_eq!(prober.poll_report(now + 5 * SECOND).expect("it is time").drift, None);
     }
 }
 

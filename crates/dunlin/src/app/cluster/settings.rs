@@ -11,7 +11,9 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, RoomService};
 
 use crate::app::{App, StartError};
-use crate::cluster::{ClusterHost, Dispatch, GROUPS_FEATURE, KICKS_FEATURE, LinkThreads, logout_feature};
+use crate::cluster::{
+    ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, KICKS_FEATURE, LinkThreads, logout_feature,
+};
 use crate::context::AppContext;
 use crate::edge::Listen;
 use crate::service::{Call, RouteInfo, Router, service_name};
@@ -157,12 +159,12 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
     let idempotent = routes.iter().filter(|route| route.is_idempotent);
     let rooms = room_services(routes);
     let logins = has_logins.then_some([NodeRecord::DIRECTORY, NodeRecord::OWNER]);
-    let rooms_feature = (!rooms.is_empty()).then_some(NodeRecord::ROOMS);
+    let rooms_feature = (!rooms.is_empty()).then_some([NodeRecord::ROOMS, FOLLOWERS_FEATURE]);
     let features =
         [NodeRecord::MOVE, NodeRecord::MOVE_IN_ORDER, NodeRecord::KEYS, GROUPS_FEATURE, KICKS_FEATURE]
             .into_iter()
             .chain(logins.into_iter().flatten())
-            .chain(rooms_feature);
+            .chain(rooms_feature.into_iter().flatten());
     Offer {
         services,
         idempotent_routes: idempotent.map(|route| route.name.to_string()).collect(),

@@ -31,7 +31,9 @@ impl Subsystem for HandoverSubsystem {
     }
 
     fn finish<'a>(&self, host: &'a ClusterHost) -> Option<BoxFuture<'a, ()>> {
-        Some(Box::pin(async { timeout(PASS_TIMEOUT, departures(&host.handovers)).await.unwrap_or_default() }))
+        Some(Box::pin(async {
+            timeout(PASS_TIMEOUT * host.slowness, departures(&host.handovers)).await.unwrap_or_default()
+        }))
     }
 
     fn handle_link(&self, host: &ClusterHost, peer: &Peer, is_up: bool) {

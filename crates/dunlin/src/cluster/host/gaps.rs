@@ -191,9 +191,16 @@ impl ClusterHost {
             gate.send_state_lost(sessions.iter().map(Session::id));
         }
         let now = Instant::now();
-        let deadline = deadline.min(now + self.comeback).max(now + PARTING_TIME_MIN);
+        let deadline = deadline.max(now + PARTING_TIME_MIN);
+        // The wait for a gate ends with its link, so it follows the timing of links.
+        let part = async |gate: &Arc<GateLink>| {
+            let sessions = gate.session_count();
+            if timeout_at(deadline, gate.part()).await.is_err() && sessions > 0 {
+                tracing::warn!(sessions, "a gate has not confirmed the last pushes of this node");
+            }
+        };
         // A gate that does not get everything notifies all sessions that have called this node.
-        timeout_at(deadline, join_all(gates.iter().map(|gate| gate.part()))).await.ok();
+        join_all(gates.iter().map(part)).await;
     }
 
     /// Ends the copies of a gate's sessions, because its link is lost or this node stops.

@@ -1,7 +1,7 @@
 //! Members follow their room when it moves to another node.
 //!
 //! The host sends the next address to the gate of each member, after all pushes of the room. The gate calls [`FOLLOW`] on the next host, which makes the
-//! session a member there. It runs at once, ahead of the session's other calls on that node: the room waits for its members only briefly, and those calls
+//! session a member there. It runs at once, ahead of the session's other calls on that node: the room waits for its members, and those calls
 //! may wait for the room. Later calls of the session arrive behind it, see [`NextAddresses`].
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
@@ -58,7 +58,7 @@ impl ClusterHost {
         let _step = self.next_addresses.begin_step(session.id());
         let (here, away) = (Stay::Here(room.clone()), Stay::Away(next.clone()));
         if with_session_rooms(session, |rooms| rooms.replace(&here, away)) != Some(true) {
-            return;
+            return self.send_absent(session.id(), next);
         }
         let Some(gate) = session.gate().filter(|_| !self.routes_calls_of(session)) else {
             return self.follow_room(session, next);
@@ -71,7 +71,7 @@ impl ClusterHost {
                 gate.send(state).ok();
             }
             // A gate of an earlier version cannot follow.
-            None => lose_room(session, next),
+            None => self.give_up_following(session, next),
         }
     }
 
@@ -79,7 +79,7 @@ impl ClusterHost {
     pub(super) fn follow_room(&self, session: &Session, next: &RemoteRoom) {
         if next.host == self.id() {
             if enter_again(session, next).is_err() {
-                lose_room(session, next);
+                self.give_up_following(session, next);
             }
             return;
         }
@@ -87,7 +87,7 @@ impl ClusterHost {
         let entry = self.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
         let call = Call::new(session.clone(), entry, CallKind::Request, call_body(next));
         let sent = self.reached_by(session, next.host).and_then(|peer| self.send(&call, &peer, true));
-        let Ok(Ok(answering)) = sent else { return lose_room(session, next) };
+        let Ok(Ok(answering)) = sent else { return self.give_up_following(session, next) };
         let (session, next, hold) = (session.clone(), next.clone(), Self::hold_rooms(session));
         tokio::spawn(async move {
             let has_followed = answering.await.is_ok_and(|outcome| convert::result(outcome).is_ok());
@@ -96,6 +96,13 @@ impl ClusterHost {
             }
             drop(hold);
         });
+    }
+
+    fn give_up_following(&self, session: &Session, next: &RemoteRoom) {
+        if session.is_closed() {
+            self.send_absent(session.id(), next);
+        }
+        lose_room(session, next);
     }
 }
 
@@ -128,6 +135,7 @@ impl GateLink {
         if session.is_outdated()
             || with_session_rooms(&session, |rooms| rooms.all().any(is_other)) == Some(true)
         {
+            self.app().cluster.get().inspect(|cluster| cluster.send_absent(session.id(), &room));
             return Err(Error::conflict("the session has entered another room, or was replaced"));
         }
         enter_again(&session, &room).map(|()| Reply::empty())

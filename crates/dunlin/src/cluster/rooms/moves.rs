@@ -1,15 +1,21 @@
 //! Moves the rooms of a node to other nodes: when it stops, or for an operator.
+//!
+//! [`PROGRESS_TIME`], [`VIEW_TIME`] and [`ATTEMPTS_MAX`] are multiplied by [`ClusterHost::slowness`].
 
+use std::collections::BTreeSet;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dunlin_cluster::Peer;
 use dunlin_directory::{RoomId, RoomOutput};
+use dunlin_registry::nodes::NodeState;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::node::{RoomNode, change_node};
 use crate::cluster::ClusterHost;
@@ -26,15 +32,15 @@ pub(super) const STOPS_MAX: usize = 32;
 const STOP_TIME: Duration = Duration::from_millis(20);
 /// Bytes of the rooms that move at the same time, if they are more than [`MOVES_MIN`]. A link holds 16 MiB.
 const MOVES_LEN_MAX: usize = 1 << 20;
-/// Time without a finished move after which a stop that has used its share for them takes its next step.
-const PROGRESS_TIME: Duration = Duration::from_millis(250);
+/// Time without a finished move after which a stop that has used its share for them takes its next step: a link can be silent that long.
+const PROGRESS_TIME: Duration = Duration::from_secs(2);
 /// Attempts to move a room. An attempt fails when the list of owners changes, or when the next host stops as well.
-const ATTEMPTS_MAX: usize = 5;
+const ATTEMPTS_MAX: u32 = 5;
 /// Time between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long the move waits until other nodes have replaced this one as an owner. Without a quorum they cannot do so.
 const VIEW_TIME: Duration = Duration::from_secs(2);
-/// Interval between two checks whether other nodes have replaced this one as an owner.
+/// Interval between two checks whether other nodes have replaced this one as an owner, and whether rooms still move.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 impl ClusterHost {
@@ -46,6 +52,7 @@ impl ClusterHost {
     }
 
     /// Moves rooms of this stopping node to others, for `time`. It continues up to `time_max` while rooms keep moving: to end one takes as long.
+    /// It ends at once when all nodes that could take them are stopping, too.
     pub(in crate::cluster) async fn move_rooms(
         &self,
         rooms: Vec<RoomId>,
@@ -54,23 +61,26 @@ impl ClusterHost {
     ) {
         let Some(node) = self.rooms.get().filter(|_| !rooms.is_empty()) else { return };
         let (began, count, moved) = (Instant::now(), rooms.len(), AtomicUsize::new(0));
+        let services: BTreeSet<_> = rooms.iter().map(|room| room.key.service.clone()).collect();
+        let has_taker = || services.iter().any(|service| self.has_other_host(service));
         let replaced = async {
-            while node.is_owner() {
+            while node.is_owner() && has_taker() {
                 sleep(CHECK_INTERVAL).await;
             }
         };
-        timeout(VIEW_TIME.min(time / 2), replaced).await.ok();
+        timeout((VIEW_TIME * self.slowness).min(time / 2), replaced).await.ok();
         let mut moving = pin!(node.move_all(rooms, |has_moved| {
             moved.fetch_add(has_moved.into(), Ordering::Relaxed);
         }));
-        let (mut until, mut moved_before) = (began + time.saturating_sub(PROGRESS_TIME), 0);
-        while timeout_at(until, &mut moving).await.is_err() {
+        let (mut until, mut moved_before) = (time, 0);
+        while has_taker() && timeout(CHECK_INTERVAL, &mut moving).await.is_err() {
             let (moved, elapsed) = (moved.load(Ordering::Relaxed), began.elapsed());
-            if elapsed >= time_max || (elapsed >= time && moved == moved_before) {
+            if moved > std::mem::replace(&mut moved_before, moved) {
+                until = time.max(elapsed + PROGRESS_TIME * self.slowness);
+            }
+            if elapsed >= until.min(time_max) {
                 return tracing::warn!(moved, count, "not all rooms could be moved to other nodes in time");
             }
-            (until, moved_before) =
-                (began + (elapsed + PROGRESS_TIME).min(if elapsed < time { time } else { time_max }), moved);
         }
     }
 
@@ -85,9 +95,10 @@ impl ClusterHost {
         moved.into_inner()
     }
 
+    /// Whether another node has a service and does not stop. Its link may be interrupted.
     fn has_other_host(&self, service: &str) -> bool {
-        let peers = self.links().map(|links| links.peers_with(service));
-        peers.is_some_and(|peers| peers.iter().any(|peer| peer.takes_new()))
+        let is_staying = |peer: &Arc<Peer>| peer.record().state() == NodeState::Up && !peer.is_lost();
+        self.links().is_some_and(|links| links.peers_with(service).iter().any(is_staying))
     }
 }
 
@@ -110,7 +121,7 @@ impl RoomNode {
 
     /// Moves a room to another node. Returns whether it has moved.
     async fn move_room(&self, room: RoomId) -> bool {
-        for _ in 0..ATTEMPTS_MAX {
+        for _ in 0..ATTEMPTS_MAX * self.cluster.upgrade().map_or(1, |cluster| cluster.slowness) {
             let (sender, moved) = oneshot::channel();
             self.with(|state, now| {
                 state.moves.insert(room.clone(), sender);
@@ -130,6 +141,7 @@ impl RoomNode {
             RoomOutput::Stop(room) => self.stop(room),
             RoomOutput::Moved { room, host, token } => {
                 let (service, key) = (room.key.service.clone(), room.key.key.clone());
+                self.with(|state, _| state.next_hosts.insert(host));
                 self.finish_move(&room, Some(RemoteRoom { service, key, token, host }));
             }
             RoomOutput::Kept(room) => self.finish_move(&room, None),
@@ -143,8 +155,13 @@ impl RoomNode {
                 });
             }
             RoomOutput::Begin(room) => {
+                let followers = self.with(|state, _| {
+                    let from = state.directory.sender_of(&room).unwrap_or_default();
+                    state.followers.entry(from).or_default().clone()
+                });
                 let service = self.service(&room);
-                let has_begun = service.is_some_and(|service| service.begin(&room.key.key, room.token));
+                let has_begun =
+                    service.is_some_and(|service| service.begin(&room.key.key, room.token, followers));
                 self.with(|state, now| state.directory.handle_begun(now, &room, has_begun));
             }
             RoomOutput::Discard(room) => {

@@ -1,6 +1,6 @@
 //! The directory of rooms on this node.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::cluster::lease::{Leased, Standing};
 use crate::cluster::owners::HasOwners;
 use crate::context::{Directory, DirectoryShell};
 use crate::error::Result;
-use crate::room::HostsRooms;
+use crate::room::{Followers, HostsRooms};
 
 /// How often the owners get the load of this node.
 const LOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,6 +43,10 @@ pub(in crate::cluster) struct State {
     pub(super) moves: HashMap<RoomId, oneshot::Sender<bool>>,
     /// Length of the longest room that has stopped to move.
     pub(super) moved_len_max: usize,
+    /// Nodes to which rooms have moved, and which were not asked about their members yet.
+    pub(super) next_hosts: BTreeSet<NodeId>,
+    /// The members of rooms that have moved here, by their previous host.
+    pub(super) followers: HashMap<NodeId, Followers>,
 }
 
 /// An effect of a change on calls and rooms, applied when the lock is released.
@@ -79,12 +83,20 @@ impl Drop for Search<'_> {
 impl RoomNode {
     pub(super) fn new(cluster: &Arc<ClusterHost>, services: &[RoomService]) -> Arc<Self> {
         let mut directory = RoomDirectory::new(cluster.id());
+        directory.set_slowness(cluster.slowness);
         for RoomService { name, .. } in services {
             if cluster.router.parts().rooms.get(name).is_some_and(|service| service.is_saved()) {
                 directory.add_saved_service(name);
             }
         }
-        let state = State { directory, searches: HashMap::new(), moves: HashMap::new(), moved_len_max: 0 };
+        let state = State {
+            directory,
+            searches: HashMap::new(),
+            moves: HashMap::new(),
+            moved_len_max: 0,
+            next_hosts: BTreeSet::new(),
+            followers: HashMap::new(),
+        };
         Arc::new(Self {
             cluster: Arc::downgrade(cluster),
             shell: DirectoryShell::new(state),
@@ -230,6 +242,10 @@ impl HasOwners for RoomNode {
             strict: names(node, |service| service.is_strict),
             takes_new: node.state() == NodeState::Up,
         };
+        self.with(|state, _| {
+            state.next_hosts.retain(|host| nodes.get(*host).is_some());
+            state.followers.retain(|host, _| nodes.get(*host).is_some());
+        });
         let hosts: Hosts = hosts.map(|node| (node.node_id(), offer(node))).collect();
         self.with(|state, now| state.directory.handle_hosts(now, &Arc::new(hosts)));
     }

@@ -45,6 +45,11 @@ fn room_in(state: &RoomState, host: NodeId) -> Option<RemoteRoom> {
     Some(RemoteRoom { service, key, token: token_of(&state.token)?, host })
 }
 
+/// The next address of that room, if it has moved.
+fn next_in(state: &RoomState, room: RemoteRoom) -> Option<RemoteRoom> {
+    Some(RemoteRoom { token: token_of(&state.next)?, host: NodeId(state.host), ..room })
+}
+
 /// Holds pushes back until the answer to the call that has entered a room is written. It is the next message of the room's node.
 fn hold_until_answered(session: &Session, peer: &Peer, state: &RoomState) {
     session.hold_pushes();
@@ -118,9 +123,11 @@ impl ClusterHost {
 
     /// A session of this gate has entered a room of another node, has left it, or has to follow it.
     pub(in crate::cluster) fn handle_room_state(&self, peer: &Peer, state: &RoomState) {
-        let Some(session) = self.copied.get(SessionId::of(state.session)) else { return };
         let host = if state.from == 0 { peer.node_id() } else { NodeId(state.from) };
-        let Some(room) = room_in(state, host) else { return };
+        let (id, Some(room)) = (SessionId::of(state.session), room_in(state, host)) else { return };
+        let Some(session) = self.copied.get(id) else {
+            return next_in(state, room).into_iter().for_each(|next| self.send_absent(id, &next));
+        };
         let _hold = Self::hold_rooms(&session);
         if let Some(gate) = self.gate_after_move(&session) {
             gate.send(RoomState { from: host.0, call: 0, ..state.clone() }).ok();
@@ -145,8 +152,7 @@ impl ClusterHost {
                 hold_until_answered(&session, peer, state);
             }
             Ok(StayState::Moved) => {
-                let Some(token) = token_of(&state.next) else { return };
-                let next = RemoteRoom { token, host: NodeId(state.host), ..room };
+                let Some(next) = next_in(state, room) else { return };
                 let _step = self.next_addresses.begin_step(session.id());
                 let is_member = with_session_rooms(&session, |rooms| {
                     let next = Stay::Away(next.clone());
@@ -157,8 +163,9 @@ impl ClusterHost {
                     // The previous gate may have sent the next address already.
                     rooms.replace(&stay, next.clone()) || rooms.all().any(|stay| *stay == next)
                 });
-                if is_member == Some(true) {
-                    self.follow_room(&session, &next);
+                match is_member {
+                    Some(true) => self.follow_room(&session, &next),
+                    _ => self.send_absent(id, &next),
                 }
             }
             Ok(StayState::Ended) => {

@@ -10,6 +10,7 @@ use dunlin_ids::NodeId;
 use tokio::time::{Instant, sleep_until};
 
 use super::follow::FOLLOW;
+use super::followers::{ABSENT, FOLLOWED};
 use super::frames::{message_of, refusal};
 use super::leaves::{LEAVE, leave, logout_feature};
 use super::stays::state_of;
@@ -25,7 +26,7 @@ use crate::room::{RemoteRoom, Room, RoomCluster, refusal as room_refusal};
 use crate::serializer::exact::reads_format_2;
 use crate::service::codegen::route_fn;
 use crate::service::{BoxFuture, Reply, RouteEntry, Router};
-use crate::session::Session;
+use crate::session::{Session, SessionId};
 
 pub(in crate::cluster) struct RoomSubsystem;
 
@@ -35,7 +36,7 @@ impl Subsystem for RoomSubsystem {
         let node = host.rooms.get_or_init(|| RoomNode::new(host, &links.record().rooms));
         host.begin_directory(node);
         host.spawn_vital(node.clone().report_load());
-        host.spawn_vital(node.standing.clone().keep(links.renewals(), host.lease_ttl));
+        host.spawn_vital(node.standing.clone().keep(links.renewals(), host.lease_ttl, host.slowness));
         if links.record().rooms.iter().any(|service| service.is_strict) {
             host.spawn_vital(lease::keep(node.clone(), links.registry(), links.renewals(), host.lease_ttl));
         }
@@ -83,17 +84,27 @@ impl Subsystem for RoomSubsystem {
 
     fn answer_at_once(
         &self,
-        _: &ClusterHost,
+        host: &ClusterHost,
         gate: &Arc<GateLink>,
         call: &frame::Call,
     ) -> Option<Result<Reply>> {
-        (call.route == FOLLOW).then(|| gate.follow(call))
+        match &*call.route {
+            FOLLOW => Some(gate.follow(call)),
+            // A gate forwards calls of clients with an ID.
+            ABSENT if call.id == 0 => Some(host.handle_absent(call)),
+            FOLLOWED => Some(host.answer_followed(Sender::Gate(gate).node(), call)),
+            _ => None,
+        }
     }
 }
 
 impl RoomCluster for ClusterHost {
     fn node(&self) -> NodeId {
         self.id()
+    }
+
+    fn slowness(&self) -> u32 {
+        self.slowness
     }
 
     fn find_room(&self, key: RoomKey, mode: FindMode) -> BoxFuture<'_, Result<Option<NodeId>>> {
@@ -161,6 +172,10 @@ impl RoomCluster for ClusterHost {
 
     fn send_moved(&self, session: &Session, room: &Room, next: &RemoteRoom) {
         self.lead_to_next(session, room, next);
+    }
+
+    fn excuse_member(&self, session: SessionId, next: &RemoteRoom) {
+        self.send_absent(session, next);
     }
 
     fn leave_room(&self, session: &Session, room: &RemoteRoom) {

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::listing::Listing;
 use super::{Locked, Room};
 use crate::error::Result;
+use crate::room::followers::Followers;
 use crate::room::host::OnStopped;
 use crate::room::meter::RoomMeter;
 use crate::room::packed::{PackedCall, PackedMember, PackedRoom};
@@ -39,6 +40,28 @@ pub(super) struct Moving {
     has_moved: bool,
     /// Members that have not followed the room to this node yet, each with its user.
     expected: BTreeMap<SessionId, Option<String>>,
+    /// Counts them for the node that the room has left.
+    followers: Option<Followers>,
+}
+
+impl Moving {
+    /// Ends the wait for a member. Returns its user, if it was expected.
+    fn take_expected(&mut self, session: SessionId) -> Option<Option<String>> {
+        let user = self.expected.remove(&session)?;
+        self.followers.iter().for_each(|followers| followers.change(|counts| counts.expected -= 1));
+        Some(user)
+    }
+
+    /// Ends the wait for all members, and returns them.
+    fn expel(&mut self) -> BTreeMap<SessionId, Option<String>> {
+        let count = self.expected.len();
+        if let Some(followers) = self.followers.take() {
+            followers.change(|counts| {
+                (counts.expected, counts.expelled) = (counts.expected - count, counts.expelled + count)
+            });
+        }
+        std::mem::take(&mut self.expected)
+    }
 }
 
 impl Locked {
@@ -53,6 +76,11 @@ impl Locked {
 
 /// On the node that the room leaves.
 impl Room {
+    /// The factor for the waits of a move.
+    pub(in crate::room) fn slowness(&self) -> u32 {
+        self.app().ok().and_then(|app| Some(app.room_cluster.get()?.slowness())).unwrap_or(1)
+    }
+
     pub(in crate::room) fn can_move(&self) -> bool {
         let locked = self.lock();
         locked.state.was_called() && !locked.state.is_ending()
@@ -136,11 +164,16 @@ impl Room {
             locked.state.take_members()
         };
         let app = self.app().ok();
+        let cluster = app.as_ref().and_then(|app| app.room_cluster.get());
+        // They have left since the room was packed.
+        while let Some((member, _)) = self.next_left() {
+            cluster.iter().for_each(|cluster| cluster.excuse_member(member.id(), next));
+        }
         for member in members {
             self.0.table.count(RoomMeter::left);
             // A member whose session has ended is not in the group, so an error is expected.
             self.0.group.remove(&member).ok();
-            if let Some(cluster) = app.as_ref().and_then(|app| app.room_cluster.get()) {
+            if let Some(cluster) = cluster {
                 cluster.send_moved(&member, self, next);
             }
         }
@@ -170,6 +203,25 @@ impl Room {
         locked.moving().expected = expected.map(|PackedMember { session, uid }| (session, uid)).collect();
     }
 
+    /// Counts the members that the room expects, from now on.
+    pub(in crate::room) fn count_followers(&self, followers: Followers) {
+        let mut locked = self.lock();
+        let moving = locked.moving();
+        followers.change(|counts| counts.expected += moving.expected.len());
+        moving.followers = Some(followers);
+    }
+
+    /// A member will not follow the room, because it has left.
+    pub(in crate::room) fn excuse(&self, session: SessionId) {
+        let Ok(app) = self.app() else { return };
+        let mut locked = self.lock();
+        let Some(uid) = locked.moving.as_mut().and_then(|moving| moving.take_expected(session)) else {
+            return;
+        };
+        locked.state.add_left(Session::ended(session, uid.map(Arc::from), app), Left::Closed);
+        self.0.changes.notify_one();
+    }
+
     /// A member has followed the room.
     ///
     /// # Errors
@@ -180,7 +232,7 @@ impl Room {
             return Err(refusal::not_in_room());
         }
         self.accept(session);
-        let user = self.lock().moving().expected.remove(&session.id()).flatten();
+        let user = self.lock().moving().take_expected(session.id()).flatten();
         self.check_user(session, user.map(Arc::from).as_ref());
         self.0.changes.notify_one();
         Ok(())
@@ -193,13 +245,15 @@ impl Room {
         }
     }
 
-    /// Members that have not followed the room have left it.
-    pub(in crate::room) fn drop_expected(&self) {
-        let expected = self.lock().moving.as_mut().map(|moving| std::mem::take(&mut moving.expected));
-        let (Some(expected), Ok(app)) = (expected, self.app()) else { return };
+    /// Members that have not followed the room have left it. Returns their number.
+    pub(in crate::room) fn drop_expected(&self) -> usize {
+        let expected = self.lock().moving.as_mut().map(|moving| moving.expel());
+        let (Some(expected), Ok(app)) = (expected, self.app()) else { return 0 };
+        let count = expected.len();
         for (id, uid) in expected {
             let session = Session::ended(id, uid.map(Arc::from), app.clone());
             self.lock().state.add_left(session, Left::Closed);
         }
+        count
     }
 }

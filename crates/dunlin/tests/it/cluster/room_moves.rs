@@ -1,5 +1,7 @@
 //! Rooms move to another node when their node stops.
 
+mod stops;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -141,6 +141,7 @@ async fn order(client: &LocalClient) -> (String, u32) {
 
 #[tokio::test(start_paused = true)]
 async fn a_strict_room_stops_before_another_node_runs_the_next_one() {
+    let (lines, _guard) = crate::logs::Lines::caught();
     let bank = Bank::new().await;
     let client = bank.client().await;
     let (node, _) = order(&client).await;
@@ -156,6 +157,7 @@ async fn a_strict_room_stops_before_another_node_runs_the_next_one() {
     };
     assert!(answered < Duration::from_secs(4), "{answered:?}");
     assert_eq!(refusal(&error), because(503, "cut_off"));
+    assert_eq!(lines.with("a strict room is paused").len(), 1);
     // The record of the node expires, and others get a new room.
     sleep(Duration::from_secs(5)).await;
     let newcomer = bank.client().await;

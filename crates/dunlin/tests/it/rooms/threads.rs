@@ -329,6 +329,16 @@ async fn the_log_names_a_shared_service_whose_tick_is_long_or_fails() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn slow_ticks_and_calls_of_built_in_services_are_not_reported_as_the_application_s() {
+    let (lines, _guard) = Lines::caught();
+    let app =
+        App::new().service_as("$census", Census).route("$store.wait", std::future::pending::<Result<()>>);
+    let node = app.local().await.unwrap();
+    assert_eq!(node.cluster().call::<()>("$store.wait", &()).await.unwrap_err().code(), 504);
+    assert_eq!((lines.with(" took "), node.stats().timeouts), (vec![], 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_log_names_a_room_whose_tick_takes_longer_than_its_period() {
     let (lines, _guard) = Lines::caught();
     let app = App::new().rooms::<Press>();

@@ -1,0 +1,108 @@
+//! Whether the members of rooms that have moved have followed them.
+//!
+//! The next host waits for each member as long as the link of its gate can be silent. So the node that finds that a
+//! member will not come, because it has left, says so ([`ABSENT`]). The previous host asks for the outcome
+//! ([`FOLLOWED`]), because its stop or its operator has to report members that were expelled.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin_cluster::frame;
+use dunlin_ids::NodeId;
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::frames::{call_body, named_room};
+use crate::cluster::ClusterHost;
+use crate::cluster::calls::own::{self, Sent};
+use crate::context::Directory as _;
+use crate::error::{Error, Result};
+use crate::room::{FollowerCounts, RemoteRoom};
+use crate::service::Reply;
+use crate::session::SessionId;
+
+/// The feature of nodes that have both routes.
+pub(crate) const FOLLOWERS_FEATURE: &str = "followers/1";
+/// Route that tells the next host of a room that a member will not follow.
+pub(super) const ABSENT: &str = "$room.absent";
+/// Route that returns the [`FollowerCounts`] of the rooms that the caller has moved to the node.
+pub(super) const FOLLOWED: &str = "$room.followed";
+
+/// Time between two questions.
+const PAUSE: Duration = Duration::from_millis(50);
+/// Least time for an answer, also after the deadline: one round trip on a busy machine.
+const ANSWER_TIME_MIN: Duration = Duration::from_millis(250);
+
+impl ClusterHost {
+    /// Tells the next host of a room not to wait for a session.
+    pub(super) fn send_absent(&self, session: SessionId, next: &RemoteRoom) {
+        if next.host == self.id() {
+            if let Some(service) = self.router.parts().rooms.get(&next.service) {
+                service.excuse(&next.key, next.token, session);
+            }
+            return;
+        }
+        let peer = self.links().and_then(|links| links.peer(next.host));
+        if let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) {
+            let (route, body) = (ABSENT.to_owned(), call_body(next));
+            // Without it the room waits longer.
+            peer.send(frame::Call { session: session.get(), route, body, ..frame::Call::default() }).ok();
+        }
+    }
+
+    /// Answers [`ABSENT`].
+    pub(super) fn handle_absent(&self, call: &frame::Call) -> Result<Reply> {
+        let room = named_room(&call.body)?;
+        if let Some(service) = self.router.parts().rooms.get(&room.key.service) {
+            service.excuse(&room.key.key, room.token, SessionId::of(call.session));
+        }
+        Ok(Reply::empty())
+    }
+
+    /// Answers [`FOLLOWED`]. An expelled member is reported once.
+    pub(super) fn answer_followed(&self, from: NodeId, call: &frame::Call) -> Result<Reply> {
+        if SessionId::of(call.session) != SessionId::NONE {
+            return Err(Error::unknown_route());
+        }
+        let followers =
+            self.rooms.get().and_then(|node| node.with(|state, _| state.followers.get(&from).cloned()));
+        let body = serde_json::to_vec(&followers.map(|followers| followers.take()).unwrap_or_default());
+        body.map(Reply::raw).map_err(|error| Error::internal("internal error").with_cause(error))
+    }
+
+    /// Waits until the members of the rooms that have left this node have followed them. Returns the number of those
+    /// that were expelled, or are still missing at the deadline.
+    pub(in crate::cluster) async fn await_followers(&self, deadline: Instant) -> usize {
+        let Some(node) = self.rooms.get() else { return 0 };
+        let hosts = node.with(|state, _| std::mem::take(&mut state.next_hosts));
+        let counts = join_all(hosts.into_iter().map(|host| self.followers_at(host, deadline))).await;
+        let members = counts.into_iter().fold(0, usize::saturating_add);
+        if members > 0 {
+            tracing::warn!(members, "members have not followed their rooms to other nodes in time");
+        }
+        members
+    }
+
+    /// The same for one node. If that has stopped or is of an earlier version, only its own log has the outcome.
+    async fn followers_at(&self, host: NodeId, deadline: Instant) -> usize {
+        let peer = self.links().and_then(|links| links.peer(host));
+        let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) else { return 0 };
+        let mut expelled = 0_usize;
+        loop {
+            let Some(counts) = ask(&peer, deadline).await else { return expelled };
+            expelled = expelled.saturating_add(counts.expelled);
+            if counts.expected == 0 || Instant::now() + PAUSE >= deadline {
+                return expelled.saturating_add(counts.expected);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+async fn ask(peer: &Arc<dunlin_cluster::Peer>, deadline: Instant) -> Option<FollowerCounts> {
+    let call = frame::Call { route: FOLLOWED.to_owned(), ..frame::Call::default() };
+    match own::send(peer, call, deadline.max(Instant::now() + ANSWER_TIME_MIN)).await {
+        Sent::Answered(Ok(reply)) => serde_json::from_slice(reply.body()).ok(),
+        Sent::Answered(Err(_)) | Sent::Unreachable | Sent::Lost => None,
+    }
+}

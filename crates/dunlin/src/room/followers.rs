@@ -1,0 +1,30 @@
+//! Counts the members that are following their rooms from one node to this one.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde::{Deserialize, Serialize};
+
+/// The counts for one previous host. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Followers(Arc<Mutex<FollowerCounts>>);
+
+/// What [`Followers`] has counted. Nodes exchange it as JSON.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct FollowerCounts {
+    /// Members for which their rooms are waiting.
+    pub(crate) expected: usize,
+    /// Members for which their rooms have waited in vain.
+    pub(crate) expelled: usize,
+}
+
+impl Followers {
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut FollowerCounts) -> T) -> T {
+        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns the counts, and resets that of expelled members.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn take(&self) -> FollowerCounts {
+        self.change(|counts| FollowerCounts { expelled: std::mem::take(&mut counts.expelled), ..*counts })
+    }
+}
