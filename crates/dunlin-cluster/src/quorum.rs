@@ -1,5 +1,5 @@
-//! A voter that stops stays while other stopping nodes need it for a quorum: they renew the leases of strict rooms
-//! until those are saved, and then remove their records.
+//! A voter that stops stays while other stopping nodes need it for a quorum: they renew the leases of strict
+//! rooms until those are saved, and then remove their records.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Logs calls, ticks and hooks that block their threads, while they do. The observer has its own thread, because
-//! such code may block any runtime.
+//! Logs calls, ticks and hooks that block their threads, while they do. The observer has its own thread,
+//! because such code may block any runtime.
 
 use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -49,7 +49,8 @@ fn observe(parts: &Weak<AppParts>, ended: &mpsc::Receiver<()>) {
     }
 }
 
-/// Limits the repetitions. The first line about a run is never left out: a thread causes one a second at most.
+/// Limits the repetitions. The first line about a run is never left out: a thread causes one a second at
+/// most.
 #[derive(Default)]
 struct Lines(LogLimit<1>);
 

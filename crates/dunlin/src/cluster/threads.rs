@@ -1,17 +1,17 @@
-//! The threads of links. Their runtimes have the connections between nodes, heartbeats, renewals and Raft, and
-//! never run code of the application.
+//! The threads of links. Their runtimes have the connections between nodes, heartbeats, renewals and Raft,
+//! and never run code of the application.
 //!
 //! Such a thread alternates: it drives its runtime until frames have arrived, then **leaves the runtime** and
-//! handles them as the jobs of its [`Lane`]. So a forwarded call needs no other thread, and a handler that blocks
-//! holds nothing that a link needs. A supervisor checks the lanes:
+//! handles them as the jobs of its [`Lane`]. So a forwarded call needs no other thread, and a handler that
+//! blocks holds nothing that a link needs. A supervisor checks the lanes:
 //!
 //! | a job has been running for | the supervisor starts a thread that |
 //! |---|---|
 //! | one check | drives the runtime until the job has ended |
-//! | [`REPLACE_CHECKS`], and is in code of the application | takes over the lane; the blocked thread ends after its job |
+//! | [`REPLACE_CHECKS`], in a handler or hook | takes over the lane; the blocked thread ends after its job |
 //!
-//! Invariants: the jobs of a lane start in order; a job overtakes only one that is in a handler or hook, where
-//! it could wait as well; the threads end with their last task, or with the runtime of the application.
+//! Invariants: the jobs of a lane start in order; a job overtakes only one that is in a handler or hook,
+//! where it could wait as well; the threads end with their last task, or with the runtime of the application.
 
 mod lane;
 #[cfg(test)]
@@ -31,8 +31,8 @@ pub(super) use self::lane::Lane;
 use self::lane::Queue;
 use crate::service::BoxFuture;
 
-/// Time between two checks: half a tick of Raft. Time is counted in checks, so that a pause of the whole process
-/// replaces no thread.
+/// Time between two checks: half a tick of Raft. Time is counted in checks, so that a pause of the whole
+/// process replaces no thread.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Checks after which the later jobs of a lane no longer wait for a handler: half a second, which is far more
 /// than a thread waits for a core.
@@ -92,7 +92,8 @@ impl LinkThreads {
         self.runtimes.get(index)
     }
 
-    /// Runs `work` on the first runtime, so that its tasks and sockets belong to that. `None` if it has panicked.
+    /// Runs `work` on the first runtime, so that its tasks and sockets belong to that. `None` if it has
+    /// panicked.
     ///
     /// # Cancel safety
     ///

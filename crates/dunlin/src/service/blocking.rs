@@ -1,7 +1,7 @@
 //! Notes which code each thread is running, so that another thread can name code that blocks while it does.
 //!
-//! A note costs an uncontended lock and a copy of the name. It reads no clock and writes to no memory that other
-//! threads write to: the observer measures the time, by finding the same note in several checks.
+//! A note costs an uncontended lock and a copy of the name. It reads no clock and writes to no memory that
+//! other threads write to: the observer measures the time, by finding the same note in several checks.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -93,7 +93,8 @@ impl Threads {
 }
 
 impl Run {
-    /// Notes a hook whose caller lacks the application. It counts for the one that this thread has served last.
+    /// Notes a hook whose caller lacks the application. It counts for the one that this thread has served
+    /// last.
     pub(crate) fn of_hook(name: &str) -> Self {
         Self::begin(None, Code::Hook, name)
     }

@@ -1,5 +1,5 @@
-//! Handles the frames of a link that a gate has opened. They are jobs of a lane, since most may run code of the
-//! application. If that code blocks, later frames are handled meanwhile, so no lock is held around it.
+//! Handles the frames of a link that a gate has opened. They are jobs of a lane, since most may run code of
+//! the application. If that code blocks, later frames are handled meanwhile, so no lock is held around it.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,8 +26,8 @@ struct Incoming {
 struct State {
     /// Taken while a call starts.
     starters: Option<Starters>,
-    /// Sessions from before this link that the gate has not confirmed yet. Those that it never confirms have ended
-    /// while there was no link.
+    /// Sessions from before this link that the gate has not confirmed yet. Those that it never confirms have
+    /// ended while there was no link.
     unconfirmed: HashSet<SessionId>,
 }
 

@@ -1,8 +1,8 @@
 //! Whether the members of rooms that have moved have followed them.
 //!
-//! The next host waits for each member as long as the link of its gate can be silent. So the node that finds that a
-//! member will not come, because it has left, says so ([`ABSENT`]). The previous host asks for the outcome
-//! ([`FOLLOWED`]), because its stop or its operator has to report members that were expelled.
+//! The next host waits for each member as long as the link of its gate can be silent. So the node that finds
+//! that a member will not come, because it has left, says so ([`ABSENT`]). The previous host asks for the
+//! outcome ([`FOLLOWED`]), because its stop or its operator has to report members that were expelled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,8 +70,8 @@ impl ClusterHost {
         body.map(Reply::raw).map_err(|error| Error::internal("internal error").with_cause(error))
     }
 
-    /// Waits until the members of the rooms that have left this node have followed them. Returns the number of those
-    /// that were expelled, or are still missing at the deadline.
+    /// Waits until the members of the rooms that have left this node have followed them. Returns the number
+    /// of those that were expelled, or are still missing at the deadline.
     pub(in crate::cluster) async fn await_followers(&self, deadline: Instant) -> usize {
         let Some(node) = self.rooms.get() else { return 0 };
         let hosts = node.with(|state, _| std::mem::take(&mut state.next_hosts));
@@ -83,7 +83,8 @@ impl ClusterHost {
         members
     }
 
-    /// The same for one node. If that has stopped or is of an earlier version, only its own log has the outcome.
+    /// The same for one node. If that has stopped or is of an earlier version, only its own log has the
+    /// outcome.
     async fn followers_at(&self, host: NodeId, deadline: Instant) -> usize {
         let peer = self.links().and_then(|links| links.peer(host));
         let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) else { return 0 };

@@ -1,5 +1,5 @@
-//! The jobs of one thread of links, and the threads that run them: the **leader**, which also drives the runtime
-//! between jobs, and a **driver**, which does that while a job takes long.
+//! The jobs of one thread of links, and the threads that run them: the **leader**, which also drives the
+//! runtime between jobs, and a **driver**, which does that while a job takes long.
 
 use std::cell::OnceCell;
 use std::collections::VecDeque;
@@ -29,7 +29,8 @@ thread_local! {
 #[derive(Clone)]
 pub(in crate::cluster) struct Lane(Option<Arc<Queue>>);
 
-/// The jobs of a lane. Links bound them: each reads a limited number of frames ahead, and a task is queued once.
+/// The jobs of a lane. Links bound them: each reads a limited number of frames ahead, and a task is queued
+/// once.
 pub(super) struct Queue {
     app: Handle,
     runtime: Weak<Runtime>,
@@ -207,7 +208,8 @@ impl Queue {
                 state.taken += 1;
                 state.running.get_or_insert_with(|| own.clone());
                 drop(state);
-                // As in a task of the application, with its timers and with a budget that makes a busy call yield.
+                // As in a task of the application, with its timers and with a budget that makes a busy call
+                // yield.
                 self.app.block_on(async { job.run() });
             }
         }
