@@ -48,6 +48,18 @@ tests:
       - { eval_time: 20m, alertname: DunlinNodeNotReady, exp_alerts: [] }
       - { eval_time: 20m, alertname: DunlinSessionsLost, exp_alerts: [] }
 
+  - name: One node cannot be reached for ten minutes, and another one loses its store for a moment.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_unfit{node="n1",kind="links"}', values: "0x10 1x20 0x10" }
+      - { series: 'dunlin_unfit{node="n2",kind="room_store"}', values: "0x19 1 0x20" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: DunlinNodeUnfit
+        exp_alerts:
+          - exp_labels: { severity: page, node: n1, kind: links }
+            exp_annotations: { summary: "n1 is unfit because of its links" }
+
   - name: A node stays away, one of three voters has stopped because of an error, and another one cannot write snapshots.
     interval: 30s
     input_series:

@@ -22,6 +22,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.node }} has not been ready for two minutes"
+      - alert: DunlinNodeUnfit
+        expr: dunlin_unfit == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.node }} is unfit because of its {{ $labels.kind }}"
       - alert: DunlinLinkDown
         # Only for nodes that are up: the removal of a node is no failure.
         expr: dunlin_link_up == 0 and on (to) label_replace(dunlin_ready == 1, "to", "$1", "node", "(.+)")

@@ -99,7 +99,7 @@ function tiles(state, now, before) {
   /** A count out of a total; bad if some are missing. */
   const part = (some, all) => [all ? `${some} / ${all}` : "–", some < all];
   const figures = [
-    ["nodes", ...part(all.filter((node) => node.state === "up" && !node.is_unreached).length, all.length), "dunlin_ready"],
+    ["nodes", ...part(all.filter((node) => node.state === "up" && !node.is_unreached && !node.faults?.some((fault) => fault.is_own)).length, all.length), "dunlin_ready"],
     ["voters", part(voters.filter(({ state }) => state === "up").length, voters.length)[0], voters.some(isLost), "dunlin_raft_running"],
     ["voters to spare", toSpare ?? "–", toSpare === 0 && voters.length > 2, "dunlin_raft_running"],
     ["links up", ...part(ends.filter((link) => link.is_up).length, ends.length), "dunlin_link_up"],

@@ -62,8 +62,10 @@ export function nodes(table, state, now, before) {
 }
 
 /** The condition of a node: its state in the registry, unless the node itself reports a problem or does not respond. */
-export function conditionOf({ state, silence, is_unreached: isUnreached, not_reached_by: notReachedBy = [], look, report_age_ms: ageMs }) {
+export function conditionOf({ state, silence, is_unreached: isUnreached, not_reached_by: notReachedBy = [], faults = [], look, report_age_ms: ageMs }) {
   if (isUnreached) return { state: "missing", words: state === "missing" ? state : `${state}, not reached`, title: silence };
+  const reasons = faults.map(({ reason }) => reason).join("\n");
+  if (faults.some((fault) => fault.is_own)) return { state: "failed", words: `${state}, unfit`, title: reasons };
   if (state === "up" && notReachedBy.length) {
     const title = notReachedBy.map(({ name, seconds, cause }) => `no link from ${name} for ${span(seconds)}${cause ? `: ${cause}` : ""}`).join("\n");
     return { state: "failed", words: `${state}, link missing`, title };
@@ -72,6 +74,7 @@ export function conditionOf({ state, silence, is_unreached: isUnreached, not_rea
   const { condition = "running", health = null, snapshot_failure: snapshotFailure = null } = look?.voter ?? {};
   if (condition !== "running") return { state: "failed", words: `${state}, ${condition === "stopped" ? "voter stopped" : condition}`, title: health };
   if (snapshotFailure) return { state: "failed", words: `${state}, no snapshots`, title: snapshotFailure };
+  if (faults.length) return { state: "failed", words: `${state}, ${faults[0].kind === "links" ? "link missing" : "store fails"}`, title: reasons };
   if (look?.not_ready && !look.is_stopping) return { state: "joining", words: `${state}, not ready`, title: look.not_ready };
   if (silence) return { state, words: `${state}, slow`, title: `${silence}; its figures are ${span(ageMs / 1000)} old` };
   return { state, words: state, title: null };

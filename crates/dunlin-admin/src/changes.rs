@@ -11,6 +11,8 @@ use crate::events::{Event, EventKind};
 pub(crate) struct Observation {
     /// Name and state of each node, by ID.
     pub(crate) nodes: BTreeMap<NodeId, (String, &'static str)>,
+    /// Why nodes are unfit, by ID.
+    pub(crate) unfit: BTreeMap<NodeId, String>,
     /// Name of the leader's node, if it is known, and the term.
     pub(crate) leader: Option<(Option<String>, u64)>,
     /// Links from nodes of this process, and whether they are up.
@@ -67,6 +69,11 @@ fn nodes(before: &Observation, after: &Observation, events: &mut Vec<Event>) {
             None => add(format!("{name} joined, {state}")),
             Some((_, was)) if was != state => add(format!("{name} is {state}")),
             Some(_) => {}
+        }
+        match (before.unfit.get(id), after.unfit.get(id)) {
+            (None, Some(reason)) => add(format!("{name} is unfit: {reason}")),
+            (Some(_), None) => add(format!("{name} is fit again")),
+            _ => {}
         }
     }
     for (id, (name, _)) in &before.nodes {

@@ -84,7 +84,7 @@ async fn ready(State(shared): State<Arc<PortState>>) -> (StatusCode, String) {
     }
     for (_, node) in nodes {
         if let Err(error) = node.ready(ECHO_TIMEOUT).await {
-            return not_ready(&error.to_string());
+            return not_ready(&state::not_ready(&node, error));
         }
     }
     (StatusCode::OK, "ready\n".to_owned())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use dunlin::{Group, Node};
+use dunlin::{FaultKind, Group, Node};
 use dunlin_registry::Health;
 use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -44,6 +44,7 @@ impl Meters {
     /// Updates the metrics of a node.
     pub(crate) fn measure(&self, name: &str, node: &Node) {
         measure_counts(name, node);
+        measure_faults(name, node);
         measure_logins(name, node);
         measure_voter(name, node);
         self.links().measure(name, node.links().into_iter().map(LinkSample::from));
@@ -132,6 +133,16 @@ fn measure_counts(name: &str, node: &Node) {
     ];
     for (metric, value) in now {
         gauge!(metric, "node" => name.to_owned()).set(value);
+    }
+}
+
+fn measure_faults(name: &str, node: &Node) {
+    let faults = node.faults();
+    for kind in FaultKind::ALL.iter().filter(|_| node.record().is_some()) {
+        let fault = faults.iter().find(|fault| fault.kind() == *kind);
+        let labels = [("node", name.to_owned()), ("kind", kind.name().to_owned())];
+        gauge!("dunlin_fault", &labels).set(u8::from(fault.is_some()));
+        gauge!("dunlin_unfit", &labels).set(u8::from(fault.is_some_and(|fault| fault.is_own)));
     }
 }
 

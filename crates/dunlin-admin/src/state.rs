@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use dunlin::{LinkState, Node, NodeId, NodeRecord, NodeRole, NodeTable, NotReady};
+use dunlin::{LinkState, Node, NodeFault, NodeId, NodeRecord, NodeRole, NodeTable, NotReady};
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Consistency, Health, Registry};
 use serde::Serialize;
@@ -57,6 +57,17 @@ struct NodeLine {
     is_unreached: bool,
     /// Nodes that have no link to it.
     not_reached_by: Vec<NotReachedBy>,
+    /// What does not work for it.
+    faults: Vec<FaultLine>,
+}
+
+/// A fault that a node reports.
+#[derive(Debug, Serialize)]
+struct FaultLine {
+    kind: &'static str,
+    reason: String,
+    /// Whether it makes the node unfit.
+    is_own: bool,
 }
 
 /// The record of a node in the registry.
@@ -173,6 +184,7 @@ pub(crate) async fn cluster(shared: &PortState) -> ClusterState {
                 silence,
                 is_unreached: dead.contains(&record.node_id()),
                 not_reached_by: unreached.remove(&record.node_id()).unwrap_or_default(),
+                faults: table.faults(record.node_id()).iter().map(fault_line).collect(),
             }
         })
         .collect();
@@ -208,6 +220,7 @@ fn alone(status: Value) -> NodeLine {
         silence: None,
         is_unreached: false,
         not_reached_by: Vec::new(),
+        faults: Vec::new(),
     }
 }
 
@@ -249,6 +262,10 @@ fn lead(statuses: &BTreeMap<String, Value>) -> (Option<String>, u64, &'static st
     (leader, newest["voter"]["term"].as_u64().unwrap_or_default(), quorum)
 }
 
+fn fault_line(fault: &NodeFault) -> FaultLine {
+    FaultLine { kind: fault.kind().name(), reason: fault.reason.clone(), is_own: fault.is_own }
+}
+
 fn record_line(record: &NodeRecord) -> Record {
     Record {
         id: record.node_id().to_string(),
@@ -286,10 +303,11 @@ fn node_status(shared: &PortState, name: &str, node: &Node) -> NodeStatus {
 }
 
 /// The reason why a node is not ready, with details for the operator.
-fn not_ready(node: &Node, reason: NotReady) -> String {
+pub(crate) fn not_ready(node: &Node, reason: NotReady) -> String {
     match reason {
         NotReady::Unreached => format!("{reason}: {}", node.unreached_services().join(", ")),
         NotReady::VoterStopped => format!("{reason}: {}", node.voter_failure().unwrap_or_default()),
+        NotReady::Unfit => format!("{reason}: {}", node.unfit_reason().unwrap_or_default()),
         _ => reason.to_string(),
     }
 }

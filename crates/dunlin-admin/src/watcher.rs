@@ -61,6 +61,8 @@ fn observe(here: &[(Arc<str>, Arc<Node>)]) -> Observation {
         let table = node.cluster().nodes();
         for record in table.iter() {
             observation.nodes.insert(record.node_id(), (record.name.clone(), record.state().name()));
+            let reason = table.unfit_reason(record.node_id());
+            observation.unfit.extend(reason.map(|reason| (record.node_id(), reason)));
         }
         if let Some(voter) = node.voter() {
             let term = voter.state().term;

@@ -635,6 +635,33 @@ async fn one_node_shows_the_cluster_and_reports_a_node_that_fails() {
 }
 
 #[tokio::test]
+async fn readiness_metrics_and_the_page_show_why_a_node_is_unfit() {
+    let (port, registry) = (Port::new(loopback()).await, MemoryRegistry::new());
+    // The wrong one of the node's ports.
+    let wrong = port.admin.addr().to_string();
+    let mut nodes = Vec::new();
+    for (name, advertise) in [("running", None), ("wrong", Some(wrong.clone()))] {
+        let mut config = ClusterConfig::new(name, "127.0.0.1:0").registry(registry.clone());
+        config.advertise = advertise;
+        config.timing.lease_ttl = 3 * PATIENCE;
+        let app = App::new().route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
+        nodes.push(Arc::new(app.cluster(config).listen("127.0.0.1:0").start().await.unwrap()));
+    }
+    port.admin.watch("wrong", &nodes[1]);
+    let reason = format!("running cannot reach it at http://{wrong}");
+    let faults = json!([{ "kind": "links", "reason": reason, "is_own": true }]);
+    port.until(|state| state["nodes"][1]["faults"] == faults).await;
+    port.until(|state| state["events"].to_string().contains("wrong is unfit: running cannot reach")).await;
+    assert_eq!(port.get("/readyz").await, (503, format!("the node is unfit: {reason}\n")));
+    let metrics = port.get("/metrics").await.1;
+    for sample in [r#"{node="wrong",kind="links"} 1"#, r#"{node="wrong",kind="room_store"} 0"#] {
+        for name in ["dunlin_fault", "dunlin_unfit"] {
+            assert!(metrics.contains(&format!("{name}{sample}")), "{metrics}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn the_stream_of_states_ends_when_the_port_stops() {
     let port = Port::new(loopback()).await;
     let request = axum::http::Request::get(format!("http://{}/admin/api/events", port.admin.addr()));

@@ -1,16 +1,17 @@
-//! Polls the store for new items, and lets the channels of this node read those that they lack. It also deletes expired items.
+//! Polls the store for new items, and lets the channels of this node read those that they lack. It also
+//! deletes expired items, and notifies the members of stalled channels.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use dunlin::{CallOptions, Cluster, State, service};
+use dunlin::{CallOptions, Cluster, RoomLost, State, service};
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 
-use crate::host::{Host, Namespaces, call, limited};
+use crate::host::{Host, Namespaces, call, cause_of, limited};
 use crate::limits::{CATCH_UP_TIME, CATCH_UPS_MAX, POSITIONS_MAX};
 use crate::open::lock;
 use crate::payloads::Key;
@@ -20,8 +21,6 @@ use crate::store::{Changes, HistoryStore};
 pub(crate) struct Follower {
     host: Arc<Host>,
     store: Arc<dyn HistoryStore>,
-    /// Whether the last poll has failed.
-    is_down: AtomicBool,
     /// Whether any open channel may lack items, because the comparison of their positions has failed.
     is_in_doubt: AtomicBool,
     failures: LogLimit<60>,
@@ -30,20 +29,15 @@ pub(crate) struct Follower {
 #[service(name = "$channels")]
 impl Follower {
     pub(crate) fn new(host: Arc<Host>, store: Arc<dyn HistoryStore>) -> Self {
-        Self {
-            host,
-            store,
-            is_down: AtomicBool::new(false),
-            is_in_doubt: AtomicBool::new(false),
-            failures: LogLimit::default(),
-        }
+        Self { host, store, is_in_doubt: AtomicBool::new(false), failures: LogLimit::default() }
     }
 
     #[every("50ms")]
     async fn poll(&self, cluster: Cluster, State(namespaces): State<Namespaces>) {
-        let behind = self.behind(&namespaces).await;
+        let (began, behind) = (Instant::now(), self.behind(&namespaces).await);
+        let was_down = lock(&self.host.stalls).handle_poll(began, behind.as_ref().err().map(cause_of));
         metrics::gauge!("dunlin_channel_store_up").set(f64::from(u8::from(behind.is_ok())));
-        match (&behind, self.is_down.swap(behind.is_err(), Ordering::Relaxed)) {
+        match (&behind, was_down) {
             (Ok(_), true) => tracing::info!("the store of channels is available again"),
             (Err(error), was_down) if self.failures.admit().is_some() || !was_down => {
                 tracing::error!(
@@ -59,14 +53,38 @@ impl Follower {
         // The next node of a channel that has moved lets it catch up.
         due.retain(|name| open.room(name).is_some());
         due.extend(behind);
-        let remaining = catch_up(&cluster, due).await;
+        let remaining = catch_up(&self.host, &cluster, due).await;
         lock(&open.behind).extend(remaining);
+    }
+
+    #[every("500ms")]
+    async fn notify_stalled(&self, State(namespaces): State<Namespaces>) {
+        let (open, now) = (&self.host.open, Instant::now());
+        if lock(&self.host.stalls).is_empty() {
+            return;
+        }
+        let mut names = open.names(|name| namespaces.is_stored(name));
+        {
+            let mut stalls = lock(&self.host.stalls);
+            stalls.retain(|name| open.room(name).is_some());
+            names.retain(|name| stalls.take_notice(now, name));
+        }
+        for room in names.iter().filter_map(|name| open.room(name)) {
+            // A member that misses it has a gap, and subscribes again too.
+            room.broadcast(&RoomLost::new(room.service(), room.key())).ok();
+        }
+        if !names.is_empty() {
+            tracing::warn!(
+                count = names.len(),
+                "channels cannot get their items; their clients were notified"
+            );
+        }
     }
 
     #[every("10s")]
     async fn expire(&self, State(namespaces): State<Namespaces>) {
         for namespace in namespaces.0.values().filter(|namespace| namespace.store.is_some()) {
-            if self.is_down.load(Ordering::Relaxed) {
+            if matches!(lock(&self.host.stalls).last_poll(), Some(Err(_))) {
                 return;
             }
             if let Err(error) = limited(self.store.expire(&namespace.name, namespace.rules.history_age)).await
@@ -85,11 +103,7 @@ impl Follower {
     /// Polls the store, and returns the open channels that may lack items.
     async fn behind(&self, namespaces: &Namespaces) -> dunlin::Result<Vec<Arc<str>>> {
         let open = &self.host.open;
-        let is_stored = |name: &str| {
-            name.split_once(':')
-                .and_then(|(name, _)| namespaces.0.get(name))
-                .is_some_and(|namespace| namespace.store.is_some())
-        };
+        let is_stored = |name: &str| namespaces.is_stored(name);
         if let Changes::Known(channels) = limited(self.store.poll()).await?
             && !self.is_in_doubt.load(Ordering::Relaxed)
         {
@@ -114,16 +128,20 @@ impl Follower {
 }
 
 /// Lets channels read one page each, for a limited time. Returns those that are still behind.
-async fn catch_up(cluster: &Cluster, due: HashSet<Arc<str>>) -> Vec<Arc<str>> {
+async fn catch_up(host: &Host, cluster: &Cluster, due: HashSet<Arc<str>>) -> Vec<Arc<str>> {
     let until = Instant::now() + CATCH_UP_TIME;
     let read = async |name: Arc<str>| {
         let (namespace, key) = name.split_once(':')?;
-        if Instant::now() >= until {
+        let began = Instant::now();
+        if began >= until {
             return Some(name);
         }
         let has_more =
             call(cluster, namespace, "catch_up", &Key { key: key.to_owned() }, &CallOptions::default()).await;
-        has_more.unwrap_or_else(|error| !refusal::is(&error, "no_room")).then_some(name)
+        let has_more =
+            has_more.or_else(|error| if refusal::is(&error, "no_room") { Ok(false) } else { Err(error) });
+        lock(&host.stalls).handle_read(began, &name, has_more.is_err());
+        has_more.unwrap_or(true).then_some(name)
     };
     let reads: Vec<_> = stream::iter(due).map(read).buffer_unordered(CATCH_UPS_MAX).collect().await;
     reads.into_iter().flatten().collect()

@@ -2,10 +2,12 @@
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use dunlin::service::BoxFuture;
 use dunlin::{CallOptions, Cluster, Result, Room};
+use dunlin_files::chain;
 use metrics::{Counter, counter};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -20,12 +22,13 @@ use crate::limits::{
     APPEND_TIMEOUT, DOUBT_CHECK, IDLE, OUTDATE_ATTEMPTS_MAX, PAGE_LEN_MAX, RECHECKS_MAX, STORE_TIMEOUT,
 };
 use crate::name::{self, SERVICE_PREFIX};
-use crate::open::OpenChannels;
+use crate::open::{OpenChannels, lock};
 use crate::payloads::{Append, Outdate, ReadHistory, history_page};
 use crate::position::Position;
 use crate::refusal;
 use crate::removal::RecentRemovals;
 use crate::rules::ChannelRules;
+use crate::stalls::Stalls;
 use crate::store::{Appended, HistoryStore, StoreFuture};
 
 pub(crate) type Hook = Box<dyn Fn(&str, ChannelEvent<'_>) + Send + Sync>;
@@ -39,12 +42,20 @@ impl Namespaces {
         let name = service.trim_start_matches(SERVICE_PREFIX).split('.').next().unwrap_or_default();
         self.0.get(name).ok_or_else(|| refusal::no_namespace(name))
     }
+
+    /// Whether the items of a channel are in the store.
+    pub(crate) fn is_stored(&self, channel: &str) -> bool {
+        let namespace = channel.split_once(':').and_then(|(name, _)| self.0.get(name));
+        namespace.is_some_and(|namespace| namespace.store.is_some())
+    }
 }
 
 /// The parts that all namespaces of a node share.
 pub(crate) struct Host {
     pub(crate) open: OpenChannels,
     pub(crate) removals: RecentRemovals,
+    /// Locked before `open`.
+    pub(crate) stalls: Mutex<Stalls>,
     /// Turns of the permissions that are checked again.
     pub(crate) rechecks: Semaphore,
     hooks: Vec<Hook>,
@@ -57,6 +68,7 @@ impl Host {
         Self {
             open,
             removals: RecentRemovals::default(),
+            stalls: Mutex::default(),
             rechecks: Semaphore::new(RECHECKS_MAX),
             hooks,
             started: (Instant::now(), SystemTime::now()),
@@ -129,6 +141,17 @@ impl Namespace {
             .increment(1);
     }
 
+    /// Whether the store works: the result of the last poll, or of a read while the node starts.
+    pub(crate) fn check_store(self: Arc<Self>) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(async move {
+            let last_poll = lock(&self.host.stalls).last_poll();
+            let (None, Some(store)) = (&last_poll, &self.store) else { return last_poll.unwrap_or(Ok(())) };
+            let name = format!("{}:$check", self.name);
+            let read = limited(store.read_after(&name, Position { number: 0, time_us: 0 })).await;
+            read.map(drop).map_err(|error| cause_of(&error))
+        })
+    }
+
     /// Adds an item to the store, and gives it to its channel if that is open.
     pub(crate) async fn append(
         &self,
@@ -199,6 +222,11 @@ pub(crate) async fn limited<T>(call: StoreFuture<'_, T>) -> Result<T> {
         counter!("dunlin_channel_store_errors_total").increment(1);
         refusal::no_store(cause)
     })
+}
+
+/// The cause of an error of [`limited`].
+pub(crate) fn cause_of(error: &dunlin::Error) -> String {
+    std::error::Error::source(error).map_or_else(|| error.to_string(), chain)
 }
 
 /// Calls an internal route of a channel on any node.

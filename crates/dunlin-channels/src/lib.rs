@@ -53,6 +53,7 @@ mod refusal;
 mod removal;
 mod rules;
 mod setup;
+mod stalls;
 mod store;
 
 pub use self::channels::{Channels, HistoryPage, MembersPage};

@@ -57,6 +57,11 @@ pub(crate) const POSITION_DELAY: Duration = Duration::from_secs(5);
 pub(crate) const REMOVAL_TIME: Duration = Duration::from_secs(60);
 /// Time after a failed read in which a channel does not ask the store again, so that its waiting calls fail together.
 pub(crate) const STORE_PAUSE: Duration = Duration::from_secs(1);
+/// Time without access to its items after which a channel is stalled: more than one call of the store may
+/// take.
+pub(crate) const STALL_TIME: Duration = Duration::from_secs(3);
+/// Further time until its members are notified. Calls of `subscribe` that were accepted have ended by then.
+pub(crate) const STALL_NOTICE_DELAY: Duration = Duration::from_millis(500);
 /// How long a publisher waits for the channel to take a stored item. After that the next poll brings it.
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_millis(250);
 /// Pages that a channel reads from the store for one subscriber who is ahead of it.

@@ -91,7 +91,7 @@ impl Extension for Setup {
     }
 }
 
-fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Namespace) -> RoomMount<'a, Channel> {
+fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> RoomMount<'a, Channel> {
     let rules = &namespace.rules;
     let rooms = rooms
         .members_max(rules.members_max)
@@ -105,5 +105,10 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Namespace) -> RoomMoun
         .sync_every(PRESENCE_EVERY);
     let rooms =
         if rules.basis == Basis::Nothing { rooms.on_logout(report_logout) } else { rooms.leaves_at_logout() };
+    let checked = namespace.clone();
+    let rooms = match namespace.store {
+        Some(_) => rooms.checks_history_store(move || checked.clone().check_store()),
+        None => rooms,
+    };
     if namespace.is_saved() { rooms.saved(SAVE_EVERY).expires(rules.history_age) } else { rooms.moves() }
 }

@@ -1,6 +1,7 @@
 //! A node of a cluster: its start, its end, and what it knows of other nodes.
 //!
-//! Invariants: a node is announced after its port accepts connections, and gets the state `Up` after it has links to the nodes that were known then.
+//! Invariants: a node is announced after its port accepts connections, and gets the state `Up` when it has no
+//! fault of its own.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use dunlin_ids::NodeId;
 use dunlin_net::is_near;
 use dunlin_registry::grpc::{self, RemoteRegistry};
 use dunlin_registry::nodes::{
-    AnnounceError, Announced, NodeRecord, NodeRole, NodeState, NodeTable, Nodes, remove_earlier,
+    AnnounceError, Announced, NodeFault, NodeRecord, NodeReport, NodeRole, NodeState, NodeTable, Nodes,
+    remove_earlier,
 };
 use dunlin_registry::{Health, Node as Voter, Registry, RegistryError};
 use futures_util::FutureExt as _;
@@ -24,9 +26,10 @@ use tonic::service::Routes;
 use crate::bridge::{ForeignNodes, LocalNode, StartBridge};
 use crate::config::{ClusterConfig, Offer};
 use crate::error::StartError;
+use crate::fitness::{Monitor, Observed};
 use crate::frame::Hello;
 use crate::host::Host;
-use crate::limits::{FIRST_LINKS_TIMEOUT, STOP_TIMEOUT};
+use crate::limits::STOP_TIMEOUT;
 use crate::link::{Dialer, IncomingLinks, KnownGroup, Peer, service};
 use crate::missing::Reporter;
 use crate::net::{Connector, Listening};
@@ -46,6 +49,7 @@ pub struct Cluster {
     announced: tokio::sync::Mutex<Option<Announced>>,
     renewals: watch::Receiver<Instant>,
     absences: watch::Receiver<Option<Instant>>,
+    report: watch::Receiver<NodeReport>,
     peers: SharedPeers,
     bridge: Option<Arc<dyn ForeignNodes>>,
     voter: Option<Voter>,
@@ -70,7 +74,7 @@ pub struct StartOptions {
 
 impl Cluster {
     /// Starts a node that offers services to others. When this returns, the node is in the registry and has links to the other nodes that
-    /// can be reached.
+    /// can be reached. A node with a [fault](Self::faults) of its own stays `Joining` until that ends.
     ///
     /// # Errors
     ///
@@ -153,10 +157,10 @@ impl Cluster {
         let (me, group) = (hello(&node), KnownGroup::default());
         let voter = start_voter(&node, &group, &mut *listening).await?;
         let bridge = options.bridge.map(|start| start(node.clone()));
-        let links = IncomingLinks::new(me.clone(), group.clone(), node.clone());
+        let incoming = IncomingLinks::new(me.clone(), group.clone(), node.clone());
         follow_files(tls.as_ref(), &node);
         let port = Port {
-            routes: routes(links, bridge.as_deref(), voter.as_ref()),
+            routes: routes(incoming.clone(), bridge.as_deref(), voter.as_ref()),
             raft: voter.as_ref().map(|voter| voter.transport().clone()),
             tls: tls.clone(),
             bridge: bridge.clone(),
@@ -176,25 +180,25 @@ impl Cluster {
         if let Some(bridge) = &bridge {
             bridge.start(registry.clone(), nodes.subscribe());
         }
-        let (stop, tasks) = (node.stop.clone(), node.tasks.clone());
+        let (stop, tasks, host) = (node.stop.clone(), node.tasks.clone(), node.host.clone());
         let updater = PeerUpdater::new(Dialer { me, group, node }, bridge.clone());
         let peers = updater.peers();
         updater.update(&nodes.table(), &[]);
-        wait_for_links(&peers.all()).await;
         tasks.spawn(updater.run(nodes.subscribe()));
         tasks.spawn(Reporter::new(config.timing, &registry, &announced, &peers).run(stop.clone()));
-        let up = patiently(config, || announced.change(|record| record.set_state(NodeState::Up)));
-        up.await.map_err(AnnounceError::from)?;
+        let observed = Observed::new(host, &announced, &nodes, peers.clone(), incoming);
+        let monitor = Monitor::start(config, observed).await.map_err(AnnounceError::from)?;
+        let report = monitor.subscribe();
+        tasks.spawn(stop.clone().run_until_cancelled_owned(monitor.run()));
         stop_guard.disarm();
-        let (record, renewals, absences) = (announced.record(), announced.renewals(), announced.absences());
-        let announced = tokio::sync::Mutex::new(Some(announced));
         Ok(Self {
-            record,
+            record: announced.record(),
+            renewals: announced.renewals(),
+            absences: announced.absences(),
+            announced: tokio::sync::Mutex::new(Some(announced)),
             registry,
             nodes,
-            announced,
-            renewals,
-            absences,
+            report,
             peers,
             bridge,
             voter,
@@ -234,6 +238,12 @@ impl Cluster {
     #[must_use]
     pub fn absent_at(&self) -> Option<Instant> {
         *self.absences.borrow()
+    }
+
+    /// What does not work for this node. The registry may not show it yet.
+    #[must_use]
+    pub fn faults(&self) -> Vec<NodeFault> {
+        self.report.borrow().faults.clone()
     }
 
     /// The registry of the cluster.
@@ -414,7 +424,8 @@ impl Drop for Cluster {
 }
 
 fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {
-    let Offer { services, idempotent_routes, is_gate, features, rooms } = offer;
+    let Offer { services, idempotent_routes, is_gate, mut features, rooms } = offer;
+    features.push(NodeRecord::FITNESS.to_owned());
     let addr = config.advertise.as_deref().unwrap_or(addr);
     let roles = [
         (NodeRole::Backend, !services.is_empty()),
@@ -549,15 +560,5 @@ fn warn_of_shared_name(table: &NodeTable, own: &NodeRecord) {
     if let Some(other) = table.iter().find(has_name) {
         let (name, url) = (&own.name, other.urls.first());
         tracing::warn!(name, other = url, "another node has the same name; give each node its own name");
-    }
-}
-
-/// Waits a limited time for links to all nodes that are known at the start.
-async fn wait_for_links(peers: &[Arc<Peer>]) {
-    let all = futures_util::future::join_all(peers.iter().map(|peer| peer.wait_up()));
-    if timeout(FIRST_LINKS_TIMEOUT, all).await.is_err() {
-        let missing = peers.iter().filter(|peer| !peer.is_up()).map(|peer| peer.record().name.clone());
-        let nodes = missing.collect::<Vec<_>>().join(", ");
-        tracing::warn!(nodes, "started without links to some nodes of the cluster");
     }
 }

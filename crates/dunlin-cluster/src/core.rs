@@ -4,13 +4,16 @@
 //! - `core/queue.rs`: the bounded queue of frames for a link.
 //! - `core/replay.rs`: the frames that the next link sends again.
 //! - `core/liveness.rs`: how long a link may be silent.
+//! - `core/verdict.rs`: when a fault counts as the node's own.
 
 mod dispatch;
 mod liveness;
 mod queue;
 mod replay;
+mod verdict;
 
 pub use self::dispatch::{Candidate, Policy, choose};
 pub(crate) use self::liveness::Liveness;
 pub(crate) use self::queue::{FrameQueue, QueueError};
 pub(crate) use self::replay::{Backlog, Receipt};
+pub(crate) use self::verdict::Verdict;

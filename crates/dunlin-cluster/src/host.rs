@@ -3,6 +3,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use dunlin_registry::nodes::NodeFault;
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -45,6 +46,12 @@ pub trait Host: Send + Sync + 'static {
         let message = format!("the node does not know the request `{}`", call.route);
         let refusal = Refusal { code: 404, message, details: String::new() };
         Box::pin(ready(Outcome::Refusal(refusal)))
+    }
+
+    /// Checks the stores that the node's services need, and returns a fault for each one that fails. Called
+    /// during the start, and then once a second. The last result counts until the future ends.
+    fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {
+        Box::pin(ready(Vec::new()))
     }
 
     /// A peer has sent a frame that is not the answer to a call, such as a push.

@@ -5,6 +5,7 @@
 //! # The code
 //!
 //! - `cluster.rs`: the start and the end of a node. `peers.rs`: the other nodes that it dials. `missing.rs`: reports of missing links.
+//! - `fitness.rs`: the faults of this node, and whether they make it unfit.
 //! - [`frame`]: the messages between nodes. `link.rs` and its folder: the streams that carry them.
 //! - [`core`]: decisions without IO, clock or randomness, such as which node a call goes to.
 //! - `net.rs` and its folder: connections, over TCP or in memory. `tls.rs`: TLS between nodes. `port.rs`: the port of a node.
@@ -21,6 +22,7 @@ pub mod core;
 mod error;
 #[deprecated(note = "moved to the crate `dunlin-files`")]
 pub mod files;
+mod fitness;
 pub mod frame;
 mod host;
 pub mod limits;

@@ -69,7 +69,25 @@ pub const RESTART_TIME_MAX: Duration = Duration::from_secs(60);
 /// How often a node compares its missing links with its last report.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a starting node waits for links to the other nodes.
+/// How often a node checks its links and stores.
+pub(crate) const FITNESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long missing links must be a node's fault before it is unfit: all nodes have reported theirs by then.
+pub(crate) const LINKS_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The same for a store. Nodes notice its failure or return up to one check apart, which can take 4 s.
+pub(crate) const STORE_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How long a fault must be over before an unfit node gets work again.
+pub(crate) const RECOVERY_TIME_MIN: Duration = Duration::from_secs(10);
+
+/// That time doubles with each relapse, up to this one.
+pub(crate) const RECOVERY_TIME_MAX: Duration = Duration::from_secs(80);
+
+/// Time after a recovery in which a fault of the same kind is a relapse.
+pub(crate) const RELAPSE_TIME: Duration = Duration::from_secs(600);
+
+/// How long a starting node waits for links to and from the other nodes.
 pub const FIRST_LINKS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Pause before a request of a starting node to the registry is repeated.

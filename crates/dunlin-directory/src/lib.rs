@@ -46,7 +46,7 @@ pub use raise::Raise;
 pub use rooms::{
     Carried, Carry, Find, FindMode, Found, HostOffer, Hosted, HostedRoom, Hosts, ListMessage, Listed,
     ListedRoom, OpenError, RoomChange, RoomDirectory, RoomError, RoomId, RoomKey, RoomList, RoomLists,
-    RoomMessage, RoomOutput,
+    RoomMessage, RoomOutput, Unfit,
 };
 pub use sums::Sum;
 pub use token::{LoginToken, RoomToken};

@@ -67,6 +67,12 @@ impl<T: Default> Reporters<T> {
         self.reported >= since_view
     }
 
+    /// The same for all nodes but those without a link for which `is_ignored` returns `true`.
+    pub(crate) fn have_others_reported(&self, since_view: u64, is_ignored: impl Fn(NodeId) -> bool) -> bool {
+        let is_awaited = |id, node: &Reporter<T>| node.is_listed && (node.is_linked || !is_ignored(id));
+        self.by_id.iter().all(|(id, node)| node.reported >= since_view || !is_awaited(*id, node))
+    }
+
     fn sum_up(&mut self) {
         let listed = self.by_id.values().filter(|node| node.is_listed);
         self.reported = listed.map(|node| node.reported).min().unwrap_or(u64::MAX);

@@ -12,7 +12,8 @@
 //! - `rooms/finder.rs`: the searches of a node. `rooms/owner.rs`: the keys of which a node is the owner. `rooms/host.rs`: the rooms of a node.
 //! - `rooms/mover.rs`: rooms on their way to another host. `rooms/lease.rs`: when strict rooms may run. `rooms/ended.rs`: the rooms that have ended last.
 //! - `rooms/directory.rs`: a node, which is all of these. `rooms/message.rs`: their messages. `rooms/output.rs`: what the user of the node has to do.
-//! - `rooms/absence.rs`: the rooms of a node that the others have continued without.
+//! - `rooms/absence.rs`: the rooms of a node that the others have continued without. `rooms/unfit.rs`: hosts
+//!   to avoid.
 //! - `rooms/lists.rs`: lists of rooms, which are independent of the directory.
 //!
 //! Invariants: of two rooms with one key, the one with the smaller token ends, also if the other one has ended; an owner opens a room after all hosts have reported their rooms of its
@@ -30,6 +31,7 @@ mod message;
 mod mover;
 mod output;
 mod owner;
+mod unfit;
 
 pub use directory::RoomDirectory;
 pub use lists::{ListMessage, Listed, ListedRoom, RoomChange, RoomList, RoomLists};
@@ -38,3 +40,4 @@ pub use message::{
     RoomId, RoomKey, RoomMessage,
 };
 pub use output::RoomOutput;
+pub use unfit::Unfit;

@@ -1,7 +1,7 @@
 //! What this node owns: its partitions, and whether all nodes have reported what they have in them.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use dunlin_ids::NodeId;
@@ -81,6 +81,16 @@ impl<T: Default> Tenure<T> {
     /// Whether this node owns a partition now, and did so in the view before.
     pub(crate) fn has_kept(&self, partition: Partition) -> bool {
         self.since.get(&partition).is_some_and(|since| *since < self.view())
+    }
+
+    /// Whether the reports of a partition lack only those of these nodes, which have no link to send them.
+    pub(crate) fn lacks_only(&self, partition: Partition, nodes: &BTreeSet<NodeId>) -> bool {
+        let is_ignored = |node| nodes.contains(&node);
+        !nodes.is_empty()
+            && self
+                .since
+                .get(&partition)
+                .is_some_and(|since| self.reporters.have_others_reported(*since, is_ignored))
     }
 
     /// Whether this node can decide on a request of this view.

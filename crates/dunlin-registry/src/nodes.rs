@@ -5,6 +5,7 @@
 //!
 //! - `nodes/record.rs`: the record. `nodes/table.rs`: the records of all nodes.
 //! - `nodes/announce.rs`: keeps a node's own record. `nodes/watch.rs`: keeps the copy of all records.
+//! - `nodes/report.rs`: what does not work for a node. `nodes/fitness.rs`: what it is fit for.
 //! - `nodes/stop.rs`: asks a node to stop. `nodes/missing.rs`: reports which nodes cannot reach each other.
 //!
 //! Invariants: the ID of a node identifies one process and is never used again; two nodes that are announced at the same time have
@@ -13,15 +14,18 @@
 use bytes::Bytes;
 
 mod announce;
+mod fitness;
 mod missing;
 mod record;
+mod report;
 mod stop;
 mod table;
 mod watch;
 
-pub use self::announce::{AnnounceError, Announced, remove_earlier};
+pub use self::announce::{AnnounceError, Announced, Reporter, remove_earlier};
 pub use self::missing::{MissingLink, missing_links, report_missing_links};
 pub use self::record::{NodeRecord, NodeRole, NodeState, RoomService};
+pub use self::report::{FaultKind, NodeFault, NodeReport};
 pub use self::stop::{ask_to_stop, stop_asked};
 pub use self::table::{NodeTable, key_of, named};
 pub use self::watch::Nodes;

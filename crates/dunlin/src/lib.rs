@@ -199,7 +199,7 @@ pub use dunlin_files::{CertificateWarning, UsedCertificate};
 pub use dunlin_ids::NodeId;
 pub use dunlin_macros::{ApiError, Event, service};
 #[cfg(feature = "cluster")]
-pub use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState, NodeTable};
+pub use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole, NodeState, NodeTable};
 pub use dunlin_wire::ws::{OriginPolicy, WsLimits};
 pub use dunlin_wire::{ClientConfig, ClientSys, HandshakeRequest};
 pub use edge::{Listen, ServerTls, TlsError, TlsFiles};

@@ -109,9 +109,13 @@ impl Channel {
         Ok(Box::pin(ready(page)))
     }
 
-    /// Reads the newest items from the store, unless that was done. The channel has no members before.
+    /// Reads the newest items from the store, unless that was done. The channel has no members before. Fails
+    /// while the channel is stalled.
     pub(super) async fn load(&mut self) -> Result<()> {
         let Place { name, namespace, .. } = self.place()?.clone();
+        if namespace.store.is_some() && lock(&namespace.host.stalls).is_stalled(Instant::now(), &name) {
+            return Err(refusal::no_store("the channel has not been able to read its items for some time"));
+        }
         let Some(store) = namespace.store.as_ref().filter(|_| !lock(&self.history).has_begun()) else {
             return Ok(());
         };

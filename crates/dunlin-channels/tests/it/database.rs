@@ -1,26 +1,31 @@
 //! Channels as caches of a store of histories, which is in memory here. `dunlin-postgres` tests them with a real database.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin::App;
+use dunlin::{App, NotReady, TestCluster};
 use dunlin_channels::{
     Appended, Changes, ChannelRules, HistoryStore, Item, Position, Published, StoreFuture, StoredPage,
     WithChannels as _,
 };
+use dunlin_client::{Received, SubscribeOptions, Subscription};
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use serde_json::json;
 use tokio::time::Instant;
 
 use crate::cluster::three;
-use crate::support::{HOUR, Line, Member, bodies, channels, chat, pause, publish};
+use crate::support::{Events, HOUR, Line, Member, bodies, channels, chat, pause, publish};
 
 /// The items of each channel, with item 0.
 #[derive(Default)]
 struct Database {
     channels: BTreeMap<String, Vec<Published>>,
     is_paused: bool,
+    /// Whether pages of new items lack their first one.
+    has_holes: bool,
     last_us: u64,
 }
 
@@ -51,17 +56,24 @@ impl Database {
 }
 
 #[derive(Clone, Default)]
-struct Store(Arc<Mutex<Database>>);
+struct Store {
+    database: Arc<Mutex<Database>>,
+    /// Whether all calls of the node with this clone fail.
+    is_cut: Arc<AtomicBool>,
+}
 
 impl Store {
     fn lock(&self) -> MutexGuard<'_, Database> {
-        self.0.lock().unwrap()
+        self.database.lock().unwrap()
     }
 
     fn run<'a, T>(&'a self, work: impl FnOnce(&mut Database) -> T + Send + 'a) -> StoreFuture<'a, T> {
         Box::pin(async move {
             while self.lock().is_paused {
                 pause(1.0).await;
+            }
+            if self.is_cut.load(Ordering::Relaxed) {
+                return Err("connection refused".into());
             }
             Ok(work(&mut self.lock()))
         })
@@ -100,8 +112,9 @@ impl HistoryStore for Store {
         position: Position,
     ) -> StoreFuture<'a, Option<Vec<Published>>> {
         self.run(move |database| {
+            let has_holes = database.has_holes;
             let mut items = database.items(channel).iter().skip_while(|item| item.position != position);
-            items.next().map(|_| items.take(2).cloned().collect())
+            items.next().map(|_| items.skip(usize::from(has_holes)).take(2).cloned().collect())
         })
     }
 
@@ -184,4 +197,69 @@ async fn without_the_store_calls_get_503_within_three_seconds_and_open_channels_
     pause(2.0).await;
     assert_eq!(ann.items().await, [2]);
     others[0].call("subscribe", json!({"key": "lake"})).await.unwrap();
+}
+
+/// The bodies of the items that a handle has got.
+fn received(handle: &mut Subscription) -> Vec<u64> {
+    let body = |received| match received {
+        Ok(Received::Item(item)) => serde_json::from_slice(&item.body).unwrap(),
+        other => panic!("{other:?}"),
+    };
+    std::iter::from_fn(|| handle.next().now_or_never()).map(body).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handle_is_not_live_while_its_channel_cannot_get_items_and_then_misses_none() {
+    let faults: [fn(&Store, bool); 3] = [
+        |store, is_on| store.lock().is_paused = is_on,
+        |store, is_on| store.is_cut.store(is_on, Ordering::Relaxed),
+        |store, is_on| store.lock().has_holes = is_on,
+    ];
+    for set_fault in faults {
+        let (store, events) = (Store::default(), Events::default());
+        let node = events.of(store.app()).local().await.unwrap();
+        let ann = Member::connect(&node, "ann", false).await;
+        let mut pond = ann.client.channel("chat:pond", SubscribeOptions::new());
+        pond.ready().await.unwrap();
+        events.take();
+        set_fault(&store, true);
+        for number in [1, 2] {
+            store.lock().publish(number);
+        }
+        pause(6.0).await;
+        for _ in 0..300 {
+            assert!(!pond.is_live());
+            pause(0.1).await;
+        }
+        set_fault(&store, false);
+        pause(15.0).await;
+        assert!(pond.is_live());
+        assert_eq!(received(&mut pond), [1, 2]);
+        assert_eq!(events.take(), [""; 0], "the member has stayed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_alone_loses_the_store_hands_over_its_channels() {
+    let (store, mut cluster) = (Store::default(), TestCluster::new());
+    let cut = Store { is_cut: Arc::default(), ..store.clone() };
+    cluster.start("one", cut.app()).await.unwrap();
+    cluster.start("gate", App::new()).await.unwrap();
+    let ann = Member::connect(cluster.node("gate"), "", false).await;
+    let mut pond = ann.client.channel("chat:pond", SubscribeOptions::new());
+    pond.ready().await.unwrap();
+    cluster.start("two", store.app()).await.unwrap();
+    cut.is_cut.store(true, Ordering::Relaxed);
+    store.lock().publish(1);
+    pause(20.0).await;
+    let one = cluster.node("one");
+    assert_eq!(one.check_state(), Err(NotReady::Unfit));
+    assert_eq!(one.unfit_reason().unwrap(), "its store of channels fails: connection refused");
+    store.lock().publish(2);
+    pause(1.0).await;
+    assert!(pond.is_live());
+    assert_eq!(received(&mut pond), [1, 2]);
+    // A node that starts like this is never ready.
+    cluster.start("three", cut.app()).await.unwrap();
+    assert_eq!(cluster.node("three").check_state(), Err(NotReady::Unfit));
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use dunlin::{NodeRecord, NodeRole, NodeTable};
+use dunlin_node::cli::escaped;
 use dunlin_registry::grpc::RemoteRegistry;
 use dunlin_registry::grpc::messages::StatusResponse;
 use dunlin_registry::nodes::{Nodes, ask_to_stop, missing_links, named};
@@ -124,14 +125,22 @@ pub(super) async fn nodes(
     }
     if args.at.json {
         nodes.iter().try_for_each(|node| {
-            print_line(out, format_args!("{}", object(node, missing.to(node), is_stale)))
+            print_line(out, format_args!("{}", object(&nodes, node, missing.to(node), is_stale)))
         })?;
     } else {
         // Without missing links the last column is empty.
         let heading = if missing.is_empty() { "" } else { "NOT REACHED BY" };
         let mut columns = Columns::new(["NAME", "STATE", "ROLES", "URL", "SERVICES", heading]);
-        nodes.iter().for_each(|node| columns.add(row(node, missing.to(node))));
+        nodes.iter().for_each(|node| columns.add(row(&nodes, node, missing.to(node))));
         print_line(out, format_args!("{columns}"))?;
+        let faults =
+            nodes.iter().flat_map(|node| nodes.faults(node.node_id()).iter().map(move |of| (node, of)));
+        for (index, (node, fault)) in faults.enumerate() {
+            let (gap, verdict) =
+                (if index == 0 { "\n" } else { "" }, if fault.is_own { "is unfit" } else { "has a fault" });
+            let line = escaped(format_args!("{} {verdict}: {}", node.name, fault.reason));
+            print_line(out, format_args!("{gap}{line}"))?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -176,23 +185,28 @@ fn roles(node: &NodeRecord) -> Vec<&'static str> {
     node.roles().map(NodeRole::name).collect()
 }
 
-fn object(node: &NodeRecord, missing: &[Missing<'_>], is_stale: bool) -> Value {
+fn object(nodes: &NodeTable, node: &NodeRecord, missing: &[Missing<'_>], is_stale: bool) -> Value {
     let NodeRecord { name, urls, services, labels, .. } = node;
     let not_reached_by = missing.iter().map(|Missing { from, link }| {
         json!({
             "id": from.node_id().to_string(), "name": from.name, "since": since(link), "cause": link.cause,
         })
     });
+    let faults = nodes.faults(node.node_id()).iter();
+    let faults = faults
+        .map(|fault| json!({ "kind": fault.kind().name(), "reason": fault.reason, "is_own": fault.is_own }));
     json!({
         "id": node.node_id().to_string(), "name": name, "state": node.state().name(), "roles": roles(node), "urls": urls,
         "services": services, "labels": labels, "is_stale": is_stale, "not_reached_by": not_reached_by.collect::<Vec<_>>(),
+        "faults": faults.collect::<Vec<_>>(),
     })
 }
 
-fn row(node: &NodeRecord, missing: &[Missing<'_>]) -> [String; 6] {
+fn row(nodes: &NodeTable, node: &NodeRecord, missing: &[Missing<'_>]) -> [String; 6] {
     let NodeRecord { name, urls, services, .. } = node;
     let url = urls.first().cloned().unwrap_or_default();
-    let (state, not_reached_by) = (node.state().name().to_owned(), describe(missing));
+    let unfit = if nodes.unfit_reason(node.node_id()).is_some() { ",unfit" } else { "" };
+    let (state, not_reached_by) = (format!("{}{unfit}", node.state().name()), describe(missing));
     [name.clone(), state, roles(node).join(","), url, services.join(","), not_reached_by]
 }
 
@@ -202,7 +216,9 @@ mod tests {
     use dunlin::NodeId;
     use dunlin_registry::MemoryRegistry;
     use dunlin_registry::grpc::messages::Heard;
-    use dunlin_registry::nodes::{Announced, MissingLink, report_missing_links};
+    use dunlin_registry::nodes::{
+        Announced, FaultKind, MissingLink, NodeFault, NodeReport, report_missing_links,
+    };
     use dunlin_registry::store::Directory;
 
     use super::*;
@@ -274,8 +290,11 @@ mod tests {
             NodeRecord { name: "gate-1".into(), services: vec!["Room".into()], ..NodeRecord::default() };
         node.set_state(dunlin::NodeState::Draining);
         node.roles = vec![NodeRole::Gate.into(), NodeRole::Voter.into()];
-        assert_eq!(row(&node, &[]), ["gate-1", "draining", "gate,voter", "", "Room", ""]);
-        assert_eq!(object(&node, &[], true)["is_stale"], true);
+        assert_eq!(
+            row(&NodeTable::default(), &node, &[]),
+            ["gate-1", "draining", "gate,voter", "", "Room", ""]
+        );
+        assert_eq!(object(&NodeTable::default(), &node, &[], true)["is_stale"], true);
     }
 
     #[tokio::test]
@@ -311,5 +330,19 @@ mod tests {
         let json = shown(true).await;
         let found: Vec<Value> = json.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!((&found[0]["not_reached_by"], &found[1]["not_reached_by"]), (&json!([]), &json!([by])));
+
+        let (mut report, reason) = (NodeReport::default(), "its store of rooms fails: refused");
+        report.faults.push(NodeFault::new(FaultKind::RoomStore, reason, Vec::new()));
+        announced[0].reporter().report(report.clone(), true).await.unwrap();
+        report.faults[0].is_own = true;
+        announced[1].reporter().report(report, true).await.unwrap();
+        let table = shown(false).await;
+        assert!(table.contains("\nbackend  up,unfit ") && table.contains("\ngate     up\n"), "{table}");
+        assert!(
+            table.ends_with(&format!("\n\ngate has a fault: {reason}\nbackend is unfit: {reason}\n")),
+            "{table}"
+        );
+        let backend: Value = serde_json::from_str(shown(true).await.lines().nth(1).unwrap()).unwrap();
+        assert_eq!(backend["faults"], json!([{ "kind": "room_store", "reason": reason, "is_own": true }]));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
 use futures_util::{Stream, StreamExt as _};
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
@@ -105,6 +105,8 @@ pub(crate) struct IncomingLinks {
     group: KnownGroup,
     node: LocalNode,
     by_node: Mutex<HashMap<NodeId, NodeLinks>>,
+    /// Notifies of each new link.
+    opened: watch::Sender<()>,
 }
 
 /// The links of one node, of which only the last one counts.
@@ -129,7 +131,17 @@ struct Turn {
 
 impl IncomingLinks {
     pub(crate) fn new(me: Hello, group: KnownGroup, node: LocalNode) -> Arc<Self> {
-        Arc::new(Self { me, group, node, by_node: Mutex::default() })
+        Arc::new(Self { me, group, node, by_node: Mutex::default(), opened: watch::Sender::default() })
+    }
+
+    /// Whether a node has a link to this one, or may still continue its last one.
+    pub(crate) fn has_link_from(&self, node: NodeId) -> bool {
+        self.by_node().contains_key(&node)
+    }
+
+    /// Notifies of each new link.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
+        self.opened.subscribe()
     }
 
     fn by_node(&self) -> MutexGuard<'_, HashMap<NodeId, NodeLinks>> {
@@ -274,6 +286,7 @@ async fn run(
 ) {
     tracing::info!(node = %link.name, "a node opened a link");
     let mut handler = links.node.host.accept(link.clone());
+    links.opened.send_replace(());
     let mut handle = |frame: Frame| match (&frame.said, &link.sequence) {
         (Some(Said::Position(position)), Some(sequence)) => sequence.handle_ack(*position),
         (Some(Said::Ping(_)), _) => {}

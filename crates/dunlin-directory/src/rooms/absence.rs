@@ -22,6 +22,9 @@ pub(super) struct Absence {
     has_joined: bool,
     /// A node that drains is in no view either, but its rooms are not replaced.
     is_draining: bool,
+    /// A node that is cut off is in no view either. The owners to which it has a link get its reports, and do
+    /// not replace its rooms.
+    pub(super) is_cut_off: bool,
     /// Number of the last view without this node.
     missed: u64,
     /// Hosts that may have opened successors, and have not reported for a later view.
@@ -31,10 +34,11 @@ pub(super) struct Absence {
 impl Absence {
     pub(super) fn new(node: NodeId) -> Self {
         let (placement, awaited) = Default::default();
-        Self { node, placement, has_joined: false, is_draining: false, missed: 0, awaited }
+        Self { node, placement, has_joined: false, is_draining: false, is_cut_off: false, missed: 0, awaited }
     }
 
-    pub(super) fn handle_view(&mut self, placement: &Arc<Placement>) {
+    /// `is_linked`: this node has a link to another one.
+    pub(super) fn handle_view(&mut self, placement: &Arc<Placement>, is_linked: impl Fn(NodeId) -> bool) {
         if placement.view() <= self.placement.view() {
             return;
         }
@@ -42,6 +46,9 @@ impl Absence {
         if placement.nodes().contains(&self.node) {
             self.has_joined = true;
         } else if self.has_joined {
+            if self.is_cut_off && placement.nodes().iter().all(|owner| is_linked(*owner)) {
+                return;
+            }
             self.missed = placement.view();
             self.awaited.extend(placement.nodes());
             // The owners of the previous view may have been in those that this node has not seen.

@@ -12,6 +12,7 @@ use super::message::{FindMode, Hosts, OpenError, RoomId, RoomKey, RoomMessage};
 use super::mover::Mover;
 use super::output::RoomOutput;
 use super::owner::Owner;
+use super::unfit::Unfit;
 use crate::limits::CARRY_TIMEOUT;
 use crate::login::Time;
 use crate::placement::Placement;
@@ -167,7 +168,7 @@ impl RoomDirectory {
         self.host.handle_view(placement);
         self.owner.handle_view(now, placement);
         self.finder.handle_view(placement);
-        self.absence.handle_view(placement);
+        self.absence.handle_view(placement, |owner| self.finder.is_linked(owner));
         self.end_outdated();
         self.host.retry_renewal(now, &mut self.finder);
     }
@@ -180,6 +181,13 @@ impl RoomDirectory {
         self.finder.handle_hosts(now, hosts);
         self.absence.handle_hosts(hosts);
         self.end_outdated();
+    }
+
+    /// Takes the hosts that are unfit. Must be called before a view that lacks them.
+    pub fn handle_unfit(&mut self, now: Time, unfit: Unfit) {
+        self.now = now;
+        self.absence.is_cut_off = unfit.cut_off.contains(&self.node);
+        self.owner.handle_unfit(now, unfit);
     }
 
     /// Ends the rooms of this node that a lost host may have replaced.

@@ -15,19 +15,24 @@ use dunlin_ids::NodeId;
 
 use super::ended::Ended;
 use super::message::{
-    Find, FindMode, Found, Hosted, HostedRoom, Hosts, OpenError, RoomId, RoomKey, RoomMessage,
+    Find, FindMode, Found, Hosted, HostedRoom, Hosts, OpenError, RoomError, RoomId, RoomKey, RoomMessage,
 };
+use super::unfit::Unfit;
 use crate::limits::{HOST_WAIT, OPEN_TIMEOUT, VIEW_WAIT};
 use crate::login::Time;
 use crate::placement::{Partition, Placement, mix};
 use crate::tenure::{Standing, Tenure};
 use crate::token::RoomToken;
 
+/// Code of an error that is caused by the host, such as a store that it cannot reach, and not by the room.
+const UNAVAILABLE: u32 = 503;
+
 /// This node as an owner.
 #[derive(Debug)]
 pub(super) struct Owner {
     tenure: Tenure<HostData>,
     hosts: Arc<Hosts>,
+    unfit: Unfit,
     entries: BTreeMap<Partition, BTreeMap<RoomKey, Entry>>,
     ended: Ended,
     /// Partitions of which hosts have sent rooms for a view that this node does not have yet, with that view.
@@ -92,6 +97,8 @@ struct Opening {
     askers: Vec<Asker>,
     /// Whether another host has not opened the room.
     is_second: bool,
+    /// The error of that host, if it has failed.
+    failure: Option<RoomError>,
 }
 
 /// A node with the number of its request.
@@ -124,6 +131,7 @@ impl Owner {
         Self {
             tenure: Tenure::new(node),
             hosts: Arc::default(),
+            unfit: Unfit::default(),
             entries: BTreeMap::new(),
             ended: Ended::default(),
             early: BTreeMap::new(),
@@ -174,6 +182,11 @@ impl Owner {
         self.retry_waiting(now);
     }
 
+    pub(super) fn handle_unfit(&mut self, now: Time, unfit: Unfit) {
+        self.unfit = unfit;
+        self.retry_waiting(now);
+    }
+
     /// A link from another node has begun or ended. The first message on a link is the report of its rooms.
     pub(super) fn handle_host_link(&mut self, now: Time, host: NodeId, is_up: bool) {
         let rooms = self.rooms().filter(|(_, other)| is_up && *other == host);
@@ -203,8 +216,21 @@ impl Owner {
         }
         match result {
             Ok(()) => self.settle(&id.key),
-            Err(OpenError::Failed(error)) => self.remove(&id.key, &Found::Failed(error)),
+            Err(OpenError::Failed(error)) => self.handle_failed(now, host, &id.key, error),
             Err(OpenError::Refused) => self.try_another(now, &id.key),
+        }
+    }
+
+    /// A host could not open a room. If the host may be the cause, a fit one tries too.
+    fn handle_failed(&mut self, now: Time, host: NodeId, key: &RoomKey, error: RoomError) {
+        let is_fit = |other: NodeId| other != host && !self.unfit.avoids(other, &key.service);
+        let may_succeed = error.code == UNAVAILABLE && self.takers(&key.service).any(is_fit);
+        match self.entry_mut(key).and_then(|entry| entry.opening.as_mut()) {
+            Some(opening) if may_succeed && !opening.is_second => {
+                opening.failure = Some(error);
+                self.try_another(now, key);
+            }
+            _ => self.remove(key, &Found::Failed(error)),
         }
     }
 
@@ -305,7 +331,10 @@ impl Owner {
             Standing::SenderIsBehind => return Decision::Answer(Found::NewerView),
             Standing::IsNoOwner => return Decision::Answer(Found::Unavailable),
             Standing::IsBehind => return wait(VIEW_WAIT, Decision::Answer(Found::Unavailable)),
-            Standing::IsIncomplete => false,
+            // The report of a host that is cut off will not come, and only strict rooms cannot do without it.
+            Standing::IsIncomplete => {
+                self.tenure.lacks_only(key.partition(), &self.unfit.cut_off) && !self.is_strict(&key.service)
+            }
             Standing::IsComplete => true,
         };
         if !mode.is_by_key() {
@@ -361,9 +390,14 @@ impl Owner {
                 self.shut(&waiting.find.key);
                 let Find { key, mode, .. } = waiting.find;
                 let takes_it =
-                    mode == FindMode::Create && self.takers(&key.service).any(|host| host == asker.node);
+                    mode == FindMode::Create && self.best_takers(&key.service, None).contains(&asker.node);
                 let host = if takes_it { Some(asker.node) } else { self.choose(&key.service, None) };
-                let opening = Opening { until: now + OPEN_TIMEOUT, askers: vec![asker], is_second: false };
+                let opening = Opening {
+                    until: now + OPEN_TIMEOUT,
+                    askers: vec![asker],
+                    is_second: false,
+                    failure: None,
+                };
                 self.open(key, host, opening);
             }
         }
@@ -406,9 +440,16 @@ impl Owner {
         hosts.map(|(host, _)| *host).filter(|host| self.tenure.reporters.is_linked(*host))
     }
 
+    /// The takers besides `avoided` that are fit for a service, or all of them if none is.
+    fn best_takers(&self, service: &Arc<str>, avoided: Option<NodeId>) -> Vec<NodeId> {
+        let hosts = self.takers(service).filter(|host| Some(*host) != avoided);
+        let (unfit, fit): (Vec<_>, Vec<_>) = hosts.partition(|host| self.unfit.avoids(*host, service));
+        if fit.is_empty() { unfit } else { fit }
+    }
+
     /// Selects the host of a new room, or the next one of a room that moves.
     fn choose(&mut self, service: &Arc<str>, avoided: Option<NodeId>) -> Option<NodeId> {
-        let hosts: Vec<NodeId> = self.takers(service).filter(|host| Some(*host) != avoided).collect();
+        let hosts = self.best_takers(service, avoided);
         // The counter of tokens makes each choice another one.
         let random = mix(u128::from_be_bytes(self.newest.to_bytes()) as u64);
         let with_load = |host: NodeId| {
@@ -423,7 +464,8 @@ impl Owner {
         self.shut(key);
         let Some(Entry { host, opening: Some(opening), .. }) = self.take(key) else { return };
         if opening.is_second {
-            opening.askers.into_iter().for_each(|asker| self.answer(asker, Found::NoHost));
+            let found = opening.failure.map_or(Found::NoHost, Found::Failed);
+            opening.askers.into_iter().for_each(|asker| self.answer(asker, found.clone()));
         } else {
             let next = self.choose(&key.service, Some(host));
             let opening = Opening { until: now + OPEN_TIMEOUT, is_second: true, ..*opening };

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_files::chain;
-use prost::Message as _;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::table::key_of;
-use super::{NUMBERS, NodeRecord, NodeTable, RECORDS};
+use super::{NUMBERS, NodeRecord, NodeReport, NodeState, NodeTable, RECORDS};
 use crate::error::RegistryError;
 use crate::limits::NODE_NUMBERS_MAX;
 use crate::registry::{Consistency, Registry, RegistryExt as _, all};
@@ -38,12 +37,18 @@ pub struct Announced {
     _alive: DropGuard,
 }
 
+/// Writes the report of an [`Announced`] node. It does not keep the record alive.
+#[derive(Debug, Clone)]
+pub struct Reporter(Arc<Announcer>);
+
 #[derive(Debug)]
 struct Announcer {
     registry: Arc<dyn Registry>,
     ttl: Duration,
     /// The record. The lock is held while it is written to the registry, so that the last change wins.
     announced: Mutex<NodeRecord>,
+    /// The report, which is written with the record. It changes under the lock of `announced`.
+    report: watch::Sender<NodeReport>,
     /// The latest lease. It changes under the lock of `announced`, for which renewals must not wait.
     lease: watch::Sender<LeaseId>,
     sender: watch::Sender<NodeRecord>,
@@ -75,6 +80,7 @@ impl Announced {
             registry,
             ttl,
             announced: Mutex::new(record),
+            report: watch::Sender::default(),
             lease: watch::Sender::default(),
             sender,
             renewals: watch::Sender::new(Instant::now()),
@@ -114,6 +120,12 @@ impl Announced {
         self.announcer.absences.subscribe()
     }
 
+    /// A handle for the node's report.
+    #[must_use]
+    pub fn reporter(&self) -> Reporter {
+        Reporter(self.announcer.clone())
+    }
+
     /// Changes the record, here and in the registry. If the registry cannot be reached, the change is written later.
     ///
     /// # Errors
@@ -143,6 +155,32 @@ impl Announced {
         drop(_alive);
         let _announced = announcer.announced.lock().await;
         announcer.registry.revoke_lease(announcer.lease()).await
+    }
+}
+
+impl Reporter {
+    /// The state of the node as it was last announced.
+    #[must_use]
+    pub fn state(&self) -> NodeState {
+        self.0.sender.borrow().state()
+    }
+
+    /// Replaces the report. With `has_joined`, a node that is joining gets the state `Up` in the same step.
+    ///
+    /// # Errors
+    ///
+    /// [`RegistryError`] when the report is not in the registry yet. The caller has to repeat it.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has the effect of an error.
+    pub async fn report(&self, report: NodeReport, has_joined: bool) -> Result<(), RegistryError> {
+        let mut announced = self.0.announced.lock().await;
+        self.0.report.send_replace(report);
+        if has_joined && announced.state() == NodeState::Joining {
+            announced.set_state(NodeState::Up);
+        }
+        self.0.put(&announced, self.0.lease()).await
     }
 }
 
@@ -185,7 +223,8 @@ impl Announcer {
     }
 
     async fn put(&self, record: &NodeRecord, lease: LeaseId) -> Result<(), RegistryError> {
-        self.registry.put(key_of(record.id), record.encode_to_vec(), lease).await?;
+        let value = self.report.borrow().after(record);
+        self.registry.put(key_of(record.id), value, lease).await?;
         self.sender.send_replace(record.clone());
         Ok(())
     }

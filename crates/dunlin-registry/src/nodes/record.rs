@@ -76,7 +76,7 @@ pub enum NodeRole {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum NodeState {
-    /// The node is starting and does not serve yet.
+    /// The node is starting, or has been unfit since its start, and does not serve yet.
     Joining = 0,
     /// The node serves.
     Up = 1,
@@ -132,6 +132,9 @@ impl NodeRecord {
 
     /// Feature of nodes that distribute the calls of their clients by key.
     pub const BY_KEY: &'static str = "by-key/1";
+
+    /// Feature of nodes that report their faults, and propose no owner that is cut off.
+    pub const FITNESS: &'static str = "fitness/1";
 
     /// ID of the node, as a type of its own.
     #[must_use]

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use dunlin_ids::NodeId;
 use prost::Message as _;
 
-use super::{NodeRecord, NodeState, RECORDS};
+use super::{NodeRecord, NodeReport, RECORDS};
 use crate::store::{Event, EventKind, KeyValue};
 
 /// Records of the current nodes, by ID.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeTable {
     nodes: BTreeMap<NodeId, NodeRecord>,
+    reports: BTreeMap<NodeId, NodeReport>,
 }
 
 impl NodeTable {
@@ -31,6 +32,7 @@ impl NodeTable {
             EventKind::Delete => {
                 if let Some(id) = id_of(&event.entry.key, RECORDS) {
                     self.nodes.remove(&id);
+                    self.reports.remove(&id);
                 }
             }
         }
@@ -39,7 +41,10 @@ impl NodeTable {
     fn put(&mut self, entry: &KeyValue) {
         // An invalid record is one of a newer version, or not a record at all. This version cannot connect to such a node.
         match (id_of(&entry.key, RECORDS), NodeRecord::decode(&*entry.value)) {
-            (Some(id), Ok(record)) if id == record.id => drop(self.nodes.insert(id, record)),
+            (Some(id), Ok(record)) if id == record.id => {
+                self.nodes.insert(id, record);
+                self.reports.insert(id, NodeReport::decode(&*entry.value).unwrap_or_default());
+            }
             _ => {
                 tracing::warn!(key = %entry.key.escape_ascii(), "ignored an invalid node record");
             }
@@ -57,15 +62,19 @@ impl NodeTable {
         self.nodes.get(&id.into())
     }
 
+    /// Report of a node. It is empty for nodes of earlier versions.
+    #[must_use]
+    pub fn report(&self, id: NodeId) -> Option<&NodeReport> {
+        self.reports.get(&id)
+    }
+
     /// IDs of the nodes that can decide on logins: those with services, since all nodes have links to them, or all nodes while none has
     /// services.
     #[must_use]
     pub fn owners(&self) -> Vec<NodeId> {
-        let could = |node: &&NodeRecord| node.state() == NodeState::Up && node.can(NodeRecord::OWNER);
-        let with_services = self.iter().filter(could).filter(|node| !node.services.is_empty());
-        let with_services: Vec<NodeId> = with_services.map(NodeRecord::node_id).collect();
+        let with_services = self.fit_owners(|node| node.can(NodeRecord::OWNER) && !node.services.is_empty());
         if with_services.is_empty() {
-            return self.iter().filter(could).map(NodeRecord::node_id).collect();
+            return self.fit_owners(|node| node.can(NodeRecord::OWNER));
         }
         with_services
     }
@@ -111,6 +120,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::nodes::NodeState;
 
     fn entry(id: u64, name: &str) -> KeyValue {
         let record = NodeRecord { id, name: name.to_owned(), ..NodeRecord::default() };

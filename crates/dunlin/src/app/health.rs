@@ -28,11 +28,16 @@ pub enum NotReady {
     /// Other nodes announce a service that this gate has not reached since its start. `Node::unreached_services` returns the names.
     #[error("a service of other nodes has not been reached yet")]
     Unreached,
+    /// The node lacks links or a store that the other nodes have. `Node::unfit_reason` returns the cause.
+    #[error("the node is unfit")]
+    Unfit,
 }
 
 impl Node {
     /// Whether the node can serve clients: what [`echo`](Self::echo) checks, and on a gate also that it has reached each service that other
     /// nodes announce. A gate that has once reached all of them stays ready: otherwise one dead backend would take all gates from the balancer.
+    /// A node of a cluster is not ready while it has a fault of its own, unless it is a gate and no gate is
+    /// fit.
     ///
     /// # Errors
     ///
@@ -54,8 +59,13 @@ impl Node {
     pub fn check_state(&self) -> Result<(), NotReady> {
         self.check_running()?;
         #[cfg(feature = "cluster")]
-        if self.shared().cluster.get().is_some_and(|cluster| !cluster.has_reached_all()) {
-            return Err(NotReady::Unreached);
+        if let Some(cluster) = self.shared().cluster.get() {
+            if !cluster.has_reached_all() {
+                return Err(NotReady::Unreached);
+            }
+            if !cluster.is_fit_for_clients() {
+                return Err(NotReady::Unfit);
+            }
         }
         Ok(())
     }

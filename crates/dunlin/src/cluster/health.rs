@@ -1,14 +1,18 @@
-//! Whether this node is of use in its cluster: the services that it has reached, and the state of its voter.
+//! Whether this node is of use in its cluster: the services that it has reached, its stores, and the state of
+//! its voter.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use dunlin_cluster::{Cluster as Links, Peer};
 use dunlin_registry::Health;
-use dunlin_registry::nodes::{NodeRecord, NodeRole};
+use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole};
+use tokio::sync::oneshot;
 
 use super::ClusterHost;
+use crate::room::{RoomHosts, StoreFailure};
 
 impl ClusterHost {
     /// Whether this gate has reached each service that other nodes announce since its start. Stays `true`.
@@ -21,6 +25,38 @@ impl ClusterHost {
             self.has_reached_all.store(true, Ordering::Relaxed);
         }
         has_reached_all
+    }
+
+    /// Whether the rule of the cluster lets this node take clients.
+    pub(crate) fn is_fit_for_clients(&self) -> bool {
+        self.nodes().is_fit_for_clients(self.id())
+    }
+
+    /// Checks the stores of rooms and channels, and returns a fault for each one that fails.
+    pub(super) async fn store_faults(&self) -> Vec<NodeFault> {
+        let (app, (mut sender, faults)) = (self.app.clone(), oneshot::channel());
+        let checking = async move {
+            let Some(app) = app.upgrade() else { return };
+            let Ok(routes) = app.own_routes() else { return };
+            tokio::select! {
+                biased;
+                () = sender.closed() => {}
+                faults = check_stores(&routes.parts().rooms) => drop(sender.send(faults)),
+            }
+        };
+        // Stores are code of the application, which must not run on the threads of links. It is no task of
+        // the application either, for which a stop would wait.
+        let Some(runtime) = self.router.parts().tasks.runtime() else { return Vec::new() };
+        runtime.spawn(checking);
+        faults.await.unwrap_or_default()
+    }
+
+    /// Checks the store of rooms once more before a stop. If it fails, saved rooms move to other nodes.
+    pub(super) async fn check_room_store(&self, time: Duration) {
+        let rooms = &self.router.parts().rooms;
+        if rooms.has_unmovable_saved_rooms() {
+            rooms.check_store(time).await;
+        }
     }
 
     /// Why the voter of this node has stopped without being asked to; `None` while it runs, and on a node without a voter.
@@ -39,6 +75,16 @@ impl ClusterHost {
         }
         std::future::pending().await
     }
+}
+
+async fn check_stores(rooms: &RoomHosts) -> Vec<NodeFault> {
+    let (saved, history) = tokio::join!(rooms.check_store(Duration::MAX), rooms.check_history_store());
+    let stores = [(FaultKind::RoomStore, "rooms", saved), (FaultKind::HistoryStore, "channels", history)];
+    let faults = stores.into_iter().filter_map(|(kind, name, failure)| {
+        let StoreFailure { cause, services } = failure?;
+        Some(NodeFault::new(kind, &format!("its store of {name} fails: {cause}"), services))
+    });
+    faults.collect()
 }
 
 /// Why a voter has stopped, unless it was asked to.

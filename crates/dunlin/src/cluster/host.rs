@@ -12,7 +12,7 @@ use dunlin_cluster::bridge::is_bridged;
 use dunlin_cluster::frame::{Call, Frame, Outcome, Said};
 use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Timing};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
+use dunlin_registry::nodes::{NodeFault, NodeRecord, NodeState, NodeTable};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
@@ -363,6 +363,10 @@ impl Host for ClusterHost {
 
     fn answer(&self, call: Call) -> BoxFuture<'static, Outcome> {
         operators::answer(self, call)
+    }
+
+    fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {
+        Box::pin(self.store_faults())
     }
 
     fn handle_peer_frame(&self, peer: &Arc<Peer>, frame: Frame) {

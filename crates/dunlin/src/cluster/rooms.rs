@@ -5,7 +5,8 @@
 //! - `rooms/calls.rs`: sends calls to the nodes that have their rooms.
 //! - `rooms/moves.rs`: moves rooms to other nodes. `rooms/follow.rs`: their members follow them. `rooms/followers.rs`: whether they have.
 //! - `rooms/stays.rs`: the rooms of a gate's sessions on other nodes. `rooms/leaves.rs`: how a gate removes a session from such a room.
-//! - `rooms/routing.rs`: which gate has the rooms of a session that moves.
+//! - `rooms/routing.rs`: which gate has the rooms of a session that moves. `rooms/unfit.rs`: nodes that are
+//!   unfit for rooms.
 //!
 //! The host of a room knows its members. The gate of a member knows the address of the room: the host sends it with the answer to the call that
 //! has entered, and revokes it when the session has left. So calls of members go straight to the host.
@@ -21,6 +22,7 @@ mod node;
 mod routing;
 mod stays;
 mod subsystem;
+mod unfit;
 
 pub(super) use self::calls::{TakesAddress, distribute, forward_fn};
 pub(super) use self::follow::NextAddresses;

@@ -28,6 +28,7 @@ impl ClusterHost {
         if let Err(error) = announced.and_then(|announced| announced.map_err(|error| error.to_string())) {
             tracing::warn!(error, "could not announce to the other nodes that this node is draining");
         }
+        self.check_room_store(share(10)).await;
         let tried = self.movable_rooms();
         self.move_rooms(tried.clone(), share(2), share(5) * 4).await;
         // Members of rooms that stay here keep calling until their rooms end, which is the next step.

@@ -62,8 +62,10 @@ impl Event for RoomLeft {
 }
 
 impl RoomLost {
-    #[cfg(feature = "cluster")]
-    pub(crate) fn new(service: &str, room: &str) -> Self {
+    /// Only for `dunlin-channels`, whose clients subscribe again after this event.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(service: &str, room: &str) -> Self {
         Self { service: service.to_owned(), room: room.to_owned() }
     }
 }

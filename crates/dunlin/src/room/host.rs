@@ -20,6 +20,7 @@ use super::stay::RemoteRoom;
 use super::store::storage::Storage;
 use crate::context::contain;
 use crate::error::Result;
+use crate::service::BoxFuture;
 use crate::session::{Session, SessionId};
 
 /// Receives the result of opening a room.
@@ -39,6 +40,9 @@ pub(crate) trait HostsRooms: Send + Sync {
 
     /// Whether the rooms are saved in a store.
     fn is_saved(&self) -> bool;
+
+    /// Starts a check of the store of items; `None` if the rooms need none.
+    fn check_history_store(&self) -> Option<BoxFuture<'static, Result<(), String>>>;
 
     /// Whether a member leaves when its user logs out.
     fn leaves_at_logout(&self) -> bool;
@@ -61,7 +65,10 @@ pub(crate) trait HostsRooms: Send + Sync {
     /// All rooms, for operators.
     fn rooms(&self) -> Vec<Room>;
 
-    /// The rooms that can move to other nodes.
+    /// Whether the service lets its rooms move whenever their node stops.
+    fn may_move(&self) -> bool;
+
+    /// The rooms that are in a state to move.
     fn movable(&self) -> Vec<RoomId>;
 
     /// Stops a room, so that it can move. [`decide`](Self::decide) follows.
@@ -106,6 +113,10 @@ impl HostsRooms for RoomHost {
         self.table.is_saved()
     }
 
+    fn check_history_store(&self) -> Option<BoxFuture<'static, Result<(), String>>> {
+        self.history_check.as_ref().map(|check| check())
+    }
+
     fn leaves_at_logout(&self) -> bool {
         matches!(self.table.options.on_logout, OnLogout::Leave)
     }
@@ -142,10 +153,11 @@ impl HostsRooms for RoomHost {
         self.table.lock().by_key.values().cloned().collect()
     }
 
+    fn may_move(&self) -> bool {
+        self.table.options.may_move
+    }
+
     fn movable(&self) -> Vec<RoomId> {
-        if !self.table.options.may_move {
-            return Vec::new();
-        }
         let rooms = self.table.lock();
         rooms.by_key.values().filter(|room| room.can_move()).map(Room::id).collect()
     }
@@ -255,11 +267,24 @@ impl RoomHosts {
         by_name.values().filter_map(Weak::upgrade).flat_map(|service| service.rooms()).collect()
     }
 
-    /// The rooms of all services that can move to other nodes.
+    /// The rooms of all services that can move to other nodes. While the store fails, saved rooms are among
+    /// them: ended here, they would lose their changes.
     #[cfg(feature = "cluster")]
     pub(crate) fn movable(&self) -> Vec<RoomId> {
+        let is_failing = self.storage.as_ref().is_some_and(|storage| storage.is_failing());
+        let services = self.services(|service| service.may_move() || (is_failing && service.is_saved()));
+        services.values().flat_map(|service| service.movable()).collect()
+    }
+
+    /// The services for which `is_meant` returns `true`, by name.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn services(
+        &self,
+        is_meant: impl Fn(&dyn HostsRooms) -> bool,
+    ) -> std::collections::BTreeMap<Arc<str>, Arc<dyn HostsRooms>> {
         let by_name = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
-        by_name.values().filter_map(Weak::upgrade).flat_map(|service| service.movable()).collect()
+        let services = by_name.iter().filter_map(|(name, service)| Some((name.clone(), service.upgrade()?)));
+        services.filter(|(_, service)| is_meant(&**service)).collect()
     }
 
     pub(crate) fn get(&self, service: &str) -> Option<Arc<dyn HostsRooms>> {

@@ -12,6 +12,7 @@
 //! - `cluster.rs`: what rooms need of a cluster. `host.rs`: what its directory needs of them. `tokens.rs`: raises their tokens. `stay.rs`: rooms of a session on any node.
 //! - `lobby.rs`: lists of rooms for the application. `lobby/lists.rs`: copies of these lists on this node. `lobby/seats.rs`: reserves seats.
 //! - `packed.rs`: a room on its way to another node or in a store. `codec.rs`: writes and reads it, and converts earlier versions.
+//! - `store/checks.rs`: whether the stores answer.
 //! - `store.rs`: the interface of stores. `store/files.rs`: a store in files. `store/storage.rs`: the store as rooms use it, with time limits.
 //!   `store/saves.rs`: the state machine that decides when a room is saved.
 //! - `logout.rs`: members whose user logs out. `channel_pushes.rs`: what a gate needs of channels for that.
@@ -81,6 +82,8 @@ pub use state::Left;
 pub(crate) use stay::RemoteRoom;
 #[cfg(feature = "cluster")]
 pub(crate) use stay::Stay;
+#[cfg(feature = "cluster")]
+pub(crate) use store::checks::StoreFailure;
 pub use store::files::{FileStore, FileStoreError};
 pub(crate) use store::storage::Storage;
 pub use store::{RoomStore, RoomStoreError, SaveId};

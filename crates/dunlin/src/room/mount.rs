@@ -75,10 +75,15 @@ pub(super) struct RoomHost {
     pub(super) codec: Option<Codec>,
     /// Rooms of other nodes that were read, and may begin here.
     pub(super) arriving: Mutex<Arriving>,
+    /// Set for channels whose items are in a store.
+    pub(super) history_check: Option<StoreCheck>,
 }
 
 /// Rooms of other nodes, by their keys and their tokens on this node.
 pub(super) type Arriving = HashMap<(Arc<str>, RoomToken), PackedRoom<AnyValue>>;
+
+/// Checks that a store answers, within a few seconds. The error is the cause of its failure.
+pub(super) type StoreCheck = Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 type Make = Box<dyn Fn() -> AnyValue + Send + Sync>;
 
@@ -105,6 +110,7 @@ struct RoomSpec {
     synced: SyncSpec,
     codec: Option<Codec>,
     version: Option<Version>,
+    history_check: Option<StoreCheck>,
     routes: Vec<(RouteSpec, Option<SerializerKind>)>,
     needs: Needs,
 }
@@ -184,6 +190,18 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     #[must_use]
     pub fn on_logout(mut self, task: fn(Room, Session) -> BoxFuture<'static, ()>) -> Self {
         self.options.on_logout = OnLogout::Run(task);
+        self
+    }
+
+    /// Sets the check of the store of items, which all such services of a node share. Only for
+    /// `dunlin-channels`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn checks_history_store(
+        mut self,
+        check: impl Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync + 'static,
+    ) -> Self {
+        self.spec.history_check = Some(Box::new(check));
         self
     }
 
@@ -335,19 +353,30 @@ impl RoomSpec {
             synced: SyncSpec::new(),
             codec: None,
             version: None,
+            history_check: None,
             routes: Vec::new(),
             needs: Needs::default(),
         }
     }
 
     fn add_to(self, mut mount: Mount<'_>, options: Options) {
-        let Self { value_type, make, hooks, left, synced, mut codec, version, routes, needs } = self;
+        let Self { value_type, make, hooks, left, synced, mut codec, version, history_check, routes, needs } =
+            self;
         if let Some(codec) = &mut codec {
             codec.version = version;
         }
         let may_move = options.may_move;
         let table = Arc::new(Table::new(mount.name().clone(), value_type, options));
-        let host = Arc::new(RoomHost { table, make, hooks, left, synced, codec, arriving: Mutex::default() });
+        let host = Arc::new(RoomHost {
+            table,
+            make,
+            hooks,
+            left,
+            synced,
+            codec,
+            arriving: Mutex::default(),
+            history_check,
+        });
         let sync_routes = options.has_parts.then(|| routes::specs(options.has_many));
         let built_in = sync_routes.into_iter().flatten().chain([seats::route()]);
         for (mut spec, serializer) in routes.into_iter().chain(built_in.map(|spec| (spec, None))) {

@@ -1,5 +1,7 @@
 //! [`RoomStore`]: what an application provides to keep its rooms beyond their nodes.
 
+#[cfg(feature = "cluster")]
+pub(super) mod checks;
 pub(super) mod files;
 pub(super) mod saves;
 pub(super) mod storage;
@@ -59,7 +61,9 @@ pub trait RoomStore: Send + Sync + 'static {
         }
     }
 
-    /// Whether the store has a value of the room. Called before a room is opened for a call that does not create one.
+    /// Whether the store has a value of the room. Called before a room is opened for a call that does not
+    /// create one. A node of a cluster also calls it once a second with the key `$check`, and leaves saved
+    /// rooms to other nodes while that fails.
     ///
     /// # Errors
     ///

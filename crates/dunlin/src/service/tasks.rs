@@ -64,6 +64,12 @@ impl Tasks {
         }
     }
 
+    /// The application's runtime; `None` before the start.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn runtime(&self) -> Option<&Handle> {
+        self.0.runtime.get()
+    }
+
     /// Lets [`spawn_actor`](Self::spawn_actor) use this runtime.
     pub(crate) fn set_room_runtime(&self, runtime: Handle) {
         self.0.room_threads.get_or_init(|| (runtime, Instant::now()));

@@ -1,6 +1,7 @@
 //! Several nodes in one process that work as one server.
 
 mod blocking;
+mod fitness;
 mod forwarding;
 mod health;
 mod internal;

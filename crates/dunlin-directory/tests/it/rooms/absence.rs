@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dunlin_directory::{
     HostOffer, Hosted, Placement, RoomDirectory, RoomId, RoomKey, RoomMessage, RoomOutput, RoomToken, Time,
-    View,
+    Unfit, View,
 };
 use dunlin_ids::NodeId;
 
@@ -111,4 +111,20 @@ fn the_rooms_of_a_draining_node_continue_when_another_node_is_lost() {
     host.list(&[THREE], &[OWN]);
     host.view(3, &[THREE]);
     assert!(!host.ends_its_room());
+}
+
+#[test]
+fn the_rooms_of_an_unfit_node_outlive_other_nodes_if_it_could_report_them_to_all_owners() {
+    for (linked, ends) in [(&[TWO, THREE][..], false), (&[THREE], true)] {
+        let (mut host, mut unfit) = (Host::new(), Unfit::default());
+        linked.iter().for_each(|node| host.0.handle_link(Time::ZERO, *node, true));
+        unfit.cut_off.insert(OWN);
+        host.0.handle_unfit(Time::ZERO, unfit);
+        host.view(2, &[TWO, THREE]);
+        host.list(&[OWN, THREE], &[]);
+        host.view(3, &[THREE]);
+        host.0.handle_unfit(Time::ZERO, Unfit::default());
+        host.change(4, &[OWN, THREE]);
+        assert_eq!(host.ends_its_room(), ends);
+    }
 }

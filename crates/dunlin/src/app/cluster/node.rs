@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dunlin_cluster::{Cluster as Links, Peer};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeRecord, NodeTable};
+use dunlin_registry::nodes::{NodeFault, NodeRecord, NodeTable};
 use dunlin_registry::{LocalRegistry, Registry};
 use serde::Serialize;
 
@@ -88,6 +88,20 @@ impl Node {
     #[must_use]
     pub fn unreached_services(&self) -> Vec<String> {
         self.cluster_links().map(unreached_services).unwrap_or_default()
+    }
+
+    /// What does not work for this node: links to other nodes, or a store. Empty for a node without a
+    /// cluster.
+    #[must_use]
+    pub fn faults(&self) -> Vec<NodeFault> {
+        self.cluster_links().map(Links::faults).unwrap_or_default()
+    }
+
+    /// Why this node is unfit, as the registry shows it: its [faults](Self::faults) that are its own. It then
+    /// leaves clients and the affected rooms to the nodes that are fit. `None` if it has no such fault.
+    #[must_use]
+    pub fn unfit_reason(&self) -> Option<String> {
+        self.cluster_links().and_then(|links| links.nodes().unfit_reason(links.node_id()))
     }
 
     /// Why the voter of this node has stopped without being asked to: a disk that failed, a damaged log, or its removal from the group. `None` while it

@@ -133,6 +133,8 @@ impl ClusterSettings {
         for service in &mut offer.rooms {
             let Some(rooms) = router.parts().rooms.get(&service.name) else { continue };
             service.is_strict = rooms.is_strict();
+            // Saved rooms move when their store fails.
+            service.may_move |= rooms.is_saved();
             offer.features.extend(rooms.leaves_at_logout().then(|| logout_feature(&service.name)));
         }
         let options = StartOptions { bridge: BRIDGE, ..StartOptions::default() };

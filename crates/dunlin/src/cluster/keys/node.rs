@@ -103,8 +103,7 @@ impl HasOwners for KeyNode {
     const KEY: &'static str = "directory/keys";
 
     fn candidates(nodes: &NodeTable) -> Vec<NodeId> {
-        let keepers = nodes.iter().filter(|node| can_keep(node) && node.state() == NodeState::Up);
-        keepers.map(NodeRecord::node_id).collect()
+        nodes.fit_owners(can_keep)
     }
 
     fn handle_nodes(&self, nodes: &NodeTable) {

@@ -33,9 +33,11 @@ pub(in crate::cluster) struct TakesAddress;
 
 /// Changes the routes of services with rooms, so that calls for rooms of other nodes go there.
 pub(in crate::cluster) fn distribute(router: Router, cluster: &Weak<ClusterHost>) -> Router {
+    // Saved rooms move when their store fails.
+    let saved = router.parts().rooms.services(|service| service.is_saved());
     router.with_functions(|info, function| {
         let (cluster, names_room) = (cluster.clone(), info.names_room);
-        let here = Here { function, may_move: info.may_move };
+        let here = Here { function, may_move: info.may_move || saved.contains_key(service_name(&info.name)) };
         info.is_room.then(|| {
             route_fn(move |call| {
                 let (cluster, here) = (cluster.upgrade(), here.clone());

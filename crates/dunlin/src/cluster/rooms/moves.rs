@@ -104,7 +104,7 @@ impl ClusterHost {
 
 impl RoomNode {
     /// Moves rooms to other nodes, several at the same time. `on_done` gets whether a room has moved.
-    async fn move_all(&self, mut rooms: Vec<RoomId>, on_done: impl Fn(bool)) {
+    pub(super) async fn move_all(&self, mut rooms: Vec<RoomId>, on_done: impl Fn(bool)) {
         // About the order in which they were allocated, in which they are freed faster.
         rooms.sort_unstable_by_key(|room| room.token);
         let (mut rooms, mut moving, mut moves_max) = (rooms.into_iter(), FuturesUnordered::new(), MOVES_MIN);

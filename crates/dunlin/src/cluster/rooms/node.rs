@@ -15,6 +15,7 @@ use tokio::time::{Instant, interval};
 
 use super::frames::{error_of, frame_of};
 use super::moves::STOPS_MAX;
+use super::unfit::unfit_hosts;
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::convert;
 use crate::cluster::lease::{Leased, Standing};
@@ -225,8 +226,7 @@ impl HasOwners for RoomNode {
     const KEY: &'static str = "directory/rooms";
 
     fn candidates(nodes: &NodeTable) -> Vec<NodeId> {
-        let hosts = nodes.iter().filter(|node| node.can(NodeRecord::ROOMS) && node.state() == NodeState::Up);
-        hosts.map(NodeRecord::node_id).collect()
+        nodes.fit_owners(|node| node.can(NodeRecord::ROOMS))
     }
 
     fn handle_nodes(&self, nodes: &NodeTable) {
@@ -247,7 +247,11 @@ impl HasOwners for RoomNode {
             state.followers.retain(|host, _| nodes.get(*host).is_some());
         });
         let hosts: Hosts = hosts.map(|node| (node.node_id(), offer(node))).collect();
-        self.with(|state, now| state.directory.handle_hosts(now, &Arc::new(hosts)));
+        let unfit = unfit_hosts(nodes);
+        self.with(|state, now| {
+            state.directory.handle_unfit(now, unfit);
+            state.directory.handle_hosts(now, &Arc::new(hosts));
+        });
     }
 
     fn handle_link(state: &mut State, now: Time, peer: NodeId, is_up: bool) {

@@ -37,6 +37,7 @@ impl Subsystem for RoomSubsystem {
         host.begin_directory(node);
         host.spawn_vital(node.clone().report_load());
         host.spawn_vital(node.standing.clone().keep(links.renewals(), host.lease_ttl, host.slowness));
+        links.spawn(node.clone().hand_over(host.id(), links.subscribe()));
         if links.record().rooms.iter().any(|service| service.is_strict) {
             host.spawn_vital(lease::keep(node.clone(), links.registry(), links.renewals(), host.lease_ttl));
         }

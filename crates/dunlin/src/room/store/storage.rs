@@ -30,6 +30,9 @@ pub(crate) struct Storage {
     turns: Semaphore,
     /// When the store has last worked.
     worked: Mutex<Option<Instant>>,
+    /// Whether the last check has failed.
+    #[cfg(feature = "cluster")]
+    is_failing: std::sync::atomic::AtomicBool,
     failures: LogLimit,
     /// Number of the last change of any room.
     last: AtomicU64,
@@ -53,6 +56,8 @@ impl Storage {
             store: Box::new(store),
             turns: Semaphore::new(SAVES_MAX),
             worked: Mutex::default(),
+            #[cfg(feature = "cluster")]
+            is_failing: false.into(),
             failures: LogLimit::default(),
             last: AtomicU64::new(0),
             origin: Mutex::default(),
@@ -74,6 +79,21 @@ impl Storage {
     /// Whether the store has a room.
     pub(in crate::room) async fn contains(&self, service: &str, key: &str) -> Result<bool, RoomStoreError> {
         self.limited(LOAD_TIME, self.store.contains(service, key)).await
+    }
+
+    /// Checks that the store answers within `time`, or the time limit of a load.
+    #[cfg(feature = "cluster")]
+    pub(in crate::room) async fn check(&self, service: &str, time: Duration) -> Result<(), RoomStoreError> {
+        // Not `limited`: a store that answers this may still be unable to save.
+        let result = answer(time.min(LOAD_TIME), self.store.contains(service, "$check")).await;
+        self.is_failing.store(result.is_err(), Ordering::Relaxed);
+        result.map(drop)
+    }
+
+    /// Whether the last [`check`](Self::check) has failed.
+    #[cfg(feature = "cluster")]
+    pub(in crate::room) fn is_failing(&self) -> bool {
+        self.is_failing.load(Ordering::Relaxed)
     }
 
     /// The token with which the store has a room, if it reports that.
@@ -193,20 +213,28 @@ impl Storage {
         }
     }
 
-    /// Waits for a call of the store, up to a time limit.
+    /// Waits for a call of the store, up to a time limit, and notes that the store works.
     async fn limited<T>(
         &self,
         time: Duration,
         call: impl Future<Output = Result<T, RoomStoreError>>,
     ) -> Result<T, RoomStoreError> {
-        let result = match timeout(time, contain("store of rooms", call)).await {
-            Ok(Some(result)) => result,
-            Ok(None) => Err(RoomStoreError::failed("the store has panicked")),
-            Err(_) => Err(RoomStoreError::failed(format!("no answer within {time:?}"))),
-        };
+        let result = answer(time, call).await;
         if !matches!(result, Err(RoomStoreError::Failed(_))) {
             *self.worked.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         }
         result
+    }
+}
+
+/// The result of a call of the store. A panic and the end of the time limit are failures.
+async fn answer<T>(
+    time: Duration,
+    call: impl Future<Output = Result<T, RoomStoreError>>,
+) -> Result<T, RoomStoreError> {
+    match timeout(time, contain("store of rooms", call)).await {
+        Ok(Some(result)) => result,
+        Ok(None) => Err(RoomStoreError::failed("the store has panicked")),
+        Err(_) => Err(RoomStoreError::failed(format!("no answer within {time:?}"))),
     }
 }

@@ -76,12 +76,14 @@ async fn a_gate_is_ready_once_it_has_reached_each_service_and_stays_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_that_the_gate_has_itself_need_not_be_reached() {
+async fn a_new_node_without_links_is_unfit_also_if_it_has_all_services_itself() {
     let mut cluster = TestCluster::new();
     cluster.start("one", echo()).await.unwrap();
     cluster.cut("one", "two");
     cluster.start("two", echo()).await.unwrap();
-    assert_eq!(cluster.node("two").ready(ECHO_TIME).await, Ok(()));
+    assert_eq!(cluster.node("two").unreached_services(), [""; 0]);
+    assert_eq!(cluster.node("two").ready(ECHO_TIME).await, Err(NotReady::Unfit));
+    assert_eq!(cluster.node("one").ready(ECHO_TIME).await, Ok(()));
 }
 
 #[tokio::test]

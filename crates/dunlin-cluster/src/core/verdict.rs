@@ -1,0 +1,64 @@
+//! When a node marks a fault as its own, and when it removes the mark. The delays keep it from flapping.
+
+use std::time::Duration;
+
+use crate::limits::{RECOVERY_TIME_MAX, RECOVERY_TIME_MIN, RELAPSE_TIME};
+
+/// The mark of one kind of fault. Times count from any fixed point.
+#[derive(Debug, Default)]
+pub(crate) struct Verdict {
+    is_own: bool,
+    /// Since when the rule has had the other result.
+    differs_since: Option<Duration>,
+    /// How long the rule must have cleared the node before the mark is removed.
+    recovery_time: Duration,
+    removed_at: Option<Duration>,
+}
+
+impl Verdict {
+    /// Takes the result of the rule, and returns whether the fault is marked. That needs `patience`.
+    pub(crate) fn handle_result(&mut self, now: Duration, is_at_fault: bool, patience: Duration) -> bool {
+        let delay = if self.is_own { self.recovery_time } else { patience };
+        if is_at_fault == self.is_own {
+            self.differs_since = None;
+        } else if now >= *self.differs_since.get_or_insert(now) + delay {
+            (self.is_own, self.differs_since) = (is_at_fault, None);
+            if !is_at_fault {
+                self.removed_at = Some(now);
+            } else if self.removed_at.is_some_and(|at| now < at + RELAPSE_TIME) {
+                self.recovery_time = (2 * self.recovery_time).min(RECOVERY_TIME_MAX);
+            } else {
+                self.recovery_time = RECOVERY_TIME_MIN;
+            }
+        }
+        self.is_own
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds at which the mark changes.
+    fn changes(seconds: u64, is_at_fault: impl Fn(u64) -> bool) -> Vec<u64> {
+        let (mut verdict, mut was_own) = (Verdict::default(), false);
+        let changes = |second: &u64| {
+            let (now, patience) = (Duration::from_secs(*second), Duration::from_secs(5));
+            let is_own = verdict.handle_result(now, is_at_fault(*second), patience);
+            std::mem::replace(&mut was_own, is_own) != is_own
+        };
+        (0..seconds).filter(changes).collect()
+    }
+
+    #[test]
+    fn short_faults_get_no_mark_and_short_recoveries_remove_none() {
+        assert_eq!(changes(100, |second| second % 6 != 0), [0; 0]);
+        assert_eq!(changes(100, |second| second % 20 < 10), [5]);
+    }
+
+    #[test]
+    fn a_fault_that_returns_keeps_its_mark_longer_each_time() {
+        assert_eq!(changes(600, |second| second % 40 < 10), [5, 20, 45, 70, 85]);
+        assert_eq!(changes(2_000, |second| second % 1_000 < 10), [5, 20, 1_005, 1_020]);
+    }
+}

@@ -1,0 +1,301 @@
+//! Observes the links and stores of this node, and keeps its report in the registry.
+//!
+//! [`NodeTable::is_at_fault`] decides whether a fault is the node's own, and `core/verdict.rs` when that
+//! counts. A node that starts with a fault of its own stays `Joining`, so no node of any version gives it
+//! work.
+//!
+//! Invariant: a mark rests on a report that the registry shows. So nodes without a quorum, which cannot see
+//! that they share a fault, add no mark.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin_files::chain;
+use dunlin_ids::NodeId;
+use dunlin_registry::RegistryError;
+use dunlin_registry::limits::MISSING_LINKS_MAX;
+use dunlin_registry::nodes::{
+    Announced, FaultKind, NodeFault, NodeRecord, NodeReport, NodeRole, NodeState, NodeTable, Nodes, Reporter,
+};
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::bridge::is_bridged;
+use crate::config::ClusterConfig;
+use crate::core::Verdict;
+use crate::host::Host;
+use crate::limits::{FIRST_LINKS_TIMEOUT, FITNESS_INTERVAL, LINKS_PATIENCE, STORE_PATIENCE};
+use crate::link::IncomingLinks;
+use crate::peers::SharedPeers;
+use crate::retry::patiently;
+
+/// Nodes that the reason of a fault names; there may be hundreds of gates.
+const NAMES_MAX: usize = 3;
+
+/// What the monitor observes, and where it reports.
+pub(crate) struct Observed {
+    record: NodeRecord,
+    host: Arc<dyn Host>,
+    peers: SharedPeers,
+    incoming: Arc<IncomingLinks>,
+    nodes: watch::Receiver<Arc<NodeTable>>,
+    reporter: Reporter,
+}
+
+/// Keeps the report of this node.
+pub(crate) struct Monitor {
+    observed: Observed,
+    began: Instant,
+    /// The shortest outage that a running node reports. Crashed nodes leave the registry before.
+    outage_min: Duration,
+    /// Since when each link is missing.
+    outages: BTreeMap<(Direction, NodeId), Instant>,
+    /// The result of the last check of the stores.
+    stores: watch::Sender<Vec<NodeFault>>,
+    verdicts: BTreeMap<FaultKind, Verdict>,
+    is_joining: bool,
+    report: watch::Sender<NodeReport>,
+    /// Whether the registry has the report, and the state that goes with it.
+    is_written: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Direction {
+    Outgoing,
+    Incoming,
+}
+
+impl Monitor {
+    /// Waits a limited time for links and stores. Then the node gets the state `Up`, unless it is at fault.
+    pub(crate) async fn start(config: &ClusterConfig, observed: Observed) -> Result<Self, RegistryError> {
+        let linking = timeout(FIRST_LINKS_TIMEOUT, observed.all_linked());
+        let (_, stores) = tokio::join!(linking, observed.host.check_stores());
+        let mut monitor = Self {
+            observed,
+            began: Instant::now(),
+            outage_min: config.timing.lease_ttl,
+            outages: BTreeMap::new(),
+            stores: watch::Sender::new(stores),
+            verdicts: BTreeMap::new(),
+            is_joining: true,
+            report: watch::Sender::default(),
+            is_written: false,
+        };
+        // The rule can clear a node with faults only when the registry shows them.
+        for _ in 0..2 {
+            monitor.assess();
+            patiently(config, || monitor.write()).await?;
+            if !monitor.is_joining {
+                break;
+            }
+            let (id, report) = (monitor.observed.record.node_id(), monitor.report.borrow().clone());
+            let shown = monitor.observed.nodes.wait_for(|table| table.report(id) == Some(&report));
+            timeout(FIRST_LINKS_TIMEOUT, shown).await.ok();
+        }
+        monitor.is_written = true;
+        for NodeFault { reason, is_own, .. } in &monitor.report.borrow().faults {
+            if *is_own {
+                tracing::warn!(reason, "the node is unfit, and does not join until that ends");
+            } else {
+                tracing::warn!(reason, "the node joins with a fault that is not its own");
+            }
+        }
+        Ok(monitor)
+    }
+
+    /// The newest report, which the registry may not have yet.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<NodeReport> {
+        self.report.subscribe()
+    }
+
+    /// Keeps the report current until the node drains.
+    pub(crate) async fn run(mut self) {
+        let (host, stores) = (self.observed.host.clone(), self.stores.clone());
+        let checking = async {
+            loop {
+                sleep(FITNESS_INTERVAL).await;
+                stores.send_replace(host.check_stores().await);
+            }
+        };
+        tokio::select! {
+            biased;
+            () = checking => {}
+            () = self.keep_reporting() => {}
+        }
+    }
+
+    async fn keep_reporting(&mut self) {
+        loop {
+            if self.is_joining && !self.outages.is_empty() {
+                timeout(FITNESS_INTERVAL, self.observed.all_linked()).await.ok();
+            } else {
+                sleep(FITNESS_INTERVAL).await;
+            }
+            if self.observed.reporter.state() == NodeState::Draining {
+                return;
+            }
+            let before = self.report.borrow().clone();
+            self.assess();
+            log_changes(&before, &self.report.borrow());
+            if !self.is_written {
+                match timeout(FITNESS_INTERVAL, self.write()).await {
+                    Ok(Ok(())) => self.is_written = true,
+                    Ok(Err(error)) => tracing::debug!(error = chain(&error), "cannot report faults"),
+                    Err(_) => tracing::debug!("cannot report faults in time"),
+                }
+            }
+        }
+    }
+
+    async fn write(&self) -> Result<(), RegistryError> {
+        let report = self.report.borrow().clone();
+        self.observed.reporter.report(report, !self.is_joining).await
+    }
+
+    /// Makes the next report.
+    fn assess(&mut self) {
+        let (table, id) = (self.observed.nodes.borrow().clone(), self.observed.record.node_id());
+        let before = self.report.borrow().clone();
+        let mut report = self.link_report(&table);
+        for fault in self.stores.borrow().iter() {
+            // The first cause stays, so that a text with changing details is not written again and again.
+            let known = before.faults.iter().find(|known| known.kind == fault.kind);
+            report.faults.push(known.unwrap_or(fault).clone());
+        }
+        if self.is_joining {
+            report.faults.iter_mut().for_each(|fault| fault.is_own = true);
+            let is_shown = table.report(id) == Some(&report);
+            if report.faults.iter().all(|fault| is_shown && !table.is_at_fault(id, fault.kind())) {
+                report.faults.iter_mut().for_each(|fault| fault.is_own = false);
+                (self.is_joining, self.is_written) = (false, false);
+            }
+        } else {
+            let is_current = self.is_written && table.report(id) == Some(&before);
+            let marked = |&kind| {
+                let of_kind =
+                    |report: &NodeReport| report.faults.iter().find(|of| of.kind() == kind).cloned();
+                let (fault, earlier) = (of_kind(&report), of_kind(&before));
+                let was_own = earlier.as_ref().is_some_and(|fault| fault.is_own);
+                let is_at_fault =
+                    fault.is_some() && if is_current { table.is_at_fault(id, kind) } else { was_own };
+                let patience = if kind == FaultKind::Links { LINKS_PATIENCE } else { STORE_PATIENCE };
+                let verdict = self.verdicts.entry(kind).or_default();
+                let is_own = verdict.handle_result(self.began.elapsed(), is_at_fault, patience);
+                let mut fault = fault.or(earlier.filter(|_| is_own))?;
+                fault.is_own = is_own;
+                Some(fault)
+            };
+            report.faults = FaultKind::ALL.iter().filter_map(marked).collect();
+        }
+        self.is_written &= report == before;
+        self.report.send_replace(report);
+    }
+
+    /// A report of the links that have been missing for long enough.
+    fn link_report(&mut self, table: &NodeTable) -> NodeReport {
+        let (now, missing) = (Instant::now(), self.observed.missing_links(table, self.is_joining));
+        let since = |link| (link, self.outages.get(&link).copied().unwrap_or(now));
+        self.outages = missing.into_iter().map(since).collect();
+        let lasting = |meant: Direction| -> Vec<u64> {
+            let outages = self.outages.iter().filter(|((direction, _), since)| {
+                *direction == meant && (self.is_joining || now >= **since + self.outage_min)
+            });
+            outages.map(|((_, node), _)| node.0).take(MISSING_LINKS_MAX).collect()
+        };
+        let mut report = NodeReport::default();
+        (report.unreached, report.not_reached_by) =
+            (lasting(Direction::Outgoing), lasting(Direction::Incoming));
+        let url = self.observed.record.urls.first().map_or("", String::as_str);
+        let parts = [
+            names(table, &report.not_reached_by).map(|names| format!("{names} cannot reach it at {url}")),
+            names(table, &report.unreached).map(|names| format!("it cannot reach {names}")),
+        ];
+        let reason = parts.into_iter().flatten().collect::<Vec<_>>().join(", and ");
+        if !reason.is_empty() {
+            report.faults.push(NodeFault::new(FaultKind::Links, &reason, Vec::new()));
+        }
+        report
+    }
+}
+
+impl Observed {
+    pub(crate) fn new(
+        host: Arc<dyn Host>,
+        announced: &Announced,
+        nodes: &Nodes,
+        peers: SharedPeers,
+        incoming: Arc<IncomingLinks>,
+    ) -> Self {
+        let (record, reporter) = (announced.record(), announced.reporter());
+        Self { record, host, peers, incoming, nodes: nodes.subscribe(), reporter }
+    }
+
+    /// The links that this node should have, and lacks. A running node does not report nodes that join.
+    fn missing_links(&self, table: &NodeTable, is_joining: bool) -> Vec<(Direction, NodeId)> {
+        // Where nodes have services, links to the other nodes are needed only to move sessions.
+        let has_backends = table.iter().any(|node| !node.services.is_empty());
+        // A node that is only a voter has no calls to send.
+        let calls =
+            |node: &NodeRecord| !node.services.is_empty() || node.roles().any(|role| role == NodeRole::Gate);
+        let mut missing = Vec::new();
+        for node in table.iter().filter(|node| node.id != self.record.id && !is_bridged(node)) {
+            let (id, is_up) = (node.node_id(), node.state() == NodeState::Up);
+            let is_needed = (is_up || (is_joining && node.state() == NodeState::Joining))
+                && (!has_backends || !node.services.is_empty());
+            if is_needed && calls(&self.record) && self.peers.get(id).is_some_and(|peer| !peer.is_up()) {
+                missing.push((Direction::Outgoing, id));
+            }
+            if is_up && calls(node) && !self.record.services.is_empty() && !self.incoming.has_link_from(id) {
+                missing.push((Direction::Incoming, id));
+            }
+        }
+        missing
+    }
+
+    /// Waits until a node that joins lacks no link, and has one to each node that it dials now.
+    async fn all_linked(&self) {
+        let (mut nodes, mut opened) = (self.nodes.clone(), self.incoming.subscribe());
+        join_all(self.peers.all().iter().map(|peer| peer.wait_up())).await;
+        loop {
+            let missing = self.missing_links(&nodes.borrow_and_update().clone(), true);
+            if missing.is_empty() {
+                return;
+            }
+            let unlinked = self.peers.all().into_iter().filter(|peer| !peer.is_up());
+            let mut linked: FuturesUnordered<_> =
+                unlinked.map(|peer| async move { peer.wait_up().await }).collect();
+            tokio::select! {
+                biased;
+                Ok(()) = opened.changed() => {}
+                Ok(()) = nodes.changed() => {}
+                Some(()) = linked.next() => {}
+                else => std::future::pending().await,
+            }
+        }
+    }
+}
+
+/// The names of some nodes; `None` without any.
+fn names(table: &NodeTable, ids: &[u64]) -> Option<String> {
+    let mut names: Vec<&str> = ids.iter().filter_map(|id| Some(&*table.get(*id)?.name)).collect();
+    names.sort_unstable();
+    let more = names.len().saturating_sub(NAMES_MAX);
+    names.truncate(NAMES_MAX);
+    let names = names.join(", ");
+    (!ids.is_empty()).then(|| if more == 0 { names } else { format!("{names} and {more} more") })
+}
+
+fn log_changes(before: &NodeReport, after: &NodeReport) {
+    let is_marked = |report: &NodeReport, kind| report.faults.iter().any(|of| of.is_own && of.kind == kind);
+    for fault in after.faults.iter().filter(|fault| fault.is_own && !is_marked(before, fault.kind)) {
+        tracing::error!(reason = fault.reason, "the node is unfit, and leaves work to other nodes");
+    }
+    let is_unfit = |report: &NodeReport| report.faults.iter().any(|fault| fault.is_own);
+    if is_unfit(before) && !is_unfit(after) {
+        tracing::info!("the node is fit again");
+    }
+}

@@ -1,0 +1,22 @@
+//! [`Unfit`]: the hosts that run, but cannot do all of their work.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use dunlin_ids::NodeId;
+
+/// The hosts that run, but cannot do all of their work.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Unfit {
+    /// For each service, the hosts that get its rooms only if no other host takes them.
+    pub avoided: BTreeMap<Arc<str>, BTreeSet<NodeId>>,
+    /// Hosts that have lacked links for some time. They keep their records and rooms, but may be in no view.
+    pub cut_off: BTreeSet<NodeId>,
+}
+
+impl Unfit {
+    pub(super) fn avoids(&self, host: NodeId, service: &str) -> bool {
+        self.avoided.get(service).is_some_and(|hosts| hosts.contains(&host))
+    }
+}

@@ -1,0 +1,98 @@
+//! [`NodeReport`]: what does not work for a node. It is stored with the node's record.
+
+use prost::Message;
+
+use super::NodeRecord;
+use crate::limits::MISSING_LINK_CAUSE_LEN_MAX;
+
+/// What does not work for a node. `nodes/fitness.rs` draws the conclusions.
+///
+/// The value of a record is the [`NodeRecord`] followed by this message, so their tags must differ.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct NodeReport {
+    /// IDs of the nodes that this one cannot reach.
+    #[prost(uint64, repeated, tag = "100")]
+    pub unreached: Vec<u64>,
+    /// IDs of the nodes that should have a link to this one, and have none.
+    #[prost(uint64, repeated, tag = "101")]
+    pub not_reached_by: Vec<u64>,
+    /// At most one of each kind.
+    #[prost(message, repeated, tag = "102")]
+    pub faults: Vec<NodeFault>,
+}
+
+/// Something that a node needs, and that does not work for it.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct NodeFault {
+    /// The part that fails, as a [`FaultKind`].
+    #[prost(enumeration = "FaultKind", tag = "1")]
+    pub kind: i32,
+    /// Description for operators, with the cause.
+    #[prost(string, tag = "2")]
+    pub reason: String,
+    /// Services whose rooms need the failing store.
+    #[prost(string, repeated, tag = "3")]
+    pub services: Vec<String>,
+    /// Whether the fault is this node's own, which makes the node unfit. Otherwise it has just begun, most
+    /// nodes share it, or another node causes it.
+    #[prost(bool, tag = "4")]
+    pub is_own: bool,
+}
+
+/// The part that fails in a [`NodeFault`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+#[non_exhaustive]
+pub enum FaultKind {
+    /// A kind of a later version.
+    Other = 0,
+    /// Links to or from other nodes.
+    Links = 1,
+    /// The store of saved rooms.
+    RoomStore = 2,
+    /// The store of the items of channels.
+    HistoryStore = 3,
+}
+
+impl FaultKind {
+    /// All kinds that nodes of this version report.
+    pub const ALL: &[Self] = &[Self::Links, Self::RoomStore, Self::HistoryStore];
+
+    /// Name of the kind for metrics and scripts.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Other => "other",
+            Self::Links => "links",
+            Self::RoomStore => "room_store",
+            Self::HistoryStore => "history_store",
+        }
+    }
+}
+
+impl NodeFault {
+    /// A fault that is not the node's own. A long reason is truncated.
+    #[must_use]
+    pub fn new(kind: FaultKind, reason: &str, services: Vec<String>) -> Self {
+        let reason = reason.chars().take(2 * MISSING_LINK_CAUSE_LEN_MAX).collect();
+        Self { kind: kind.into(), reason, services, is_own: false }
+    }
+
+    /// Whether new rooms of a service are better placed on another node.
+    pub(super) fn affects(&self, service: &str) -> bool {
+        self.is_cut_off() || self.services.iter().any(|name| name == service)
+    }
+
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.is_own && self.kind() == FaultKind::Links
+    }
+}
+
+impl NodeReport {
+    /// The value of a record in the registry.
+    pub(super) fn after(&self, record: &NodeRecord) -> Vec<u8> {
+        [record.encode_to_vec(), self.encode_to_vec()].concat()
+    }
+}

@@ -1,0 +1,67 @@
+//! Rooms and nodes that are not fit for them: which hosts the owners avoid, and how this node hands over.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use dunlin_directory::Unfit;
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::{NodeState, NodeTable};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::RoomNode;
+
+/// Time between two attempts to move the rooms that are left. Owners of earlier versions still open new ones
+/// here.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// The hosts that are unfit for some of their rooms.
+pub(super) fn unfit_hosts(nodes: &NodeTable) -> Unfit {
+    let mut unfit = Unfit::default();
+    for node in nodes.iter().filter(|node| node.state() == NodeState::Up) {
+        let id = node.node_id();
+        unfit.cut_off.extend(nodes.is_cut_off(id).then_some(id));
+        for service in node.rooms.iter().filter(|service| !nodes.is_fit_for(id, &service.name)) {
+            unfit.avoided.entry(service.name.as_str().into()).or_default().insert(id);
+        }
+    }
+    unfit
+}
+
+impl RoomNode {
+    /// Moves the rooms for which this node is unfit to other nodes, until it stops.
+    pub(super) async fn hand_over(self: Arc<Self>, id: NodeId, mut nodes: watch::Receiver<Arc<NodeTable>>) {
+        loop {
+            let services = services_to_leave(&nodes.borrow_and_update(), id);
+            // A node that begins to drain has none, and moves its rooms itself.
+            let changed = nodes.wait_for(|nodes| services_to_leave(nodes, id) != services);
+            tokio::select! {
+                biased;
+                is_over = async { changed.await.is_err() } => if is_over { return },
+                () = self.keep_moving(&services), if !services.is_empty() => return,
+            }
+        }
+    }
+
+    async fn keep_moving(&self, services: &[String]) {
+        while let Some(mut rooms) = self.cluster.upgrade().map(|cluster| cluster.movable_rooms()) {
+            rooms.retain(|room| services.iter().any(|service| **service == *room.key.service));
+            let (count, moved) = (rooms.len(), AtomicUsize::new(0));
+            self.move_all(rooms, |has_moved| {
+                moved.fetch_add(has_moved.into(), Ordering::Relaxed);
+            })
+            .await;
+            if let moved @ 1.. = moved.into_inner() {
+                tracing::info!(moved, count, "moved rooms for which this node is unfit to other nodes");
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+/// The services whose rooms a node has to hand over.
+fn services_to_leave(nodes: &NodeTable, id: NodeId) -> Vec<String> {
+    let services = nodes.get(id).into_iter().flat_map(|node| &node.rooms).map(|service| &service.name);
+    services.filter(|service| nodes.must_hand_over(id, service)).cloned().collect()
+}
