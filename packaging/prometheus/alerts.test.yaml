@@ -31,6 +31,38 @@ tests:
           - exp_labels: { severity: ticket }
             exp_annotations: { summary: "0 of three voters respond" }
 
+  - name: A room of n1 is overloaded from the tenth minute to the twentieth. Another route has rare long waits, and a third many short ones.
+    interval: 1m
+    input_series:
+      - { series: 'dunlin_messages_in_total{node="n1"}', values: "0+1200x40" }
+      - { series: 'dunlin_forwarded_in_total{node="n1"}', values: "0x40" }
+      - { series: 'dunlin_calls_expired_total{node="n1"}', values: "0x9 0+800x10 8000x19" }
+      - { series: 'dunlin_call_wait_seconds_bucket{route="Table.play",le="1"}', values: "0x40" }
+      - { series: 'dunlin_call_wait_seconds_bucket{route="Table.play",le="10"}', values: "0x9 0+1200x10 12000x19" }
+      - { series: 'dunlin_call_wait_seconds_bucket{route="Table.play",le="+Inf"}', values: "0x9 0+1200x10 12000x19" }
+      - { series: 'dunlin_call_wait_seconds_sum{route="Table.play"}', values: "0x9 0+10000x10 100000x19" }
+      - { series: 'dunlin_call_wait_seconds_bucket{route="Shop.buy",le="1"}', values: "0x40" }
+      - { series: 'dunlin_call_wait_seconds_bucket{route="Shop.buy",le="10"}', values: "0+1x40" }
+      - { series: 'dunlin_call_wait_seconds_bucket{route="Shop.buy",le="+Inf"}', values: "0+1x40" }
+      - { series: 'dunlin_call_wait_seconds_sum{route="Shop.buy"}', values: "0+2x40" }
+      - { series: 'dunlin_call_wait_seconds_bucket{route="Chat.say",le="1"}', values: "0+60000x40" }
+      - { series: 'dunlin_call_wait_seconds_bucket{route="Chat.say",le="+Inf"}', values: "0+60000x40" }
+      - { series: 'dunlin_call_wait_seconds_sum{route="Chat.say"}', values: "0+600x40" }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: DunlinCallsExpire, exp_alerts: [] }
+      - eval_time: 13m
+        alertname: DunlinCallsExpire
+        exp_alerts:
+          - exp_labels: { node: n1, severity: page }
+            exp_annotations: { summary: "at least 1 % of the calls on n1 wait too long, and do not run" }
+      - eval_time: 18m
+        alertname: DunlinCallsWait
+        exp_alerts:
+          - exp_labels: { route: Table.play, severity: ticket }
+            exp_annotations: { summary: "calls of Table.play wait over a second for their turn" }
+      - { eval_time: 27m, alertname: DunlinCallsExpire, exp_alerts: [] }
+      - { eval_time: 27m, alertname: DunlinCallsWait, exp_alerts: [] }
+
   - name: A backend crashes and is back after a minute. The gate has a link to it again; a node has none to itself.
     interval: 30s
     input_series:

@@ -114,6 +114,21 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "at least 1 % of the handlers of {{ $labels.node }} exceed their time limit"
+      - alert: DunlinCallsExpire
+        expr: rate(dunlin_calls_expired_total[5m]) / (rate(dunlin_messages_in_total[5m]) + rate(dunlin_forwarded_in_total[5m])) > 0.01
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "at least 1 % of the calls on {{ $labels.node }} wait too long, and do not run"
+      - alert: DunlinCallsWait
+        # The sum of the waits per second is the mean number of calls that wait.
+        expr: |
+          histogram_quantile(0.9, sum by (route, le) (rate(dunlin_call_wait_seconds_bucket[5m]))) > 1
+          and sum by (route) (rate(dunlin_call_wait_seconds_sum[5m])) > 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "calls of {{ $labels.route }} wait over a second for their turn"
       - alert: DunlinRoomsBlocked
         expr: rate(dunlin_room_threads_blocked_seconds_total[2m]) > 0.05
         for: 3m

@@ -32,6 +32,7 @@ export function nodes(table, state, now, before) {
   const heads = [
     "node", "state", "roles",
     ["sessions", "dunlin_sessions"], ["in /s", "dunlin_messages_in_total"], ["forwarded /s", "dunlin_forwarded_out_total"],
+    ["p99 wait", "dunlin_call_wait_seconds"], ["expired", "dunlin_calls_expired_total"],
     ["too slow", "dunlin_slow_clients_total"], ["committed", "dunlin_raft_committed_index"], ["lag", "dunlin_raft_lag"],
     ["sync", "dunlin_raft_sync_seconds"], "version", "",
   ];
@@ -49,6 +50,8 @@ export function nodes(table, state, now, before) {
       short(now.sum("dunlin_sessions", of)),
       short(now.rate(before, "dunlin_messages_in_total", of)),
       short(now.rate(before, "dunlin_forwarded_out_total", of)),
+      time(now.quantile(before, "dunlin_call_wait_seconds", 0.99, of), "≤ "),
+      short(now.sum("dunlin_calls_expired_total", of)),
       short(now.sum("dunlin_slow_clients_total", of)),
       committed === null ? "–" : String(committed),
       lag === null ? "–" : String(lag),
@@ -115,13 +118,15 @@ export function routes(table, state, now, before) {
       short(errors),
       time(now.quantile(before, "dunlin_call_seconds", 0.5, of), "≤ "),
       time(now.quantile(before, "dunlin_call_seconds", 0.99, of), "≤ "),
+      time(now.quantile(before, "dunlin_call_wait_seconds", 0.99, of), "≤ "),
       short(now.sum("dunlin_calls_total", of)),
     ];
     return { attributes: { "data-key": label, "data-route": label }, cells };
   });
   const heads = [
     "route", "kind", "served by", ["running", "dunlin_calls_running"], ["calls /s", "dunlin_calls_total"],
-    ["errors /s", 'dunlin_calls_total{outcome="error"}'], ["p50", "dunlin_call_seconds"], ["p99", "dunlin_call_seconds"], ["in all", "dunlin_calls_total"],
+    ["errors /s", 'dunlin_calls_total{outcome="error"}'], ["p50", "dunlin_call_seconds"], ["p99", "dunlin_call_seconds"],
+    ["p99 wait", "dunlin_call_wait_seconds"], ["in all", "dunlin_calls_total"],
   ];
   fill(table, heads, rows, "no services");
 }

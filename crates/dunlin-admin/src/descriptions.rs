@@ -8,6 +8,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_blocked_seconds_total", "Whole seconds in which a call, tick or hook has blocked its thread."),
     ("dunlin_build_info", "1; the label has the version of dunlin that the process was built with."),
     ("dunlin_call_seconds", "Time that calls took."),
+    ("dunlin_call_wait_seconds", "Time that calls waited for their turn in a queue, from a millisecond on."),
+    ("dunlin_calls_expired_total", "Calls that did not run, because they had waited too long."),
     ("dunlin_calls_running", "Calls that are running."),
     ("dunlin_calls_total", "Calls that ended, by outcome."),
     (
@@ -167,6 +169,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_unfit", "1 while a fault is the node's own, so that other nodes do its work, else 0."),
     ("dunlin_unknown_routes_total", "Messages for routes that no node serves."),
     ("dunlin_visitors", "Sessions of other nodes that have called this one."),
+    ("dunlin_waits_total", "Waits of calls for their turn, from a millisecond on."),
     ("dunlin_webhook_events_total", "Events for a web application, by outcome."),
     ("dunlin_webhook_oldest_seconds", "Age of the oldest event that waits for a web application."),
     ("dunlin_webhook_waiting", "Events that wait for a web application."),

@@ -17,10 +17,11 @@ use crate::families::{Kind, write_head, write_sample};
 use crate::limits::SECONDS;
 
 /// The metrics. Their counters and gauges only change by whole steps.
-const NAMES: [(&str, Kind); 10] = [
+const NAMES: [(&str, Kind); 11] = [
     ("dunlin_api_requests_total", Kind::Counter),
     ("dunlin_api_seconds", Kind::Histogram),
     ("dunlin_call_seconds", Kind::Histogram),
+    ("dunlin_call_wait_seconds", Kind::Histogram),
     ("dunlin_calls_running", Kind::Gauge),
     ("dunlin_calls_total", Kind::Counter),
     ("dunlin_http_service_calls_total", Kind::Counter),

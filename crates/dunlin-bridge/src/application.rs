@@ -6,6 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dunlin::service::Call;
 use dunlin::{Error, Result, Session};
 use dunlin_net::{Backoff, LogLimit};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -41,6 +42,7 @@ pub(crate) struct Application {
     log_limits: [LogLimit<1>; 64],
     /// Its own limit, so that refusals, which clients can cause, hide no failure.
     refusal_log_limit: LogLimit,
+    wait_log_limit: LogLimit<1>,
     /// Whether the application has replied to any call, so that URL and secret are right.
     has_replied: AtomicBool,
     calls: AtomicU64,
@@ -53,6 +55,8 @@ pub(crate) struct Request<'a> {
     pub(crate) kind: Kind,
     pub(crate) url: &'a Url,
     pub(crate) session: &'a Session,
+    /// The client's call; `None` for a login or a permission.
+    pub(crate) call: Option<&'a Call>,
     pub(crate) body: Bytes,
     pub(crate) is_idempotent: bool,
 }
@@ -69,6 +73,7 @@ impl Application {
             meter: Meter::new(name),
             log_limits: std::array::from_fn(|_| LogLimit::default()),
             refusal_log_limit: LogLimit::default(),
+            wait_log_limit: LogLimit::default(),
             has_replied: AtomicBool::new(false),
             // Ids of calls must not repeat after a restart.
             calls: AtomicU64::new(fastrand::u64(..1 << 48)),
@@ -101,7 +106,7 @@ impl Application {
             self.meter.calls.unavailable.increment(1);
             return Err(unavailable());
         };
-        let place = match self.take_place(deadline).await {
+        let place = match self.take_place(request, begin).await {
             Ok(place) => place,
             Err(error) => {
                 let Calls { overloaded, timeout, .. } = &self.meter.calls;
@@ -123,20 +128,35 @@ impl Application {
         outcome.into_result()
     }
 
-    /// Waits for one of the places that `requests_max` allows.
-    async fn take_place(&self, deadline: Instant) -> Result<SemaphorePermit<'_>> {
+    /// Waits for one of the places that `requests_max` allows. The last tenth of the time is left for the
+    /// exchange: otherwise each call of a long queue would be sent just before its timeout, and fail.
+    async fn take_place(&self, request: &Request<'_>, begin: Instant) -> Result<SemaphorePermit<'_>> {
         if let Ok(place) = self.places.try_acquire() {
             return Ok(place);
         }
         let waiting =
             Waiting::begin(self).ok_or_else(|| Error::overloaded("too many calls wait for the service"))?;
-        let place = timeout_at(deadline, self.places.acquire()).await;
+        let timeout = self.settings.timeout;
+        // A notification that is sent late has still arrived.
+        let left = if matches!(request.kind, Kind::Notify) { Duration::ZERO } else { timeout / 10 };
+        let place = timeout_at(begin + timeout.saturating_sub(left), self.places.acquire()).await;
         drop(waiting);
+        if let Some(call) = request.call {
+            call.record_wait(begin.elapsed())?;
+        }
         // The semaphore is never closed.
-        place
-            .ok()
-            .and_then(|place| place.ok())
-            .ok_or_else(|| Error::timeout("the service did not answer in time"))
+        place.ok().and_then(|place| place.ok()).ok_or_else(|| {
+            if let Some(left_out) = self.wait_log_limit.admit() {
+                let (service, route) = (&*self.endpoint.name, request.route);
+                tracing::warn!(
+                    service,
+                    route,
+                    left_out,
+                    "a call waited too long for the web application, and was not sent"
+                );
+            }
+            Error::timeout("the service did not answer in time")
+        })
     }
 
     /// Sends the call, and again after a failure that an idempotent method allows to repeat.

@@ -46,7 +46,8 @@ async fn answer(application: &Application, mut call: Call) -> Result<Reply> {
     let kind = if call.kind() == CallKind::Notify { Kind::Notify } else { Kind::Request };
     let body = Envelope::new(session, route, kind, &payload).encode()?;
     let answers_null = is_json && !application.settings().ignore_null_body;
-    Ok(match application.call(Request { route, kind, url: &url, session, body, is_idempotent }).await? {
+    let request = Request { route, kind, url: &url, session, call: Some(&call), body, is_idempotent };
+    Ok(match application.call(request).await? {
         // Beside the field that a serializer uses, the other one may be written as unset.
         Some(Payload::Json(json)) if answers_null || json.get() != "null" => {
             Reply::text(Box::<str>::from(json).into_string())

@@ -35,7 +35,8 @@ impl HttpLogin {
             envelope = envelope.with_headers(&session.get().unwrap_or_default());
         }
         let (url, body) = (self.0.url(), envelope.encode()?);
-        match self.0.call(Request { route: ROUTE, kind, url, session, body, is_idempotent: false }).await? {
+        let request = Request { route: ROUTE, kind, url, session, call: None, body, is_idempotent: false };
+        match self.0.call(request).await? {
             Some(Payload::Json(json)) => serde_json::from_str(json.get()).map_err(internal),
             // Handshakes are JSON, whatever the serializer of services.
             Some(Payload::Bytes(_)) | None => Ok(Value::Null),

@@ -56,7 +56,7 @@ impl HttpPermission {
         let wanted = json!({ "channel": format!("{}:{key}", self.namespace), "key": key, "data": data });
         let wanted = Payload::Json(to_raw_value(&wanted).map_err(internal)?);
         let body = Envelope::new(session, route, kind, &wanted).encode()?;
-        let request = Request { route, kind, url, session, body, is_idempotent: false };
+        let request = Request { route, kind, url, session, call: None, body, is_idempotent: false };
         let Reply { info, hidden, may_send, .. } = self.application.ask(&request).await?;
         let grant = if hidden { Grant::new().hidden() } else { Grant::new() };
         Ok(may_send.into_iter().fold(info.into_iter().fold(grant, Grant::info), Grant::may_send))

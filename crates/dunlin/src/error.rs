@@ -194,6 +194,15 @@ impl Error {
     pub fn cause(&self) -> Option<&(dyn std::error::Error + Send + Sync + 'static)> {
         self.0.cause.as_deref()
     }
+
+    /// A copy of the error for another caller. Its cause is not copied.
+    pub(crate) fn copied(&self) -> Self {
+        let copy = Self::new(self.code(), self.message().to_owned());
+        match self.details() {
+            Some(details) => copy.with_details(details),
+            None => copy,
+        }
+    }
 }
 
 impl fmt::Display for Error {

@@ -70,6 +70,18 @@ async fn sessions_overlap_up_to_the_limit_and_calls_beyond_the_queue_are_refused
 }
 
 #[tokio::test]
+async fn a_request_that_has_waited_for_a_place_past_its_deadline_is_not_sent() {
+    let (app, _) = slow(Duration::from_millis(950)).await;
+    let gate = App::new().configure(|gate| gate.request_timeout = Duration::from_secs(1));
+    let gate = gate.http_service("Chat", app.service().requests_max(1)).unwrap();
+    let (first, second) = (gate.connect().await.unwrap(), gate.connect().await.unwrap());
+    let (_, late) =
+        tokio::join!(biased; first.request::<u32>("Chat.say", 1), second.request::<u32>("Chat.say", 2));
+    assert_eq!(late.map_err(|error| code(&error)), Err(504));
+    assert!(app.received().len() <= 1);
+}
+
+#[tokio::test]
 async fn idempotent_call_is_repeated_with_its_id_and_others_are_not() {
     let count = Arc::new(AtomicUsize::new(0));
     let app = WebApp::start(move |_| {

@@ -6,6 +6,7 @@ mod access;
 mod cluster;
 mod database;
 mod items;
+mod overlap;
 mod permission;
 mod presence;
 mod saved;

@@ -46,6 +46,9 @@ pub struct Call {
     /// Key that the receiver keeps, as a hash; 0 without one. If the receiver does not keep it, it answers with an [`Address`] of 0.
     #[prost(fixed64, tag = "11")]
     pub key: u64,
+    /// How long the call has waited in queues of other nodes, in milliseconds.
+    #[prost(uint32, tag = "12")]
+    pub waited_ms: u32,
 }
 
 /// Description of a session.

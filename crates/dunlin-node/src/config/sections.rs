@@ -90,7 +90,8 @@ pub struct ClientsSection {
     pub heartbeat_interval: Time,
     /// Time limit from accepting a connection to the end of its handshake.
     pub handshake_timeout: Time,
-    /// Time limit for handlers. Then their request is answered with a timeout.
+    /// Time limit for handlers. Then their request is answered with a timeout, as is one that has waited
+    /// for its turn for nine tenths of this time.
     pub request_timeout: Time,
     /// Disconnect a client that reads nothing for this long.
     pub write_timeout: Time,
@@ -107,7 +108,8 @@ pub struct ClientsSection {
     /// Minimum length of bodies that are compressed, for clients that support it. No body is compressed unless set.
     #[serde(deserialize_with = "some_size")]
     pub compress_from: Option<Size>,
-    /// Maximum number of unanswered messages of a session. The client is not read while it has that many.
+    /// Maximum number of unanswered messages of a session. Beyond it the client is read only to find
+    /// late requests. Calls to channels do not count.
     pub unanswered_max: u16,
     /// Maximum number of rooms that a session opens in a minute. Nodes with rooms check it, also those without clients.
     pub rooms_per_minute_max: usize,

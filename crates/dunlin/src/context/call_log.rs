@@ -1,4 +1,4 @@
-//! Log lines about failed calls: unknown routes, malformed payloads, and handlers that return an error, panic or exceed their time limit.
+//! Log lines about failed calls: unknown routes, malformed payloads, long waits, and handlers that return an error, panic or exceed their time limit.
 //!
 //! Clients can cause any number of them. So each kind has at most one line per second ([`LogLimit`]), and text of clients is shortened and escaped.
 //! Read next: `edge/agent/dispatch.rs` and `cluster/remote_calls.rs`, which report the calls.
@@ -25,6 +25,17 @@ pub(crate) struct CallLog {
     failed_handlers: LogLimit<1>,
     panics: LogLimit<1>,
     timeouts: LogLimit<1>,
+    expired: LogLimit<1>,
+    late: LogLimit<10>,
+}
+
+/// A call that has waited for its turn.
+pub(crate) struct Waited<'a> {
+    pub(crate) route: &'a str,
+    /// Key of its room, if that is known.
+    pub(crate) room: Option<String>,
+    pub(crate) ms: u32,
+    pub(crate) who: Who,
 }
 
 /// The client of a call: the id of its session, and its uid.
@@ -94,6 +105,26 @@ impl CallLog {
         let (session, user) = who();
         let user = user.map(display);
         tracing::warn!(%route, session, user, left_out, "a handler took too long and was dropped");
+    }
+
+    /// Logs a call that has waited past its deadline.
+    #[cold]
+    pub(crate) fn expired<'a>(&self, waited: impl FnOnce() -> Waited<'a>) {
+        let Some(left_out) = self.expired.admit() else { return };
+        let Waited { route, room, ms: waited_ms, who: (session, user) } = waited();
+        let (route, user) = (printable(route.as_bytes()), user.map(display));
+        let room = room.map(|key| display(printable(key.as_bytes())));
+        tracing::warn!(%route, room, waited_ms, session, user, left_out, "a call waited too long and did not run");
+    }
+
+    /// Logs a call that starts after a long wait.
+    #[cold]
+    pub(crate) fn late<'a>(&self, waited: impl FnOnce() -> Waited<'a>) {
+        let Some(left_out) = self.late.admit() else { return };
+        let Waited { route, room, ms: waited_ms, who: (session, user) } = waited();
+        let (route, user) = (printable(route.as_bytes()), user.map(display));
+        let room = room.map(|key| display(printable(key.as_bytes())));
+        tracing::warn!(%route, room, waited_ms, session, user, left_out, "a call waited long for its turn");
     }
 }
 

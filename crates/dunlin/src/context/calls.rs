@@ -13,7 +13,7 @@ use super::{AppContext, deadline_in};
 use crate::edge::run_until;
 use crate::error::{Error, Result};
 use crate::room::RoomAddress;
-use crate::service::{AppParts, BoxFuture, Call, CallKind, Extract, FromApp, Reply, Router};
+use crate::service::{AppParts, BoxFuture, Call, CallKind, Extract, FromApp, Reply, Router, Wait};
 use crate::session::{CloseReason, Session, SessionId};
 
 /// Calls services of any node of the cluster. On a node without a cluster it calls the services of that node.
@@ -93,6 +93,7 @@ pub(crate) struct OwnCall<'a> {
     timeout: Duration,
 }
 
+#[cfg(feature = "cluster")]
 impl OwnCall<'_> {
     /// The deadline of an attempt that begins now.
     pub(crate) fn deadline(&self) -> Instant {
@@ -295,7 +296,7 @@ impl AppContext {
     /// Makes a call of the application to a service of this node.
     pub(crate) async fn call_here(self: &Arc<Self>, call: &OwnCall<'_>) -> Result<Reply> {
         let room = call.key.map(RoomAddress::from_key);
-        self.run(call.route, call.body.clone(), room, call.deadline()).await
+        self.run(call.route, call.body.clone(), room, call.timeout).await
     }
 
     /// Makes a call that a room of this node has scheduled.
@@ -305,7 +306,7 @@ impl AppContext {
         route: &str,
         body: Bytes,
     ) -> Result<Reply> {
-        self.run(route, body, Some(room), deadline_in(self.gate.request_timeout)).await
+        self.run(route, body, Some(room), self.gate.request_timeout).await
     }
 
     async fn run(
@@ -313,16 +314,23 @@ impl AppContext {
         route: &str,
         body: Bytes,
         room: Option<RoomAddress>,
-        deadline: Instant,
+        timeout: Duration,
     ) -> Result<Reply> {
+        let deadline = deadline_in(timeout);
         let router = self.own_routes()?;
         let entry = router.own(route).ok_or_else(Error::unknown_route)?;
         let session = Session::without_client(SessionId::NONE, self.clone());
+        // A scheduled call has no caller that could repeat it.
+        let wait = match room {
+            Some(RoomAddress::Room(_)) => Wait::UNLIMITED,
+            _ => Wait::within(timeout),
+        };
         if let Some(room) = room {
             session.set(room);
         }
         let _ending = EndsWithCall(session.clone());
-        let call = Call::new(session, entry, CallKind::Request, body);
+        let mut call = Call::new(session, entry, CallKind::Request, body);
+        call.wait = wait;
         let outcome = run_until(router.run(call), deadline).await;
         outcome.into_result(route, CallKind::Request, self, || (0, None))
     }

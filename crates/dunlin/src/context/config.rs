@@ -6,6 +6,7 @@ use dunlin_wire::ws::{OriginPolicy, WsLimits};
 
 use super::{Resume, ResumeLimits};
 use crate::edge::{AcceptLimits, FloodLimit};
+use crate::service::Wait;
 use crate::session::SendQueue;
 
 /// Bounds for the number of descriptors that clients cannot use, which is an eighth of all: the process needs some for links to other nodes, files and
@@ -43,7 +44,8 @@ pub struct GateConfig {
     pub heartbeat_interval: Duration,
     /// Time limit from the connection to the acknowledgement of the handshake. Default 10 s.
     pub handshake_timeout: Duration,
-    /// Time limit for a handler. Its request is then answered with code 504. Default 10 s.
+    /// Time limit for a handler. Its request is then answered with code 504. So is a request that has waited for
+    /// its turn for nine tenths of this time, which does not run. Default 10 s.
     pub request_timeout: Duration,
     /// How long a socket may accept nothing while packets wait for it. The client is then disconnected. Default 10 s.
     pub write_timeout: Duration,
@@ -65,7 +67,8 @@ pub struct GateConfig {
     pub inflated_len_max: usize,
     /// Minimum length of bodies that are compressed, for clients that support it. Default `None`, no compression.
     pub compress_from: Option<usize>,
-    /// Maximum number of messages of one session that run or wait. While there are as many, nothing is read from the client. Default 128.
+    /// Maximum number of messages of one session that run or wait. While there are as many, the client is read only to find
+    /// requests whose time is running out. Calls to channels do not count. Default 128.
     pub unanswered_max: u16,
     /// Maximum number of rooms that one session opens in a minute: clients choose keys, and each new one costs memory and an `#[init]`. It is checked on the
     /// nodes that have the service. Default 10.
@@ -178,6 +181,8 @@ pub(crate) struct EdgeLimits {
     pub(crate) linger_ms: u64,
     pub(crate) drain_window_ms: u64,
     pub(crate) request_timeout: Duration,
+    /// The limit on the wait of a client's request.
+    pub(crate) wait: Wait,
     pub(crate) packet_body_in_max: usize,
     pub(crate) packet_body_out_max: usize,
     pub(crate) inflated_len_max: usize,
@@ -207,6 +212,7 @@ impl EdgeLimits {
             linger_ms: ms(config.linger),
             drain_window_ms: ms(config.drain_window),
             request_timeout: config.request_timeout,
+            wait: Wait::within(config.request_timeout),
             packet_body_in_max: config.packet_body_in_max.min(dunlin_wire::PACKET_BODY_LEN_MAX),
             packet_body_out_max: config.packet_body_out_max.min(dunlin_wire::PACKET_BODY_LEN_MAX),
             // A body may be as long compressed as it may be uncompressed.

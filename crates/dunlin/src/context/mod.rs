@@ -27,7 +27,7 @@ pub use admission::{Admission, Admitted, Refusal, UpgradeHeaders};
 pub(crate) use admission::{Validate, Verdict};
 #[cfg(feature = "cluster")]
 pub(crate) use call_log::printable;
-pub(crate) use call_log::{CallLog, Who, who};
+pub(crate) use call_log::{CallLog, Waited, Who, who};
 #[cfg(feature = "cluster")]
 pub(crate) use calls::OwnCall;
 pub use calls::{CallOptions, Cluster, NodeAnswer};

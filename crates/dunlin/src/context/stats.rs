@@ -1,6 +1,7 @@
 //! Counters of a node, incremented by all its parts and read as one snapshot.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// A counter that several threads increment.
 #[derive(Debug, Default)]
@@ -55,6 +56,9 @@ pub(crate) struct Stats {
     pub(crate) panics: Counter,
     pub(crate) timeouts: Counter,
     pub(crate) overloads: Counter,
+    pub(crate) calls_expired: Counter,
+    pub(crate) waits: Counter,
+    pub(crate) wait_ms: Counter,
     pub(crate) pushes_refused: Counter,
     pub(crate) pushes_dropped: Counter,
     pub(crate) slow_clients: Counter,
@@ -110,6 +114,13 @@ pub struct GateStats {
     pub timeouts: u64,
     /// Calls refused because too many were waiting already.
     pub overloads: u64,
+    /// Calls that did not run, because they had waited for their turn too long.
+    pub calls_expired: u64,
+    /// Waits of a millisecond or more in the queue of a session, a room or a serial service.
+    pub waits: u64,
+    /// Sum of these waits.
+    #[serde(skip)]
+    pub wait_time: Duration,
     /// Pushes refused because a send queue was full.
     pub pushes_refused: u64,
     /// Queued pushes dropped in favour of newer ones.
@@ -163,6 +174,9 @@ impl GateStats {
             panics: stats.panics.get(),
             timeouts: stats.timeouts.get(),
             overloads: stats.overloads.get(),
+            calls_expired: stats.calls_expired.get(),
+            waits: stats.waits.get(),
+            wait_time: Duration::from_millis(stats.wait_ms.get()),
             pushes_refused: stats.pushes_refused.get(),
             pushes_dropped: stats.pushes_dropped.get(),
             slow_clients: stats.slow_clients.get(),

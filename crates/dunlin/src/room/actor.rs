@@ -188,7 +188,7 @@ async fn open(
 /// Answers all waiting calls of a room that could not be opened.
 fn refuse(room: &Room, jobs: &mut Jobs, error: &Error) {
     room.table().count(|meter| meter.opened(false));
-    room.opened(Err(refusal::copied(error)));
+    room.opened(Err(error.copied()));
     room.end_because(EndReason::Refused);
     for job in jobs.close() {
         job.refuse(Some(error));
@@ -297,7 +297,7 @@ impl Actor {
                     let Some(job) = self.jobs.take() else { continue };
                     if self.instance.room.is_cut_off() {
                         job.refuse(Some(&refusal::cut_off()));
-                    } else if !job.is_abandoned() {
+                    } else if let Some(job) = job.in_time(Some(self.instance.room.key())) {
                         if !self.has_begun {
                             Box::pin(self.begin()).await;
                         }

@@ -20,8 +20,11 @@ use super::stay::Stay;
 use super::table::Rooms;
 use super::{actor, refusal};
 use crate::error::{Error, Result};
-use crate::service::{AnyValue, BoxFuture, Call, CallFuture, Mailbox, Reply, RouteEntry};
+use crate::service::{AnyValue, BoxFuture, Call, CallFuture, Mailbox, Reply, RouteEntry, Strand};
 use crate::session::Session;
+
+/// How often a subscription at the limit of its session checks whether the earlier ones have ended.
+const SUBSCRIBING_CHECK: Duration = Duration::from_millis(10);
 
 /// The room that a call is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -155,7 +158,7 @@ pub(crate) fn due_call(session: &Session) -> Option<DueCall> {
 /// Removes a call for another room from the schedule. The task of the room does that, so the call is not sent while the room moves with it.
 async fn leave_schedule(due: DueCall) -> Result<()> {
     let room = due.room.clone();
-    let has_started = room.mailbox().ask(move |_| Box::pin(std::future::ready(due.start())))?.await?;
+    let has_started = room.mailbox().ask(None, move |_| Box::pin(std::future::ready(due.start())))?.await?;
     if has_started { Ok(()) } else { Err(refusal::no_room()) }
 }
 
@@ -177,7 +180,9 @@ pub(super) enum Located {
 
 impl RoomHost {
     pub(super) async fn find(self: &Arc<Self>, target: &RoomTarget, session: &Session) -> Result<Located> {
-        self.check_entered(target, session)?;
+        while !self.may_enter(target, session)? {
+            tokio::time::sleep(SUBSCRIBING_CHECK).await;
+        }
         if let RoomTarget::To(key) = target
             && let Some(host) = self.host_of_member(key, session)
         {
@@ -230,18 +235,24 @@ impl RoomHost {
     }
 
     /// Returns an error if the session would be in too many rooms. Its gate knows all of them, another node only its own.
-    fn check_entered(&self, target: &RoomTarget, session: &Session) -> Result<()> {
-        let Some(rooms_max) = self.table.options.rooms_per_session_max else { return Ok(()) };
+    /// `false`: that depends on calls to other channels which still run.
+    fn may_enter(&self, target: &RoomTarget, session: &Session) -> Result<bool> {
+        let Some(rooms_max) = self.table.options.rooms_per_session_max else { return Ok(true) };
         let key = match target {
             RoomTarget::Enter(key) | RoomTarget::Join(key) => key,
             RoomTarget::New => "",
-            RoomTarget::OfSession | RoomTarget::To(_) | RoomTarget::Open => return Ok(()),
+            RoomTarget::OfSession | RoomTarget::To(_) | RoomTarget::Open => return Ok(true),
         };
         let service = &*self.table.name;
+        let running =
+            Strand::of_room(service, key).map_or(0, |strand| session.count_subscribing_before(strand));
         let is_full = with_session_rooms(session, |rooms| {
-            rooms.count_of(service) >= rooms_max && rooms.find(service, Some(key)).is_none()
+            rooms.count_of(service) + running >= rooms_max && rooms.find(service, Some(key)).is_none()
         });
-        if is_full == Some(true) { Err(refusal::too_many_entered(rooms_max)) } else { Ok(()) }
+        match is_full {
+            Some(true) if running == 0 => Err(refusal::too_many_entered(rooms_max)),
+            is_full => Ok(is_full != Some(true)),
+        }
     }
 
     fn key_of(&self, key: &str) -> RoomKey {

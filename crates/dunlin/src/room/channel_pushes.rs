@@ -1,14 +1,12 @@
 //! The pushes of channels (`docs/protocol/channels.md`), as far as a gate needs them at a logout. A gate may
 //! be built without `dunlin-channels`.
 
+use crate::service::CHANNEL_PREFIX;
 use crate::session::Session;
-
-/// Prefix of the services whose rooms are channels.
-const SERVICE_PREFIX: &str = "$channel:";
 
 /// Notifies a client that its subscription has ended, if the room is a channel.
 pub(super) fn push_removed(session: &Session, service: &str, key: &str) {
-    if let Some(namespace) = service.strip_prefix(SERVICE_PREFIX) {
+    if let Some(namespace) = service.strip_prefix(CHANNEL_PREFIX) {
         let body = serde_json::json!({ "channel": format!("{namespace}:{key}") });
         // A client that misses it gets no further item all the same.
         session.push_raw("$channel.removed", body.to_string()).ok();
@@ -31,5 +29,5 @@ pub(crate) fn room_of(body: &[u8]) -> Option<(String, String)> {
 
     let Named { channel } = serde_json::from_slice(body).ok()?;
     let (namespace, key) = channel.split_once(':')?;
-    Some((format!("{SERVICE_PREFIX}{namespace}"), key.to_owned()))
+    Some((format!("{CHANNEL_PREFIX}{namespace}"), key.to_owned()))
 }

@@ -36,7 +36,7 @@ use crate::context::AppContext;
 use crate::error::Result;
 use crate::event::Event;
 use crate::group::{BroadcastError, Delivery, Group};
-use crate::service::Mailbox;
+use crate::service::{Mailbox, RouteInfo};
 use crate::session::{Home, Session};
 
 /// One room of a service with `#[service(room)]`: its members, and its end. Handlers, ticks and hooks of the
@@ -428,9 +428,16 @@ fn record_room(session: &Session, room: &Room) -> Option<Stay> {
 impl Session {
     /// Leaves the rooms of built-in services, such as channels, because the client is another page now. It does not know them, and could not leave them.
     pub(crate) fn leave_built_in_rooms(&self) {
+        self.revoke_subscribing();
         let stays =
             with_session_rooms(self, |rooms| rooms.leave_where(|stay| stay.service().starts_with('$')));
         stays.iter().flatten().for_each(|stay| stay.leave(self));
+    }
+
+    /// Key of the session's room to which a call goes, unless its payload names the room.
+    pub(crate) fn room_for(&self, route: &RouteInfo) -> Option<String> {
+        let key = |rooms: &mut SessionRooms<Stay>| Some(rooms.room_of(route.service())?.key().to_owned());
+        if route.names_room { None } else { with_session_rooms(self, key)? }
     }
 
     /// Removes a session that has ended from the rooms of this node. Other nodes get the end of the session.

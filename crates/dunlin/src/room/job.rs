@@ -12,7 +12,9 @@ use super::handle::{DueCall, Room, is_of_node};
 use super::refusal;
 use super::state::Left;
 use crate::error::{Error, Result};
-use crate::service::{AnyValue, AppParts, BoxFuture, Call, CallKind, Code, Job, Reply, run_limited};
+use crate::service::{
+    AnyValue, AppParts, BoxFuture, Call, CallKind, Code, Job, MailboxWait, Reply, Strand, run_limited,
+};
 use crate::session::Session;
 
 /// The value of a room with its handle, owned by the room's task.
@@ -51,6 +53,7 @@ pub(super) struct RoomCall {
     pub(super) due: Option<DueCall>,
     /// Set while the call is in a mailbox.
     answer: Option<oneshot::Sender<CallOutcome>>,
+    wait: Option<MailboxWait>,
 }
 
 /// Result of a call to a room.
@@ -62,7 +65,7 @@ pub(super) enum CallOutcome {
 
 impl RoomCall {
     pub(super) const fn new(call: Call, access: Access, needs_room: bool, work: Work) -> Self {
-        Self { call, access, needs_room, work, due: None, answer: None }
+        Self { call, access, needs_room, work, due: None, answer: None, wait: None }
     }
 
     /// Runs a quick call at once if the room is idle, or adds the call to the mailbox. Waits for its end.
@@ -80,6 +83,7 @@ impl RoomCall {
         }
         let (answer, outcome) = oneshot::channel();
         self.answer = Some(answer);
+        self.wait = Some(MailboxWait::begin(&self.call));
         room.mailbox().send(Box::new(self)).inspect_err(|_| room.table().log_overload(room))?;
         outcome.await.map_err(stopping)
     }
@@ -114,6 +118,10 @@ impl Job<Instance> for RoomCall {
         self.answer.as_ref().is_none_or(oneshot::Sender::is_closed)
     }
 
+    fn take_wait(&mut self) -> Option<MailboxWait> {
+        self.wait.take()
+    }
+
     fn entering(&self) -> Option<&Session> {
         Some(self.call.session()).filter(|session| self.access == Access::Enter && !is_of_node(session))
     }
@@ -134,19 +142,22 @@ impl Job<Instance> for RoomCall {
             let enters = access == Access::Enter && outcome.is_ok() && !is_of_node(session);
             // Another gate gets an answer to every call that it has sent.
             let is_of_other_gate = enters && (session.is_remote() || session.detour().is_some());
+            let strand = Strand::of_room(room.service(), room.key());
             if is_of_other_gate || (enters && call.kind() == CallKind::Request) {
-                session.hold_pushes();
+                strand.map_or_else(|| session.hold_pushes(), |strand| session.hold_channel(strand));
             }
             let is_new = enters && room.accept(session);
             if is_new {
                 room.check_user(session, user.as_ref());
             }
-            if is_of_other_gate && room.contains(session) {
+            if is_of_other_gate && strand.is_none() && room.contains(session) {
                 session.with_scratch(|| None, |entered| *entered = Some(EnteredRoom(room.clone())));
             }
             let answered = answer.map(|answer| answer.send(CallOutcome::Done(outcome)));
             if enters && !matches!(answered, Some(Ok(()))) {
-                session.release_pushes();
+                if strand.is_none() {
+                    session.release_pushes();
+                }
                 if is_new {
                     room.leave(session, Left::Unanswered);
                 }
@@ -156,7 +167,7 @@ impl Job<Instance> for RoomCall {
 
     fn refuse(self: Box<Self>, error: Option<&Error>) {
         self.answer(|room_call| match error {
-            Some(error) => CallOutcome::Done(Err(refusal::copied(error))),
+            Some(error) => CallOutcome::Done(Err(error.copied())),
             None => CallOutcome::NotRun(room_call),
         });
     }

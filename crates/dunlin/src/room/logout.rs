@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
-use super::channel_pushes;
 use super::handle::{Room, with_session_rooms};
 use super::state::Left;
 use super::stay::{RemoteRoom, Stay};
-use crate::service::BoxFuture;
+use super::{channel_pushes, refusal};
+use crate::error::Result;
+use crate::service::{BoxFuture, ChannelCall, ChannelMethod, Reply};
 use crate::session::Session;
 
 /// What happens to a member whose user logs out.
@@ -24,6 +25,7 @@ pub(super) enum OnLogout {
 impl Session {
     /// Ends what rooms have granted to the user who has just logged out.
     pub(crate) fn log_out_of_rooms(&self) {
+        self.revoke_subscribing();
         let stays = with_session_rooms(self, |rooms| rooms.all().cloned().collect::<Vec<_>>());
         for stay in stays.iter().flatten() {
             match stay {
@@ -31,6 +33,19 @@ impl Session {
                 Stay::Away(room) => self.log_out_of_remote(room),
             }
         }
+    }
+
+    /// Undoes a subscription that a logout has overtaken, before its answer is sent. The logout did not find
+    /// the channel among the rooms of the session, and the node of the channel may have missed it.
+    pub(crate) fn confirm_subscription(&self, call: ChannelCall, result: Result<Reply>) -> Result<Reply> {
+        if call.method != ChannelMethod::Subscribe || !self.is_revoked(call.strand) {
+            return result;
+        }
+        let stays =
+            with_session_rooms(self, |rooms| rooms.leave_where(|stay| stay.strand() == Some(call.strand)));
+        stays.iter().flatten().for_each(|stay| stay.leave(self));
+        self.drop_channel_pushes(call.strand);
+        result.and_then(|_| Err(refusal::revoked()))
     }
 
     fn log_out_of_remote(&self, room: &RemoteRoom) {

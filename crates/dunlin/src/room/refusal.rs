@@ -70,11 +70,6 @@ pub(super) fn bad_key() -> Error {
     Error::bad_request(format!("the key of a room has 1 to {KEY_LEN_MAX} bytes"))
 }
 
-/// A copy of the error for another caller. Its cause is not copied.
-pub(super) fn copied(error: &Error) -> Error {
-    let copy = Error::new(error.code(), error.message().to_owned());
-    match error.details() {
-        Some(details) => copy.with_details(details),
-        None => copy,
-    }
+pub(super) fn revoked() -> Error {
+    refused(Error::UNAVAILABLE, "the user logged out while the permission was checked", "logged_out")
 }

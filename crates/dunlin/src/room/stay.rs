@@ -8,6 +8,7 @@ use dunlin_ids::NodeId;
 use super::handle::Room;
 use super::session_rooms::SessionRooms;
 use super::state::Left;
+use crate::service::Strand;
 use crate::session::Session;
 
 /// A room that a session has entered.
@@ -36,6 +37,18 @@ impl Stay {
             Self::Here(room) => room.service(),
             Self::Away(room) => &room.service,
         }
+    }
+
+    pub(super) fn key(&self) -> &str {
+        match self {
+            Self::Here(room) => room.key(),
+            Self::Away(room) => &room.key,
+        }
+    }
+
+    /// The strand of the room, if it is a channel.
+    pub(crate) fn strand(&self) -> Option<Strand> {
+        Strand::of_room(self.service(), self.key())
     }
 
     /// The node that has the room, if it is another one.

@@ -10,6 +10,7 @@ use dunlin_ids::NodeId;
 
 use super::closure::RouteOptions;
 use super::entry::{RouteEntry, RouteInfo};
+use super::wait::Wait;
 use crate::error::Error;
 use crate::group::Groups;
 use crate::serializer::SerializerKind;
@@ -51,11 +52,12 @@ pub struct Call {
     entry: Arc<RouteEntry>,
     kind: CallKind,
     body: Bytes,
+    pub(crate) wait: Wait,
 }
 
 impl Call {
     pub(crate) fn new(session: Session, entry: Arc<RouteEntry>, kind: CallKind, body: Bytes) -> Self {
-        Self { session, entry, kind, body }
+        Self { session, entry, kind, body, wait: Wait::UNLIMITED }
     }
 
     /// The same call once more.
@@ -65,6 +67,7 @@ impl Call {
             entry: self.entry.clone(),
             kind: self.kind,
             body: self.body.clone(),
+            wait: self.wait,
         }
     }
 

@@ -1,16 +1,24 @@
 //! The order in which the calls of one session start, as a state machine without IO, time or tasks.
 //!
-//! Ordered calls run one after another: a call that arrives while one is running, or while others wait, waits behind
-//! them. Calls to concurrent routes do not take part.
+//! | a call | waits for |
+//! |---|---|
+//! | to the application | earlier calls to the application |
+//! | to a channel | earlier calls to the application, since any of them may be a login, and earlier calls to that channel |
+//! | to a concurrent route | nothing |
 //!
-//! Two owners drive it: the agent of a client connection (`edge/agent/`), and a node that runs the calls of clients of
-//! other nodes (`cluster/remote_calls.rs`). They differ in what they do when too much waits. The agent stops reading its client. The
-//! node refuses the call, because the link that it reads also carries the calls of other sessions.
+//! Two owners drive it: the agent of a client connection (`edge/agent/`), and a node that runs the calls of
+//! clients of other nodes (`cluster/calls/remote_calls.rs`). They differ in what they do when too much waits.
+//! The agent stops reading its client. The node refuses the call, because the link that it reads also carries
+//! the calls of other sessions.
 //!
-//! The state has two parts, so that an idle session costs one byte: [`CallOrder`], and a [`CallQueue`] that need not
-//! exist while no call waits.
+//! The state has two parts, so that an idle session costs one byte: [`CallOrder`], and a [`CallQueue`] that
+//! need not exist while it is idle.
 //!
-//! Invariants: at most one ordered call runs at a time; ordered calls start in the order in which they arrived.
+//! Invariants: at most one ordered call to the application runs at a time, and one to each channel; each of
+//! these sequences starts in the order of its arrival.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,8 +27,16 @@ use bytes::Bytes;
 
 use super::call::{CallKind, ReplyTo};
 use super::entry::RouteEntry;
+use super::strand::{ChannelCall, ChannelMethod, Strand};
+use super::wait::Wait;
 
-/// Whether an ordered call of the session is running.
+/// Subscriptions of a session in one namespace that are checked at a time: half of the requests that a node
+/// makes to a web application by default.
+const SUBSCRIBES_RUNNING_MAX: usize = 32;
+/// Other calls of a session that run in one namespace: one for each subscription that it may have by default.
+const OTHERS_RUNNING_MAX: usize = 128;
+
+/// Whether an ordered call of the session to the application is running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum CallOrder {
     #[default]
@@ -29,144 +45,205 @@ pub(crate) enum CallOrder {
 }
 
 /// A call that waits. `C` is what its owner needs to know about it besides.
-pub(crate) struct QueuedCall<C = ()> {
+pub(crate) struct QueuedCall<C> {
     pub(crate) entry: Arc<RouteEntry>,
     pub(crate) reply_to: ReplyTo,
     pub(crate) body: Bytes,
-    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only calls of other nodes have one"))]
+    pub(crate) channel: Option<ChannelCall>,
+    /// Its wait before this queue.
+    pub(crate) wait: Wait,
     pub(crate) context: C,
 }
 
-/// The ordered calls of a session that wait, in their order.
-pub(crate) struct CallQueue<C = ()> {
+/// The calls of a session that wait, and its running calls to channels.
+pub(crate) struct CallQueue<C> {
+    /// Calls that wait for one to the application, in their order.
     calls: VecDeque<QueuedCall<C>>,
-    body_bytes: usize,
+    /// Channels with calls that are past that, oldest first.
+    strands: Vec<StrandCalls<C>>,
+    /// Index of the first strand whose next call may start.
+    ready: Option<usize>,
+    load: Load,
+}
+
+/// The calls to one channel.
+struct StrandCalls<C> {
+    strand: Strand,
+    running: Option<ChannelCall>,
+    calls: VecDeque<QueuedCall<C>>,
+}
+
+/// Sums over the calls of a queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Load {
+    /// Waiting calls to the application.
+    pub(crate) application: Amount,
+    /// Waiting calls to channels.
+    pub(crate) channels: Amount,
+    /// Waiting calls that were sent as notifications. A request keeps its ID when its answer is discarded.
+    pub(crate) notifications: usize,
+    pub(crate) running_in_channels: usize,
+}
+
+/// A number of calls, with the length of their payloads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Amount {
+    pub(crate) count: usize,
+    pub(crate) len: usize,
+}
+
+impl Load {
+    /// Number of waiting calls.
+    pub(crate) const fn waiting(&self) -> usize {
+        self.application.count + self.channels.count
+    }
+
+    /// Adds or subtracts a waiting call.
+    fn change<C>(&mut self, call: &QueuedCall<C>, by: fn(usize, usize) -> usize) {
+        let amount = if call.channel.is_some() { &mut self.channels } else { &mut self.application };
+        *amount = Amount { count: by(amount.count, 1), len: by(amount.len, call.body.len()) };
+        self.notifications = by(self.notifications, (call.reply_to.id == 0).into());
+    }
 }
 
 impl CallOrder {
-    /// Whether an ordered call that arrives now has to wait behind others.
+    /// Whether an ordered call to the application that arrives now has to wait. Calls to channels always pass
+    /// the queue.
     pub(crate) fn must_wait<C>(self, queue: Option<&CallQueue<C>>) -> bool {
-        self == Self::Running || queue.is_some_and(|queue| !queue.is_empty())
+        self == Self::Running || queue.is_some_and(|queue| !queue.calls.is_empty())
     }
 
-    /// Whether a waiting call could start now.
-    pub(crate) fn has_next<C>(self, queue: Option<&CallQueue<C>>) -> bool {
-        self == Self::Idle && queue.is_some_and(|queue| !queue.is_empty())
+    /// Whether [`next_call`](Self::next_call) has work.
+    pub(crate) fn has_next<C>(self, queue: &CallQueue<C>, may_start: bool) -> bool {
+        let is_next = |call: &QueuedCall<C>| self == Self::Idle && (may_start || call.channel.is_some());
+        queue.ready.is_some() || queue.calls.front().is_some_and(is_next)
     }
 
-    /// An ordered call has started and is pending.
+    /// An ordered call to the application has started and is pending.
     #[inline]
     pub(crate) fn begin(&mut self) {
         *self = Self::Running;
     }
 
-    /// The ordered call has ended.
+    /// That call has ended.
     #[inline]
     pub(crate) fn finish(&mut self) {
         *self = Self::Idle;
     }
 
-    /// Takes the call that starts next. `None`: one is running, or none waits.
-    pub(crate) fn next_call<C>(self, queue: Option<&mut CallQueue<C>>) -> Option<QueuedCall<C>> {
-        if self == Self::Running { None } else { queue?.pop() }
+    /// Takes a call that starts now. One to a channel counts as running until [`CallQueue::finish`].
+    /// `may_start`: the owner has capacity for another call to the application.
+    pub(crate) fn next_call<C>(self, queue: &mut CallQueue<C>, may_start: bool) -> Option<QueuedCall<C>> {
+        while self.has_next(queue, may_start) {
+            let call = match queue.ready {
+                Some(index) => queue.begin(index)?,
+                None => queue.calls.pop_front()?,
+            };
+            match call.channel {
+                Some(channel) if queue.ready.is_none() => queue.add_to_strand(channel.strand, call),
+                _ => {
+                    queue.load.change(&call, usize::saturating_sub);
+                    queue.find_ready();
+                    return Some(call);
+                }
+            }
+        }
+        None
     }
 }
 
 impl<C> CallQueue<C> {
-    /// Number of the calls that were sent as notifications. A request keeps its ID when its answer is discarded.
-    pub(crate) fn notifications(&self) -> usize {
-        self.calls.iter().filter(|call| call.reply_to.id == 0).count()
+    pub(crate) const fn load(&self) -> Load {
+        self.load
+    }
+
+    /// Whether the queue can be dropped.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.calls.is_empty() && self.strands.is_empty()
     }
 
     pub(crate) fn push(&mut self, call: QueuedCall<C>) {
-        self.body_bytes += call.body.len();
+        self.load.change(&call, usize::saturating_add);
         self.calls.push_back(call);
     }
 
-    /// Takes all calls.
-    #[cfg(feature = "cluster")]
-    pub(crate) fn take_all(&mut self) -> Vec<QueuedCall<C>> {
-        self.body_bytes = 0;
-        std::mem::take(&mut self.calls).into()
+    /// The running call to a channel has ended.
+    pub(crate) fn finish(&mut self, strand: Strand) {
+        let Some(calls) = self.strands.iter_mut().find(|calls| calls.strand == strand) else { return };
+        self.load.running_in_channels -= usize::from(calls.running.take().is_some());
+        self.drop_idle_strands();
     }
 
-    fn pop(&mut self) -> Option<QueuedCall<C>> {
-        let call = self.calls.pop_front()?;
-        self.body_bytes -= call.body.len();
-        Some(call)
+    /// The waiting calls.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &QueuedCall<C>> {
+        self.strands.iter().flat_map(|strand| &strand.calls).chain(&self.calls)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.calls.is_empty()
-    }
-
-    /// Number of waiting calls.
-    pub(crate) fn len(&self) -> usize {
-        self.calls.len()
-    }
-
-    /// Length of all payloads together.
-    pub(crate) fn body_bytes(&self) -> usize {
-        self.body_bytes
+    /// Takes waiting calls, in an order in which another queue can get them.
+    pub(crate) fn take_where(&mut self, is_meant: impl Fn(&QueuedCall<C>) -> bool) -> Vec<QueuedCall<C>> {
+        let mut taken = Vec::new();
+        for calls in self.strands.iter_mut().map(|strand| &mut strand.calls).chain([&mut self.calls]) {
+            let mut all = Vec::from(std::mem::take(calls));
+            taken.extend(all.extract_if(.., |call| is_meant(call)));
+            *calls = all.into();
+        }
+        taken.iter().for_each(|call| self.load.change(call, usize::saturating_sub));
+        self.drop_idle_strands();
+        taken
     }
 
     /// Runs the waiting calls as notifies, whose answers are dropped.
     pub(crate) fn discard_answers(&mut self) {
-        for call in &mut self.calls {
+        for call in self.strands.iter_mut().flat_map(|strand| &mut strand.calls).chain(&mut self.calls) {
             call.reply_to.kind = CallKind::Notify;
         }
+    }
+
+    fn add_to_strand(&mut self, strand: Strand, call: QueuedCall<C>) {
+        match self.strands.iter_mut().find(|calls| calls.strand == strand) {
+            Some(calls) => calls.calls.push_back(call),
+            None => self.strands.push(StrandCalls { strand, running: None, calls: [call].into() }),
+        }
+        self.find_ready();
+    }
+
+    fn begin(&mut self, index: usize) -> Option<QueuedCall<C>> {
+        let strand = self.strands.get_mut(index)?;
+        let call = strand.calls.pop_front()?;
+        strand.running = call.channel;
+        self.load.running_in_channels += 1;
+        Some(call)
+    }
+
+    fn drop_idle_strands(&mut self) {
+        self.strands.retain(|strand| strand.running.is_some() || !strand.calls.is_empty());
+        if self.strands.is_empty() {
+            // The copy of a session on another node keeps its queue.
+            self.strands = Vec::new();
+        }
+        self.find_ready();
+    }
+
+    fn find_ready(&mut self) {
+        let class = |call: ChannelCall| (call.strand.namespace, call.method == ChannelMethod::Subscribe);
+        // The running calls of each class are counted once, however many strands wait for it.
+        let mut full = Vec::new();
+        self.ready = self.strands.iter().position(|strand| {
+            let next =
+                strand.calls.front().filter(|_| strand.running.is_none()).and_then(|call| call.channel);
+            let Some(next @ (_, is_subscribe)) = next.map(class).filter(|next| !full.contains(next)) else {
+                return false;
+            };
+            let running = self.strands.iter().filter(|other| other.running.map(class) == Some(next)).count();
+            let is_full = running >= if is_subscribe { SUBSCRIBES_RUNNING_MAX } else { OTHERS_RUNNING_MAX };
+            full.extend(is_full.then_some(next));
+            !is_full
+        });
     }
 }
 
 impl<C> Default for CallQueue<C> {
     fn default() -> Self {
-        Self { calls: VecDeque::new(), body_bytes: 0 }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-    use crate::App;
-
-    proptest! {
-        /// Calls arrive and end in any order. `is_pending`: the call is not ready at its first poll.
-        #[test]
-        fn ordered_calls_run_one_at_a_time_in_the_order_of_their_arrival(
-            events in prop::collection::vec(prop::option::of(any::<bool>()), 0..100),
-        ) {
-            let shard = App::new().route("A.b", async || -> crate::Result<()> { Ok(()) }).into_shard();
-            let entry = shard.router.lookup(b"A.b").unwrap();
-            let (mut order, mut queue, mut running) = (CallOrder::default(), CallQueue::default(), None);
-            let (mut arrived, mut started) = (0, Vec::new());
-            for event in events.into_iter().chain([None; 101]) {
-                if let Some(is_pending) = event {
-                    let reply_to = ReplyTo { kind: CallKind::Request, id: arrived };
-                    arrived += 1;
-                    let call = QueuedCall {
-                        entry: entry.clone(), reply_to, body: Bytes::from_static(b"xy"), context: is_pending,
-                    };
-                    if order.must_wait(Some(&queue)) {
-                        queue.push(call);
-                        continue;
-                    }
-                    queue.push(call);
-                } else if running.take().is_some() {
-                    order.finish();
-                }
-                while let Some(call) = order.next_call(Some(&mut queue)) {
-                    prop_assert!(running.is_none());
-                    started.push(call.reply_to.id);
-                    if call.context {
-                        order.begin();
-                        running = Some(call.reply_to.id);
-                    }
-                }
-                prop_assert_eq!(queue.body_bytes(), 2 * queue.len());
-            }
-            prop_assert_eq!(started, (0..arrived).collect::<Vec<_>>());
-        }
+        Self { calls: VecDeque::new(), strands: Vec::new(), ready: None, load: Load::default() }
     }
 }

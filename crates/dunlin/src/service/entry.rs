@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use dunlin_wire::sync::ACK_METHOD;
 use serde::Serialize;
@@ -132,6 +132,8 @@ pub(crate) struct RouteEntry {
     pub(super) is_ack: bool,
     /// Metrics of the route, if the application has a [`MeterLayer`](super::MeterLayer).
     pub(super) meter: MeterCell,
+    /// Created when the first call has waited.
+    pub(super) wait_seconds: OnceLock<metrics::Histogram>,
     /// How long its calls have their rooms.
     pub(crate) pace: Pace,
 }
@@ -151,6 +153,7 @@ impl RouteEntry {
             is_catch_all: self.is_catch_all,
             is_ack: self.is_ack,
             meter: MeterCell::default(),
+            wait_seconds: OnceLock::new(),
             pace: Pace::new(),
         }
     }

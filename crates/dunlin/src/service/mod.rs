@@ -8,7 +8,8 @@
 //! their schemas. `any_value.rs` keeps the types of the application out of all this code.
 //!
 //! This module knows nothing about connections: their owners poll the futures of calls and enforce deadlines.
-//! `call_order.rs` is the order of a session's calls, which they share.
+//! `call_order.rs` is the order of a session's calls, which they share, and `strand.rs` the channel of a call.
+//! `wait.rs` measures and limits the time in queues.
 
 mod any_value;
 mod blocking;
@@ -39,11 +40,13 @@ mod serial;
 mod set;
 mod shared;
 mod start;
+mod strand;
 mod tasks;
 mod ticks;
 mod trace;
 #[cfg(feature = "schema")]
 mod types;
+mod wait;
 
 pub mod codegen;
 #[cfg(test)]
@@ -58,7 +61,7 @@ pub(crate) use blocking::ThreadNote;
 pub(crate) use blocking::{Code, Run, SeenRun};
 pub(crate) use call::ReplyTo;
 pub use call::{Call, CallFuture, CallKind, Handler, Reply};
-pub(crate) use call_order::{CallOrder, CallQueue, QueuedCall};
+pub(crate) use call_order::{CallOrder, CallQueue, Load, QueuedCall};
 pub use closure::{HandlerFn, NotifyFn, RouteOptions};
 #[cfg(feature = "cluster")]
 pub(crate) use entry::is_ack_route;
@@ -90,6 +93,7 @@ pub use serial::{SerialHook, SerialMount};
 pub use set::{BuildError, ServiceSet};
 pub use shared::{SharedHook, SharedMount};
 pub(crate) use start::{Started, Starters, route_fn};
+pub(crate) use strand::{CHANNEL_PREFIX, ChannelCall, ChannelMethod, Strand};
 pub(crate) use tasks::{Tasks, TasksEnded, contain, panic_text};
 pub(crate) use ticks::{EndedTick, TickOwner, Ticks, hand_over_timers};
 #[cfg(feature = "cluster")]
@@ -99,6 +103,7 @@ pub use trace::{TraceLayer, Traced, traceparent};
 pub use types::Types;
 #[cfg(feature = "schema")]
 pub(crate) use types::{ErrorType, Type};
+pub(crate) use wait::{MailboxWait, Wait, expired, millis};
 
 pub use crate::room::{
     AdmitFn, Deferred, EarlierRoom, FileStore, FileStoreError, FromLeaver, FromRoom, Leaver, Left, LeftHook,

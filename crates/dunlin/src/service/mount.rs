@@ -9,6 +9,7 @@ use super::parts::Needs;
 use super::serial::{self, SerialMount};
 use super::shared::SharedMount;
 use super::start::RouteFn;
+use super::wait::MailboxWait;
 use super::{AnyValue, BoxFuture, Call, ServiceSet};
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
@@ -215,6 +216,7 @@ type SerialWork = Box<dyn for<'a> FnOnce(&'a mut AnyValue) -> BoxFuture<'a, AnyV
 
 #[inline(never)]
 fn send_work(call: &Call, work: SerialWork) -> Result<impl Future<Output = Result<AnyValue>> + Send> {
-    let entry = call.entry().clone();
-    service_of::<serial::Mailbox<AnyValue>>(call)?.ask(move |service| entry.noted_work(work(service)))
+    let (entry, wait) = (call.entry().clone(), MailboxWait::begin(call));
+    service_of::<serial::Mailbox<AnyValue>>(call)?
+        .ask(Some(wait), move |service| entry.noted_work(work(service)))
 }

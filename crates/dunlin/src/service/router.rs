@@ -2,8 +2,8 @@
 
 use std::any::Any;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use dunlin_wire::RouteDictionary;
 use hashbrown::HashMap;
@@ -169,6 +169,7 @@ impl Router {
             is_catch_all: false,
             is_ack: false,
             meter: MeterCell::default(),
+            wait_seconds: OnceLock::new(),
             pace: Pace::new(),
         })
     }

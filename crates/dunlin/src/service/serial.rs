@@ -1,8 +1,8 @@
 //! Services whose handlers take `&mut self`: one task owns the value and runs its calls, ticks and hooks one
 //! after another.
 //!
-//! Invariants: the mailbox is bounded, and a call to a full one is refused; a call whose caller has gone
-//! before it starts is skipped; a handler that panics or exceeds its time affects only its own call.
+//! Invariants: the mailbox is bounded, and a call to a full one is refused; a call whose caller has gone,
+//! or that has waited too long, does not start; a handler that panics or exceeds its time affects only its own call.
 
 mod actor;
 mod mailbox;
@@ -25,6 +25,7 @@ use super::hooks::Hooks;
 use super::lifecycle::{Component, Stage};
 use super::mount::{Mount, RouteOwner, RouteSpec, Service};
 use super::parts::{AppParts, Needs};
+use super::wait::MailboxWait;
 use super::{AnyValue, BoxFuture, Code, contain};
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
@@ -127,6 +128,9 @@ pub(crate) trait Job<S>: Send {
     /// Whether the caller no longer waits for the outcome.
     fn is_abandoned(&self) -> bool;
 
+    /// Takes the wait of the job, if it is a call.
+    fn take_wait(&mut self) -> Option<MailboxWait>;
+
     /// The session that enters a room with this job.
     fn entering(&self) -> Option<&Session> {
         None
@@ -138,15 +142,25 @@ pub(crate) trait Job<S>: Send {
         Self: 'a;
 
     /// The job will not run: because of `error`, or because the service has ended.
-    fn refuse(self: Box<Self>, error: Option<&Error>) {
-        // The caller notices that the channel is closed.
-        let _ = error;
+    fn refuse(self: Box<Self>, error: Option<&Error>);
+}
+
+impl<S> dyn Job<S> {
+    /// Ends the wait of a job whose turn has come. `None`: it is too late, and its caller has an error.
+    pub(crate) fn in_time(mut self: Box<Self>, room: Option<&str>) -> Option<Box<Self>> {
+        let is_abandoned = self.is_abandoned();
+        if let Some(Err(error)) = self.take_wait().map(|wait| wait.end(room, is_abandoned)) {
+            self.refuse(Some(&error));
+            return None;
+        }
+        (!is_abandoned).then_some(self)
     }
 }
 
 /// A closure as a job.
 struct Ask<R, F> {
     work: F,
+    wait: Option<MailboxWait>,
     answer: oneshot::Sender<Result<R>>,
     _output: PhantomData<fn() -> R>,
 }
@@ -159,6 +173,17 @@ where
 {
     fn is_abandoned(&self) -> bool {
         self.answer.is_closed()
+    }
+
+    fn take_wait(&mut self) -> Option<MailboxWait> {
+        self.wait.take()
+    }
+
+    fn refuse(self: Box<Self>, error: Option<&Error>) {
+        // Without an error the caller notices that the channel is closed.
+        if let Some(error) = error {
+            drop(self.answer.send(Err(error.copied())));
+        }
     }
 
     fn run<'a>(self: Box<Self>, service: &'a mut S, parts: &'a AppParts) -> BoxFuture<'a, ()>
@@ -204,13 +229,17 @@ pub(crate) async fn run_limited<R>(
 
 impl<S: Send + 'static> Mailbox<S> {
     /// Adds a job to the mailbox at once. The future waits for its outcome.
-    pub(crate) fn ask<R, F>(&self, work: F) -> Result<impl Future<Output = Result<R>>>
+    pub(crate) fn ask<R, F>(
+        &self,
+        wait: Option<MailboxWait>,
+        work: F,
+    ) -> Result<impl Future<Output = Result<R>>>
     where
         R: Send + 'static,
         F: for<'a> FnOnce(&'a mut S) -> BoxFuture<'a, R> + Send + 'static,
     {
         let (answer, outcome) = oneshot::channel();
-        self.send(Box::new(Ask { work, answer, _output: PhantomData }))?;
+        self.send(Box::new(Ask { work, wait, answer, _output: PhantomData }))?;
         Ok(async { outcome.await.unwrap_or_else(|_| Err(Error::unavailable("the service has stopped"))) })
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dunlin_wire::ROUTE_LEN_MAX;
@@ -371,6 +371,7 @@ fn entry_of(
         is_catch_all: false,
         is_ack: pending.is_room && is_ack_route(&pending.name),
         meter: MeterCell::default(),
+        wait_seconds: OnceLock::new(),
         pace: Pace::new(),
     }
 }

@@ -3,6 +3,7 @@
 //! `handle/output.rs` queues pushes and answers, and requests the end of a session. `handle/detached.rs` keeps a session for a client that can
 //! resume it. `handle/login.rs` binds a session to its user. `handle/moves.rs` moves a session to another gate.
 //! `handle/expiry.rs` ends it with its login. `handle/trial.rs` holds back the changes of validators that decide on an existing session.
+//! `handle/subscribing.rs` holds back the pushes of channels to which it subscribes.
 //!
 //! Invariants: a session ends once, and its methods return typed errors afterwards; a push never waits; no lock is held while code of the
 //! application runs.
@@ -13,6 +14,7 @@ mod login;
 #[cfg(feature = "cluster")]
 mod moves;
 mod output;
+mod subscribing;
 mod trial;
 
 use std::any::Any;

@@ -92,6 +92,11 @@ impl<'a> Outgoing<'a> {
         Self { is_relayed: true, ..Self::new(app, content) }
     }
 
+    /// A push that was held back.
+    pub(super) fn again(app: &'a AppContext, content: PushContent<'a>, is_relayed: bool) -> Self {
+        Self { is_relayed, ..Self::new(app, content) }
+    }
+
     pub(super) const fn is_relayed(&self) -> bool {
         self.is_relayed
     }

@@ -1,6 +1,7 @@
 //! Messages of one session are handled in order, and sessions do not wait for each other.
 
 mod leaving;
+mod overload;
 
 use std::time::Duration;
 

@@ -167,6 +167,7 @@ impl ClusterHost {
                 client,
                 is_notify: call.kind() == CallKind::Notify,
                 trace: traceparent(),
+                waited_ms: call.wait.ms,
                 ..fields
             })
         });

@@ -1,9 +1,8 @@
-//! Runs the calls of one remote session, a session of another gate, in the order in which they came.
+//! Runs the calls of one remote session, a session of another gate, in the order of `service/call_order.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use dunlin_cluster::frame;
 use dunlin_handover::KnownGate;
 use dunlin_ids::NodeId;
@@ -20,12 +19,12 @@ use crate::edge::{RunResult, run_until};
 use crate::error::{Error, Result};
 use crate::room::RoomAddress;
 use crate::service::{
-    Call, CallFuture, CallKind, CallOrder, CallQueue, QueuedCall, Reply, ReplyTo, RouteEntry, Router,
-    Started, Starters, carried_span,
+    Call, CallFuture, CallKind, CallOrder, CallQueue, ChannelCall, ChannelMethod, QueuedCall, Reply, ReplyTo,
+    RouteEntry, Router, Started, Starters, Wait, carried_span,
 };
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
 
-/// Calls of one session that wait for the running one. A gate sends fewer unless `unanswered_max` is set to more.
+/// Calls of one session that wait for the running one. A gate sends fewer with its default limits.
 const WAITING_MAX: usize = 4_096;
 
 /// A session of another gate, with its ordered calls.
@@ -41,7 +40,9 @@ pub(in crate::cluster) struct RemoteSession {
 type Job = QueuedCall<JobContext>;
 
 struct JobContext {
-    deadline: Instant,
+    arrival: Instant,
+    /// How long the caller waits from then on.
+    timeout: Duration,
     /// The OpenTelemetry context of the call; empty without one.
     trace: String,
 }
@@ -53,19 +54,25 @@ impl RemoteSession {
 
     /// Takes the calls that wait, and returns their numbers on the link.
     pub(in crate::cluster) fn take_waiting(&mut self) -> impl Iterator<Item = u64> {
-        self.waiting.take_all().into_iter().map(|job| job.reply_to.id)
+        self.waiting.take_where(|_| true).into_iter().map(|job| job.reply_to.id)
     }
 }
 
-/// What names a call in logs and in its answer.
+/// What the answer of a running call needs.
 struct Label {
     entry: Arc<RouteEntry>,
     reply_to: ReplyTo,
+    channel: Option<ChannelCall>,
+    deadline: Instant,
 }
 
 impl Label {
-    fn call(&self, session: &Session, body: Bytes) -> Call {
-        Call::new(session.clone(), self.entry.clone(), self.reply_to.kind, body)
+    /// Makes the call of a job, and returns it with its trace.
+    fn of(session: &Session, job: Job) -> (Self, Call, String) {
+        let Job { entry, reply_to, body, channel, wait, context } = job;
+        let mut call = Call::new(session.clone(), entry.clone(), reply_to.kind, body);
+        call.wait = wait;
+        (Self { entry, reply_to, channel, deadline: context.arrival + context.timeout }, call, context.trace)
     }
 }
 
@@ -92,6 +99,7 @@ impl Runner {
             room,
             takes_address,
             key,
+            waited_ms,
         } = call;
         let session = SessionId::of(session);
         let is_of_node = session == SessionId::NONE;
@@ -137,45 +145,44 @@ impl Runner {
             session.set(TakesAddress);
         }
         let kind = if is_notify { CallKind::Notify } else { CallKind::Request };
-        let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
-        let reply_to = ReplyTo { kind, id };
-        let job = Job { entry, reply_to, body, context: JobContext { deadline, trace } };
-        if is_of_node || job.entry.is_concurrent() {
-            return self.start(&session, job, false, starters);
-        }
-        if let Some(job) = self.queue_if_busy(&session, job) {
-            self.start(&session, job, true, starters);
-        }
+        let timeout = Duration::from_millis(timeout_ms.into());
+        let wait = Wait::within(timeout).of_kind(kind).plus(waited_ms);
+        let channel = if is_of_node { None } else { ChannelCall::of(&entry, &body) };
+        let context = JobContext { arrival: Instant::now(), timeout, trace };
+        let job = Job { entry, reply_to: ReplyTo { kind, id }, body, channel, wait, context };
+        self.start_or_queue(&session, job, starters);
     }
 
-    /// Returns the job if it may start now. Otherwise the job waits, or is refused because too many wait.
-    fn queue_if_busy(&self, session: &Session, job: Job) -> Option<Job> {
-        let id = job.reply_to.id;
-        {
-            let mut sessions = self.gate.sessions();
-            // A session that has just ended needs no answer.
-            let remote = sessions.get_mut(&session.id())?;
-            if !remote.order.must_wait(Some(&remote.waiting)) {
-                // Before the first poll: if that blocks, further calls of the session arrive meanwhile.
-                remote.order.begin();
-                return Some(job);
-            }
-            if remote.waiting.len() < WAITING_MAX {
-                remote.waiting.push(job);
-                self.gate.begin_call();
-                return None;
-            }
+    /// Starts a job if it may start now. Otherwise the job waits, or is refused because too many wait.
+    fn start_or_queue(&self, session: &Session, job: Job, starters: &mut Starters) {
+        if session.id() == SessionId::NONE || job.entry.is_concurrent() {
+            return self.start(session, job, false, starters);
         }
-        self.gate.app().stats.overloads.add(1);
-        self.gate.answer(id, Err(Error::overloaded("too many calls of the session wait")));
-        None
+        let mut sessions = self.gate.sessions();
+        // A session that has just ended needs no answer.
+        let Some(remote) = sessions.get_mut(&session.id()) else { return };
+        let is_free = !remote.order.must_wait(Some(&remote.waiting));
+        if is_free && job.channel.is_none() {
+            // Before the first poll: if that blocks, further calls of the session arrive meanwhile.
+            remote.order.begin();
+            drop(sessions);
+            self.start(session, job, true, starters);
+        } else if remote.waiting.load().waiting() < WAITING_MAX {
+            remote.waiting.push(job);
+            self.gate.begin_call();
+            let next = remote.order.next_call(&mut remote.waiting, false);
+            drop(sessions);
+            next.into_iter().for_each(|job| self.spawn_waiting(session, job));
+        } else {
+            drop(sessions);
+            self.gate.app().stats.overloads.add(1);
+            self.gate.answer(job.reply_to.id, Err(Error::overloaded("too many calls of the session wait")));
+        }
     }
 
     /// Starts a call. If its handler does not wait, the call is answered before this returns.
     fn start(&self, session: &Session, job: Job, is_ordered: bool, starters: &mut Starters) {
-        let Job { entry, reply_to, body, context: JobContext { deadline, trace } } = job;
-        let label = Label { entry, reply_to };
-        let call = label.call(session, body);
+        let (label, call, trace) = Label::of(session, job);
         self.gate.begin_call();
         let outcome = match carried_span(&trace).in_scope(|| self.router.start(call, starters)) {
             Started::Done(result) => RunResult::Returned(result),
@@ -183,53 +190,74 @@ impl Runner {
             Started::Pending(future) => {
                 let (runner, session) = (self.clone(), session.clone());
                 return self.lane.spawn(Box::pin(async move {
-                    runner.finish(&session, &label, deadline, future).await;
+                    runner.finish(&session, &label, future).await;
                     runner.gate.end_call();
                     if is_ordered {
-                        runner.run_waiting(&session, runner.next_waiting(&session)).await;
+                        runner.run_waiting(&session, runner.next_waiting(&session, None)).await;
                     }
                 }));
             }
         };
         self.answer(session, &label, outcome);
         self.gate.end_call();
-        if is_ordered && let next @ Some(_) = self.next_waiting(session) {
-            let (runner, session) = (self.clone(), session.clone());
-            self.lane.spawn(Box::pin(async move { runner.run_waiting(&session, next).await }));
+        if is_ordered && let Some(job) = self.next_waiting(session, None) {
+            self.spawn_waiting(session, job);
         }
     }
 
-    /// Runs the waiting calls of a session one after another, beginning with `next`.
+    fn spawn_waiting(&self, session: &Session, job: Job) {
+        let (runner, session) = (self.clone(), session.clone());
+        self.lane.spawn(Box::pin(async move { runner.run_waiting(&session, Some(job)).await }));
+    }
+
+    /// Runs calls of a session that have waited, one after another, beginning with `next`.
     async fn run_waiting(&self, session: &Session, mut next: Option<Job>) {
         while let Some(job) = next {
-            let Job { entry, reply_to, body, context: JobContext { deadline, trace } } = job;
-            let label = Label { entry, reply_to };
-            let call = label.call(session, body);
-            let running = self.finish(session, &label, deadline, self.router.run(call));
-            running.instrument(carried_span(&trace)).await;
+            let waited = job.context.arrival.elapsed();
+            let (mut label, mut call, trace) = Label::of(session, job);
+            if label.reply_to.kind == CallKind::Notify {
+                // No client waits for it, so its handler gets the whole time.
+                label.deadline += waited;
+            }
+            if let Err(error) = call.end_wait(waited) {
+                self.gate.answer(label.reply_to.id, Err(error));
+            } else {
+                label.channel.into_iter().for_each(|channel| session.begin_channel_call(channel));
+                self.finish(session, &label, self.router.run(call)).instrument(carried_span(&trace)).await;
+            }
             self.gate.end_call();
-            next = self.next_waiting(session);
+            next = self.next_waiting(session, label.channel);
         }
     }
 
-    fn next_waiting(&self, session: &Session) -> Option<Job> {
+    /// Ends an ordered call to a channel, or to the application. Returns one of the calls that start now, and
+    /// spawns the others.
+    fn next_waiting(&self, session: &Session, ended: Option<ChannelCall>) -> Option<Job> {
+        let (mut last, mut others) = (None, Vec::new());
         let mut sessions = self.gate.sessions();
-        let remote = sessions.get_mut(&session.id())?;
-        remote.order.finish();
-        let next = remote.order.next_call(Some(&mut remote.waiting));
-        if next.is_some() {
-            remote.order.begin();
+        let RemoteSession { order, waiting, .. } = sessions.get_mut(&session.id())?;
+        match ended {
+            Some(channel) => waiting.finish(channel.strand),
+            None => order.finish(),
         }
-        next
+        while let Some(job) = order.next_call(waiting, true) {
+            if job.channel.is_none() {
+                order.begin();
+            }
+            others.extend(last.replace(job));
+        }
+        drop(sessions);
+        others.into_iter().for_each(|job| self.spawn_waiting(session, job));
+        last
     }
 
     /// Waits for a call until its deadline, and answers it.
-    async fn finish(&self, session: &Session, label: &Label, deadline: Instant, future: CallFuture) {
-        self.answer(session, label, run_until(future, deadline).await);
+    async fn finish(&self, session: &Session, label: &Label, future: CallFuture) {
+        self.answer(session, label, run_until(future, label.deadline).await);
     }
 
     fn answer(&self, session: &Session, label: &Label, outcome: RunResult<Result<Reply>>) {
-        let Label { entry, reply_to } = label;
+        let Label { entry, reply_to, channel, .. } = label;
         let result = outcome.into_result(entry.name(), reply_to.kind, self.gate.app(), || who(session));
         let goes_on =
             || matches!(session.close_reason(), Some(CloseReason::GateLost | CloseReason::BackendStopped));
@@ -238,6 +266,16 @@ impl Runner {
         // The session of a call without a client ends with the call. Its handler may have bound it, or added it to groups.
         if session.id() == SessionId::NONE {
             session.finish(&CloseReason::ByServer, || {});
+        }
+        if let Some(channel) = *channel {
+            let result = session.confirm_subscription(channel, result);
+            if channel.method == ChannelMethod::Subscribe
+                && result.as_ref().is_ok_and(|reply| reply.host().is_none())
+            {
+                self.gate.send_subscribed(session, channel.strand, reply_to.id);
+            }
+            self.gate.answer(reply_to.id, result);
+            return session.end_channel_call(channel);
         }
         // Held pushes wait for the ordered call that enters a room.
         let is_ordered = !entry.is_concurrent();

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Call, Late, QueuedPacket, SessionState};
 use dunlin_ids::NodeId;
-use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{Kept, SentState};
+use dunlin_wire::{ClientAbilities, Millis};
 
 use super::claims::token_of;
 use crate::edge::MovedSession;
@@ -23,7 +23,9 @@ pub(crate) struct Departure<'a> {
     /// Packets that were not sent yet.
     pub(crate) queue: &'a Outbox,
     /// Calls that have not started.
-    pub(crate) waiting: &'a [QueuedCall],
+    pub(crate) waiting: &'a [QueuedCall<Millis>],
+    /// The current time on the clock of these calls.
+    pub(crate) now: Millis,
     /// Requests that run at this gate, or at earlier ones.
     pub(crate) running: Vec<u64>,
     /// Pushes that were dropped and that the client does not know of.
@@ -58,11 +60,12 @@ impl Departure<'_> {
                 (copies.peers().map(|peer| peer.node_id().0).collect(), copies.bound_nodes().collect())
             })
             .unwrap_or_default();
-        let waiting = |call: &QueuedCall| Call {
+        let waiting = |call: &QueuedCall<Millis>| Call {
             id: call.reply_to.id,
             route: call.entry.name().to_string(),
             body: call.body.clone(),
             is_notify: call.reply_to.kind == CallKind::Notify,
+            waited_ms: call.wait.plus(self.now.since(call.context).try_into().unwrap_or(u32::MAX)).ms,
             ..Call::default()
         };
         let replayed = |kept: &Kept<Bytes>| QueuedPacket {

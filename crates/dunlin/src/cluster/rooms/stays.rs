@@ -12,17 +12,32 @@ use crate::cluster::ClusterHost;
 use crate::cluster::calls::gate_link::GateLink;
 use crate::cluster::host::notify;
 use crate::room::{EnteredRoom, RemoteRoom, Room, RoomLost, Stay, with_session_rooms};
+use crate::service::Strand;
 use crate::session::{Session, SessionId};
 
 /// On the host of a room.
 impl GateLink {
     /// Sends the gate the room that a session has entered with a call. The answer to the call follows.
     pub(in crate::cluster) fn send_entered(&self, session: &Session, call: u64) {
-        if let Some(EnteredRoom(room)) = session.take_scratch::<Option<EnteredRoom>>().flatten()
-            && self.takes_address()
-        {
+        if let Some(EnteredRoom(room)) = session.take_scratch::<Option<EnteredRoom>>().flatten() {
+            self.send_address(session, &room, call);
+        }
+    }
+
+    /// The same for a call that has subscribed to a channel.
+    pub(in crate::cluster) fn send_subscribed(&self, session: &Session, strand: Strand, call: u64) {
+        let stay = with_session_rooms(session, |rooms| {
+            rooms.all().find(|stay| stay.strand() == Some(strand)).cloned()
+        });
+        if let Some(Stay::Here(room)) = stay.flatten() {
+            self.send_address(session, &room, call);
+        }
+    }
+
+    fn send_address(&self, session: &Session, room: &Room, call: u64) {
+        if self.takes_address() {
             let keeps_others = room.keeps_others();
-            let state = RoomState { call, keeps_others, ..state_of(session, &room, StayState::Here) };
+            let state = RoomState { call, keeps_others, ..state_of(session, room, StayState::Here) };
             self.send(state).ok();
         }
     }
@@ -52,6 +67,12 @@ fn next_in(state: &RoomState, room: RemoteRoom) -> Option<RemoteRoom> {
 
 /// Holds pushes back until the answer to the call that has entered a room is written. It is the next message of the room's node.
 fn hold_until_answered(session: &Session, peer: &Peer, state: &RoomState) {
+    if let Some(strand) = Strand::of_room(&state.service, &state.key) {
+        if peer.awaits(state.call) {
+            session.hold_channel(strand);
+        }
+        return;
+    }
     session.hold_pushes();
     if !peer.awaits(state.call) {
         session.release_pushes();

@@ -1,11 +1,19 @@
 //! Data that only a busy connection has: input that could not be processed at once, and calls that wait.
 
-use super::{Agent, AgentContext};
-use crate::context::UpgradeHeaders;
-use crate::service::{CallQueue, QueuedCall};
+use dunlin_wire::Millis;
 
-/// Payload bytes of waiting calls beyond which an agent processes no more input.
-pub(super) const QUEUED_BYTES_SOFT_MAX: usize = 256 * 1024;
+use super::capacity::Unread;
+use super::{Agent, AgentContext};
+use crate::context::{AppContext, UpgradeHeaders};
+use crate::service::{CallQueue, Load, QueuedCall, Strand};
+
+/// A call of the client, with the time of its arrival.
+pub(super) type ClientCall = QueuedCall<Millis>;
+
+/// The time at which a waiting call can no longer start; `None` for a notification.
+fn expiry(call: &ClientCall) -> Option<Millis> {
+    Some(call.context.plus(call.wait.left_ms()? + 1))
+}
 
 /// Length of the end of some input that was not processed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +42,8 @@ pub(super) struct Backlog {
     /// Input whose end, as long as `remainder`, was not processed.
     input: Vec<u8>,
     remainder: Option<Remainder>,
-    calls: CallQueue,
+    pub(super) unread: Option<Unread>,
+    calls: CallQueue<Millis>,
 }
 
 impl Backlog {
@@ -42,7 +51,8 @@ impl Backlog {
         self.head.is_empty()
             && self.upgrade_headers.is_none()
             && self.remainder.is_none()
-            && self.calls.is_empty()
+            && self.unread.is_none()
+            && self.calls.is_idle()
     }
 }
 
@@ -69,39 +79,58 @@ impl Agent {
         self.order.must_wait(self.backlog.as_ref().map(|backlog| &backlog.calls))
     }
 
-    pub(super) fn has_waiting_calls(&self) -> bool {
-        self.backlog.as_ref().is_some_and(|backlog| !backlog.calls.is_empty())
+    pub(super) fn load(&self) -> Load {
+        self.backlog.as_ref().map(|backlog| backlog.calls.load()).unwrap_or_default()
     }
 
     /// Whether a waiting call could start.
-    pub(super) fn has_ready_call(&self) -> bool {
-        self.order.has_next(self.backlog.as_ref().map(|backlog| &backlog.calls))
-    }
-
-    pub(super) fn is_queue_full(&self) -> bool {
+    pub(super) fn has_ready_call(&self, app: &AppContext) -> bool {
         let backlog = self.backlog.as_ref();
-        backlog.is_some_and(|backlog| backlog.calls.body_bytes() >= QUEUED_BYTES_SOFT_MAX)
+        backlog.is_some_and(|backlog| self.order.has_next(&backlog.calls, self.may_run_more(app)))
     }
 
-    pub(super) fn enqueue(&mut self, call: QueuedCall) {
-        self.unanswered += 1;
+    pub(super) fn enqueue(&mut self, call: ClientCall, ctx: &mut AgentContext<'_>) {
+        self.unanswered = self.unanswered.saturating_add(1);
+        if let Some(expiry) = expiry(&call) {
+            ctx.wake_by(expiry);
+        }
         self.backlog.get_or_insert_default().calls.push(call);
     }
 
-    /// Takes all waiting calls.
-    #[cfg(feature = "cluster")]
-    pub(super) fn take_calls(&mut self) -> Vec<QueuedCall> {
-        let calls = self.backlog.as_mut().map(|backlog| backlog.calls.take_all()).unwrap_or_default();
+    /// Takes waiting calls.
+    pub(super) fn take_calls(&mut self, is_meant: impl Fn(&ClientCall) -> bool) -> Vec<ClientCall> {
+        let calls =
+            self.backlog.as_mut().map(|backlog| backlog.calls.take_where(is_meant)).unwrap_or_default();
         self.unanswered = self.unanswered.saturating_sub(u16::try_from(calls.len()).unwrap_or(u16::MAX));
         self.free_empty_backlog();
         calls
     }
 
-    /// Takes the waiting call that starts next, if none is running.
-    pub(super) fn next_call(&mut self) -> Option<QueuedCall> {
-        let call = self.order.next_call(self.backlog.as_mut().map(|backlog| &mut backlog.calls))?;
+    /// Takes a waiting call that starts now.
+    pub(super) fn next_call(&mut self, app: &AppContext) -> Option<ClientCall> {
+        let may_start = self.may_run_more(app);
+        let call = self.order.next_call(&mut self.backlog.as_mut()?.calls, may_start)?;
         self.unanswered = self.unanswered.saturating_sub(1);
         Some(call)
+    }
+
+    /// Lets the next call to a channel start.
+    pub(super) fn finish_strand(&mut self, strand: Strand) {
+        if let Some(backlog) = self.backlog.as_mut() {
+            backlog.calls.finish(strand);
+        }
+    }
+
+    /// Answers the requests that have waited too long, although the calls before them still run. Returns the
+    /// time at which the next one expires.
+    pub(super) fn expire_calls(&mut self, ctx: &mut AgentContext<'_>) -> Millis {
+        let now = ctx.now;
+        for call in self.take_calls(|call| expiry(call).is_some_and(|expiry| expiry <= now)) {
+            self.refuse_expired(call, ctx);
+        }
+        self.start_queued(ctx);
+        let calls = self.backlog.iter().flat_map(|backlog| backlog.calls.iter());
+        calls.filter_map(expiry).min().unwrap_or(Millis::MAX)
     }
 
     /// Continues with waiting calls, then with unprocessed input, as far as limits and budgets allow.
@@ -165,7 +194,7 @@ impl Agent {
 
     /// Drops waiting calls and unprocessed input.
     pub(super) fn drop_backlog(&mut self) {
-        let waiting = self.backlog.take().map_or(0, |backlog| backlog.calls.len());
+        let waiting = self.backlog.take().map_or(0, |backlog| backlog.calls.load().waiting());
         self.unanswered = self.unanswered.saturating_sub(u16::try_from(waiting).unwrap_or(u16::MAX));
     }
 
@@ -174,7 +203,7 @@ impl Agent {
     pub(super) fn give_up_backlog(&mut self, ctx: &AgentContext<'_>) {
         let (unanswered, losses) = (self.unanswered, &ctx.shard.router.parts().losses);
         if let Some(backlog) = self.backlog.as_ref().filter(|_| losses.is_stopping()) {
-            losses.count(|losses| losses.calls += backlog.calls.notifications());
+            losses.count(|losses| losses.calls += backlog.calls.load().notifications);
         }
         self.drop_backlog();
         if let Some(session) = self.session.as_ref().filter(|_| self.unanswered < unanswered) {

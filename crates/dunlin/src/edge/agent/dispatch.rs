@@ -3,17 +3,24 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_wire::{EncodeError, Incoming, MessageError, MessageHead, Route, RouteBytes};
 
 use super::super::ShardHandle;
 use super::super::pending::{Completed, RunResult};
+use super::backlog::ClientCall;
 use super::{Agent, AgentContext, CallLabel, ConnState, UserCode};
 use crate::context::{AppContext, who};
-use crate::error::Error;
-use crate::service::{Call, CallKind, CallOrder, QueuedCall, Reply, ReplyTo, RouteEntry, Started};
-use crate::session::CloseReason;
+use crate::error::{Error, Result};
+use crate::service::{
+    Call, CallKind, CallOrder, ChannelCall, QueuedCall, Reply, ReplyTo, RouteEntry, Started, expired,
+};
+use crate::session::{CloseReason, Session};
+
+/// Length from which the answer of a channel is a page of items or members, which a client can request again.
+const PAGE_LEN_MIN: usize = 1024;
 
 impl Agent {
     pub(super) fn handle_message(&mut self, body: &[u8], ctx: &mut AgentContext<'_>) {
@@ -43,28 +50,34 @@ impl Agent {
             match dunlin_wire::inflate(payload, ctx.app().gate.inflated_len_max) {
                 Ok(inflated) => Bytes::from(inflated),
                 Err(error) => {
-                    let error = Err(Error::bad_request(error.to_string()));
-                    return self.answer_outcome(entry, reply_to, RunResult::Returned(error), ctx);
+                    let outcome = RunResult::Returned(Err(Error::bad_request(error.to_string())));
+                    return self.answer_result(reply_to, self.result_of(entry, reply_to, outcome, ctx), ctx);
                 }
             }
         } else {
             Bytes::copy_from_slice(payload)
         };
-        if !self.may_start(entry) {
-            self.enqueue(QueuedCall { entry: entry.clone(), reply_to, body: payload, context: () });
-        } else {
-            self.start(entry, reply_to, payload, ctx);
+        let (channel, arrival) = (ChannelCall::of(entry, &payload), self.arrival(ctx.now));
+        let wait = ctx.app().gate.wait.of_kind(reply_to.kind);
+        let call =
+            QueuedCall { entry: entry.clone(), reply_to, body: payload, channel, wait, context: arrival };
+        if channel.is_none() && self.may_start(entry, ctx.app()) {
+            return self.start(entry, call, ctx);
+        }
+        self.enqueue(call, ctx);
+        if channel.is_some() {
+            self.start_queued(ctx);
         }
     }
 
-    /// Whether a call that arrives now starts at once.
-    fn may_start(&mut self, entry: &RouteEntry) -> bool {
+    /// Whether a call to the application that arrives now starts at once.
+    fn may_start(&mut self, entry: &RouteEntry, app: &AppContext) -> bool {
         // An acknowledgement goes to a room, and the previous gate still has the addresses of those.
         #[cfg(feature = "cluster")]
         if entry.is_ack() && self.awaits_previous_gate() {
             return false;
         }
-        entry.is_concurrent() || !self.must_wait()
+        (entry.is_concurrent() || !self.must_wait()) && self.may_run_more(app)
     }
 
     fn answer_unknown_route(&mut self, route: RouteBytes<'_>, reply_to: ReplyTo, ctx: &mut AgentContext<'_>) {
@@ -76,27 +89,29 @@ impl Agent {
         self.answer_error(reply_to, &Error::unknown_route(), ctx);
     }
 
-    /// Starts a call. If its handler is ready at once, the call is answered before this returns.
-    fn start(&mut self, entry: &Arc<RouteEntry>, reply_to: ReplyTo, body: Bytes, ctx: &mut AgentContext<'_>) {
-        let Some(session) = self.session.clone() else { return };
-        let is_ordered = entry.blocks_next_call();
-        let call = Call::new(session, entry.clone(), reply_to.kind, body);
+    /// Starts a call to `entry`. If its handler is ready at once, the call is answered before this returns.
+    fn start(&mut self, entry: &Arc<RouteEntry>, call: ClientCall, ctx: &mut AgentContext<'_>) {
+        let (reply_to, channel) = (call.reply_to, call.channel);
+        let Some(call) = self.end_wait(call, ctx) else {
+            return channel.into_iter().for_each(|channel| self.finish_strand(channel.strand));
+        };
+        let is_ordered = channel.is_none() && entry.blocks_next_call();
+        if let Some(channel) = channel {
+            call.session().begin_channel_call(channel);
+        }
         let UserCode { calls, starters, .. } = &mut *ctx.user;
         let started = match ctx.shard.router.start(call, starters) {
             // The usual case, without the detour over `RunResult`.
-            Started::Done(Ok(reply)) => {
+            Started::Done(Ok(reply)) if channel.is_none() => {
                 self.answer(reply_to, &reply, ctx);
-                return self.end_call(is_ordered);
+                return self.release_pushes(is_ordered);
             }
             started => started,
         };
         let page = self.page();
-        let label = || CallLabel { entry: entry.clone(), reply_to, is_ordered, page };
+        let label = || CallLabel { entry: entry.clone(), reply_to, is_ordered, channel, page };
         match calls.submit(ctx.key, label, started) {
-            Poll::Ready(outcome) => {
-                self.answer_outcome(entry, reply_to, outcome, ctx);
-                self.end_call(is_ordered);
-            }
+            Poll::Ready(outcome) => self.end_call(&label(), outcome, ctx),
             Poll::Pending => {
                 self.unanswered += 1;
                 self.running_notifies += u16::from(reply_to.kind == CallKind::Notify);
@@ -121,30 +136,70 @@ impl Agent {
         if self.is_closing() {
             return;
         }
-        let Completed { label: CallLabel { entry, mut reply_to, is_ordered, page }, outcome, .. } = done;
+        let Completed { mut label, outcome, .. } = done;
         self.running_notifies =
-            self.running_notifies.saturating_sub((reply_to.kind == CallKind::Notify).into());
-        if page != self.page() {
+            self.running_notifies.saturating_sub((label.reply_to.kind == CallKind::Notify).into());
+        if label.page != self.page() {
             // The page was loaded again, and the new one may have used the same id for another request.
-            reply_to.kind = CallKind::Notify;
+            label.reply_to.kind = CallKind::Notify;
         }
         self.unanswered = self.unanswered.saturating_sub(1);
         #[cfg(feature = "cluster")]
         if let Some(running) = self.running_calls() {
-            running.end(reply_to, entry.is_concurrent());
+            running.end(label.reply_to, label.entry.is_concurrent());
         }
-        if is_ordered {
+        if label.is_ordered {
             self.order.finish();
         }
-        self.answer_outcome(&entry, reply_to, outcome, ctx);
-        self.end_call(is_ordered);
+        self.end_call(&label, outcome, ctx);
         // Unprocessed input waits for its own part of the turn, so that it does not delay other connections.
         self.start_queued(ctx);
     }
 
+    /// Makes the call for its handler. `None`: it has waited too long, and was answered.
+    #[inline]
+    fn end_wait(&mut self, queued: ClientCall, ctx: &mut AgentContext<'_>) -> Option<Call> {
+        let QueuedCall { entry, reply_to, body, wait, context: arrival, .. } = queued;
+        let mut call = Call::new(self.session.clone()?, entry, reply_to.kind, body);
+        call.wait = wait;
+        if ctx.now > arrival
+            && let Err(error) = call.end_wait(Duration::from_millis(ctx.now.since(arrival)))
+        {
+            self.answer_error(reply_to, &error, ctx);
+            return None;
+        }
+        Some(call)
+    }
+
+    /// Answers a request whose time to start is over.
+    pub(super) fn refuse_expired(&mut self, call: ClientCall, ctx: &mut AgentContext<'_>) {
+        let reply_to = call.reply_to;
+        // That does not refuse the calls of the framework itself.
+        if self.end_wait(call, ctx).is_some() {
+            self.answer_error(reply_to, &expired(), ctx);
+        }
+    }
+
+    /// Answers a call, and releases what has waited for that.
+    fn end_call(&mut self, label: &CallLabel, outcome: RunResult<Result<Reply>>, ctx: &mut AgentContext<'_>) {
+        let CallLabel { entry, reply_to, is_ordered, channel, .. } = label;
+        let result = self.result_of(entry, *reply_to, outcome, ctx);
+        let Some((channel, session)) = channel.and_then(|channel| Some((channel, self.session.clone()?)))
+        else {
+            self.answer_result(*reply_to, result, ctx);
+            return self.release_pushes(*is_ordered);
+        };
+        let result = session.confirm_subscription(channel, result);
+        let result =
+            result.and_then(|page| if ctx.is_blocked { queued_page(&session, page) } else { Ok(page) });
+        self.answer_result(*reply_to, result, ctx);
+        session.end_channel_call(channel);
+        self.finish_strand(channel.strand);
+    }
+
     /// Releases pushes that were held back until the answer of the call was written.
     #[inline]
-    fn end_call(&self, is_ordered: bool) {
+    fn release_pushes(&self, is_ordered: bool) {
         if is_ordered && let Some(session) = &self.session {
             session.release_pushes();
         }
@@ -153,36 +208,45 @@ impl Agent {
     /// Queues a call that the client has sent to another gate.
     #[cfg(feature = "cluster")]
     pub(super) fn enqueue_moved(&mut self, call: dunlin_cluster::frame::Call, ctx: &mut AgentContext<'_>) {
-        let dunlin_cluster::frame::Call { id, route, body, is_notify, .. } = call;
+        let dunlin_cluster::frame::Call { id, route, body, is_notify, waited_ms, .. } = call;
         let reply_to = ReplyTo::new(Some(id).filter(|_| !is_notify));
         let name = RouteBytes::Name(route.as_bytes());
         let entry = resolve(name, ctx.shard).cloned();
         let entry = entry.or_else(|| resolve_slowly(name, ctx.shard).ok().flatten());
         match entry.filter(|entry| !entry.is_internal()) {
-            Some(entry) => self.enqueue(QueuedCall { entry, reply_to, body, context: () }),
+            Some(entry) => {
+                let channel = ChannelCall::of(&entry, &body);
+                let wait = ctx.app().gate.wait.of_kind(reply_to.kind).plus(waited_ms);
+                self.enqueue(QueuedCall { entry, reply_to, body, channel, wait, context: ctx.now }, ctx);
+            }
             None => self.answer_unknown_route(name, reply_to, ctx),
         }
     }
 
-    /// Starts waiting calls, until one of them is pending, the socket accepts no output, or a budget is used up.
+    /// Starts waiting calls, until all others have to wait, the socket accepts no output, or a budget is used up.
     pub(super) fn start_queued(&mut self, ctx: &mut AgentContext<'_>) {
         while !self.is_closing() && !self.is_start_blocked(ctx) {
-            let Some(QueuedCall { entry, reply_to, body, .. }) = self.next_call() else { break };
+            let Some(call) = self.next_call(ctx.app()) else { break };
             *ctx.budget = ctx.budget.saturating_sub(1);
-            self.start(&entry, reply_to, body, ctx);
+            self.start(&call.entry.clone(), call, ctx);
         }
         self.free_empty_backlog();
     }
 
-    fn answer_outcome(
-        &mut self,
-        entry: &Arc<RouteEntry>,
+    /// Counts and logs a failure, and converts it to an error.
+    fn result_of(
+        &self,
+        entry: &RouteEntry,
         reply_to: ReplyTo,
-        outcome: RunResult<Result<Reply, Error>>,
-        ctx: &mut AgentContext<'_>,
-    ) {
+        outcome: RunResult<Result<Reply>>,
+        ctx: &AgentContext<'_>,
+    ) -> Result<Reply> {
         let who = || self.session.as_ref().map_or((0, None), who);
-        match outcome.into_result(entry.name(), reply_to.kind, ctx.app(), who) {
+        outcome.into_result(entry.name(), reply_to.kind, ctx.app(), who)
+    }
+
+    fn answer_result(&mut self, reply_to: ReplyTo, result: Result<Reply>, ctx: &mut AgentContext<'_>) {
+        match result {
             Ok(reply) => self.answer(reply_to, &reply, ctx),
             Err(error) => self.answer_error(reply_to, &error, ctx),
         }
@@ -285,6 +349,17 @@ impl Agent {
         }
         Ok(())
     }
+}
+
+/// Refuses the answer of a channel that would fill more than half of the send queue. Calls to many channels
+/// end together, and their answers must not disconnect a client on a slow network.
+fn queued_page(session: &Session, page: Reply) -> Result<Reply> {
+    let (queued, len) = (session.queued_len(), page.body().len());
+    let free = u64::from(session.app().gate.send_queue.bytes_max / 2).saturating_sub(queued);
+    if queued == 0 || len < PAGE_LEN_MIN || usize::try_from(free).is_ok_and(|free| len <= free) {
+        return Ok(page);
+    }
+    Err(Error::overloaded("earlier answers still wait for the client"))
 }
 
 /// Finds the entry of a route by its dictionary code, or by its name as received.

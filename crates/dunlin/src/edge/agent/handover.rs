@@ -8,20 +8,21 @@ use std::fmt;
 
 use dunlin_wire::resume::ResumeReason;
 
+use super::backlog::ClientCall;
 use super::resume::ResumeState;
 use super::{Agent, AgentContext, ConnState};
 use crate::cluster::{Arrival, Departure, GateClaim};
 use crate::context::Refusal;
 use crate::edge::resume::{Denied, Resumable, RunningCalls, Secret};
 use crate::error::Error;
-use crate::service::{CallOrder, QueuedCall};
+use crate::service::CallOrder;
 use crate::session::{Claims, CloseReason, Outbox};
 
 /// A session that another gate has claimed. It stays as it is, in case that the other gate does not take it.
 pub(super) struct Frozen {
     pub(super) resumable: Resumable,
     queue: Outbox,
-    waiting: Vec<QueuedCall>,
+    waiting: Vec<ClientCall>,
 }
 
 /// A session that continues on another gate.
@@ -102,7 +103,7 @@ impl Agent {
             return claim.answer.refuse_for_now();
         }
         let Some(session) = self.session.clone() else { return };
-        let waiting = self.take_calls();
+        let waiting = self.take_calls(|_| true);
         let Some(ResumeState::Active(mut resumable)) = self.resume_state.take().map(|state| *state) else {
             return;
         };
@@ -117,6 +118,7 @@ impl Agent {
             moved: &moved,
             queue: &queue,
             waiting: &waiting,
+            now: ctx.now,
             running,
             dropped,
         });
@@ -138,7 +140,7 @@ impl Agent {
         ctx.is_blocked = true;
         for call in waiting {
             if may_start {
-                self.enqueue(call);
+                self.enqueue(call, ctx);
             } else {
                 let error = Error::unavailable("the client's gate was lost before the call started");
                 self.answer_error(call.reply_to, &error, ctx);

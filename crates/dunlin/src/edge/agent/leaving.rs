@@ -50,7 +50,7 @@ impl Agent {
         let is_member = || with_session_rooms(session, |rooms| !rooms.is_empty()) == Some(true);
         match self.unanswered {
             0 => false,
-            1 => self.running_notifies > 0 || self.has_waiting_calls() || is_member(),
+            1 => self.running_notifies > 0 || self.load().waiting() > 0 || is_member(),
             _ => true,
         }
     }

@@ -6,7 +6,7 @@
 //!
 //! - `upgrade.rs` detects whether the client uses TCP or WebSocket, `handshake.rs` admits it.
 //! - `input.rs` decodes packets, `dispatch.rs` makes calls of messages and answers them, `output.rs` writes.
-//! - `backlog.rs` keeps input and calls that have to wait, `flood.rs` limits how fast the client sends.
+//! - `backlog.rs` keeps input and calls that have to wait, `capacity.rs` limits how many, `flood.rs` how fast the client sends.
 //! - `timers.rs` sends heartbeats and checks deadlines.
 //! - `resume.rs` keeps the session when the connection is lost, and continues it on the next one; `acks.rs` confirms what
 //!   was received. `returning.rs` is the agent of that next connection, until it has a session.
@@ -14,12 +14,12 @@
 //! - `close.rs` ends the connection, `drain.rs` does so when the node stops, `replaced.rs` when the user has logged in
 //!   elsewhere. `leaving.rs` handles the last messages of a client that has left.
 //!
-//! Invariants: messages of a session start in the order in which they arrive, and one after another unless their route
-//! is concurrent; every request is answered once; at most `unanswered_max` messages are running or waiting, beyond that
-//! no more input is processed; no call starts while the socket accepts no output; an idle agent has no buffer.
+//! Invariants: messages of a session start in the order of `service/call_order.rs`; every request is answered once; beyond
+//! the limits of `capacity.rs` no more input is processed; no call starts while the socket accepts no output; an idle agent has no buffer.
 
 mod acks;
 mod backlog;
+mod capacity;
 mod close;
 mod dispatch;
 mod drain;
@@ -63,7 +63,7 @@ use super::{ShardHandle, SlotKey};
 use crate::cluster::ClaimOutcome;
 use crate::context::{AppContext, Verdict, Wanted};
 use crate::error::Error;
-use crate::service::{CallOrder, Reply, ReplyTo, RouteEntry, Starters};
+use crate::service::{CallOrder, ChannelCall, Reply, ReplyTo, RouteEntry, Starters};
 use crate::session::Session;
 
 /// Length of the output beyond which an agent processes no more input in this turn.
@@ -87,6 +87,7 @@ pub(crate) struct CallLabel {
     reply_to: ReplyTo,
     /// Whether the session's next ordered call waits for this one.
     is_ordered: bool,
+    channel: Option<ChannelCall>,
     /// Number of the page that made the request. A page that is loaded again keeps its session and reuses request ids.
     page: u16,
 }
@@ -231,13 +232,13 @@ impl Agent {
         self.drain_phase.allows_reads()
             && self.has_capacity(app)
             && !self.has_unprocessed_input()
-            && !self.has_ready_call()
+            && !self.has_ready_call(app)
     }
 
     /// Whether the agent could continue now with work that no event will announce.
     pub(crate) fn has_work(&self, has_unread_input: bool, app: &AppContext) -> bool {
         let is_readable = has_unread_input && self.drain_phase.allows_reads();
-        self.has_ready_call() || ((is_readable || self.has_unprocessed_input()) && self.has_capacity(app))
+        self.has_ready_call(app) || ((is_readable || self.has_unprocessed_input()) && self.has_capacity(app))
     }
 
     /// Whether another message may be processed.
@@ -246,8 +247,7 @@ impl Agent {
         // unanswered.
         !self.is_detached()
             && !self.is_replaced
-            && (self.is_output_held()
-                || (self.unanswered < app.gate.unanswered_max && !self.is_paused && !self.is_queue_full()))
+            && (self.is_output_held() || (!self.is_paused && self.is_within_limits(app)))
     }
 
     /// Whether no call may start now: the socket accepts no output, or a budget is used up.

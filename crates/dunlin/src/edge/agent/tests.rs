@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 use dunlin_wire::ws::{self, Role, WsEvent, WsLimits};
 use dunlin_wire::{MessageHead, PacketKind, Route};
 
-use super::backlog::QUEUED_BYTES_SOFT_MAX;
+use super::capacity::QUEUED_BYTES_SOFT_MAX;
 use super::timers::ANSWERED_HEARTBEATS_MAX;
 use super::*;
 use crate::app::App;

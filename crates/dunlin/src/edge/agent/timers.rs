@@ -18,7 +18,8 @@ impl Agent {
         self.is_active = false;
         let resume_at = self.flood.resume_at(&ctx.app().gate.flood);
         self.is_paused &= ctx.now < resume_at;
-        let next_tick = self.check_deadlines(ctx);
+        let next_expiry = self.expire_calls(ctx);
+        let next_tick = self.check_deadlines(ctx).min(next_expiry);
         if self.is_paused { next_tick.min(resume_at) } else { next_tick }
     }
 

@@ -309,7 +309,7 @@ impl<N: Net> EventLoop<N> {
         debug_assert!(out.is_empty(), "the output of an earlier step was not written");
         let Some(slot) = self.table.get_mut(key) else { return };
         let wake_at = {
-            let Slot { conn, agent, unsent, .. } = slot;
+            let Slot { conn, agent, unsent, has_unread_input, .. } = slot;
             let mut ctx = AgentContext {
                 now,
                 key,
@@ -325,6 +325,7 @@ impl<N: Net> EventLoop<N> {
             let outcome = catch_unwind(AssertUnwindSafe(|| {
                 work(agent, &mut ctx);
                 agent.flush_session(&mut ctx);
+                agent.track_input(*has_unread_input, &mut ctx);
             }));
             if outcome.is_err() {
                 tracing::error!("closed a connection: serving it panicked");

@@ -69,6 +69,7 @@ impl<N: Net> EventLoop<N> {
             Ok(len) => {
                 self.budget = self.budget.saturating_sub(cost.saturating_add(transfer_cost(len)));
                 if len == buffer.len() || slot.is_read_closed || conn.has_more_input() {
+                    slot.has_unread_input = true;
                     slot.queue_read(key, &mut self.read_queue);
                 }
                 return Some(len);

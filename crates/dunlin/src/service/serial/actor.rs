@@ -79,8 +79,11 @@ impl Actor {
                     }
                 }
                 Next::Ticks => self.tick().await,
-                Next::Job(job) if job.is_abandoned() => {}
-                Next::Job(job) => job.run(&mut self.service, &self.parts).await,
+                Next::Job(job) => {
+                    if let Some(job) = job.in_time(None) {
+                        job.run(&mut self.service, &self.parts).await;
+                    }
+                }
                 Next::Close => self.is_open = false,
                 Next::End => return,
             }

@@ -6,6 +6,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 use super::detached::Resumable;
+use super::subscribing::Subscribing;
 use super::{Home, Session, SessionClosed};
 use crate::event::SessionGap;
 use crate::session::outbox::{Outbox, Queued, Refused};
@@ -33,6 +34,8 @@ struct Rare {
     has_client_left: bool,
     /// The previous gate of a session that has just moved here, while the pushes of this node go through it.
     detour: Option<Arc<dyn RemoteGate>>,
+    /// Running calls that begin or end a subscription, oldest first.
+    subscribing: Vec<Subscribing>,
 }
 
 /// A reason to hold pushes back. They are sent when all reasons have ended.
@@ -99,10 +102,36 @@ impl Out {
 
     fn take_held(&mut self) -> Option<Held> {
         let held = self.rare.as_mut()?.held.take();
-        if self.closing().is_none() && self.detour().is_none() {
+        self.free_unused();
+        held
+    }
+
+    fn free_unused(&mut self) {
+        let is_used = self.closing().is_some() || self.detour().is_some() || self.has_held();
+        if !is_used && self.subscribing().is_empty() {
             self.rare = None;
         }
-        held
+    }
+
+    /// Whether any push is held back.
+    pub(super) fn is_holding(&self) -> bool {
+        let mut subscribing = self.rare.iter().flat_map(|rare| &rare.subscribing);
+        self.has_held() || subscribing.any(|call| call.held.is_some())
+    }
+
+    pub(super) fn subscribing(&mut self) -> &mut [Subscribing] {
+        self.rare.as_mut().map(|rare| rare.subscribing.as_mut_slice()).unwrap_or_default()
+    }
+
+    pub(super) fn add_subscribing(&mut self, call: Subscribing) {
+        self.rare.get_or_insert_default().subscribing.push(call);
+    }
+
+    pub(super) fn remove_subscribing(&mut self, index: usize) {
+        if let Some(rare) = &mut self.rare {
+            rare.subscribing.remove(index);
+        }
+        self.free_unused();
     }
 
     /// Drops all packets.
@@ -140,6 +169,17 @@ impl Session {
 
     /// Queues a push without waking the shard. The second value says whether the caller has to wake it for this session.
     pub(crate) fn offer(&self, outgoing: &mut Outgoing<'_>) -> (Result<Pushed, PushError>, bool) {
+        if self.is_holding()
+            && let Some(held) = self.hold_for_channel(outgoing)
+        {
+            return (held, false);
+        }
+        self.offer_unheld(outgoing)
+    }
+
+    /// The same for a push that no longer waits for the answer of its channel.
+    #[inline]
+    pub(super) fn offer_unheld(&self, outgoing: &mut Outgoing<'_>) -> (Result<Pushed, PushError>, bool) {
         if self.is_closed() {
             return (Err(PushError::Closed), false);
         }
@@ -317,7 +357,7 @@ impl Session {
             self.forward_queue(&mut out, &**gate);
         }
         if held.contents.is_empty() {
-            self.0.is_holding.store(false, Ordering::Release);
+            self.0.is_holding.store(out.is_holding(), Ordering::Release);
             return None;
         }
         out.rare.get_or_insert_default().held = Some(Held { has_contents: true, ..Held::default() });
@@ -355,6 +395,11 @@ impl Session {
         }
         self.count_waiting(&out, waited);
         is_queued
+    }
+
+    /// Bytes that wait for the client.
+    pub(crate) fn queued_len(&self) -> u64 {
+        self.out().outbox.total_bytes()
     }
 
     /// Requests the end of the session. The first reason stays.

@@ -1,0 +1,101 @@
+//! The order of calls against a model that looks at all earlier calls.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::App;
+
+/// The calls of one session. Their IDs count from 1.
+struct Calls {
+    entry: Arc<RouteEntry>,
+    order: CallOrder,
+    queue: CallQueue<()>,
+    /// Calls that have not ended, with whether they run.
+    open: Vec<(u64, Option<Strand>, bool)>,
+    arrived: u64,
+}
+
+impl Calls {
+    fn new() -> Self {
+        let shard = App::new().route("A.b", async || -> crate::Result<()> { Ok(()) }).into_shard();
+        let entry = shard.router.lookup(b"A.b").unwrap().clone();
+        Self { entry, order: CallOrder::Idle, queue: CallQueue::default(), open: Vec::new(), arrived: 0 }
+    }
+
+    /// `channel` is the route without its prefix, and the key.
+    fn arrive(&mut self, channel: Option<(&str, usize)>) {
+        let channel = channel.map(|(route, key)| {
+            ChannelCall::read(&format!("$channel:{route}"), format!(r#"{{"key":"{key}"}}"#).as_bytes())
+        });
+        self.arrived += 1;
+        self.open.push((self.arrived, channel.map(|call| call.strand), false));
+        let (entry, reply_to) = (self.entry.clone(), ReplyTo::new(Some(self.arrived)));
+        let body = Bytes::from_static(b"xy");
+        self.queue.push(QueuedCall { entry, reply_to, body, channel, wait: Wait::UNLIMITED, context: () });
+        self.start_all();
+    }
+
+    fn end(&mut self, id: u64) {
+        match self.open.remove(self.open.iter().position(|call| call.0 == id).unwrap()) {
+            (_, Some(strand), _) => self.queue.finish(strand),
+            (_, None, _) => self.order.finish(),
+        }
+        self.start_all();
+    }
+
+    fn start_all(&mut self) {
+        while let Some(call) = self.order.next_call(&mut self.queue, true) {
+            if call.channel.is_none() {
+                self.order.begin();
+            }
+            self.open.iter_mut().find(|open| open.0 == call.reply_to.id).unwrap().2 = true;
+        }
+    }
+
+    fn running(&self) -> Vec<u64> {
+        self.open.iter().filter(|call| call.2).map(|call| call.0).collect()
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_call_runs_exactly_if_no_earlier_one_to_the_application_or_to_its_channel_is_open(
+        events in prop::collection::vec((0..4, prop::option::of(0..3_usize), 0..9_usize), 0..100),
+    ) {
+        let mut calls = Calls::new();
+        for (kind, key, index) in events.into_iter().chain([(0, None, 0); 100]) {
+            let running = calls.running();
+            match kind {
+                0 if running.is_empty() => {}
+                0 => calls.end(running[index % running.len()]),
+                1 => {
+                    calls.queue.take_where(|call| call.reply_to.id % 9 == index as u64);
+                    calls.open.retain(|call| call.2 || call.0 % 9 != index as u64);
+                    calls.start_all();
+                }
+                _ => calls.arrive(key.map(|key| ("chat.send", key))),
+            }
+            for (place, &(id, strand, is_running)) in calls.open.iter().enumerate() {
+                let waits = calls.open[..place].iter().any(|earlier| earlier.1.is_none() || earlier.1 == strand);
+                prop_assert_eq!(is_running, !waits, "call {}", id);
+            }
+            let load = calls.queue.load();
+            prop_assert_eq!(load.waiting(), calls.open.len() - calls.running().len());
+            prop_assert_eq!(load.application.len + load.channels.len, 2 * load.waiting());
+        }
+        prop_assert!(calls.queue.is_idle());
+        prop_assert_eq!(calls.queue.load(), Load::default());
+    }
+}
+
+#[test]
+fn the_bound_on_subscriptions_delays_only_those_of_the_same_namespace() {
+    let mut calls = Calls::new();
+    (1..=34).for_each(|key| calls.arrive(Some(("chat.subscribe", key))));
+    for channel in [Some(("inbox.subscribe", 1)), Some(("chat.send", 99)), None, Some(("chat.send", 33))] {
+        calls.arrive(channel);
+    }
+    assert_eq!(calls.running(), (1..=32).chain(35..=37).collect::<Vec<_>>());
+    calls.end(7);
+    assert!(calls.running().contains(&33) && !calls.running().contains(&34));
+}
