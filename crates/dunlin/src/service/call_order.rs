@@ -3,7 +3,7 @@
 //! | a call | waits for |
 //! |---|---|
 //! | to the application | earlier calls to the application |
-//! | to a channel | earlier calls to the application, since any of them may be a login, and earlier calls to that channel |
+//! | to a channel | earlier calls to the application, which may be logins, and to that channel |
 //! | to a concurrent route | nothing |
 //!
 //! Two owners drive it: the agent of a client connection (`edge/agent/`), and a node that runs the calls of

@@ -1,8 +1,8 @@
 //! How long a call has waited for its turn, and whether it may still start.
 //!
 //! A call can pass several queues: that of its session on the gate, that of the session's copy on another
-//! node, and a mailbox. Each queue measures its own part, and the call carries the sum. So nodes need no common
-//! clock, and a call that does not wait reads none.
+//! node, and a mailbox. Each queue measures its own part, and the call carries the sum. So nodes need no
+//! common clock, and a call that does not wait reads none.
 //!
 //! Invariant: a request that has waited longer than its limit does not start, and is counted and logged.
 
@@ -31,8 +31,9 @@ impl Wait {
     /// For a call that starts however long it has waited.
     pub(crate) const UNLIMITED: Self = Self { ms: 0, max_ms: u32::MAX };
 
-    /// For a call whose caller waits for `timeout`. A request has to start within nine tenths of it. Otherwise
-    /// each call in a long queue would start just before its caller gives up, and none would succeed.
+    /// For a call whose caller waits for `timeout`. A request has to start within nine tenths of it.
+    /// Otherwise each call in a long queue would start just before its caller gives up, and none would
+    /// succeed.
     pub(crate) fn within(timeout: Duration) -> Self {
         let timeout_ms = millis(timeout);
         Self { ms: 0, max_ms: timeout_ms - timeout_ms / 10 }

@@ -1,8 +1,9 @@
 //! How much of its client's input an agent takes, and how long that input has waited in the socket.
 //!
 //! An agent is full with `unanswered_max` calls to the application, and then does not read. Requests in the
-//! socket have no time of arrival, so they would run long after their deadlines. Therefore an agent that stays
-//! full reads ahead until the socket is empty, and counts the wait of what it finds from when it stopped reading.
+//! socket have no time of arrival, so they would run long after their deadlines. Therefore an agent that
+//! stays full reads ahead until the socket is empty, and counts the wait of what it finds from when it
+//! stopped reading.
 //!
 //! Calls to channels do not make an agent full, because they must not delay other calls.
 //!
@@ -84,7 +85,8 @@ impl Agent {
         self.unread().map_or(now, |unread| unread.since)
     }
 
-    /// Notes after each step of the agent whether input waits for it. `has_unread_input`: the socket has some.
+    /// Notes after each step of the agent whether input waits for it. `has_unread_input`: the socket has
+    /// some.
     #[inline]
     pub(crate) fn track_input(&mut self, has_unread_input: bool, ctx: &mut AgentContext<'_>) {
         if self.backlog.is_some() || self.unanswered >= ctx.app().gate.unanswered_max {
