@@ -67,10 +67,15 @@ impl Values {
             return Err(UrlError::Syntax("`password=` follows a wrong separator or an empty value"));
         }
         let has_host = values.0.contains_key("host") || values.0.contains_key("hostaddr");
+        // `ssl` is the name of other drivers for `sslmode`.
+        let names_mode = values.0.contains_key("ssl");
+        let demands_tls = values.has("requiressl", "1") || values.has("sslaccept", "strict");
         for (name, variable) in VARIABLES.iter().chain(PLACE_VARIABLES.iter().filter(|_| !has_host)) {
-            // `ssl` is the name of other drivers for `sslmode`.
-            let is_set = values.0.contains_key(*name) || (*name == "sslmode" && values.0.contains_key("ssl"));
-            if let Some(value) = environment(variable).filter(|_| !is_set) {
+            let Some(value) = environment(variable) else { continue };
+            // A variable may add checks to the URL's demand for TLS, and may not weaken it.
+            let is_overruled = *name == "sslmode"
+                && (names_mode || (demands_tls && matches!(&*value, "disable" | "allow" | "prefer")));
+            if !is_overruled && !values.0.contains_key(*name) {
                 values.set(name, value.into_bytes());
             }
         }
@@ -89,6 +94,10 @@ impl Values {
     /// The values that were not taken, with their names.
     pub(crate) fn rest(&self) -> impl Iterator<Item = (&str, &[u8])> {
         self.0.iter().map(|(name, value)| (&**name, &**value))
+    }
+
+    fn has(&self, name: &str, value: &str) -> bool {
+        self.0.get(name).is_some_and(|found| found == value.as_bytes())
     }
 
     fn set(&mut self, name: &str, value: Vec<u8>) {

@@ -147,6 +147,24 @@ fn variables_add_the_password_and_checks_but_do_not_lead_a_url_to_another_databa
 }
 
 #[test]
+fn a_variable_does_not_weaken_the_demand_of_a_url_for_tls() {
+    for (demand, variable, check) in [
+        ("requiressl=1", "disable", Check::Nothing),
+        ("requiressl=1", "prefer", Check::Nothing),
+        ("requiressl=1", "verify-full", Check::Name),
+        ("sslaccept=strict", "disable", Check::Name),
+        ("sslaccept=strict", "require", Check::Name),
+        ("ssl=true", "disable", Check::Name),
+        ("sslmode=require", "disable", Check::Nothing),
+    ] {
+        let settings =
+            parse_with(&format!("postgres://db/app?{demand}"), &[("PGSSLMODE", variable)]).unwrap();
+        let found = (settings.login.get_ssl_mode(), settings.tls.check);
+        assert_eq!(found, (SslMode::Require, check), "{demand} with PGSSLMODE={variable}");
+    }
+}
+
+#[test]
 fn the_first_matching_line_of_a_password_file_counts() {
     let file = "#db:*:*:*:comment\r\nother:*:*:*:a\r\ndb:5432:app\r\ndb:*:app:u:p\\:\\\\q\r\n*:*:*:*:last";
     assert_eq!(password_in(file, ["db", "5432", "app", "u"]).as_deref(), Some("p:\\q"));
