@@ -10,6 +10,7 @@ import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, 
 import { tmpdir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import { balance } from "./balancer.mjs";
+import { throttle } from "./throttle.mjs";
 import { eventually } from "./wait.mjs";
 
 /** The numbers of the three nodes, which are also the last digits of their ports. The single node is number 0. */
@@ -29,6 +30,8 @@ export class Deployment {
   #data = mkdtempSync(join(tmpdir(), "dunlin-voters-"));
   /** Processes by name, each with the promise of its exit code or signal. */
   #processes = new Map();
+  /** The share of a core that each node may use, and the functions that end this limit. @type {{ share: number, releases: (() => void)[] } | null} */
+  #quota = null;
 
   /** @param {string} folder of the project @param {string} program that serves @param {string} logs folder for a log of each process */
   constructor(folder, program, logs) {
@@ -83,6 +86,7 @@ export class Deployment {
     const file = number > 0 ? `cluster/node-${number}.toml` : "dunlin.toml";
     const overrides = Object.entries(settings).flatMap(([key, value]) => ["--set", `${key}=${value}`]);
     this.#spawn(`node-${number}`, this.program, ["serve", "--config", file, ...overrides]);
+    this.#throttle(number);
     await this.#ready(`node-${number}`, `http://${host}:707${number}/readyz`);
   }
 
@@ -102,6 +106,18 @@ export class Deployment {
     return this.#processes.get(`node-${number}`).ended;
   }
 
+  /** Limits each node to a share of a core while something happens. @param {number} share @param {() => Promise<void>} happen */
+  async throttled(share, happen) {
+    this.#quota = { share, releases: [] };
+    try {
+      for (const number of NODES) this.#throttle(number);
+      await happen();
+    } finally {
+      for (const release of this.#quota.releases) release();
+      this.#quota = null;
+    }
+  }
+
   /** Everything that the processes of a node have logged. @param {number} number */
   log(number) {
     return readFileSync(this.#logFile(`node-${number}`), "utf8");
@@ -112,6 +128,11 @@ export class Deployment {
     this.balancer?.close();
     await Promise.all([...this.#processes.values()].map(({ child, ended }) => (child.kill("SIGKILL"), ended)));
     rmSync(this.#data, { recursive: true });
+  }
+
+  /** @param {number} number */
+  #throttle(number) {
+    this.#quota?.releases.push(throttle(this.#processes.get(`node-${number}`).child, this.#quota.share));
   }
 
   /** @param {string} name */

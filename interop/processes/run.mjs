@@ -11,7 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { channels } from "./channels.mjs";
 import { chat } from "./chat.mjs";
 import { Deployment, NODES } from "./deployment.mjs";
-import { EVENTS } from "./events.mjs";
+import { BLOCKING_EVENTS, EVENTS } from "./events.mjs";
 import { game } from "./game.mjs";
 import { Visitor } from "./visitor.mjs";
 import { eventually } from "./wait.mjs";
@@ -105,8 +105,8 @@ function forget(workload, rooms) {
 /** Runs one project up to its first false claim. Returns whether all claims hold. @param {string} logs @param {string} project */
 async function run(logs, project) {
   const [kind, folder, program] = project.split(":");
-  assert(kind === "channels" || kind === "chat" || kind === "game", `unknown workload ${kind}`);
-  const [workload, deployment] = [{ channels, chat, game }[kind](), new Deployment(folder, program, logs)];
+  assert(kind === "channels" || kind === "chat" || kind === "game" || kind === "blocking", `unknown workload ${kind}`);
+  const [workload, deployment] = [{ channels, chat, game, blocking: game }[kind](), new Deployment(folder, program, logs)];
   let claim = "three nodes start, and clients enter their rooms";
   /** @type {Visitor[][]} */
   let rooms = [];
@@ -114,7 +114,7 @@ async function run(logs, project) {
     await deployment.startCluster();
     rooms = await fillRooms(deployment, workload);
     forget(workload, rooms);
-    for (const event of EVENTS) {
+    for (const event of kind === "blocking" ? BLOCKING_EVENTS : EVENTS) {
       claim = event.claim;
       await act(event, deployment, workload, rooms.flat());
       await check(event, workload, rooms);
