@@ -6,17 +6,19 @@
 pub(crate) mod chat;
 pub(crate) mod desk;
 mod feed;
+pub(crate) mod probed;
 mod rooms;
 pub(crate) mod secrets;
 
 use std::fmt;
 use std::time::Duration;
 
+use dunlin::service::MeterLayer;
 use dunlin::{Admitted, App, Event, HandshakeRequest, Logins, Resume, Session};
 use dunlin_jwt::Claims;
 use serde::{Deserialize, Serialize};
 
-use crate::plan::{LoginRule, Plan, Role};
+use crate::plan::{LoginRule, Plan};
 use crate::store::Store;
 use crate::tokens;
 
@@ -156,19 +158,37 @@ pub(crate) fn life_in(stored: &[u8]) -> String {
     text.split('"').find(|word| word.starts_with("life-")).unwrap_or("no life").to_owned()
 }
 
-/// The application of a node.
-pub(crate) fn app(plan: &Plan, role: Role, store: &Store, bans: &chat::Bans) -> App {
+/// What all nodes share outside of the cluster.
+pub(crate) struct Surroundings {
+    pub(crate) store: Store,
+    pub(crate) load: probed::Load,
+    bans: chat::Bans,
+}
+
+impl Surroundings {
+    pub(crate) fn new(store: Store) -> Self {
+        Self { store, load: probed::Load::default(), bans: chat::Bans::default() }
+    }
+}
+
+/// The application of the node with this index.
+pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: &Surroundings) -> App {
+    let (role, store) = (plan.nodes[node], &store.of(node));
     let auth = tokens::auth();
     let validate = move |session: Session, handshake: HandshakeRequest| {
         let auth = auth.clone();
         async move {
-            let is_kiosk = handshake.user["is_kiosk"] == true;
-            if is_kiosk { Ok(Admitted::new()) } else { auth.admit(&session, &handshake).await }
+            let is_guest = handshake.user["is_guest"] == true;
+            if is_guest { Ok(Admitted::new()) } else { auth.admit(&session, &handshake).await }
         }
     };
     let mut app = App::new().validate(validate).configure(|gate| {
         gate.resume = Some(Resume::default().grace(GRACE));
         gate.drain_window = plan.drain_window;
+        if plan.trouble.is_some() {
+            // A witness opens a room each second.
+            gate.rooms_per_minute_max = 100;
+        }
     });
     app = match plan.logins {
         LoginRule::Any => app,
@@ -178,6 +198,9 @@ pub(crate) fn app(plan: &Plan, role: Role, store: &Store, bans: &chat::Bans) -> 
     if role.is_backend {
         app = rooms::add_to(app).service(feed::Feed).service(feed::Work).room_store(store.clone());
         app = chat::add_to(desk::add_to(app), plan, store, bans);
+    }
+    if plan.trouble.is_some() {
+        app = if role.is_backend { probed::add_to(app, load) } else { app }.layer(MeterLayer::new(role.name));
     }
     if role.is_gate && role.is_backend {
         app = app.route("Account.show", |session: Session| async move {

@@ -17,18 +17,25 @@ use crate::trace;
 pub(crate) const HALF_OPEN: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Default)]
-pub(crate) struct Balancer(Arc<Mutex<Vec<Weak<Node>>>>);
+pub(crate) struct Balancer(Arc<Mutex<Vec<(&'static str, Weak<Node>)>>>);
 
 impl Balancer {
-    pub(crate) fn add(&self, gate: &Arc<Node>) {
-        lock(&self.0).push(Arc::downgrade(gate));
+    pub(crate) fn add(&self, name: &'static str, gate: &Arc<Node>) {
+        lock(&self.0).push((name, Arc::downgrade(gate)));
+    }
+
+    /// The gate with this name, if it serves.
+    pub(crate) fn gate(&self, name: &str) -> Option<Arc<Node>> {
+        let gates = lock(&self.0);
+        let named = gates.iter().filter(|(other, _)| *other == name);
+        named.filter_map(|(_, gate)| gate.upgrade()).find(|gate| !gate.is_stopping())
     }
 
     /// The next gate. A suspended one is among them: its kernel still accepts connections.
     fn next(&self) -> Option<Arc<Node>> {
         let mut gates = lock(&self.0);
-        gates.retain(|gate| gate.upgrade().is_some_and(|gate| !gate.is_stopping()));
-        let gate = gates.first()?.upgrade();
+        gates.retain(|(_, gate)| gate.upgrade().is_some_and(|gate| !gate.is_stopping()));
+        let gate = gates.first()?.1.upgrade();
         gates.rotate_left(1);
         gate
     }

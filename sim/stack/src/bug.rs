@@ -55,6 +55,12 @@ pub enum Bug {
     SenderNotStored,
     /// A logout is answered, and the session keeps its user.
     LogoutSkipped,
+    /// A service without state waits for the slow room.
+    EchoWaitsForMill,
+    /// A room or a permission check stays slow long after the end of its trouble.
+    SlownessStays,
+    /// No metric and no readiness shows a trouble.
+    AlarmsLost,
 }
 
 impl Bug {
@@ -65,7 +71,9 @@ impl Bug {
     ///
     /// As [`run_in_worker`].
     pub fn find(self, program: &Path, from: u64) -> io::Result<Option<(u64, String)>> {
-        for job in (from..=u64::MAX).take(SEEDS_MAX).map(Job::new) {
+        let needs_trouble = matches!(self, Self::EchoWaitsForMill | Self::SlownessStays | Self::AlarmsLost);
+        let jobs = (from..=u64::MAX).map(Job::new).filter(|job| job.has_trouble() == needs_trouble);
+        for job in jobs.take(SEEDS_MAX) {
             if let Some(error) = run_in_worker(program, job.with_bug(Some(self)))?.error
                 && error.contains(self.symptom())
                 && run_in_worker(program, job)?.error.is_none()
@@ -99,6 +107,9 @@ impl Bug {
             Self::PollMissesItems => "of a channel at",
             Self::SenderNotStored => "has the sender",
             Self::LogoutSkipped => "after the logout",
+            Self::EchoWaitsForMill => "does not use the broken part",
+            Self::SlownessStays => "after the trouble",
+            Self::AlarmsLost => "no metric and no readiness",
         }
     }
 }

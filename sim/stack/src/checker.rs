@@ -16,11 +16,14 @@
 //! Without crashes and network faults, a stored room loses no answered call. In a deployment, in addition, each client keeps its session, and a room that
 //! moves fails no call, keeps their order and loses no member. With `App::logins`, a push to a user who is online arrives once. The channel fails no
 //! publish, loses no item, causes no reset, and has no event of presence for a user who stays.
+//!
+//! `checker/trouble.rs` has the promises for a part that is slow or half broken.
 
 mod channel;
 mod room;
 #[cfg(test)]
 mod tests;
+mod trouble;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
@@ -31,6 +34,8 @@ use serde_json::Value;
 
 use self::channel::ChannelHistory;
 use self::room::{Known, RoomHistory};
+pub(crate) use self::trouble::RECOVERY;
+use self::trouble::TroubleHistory;
 use crate::application::secrets::{LOGGED_IN, hand_of, side_of};
 use crate::application::{Cause, Receipt, RoomId, Snapshot};
 use crate::observation::{AtKiosk, InChannel, Observation, Seen};
@@ -76,6 +81,8 @@ pub struct Totals {
     pub appends: u64,
     /// Logouts of users with a subscription.
     pub logouts: u64,
+    /// Probes that had to end in time although a part was slow or half broken.
+    pub probes: u64,
 }
 
 impl AddAssign for Totals {
@@ -92,6 +99,7 @@ impl AddAssign for Totals {
         self.sent_items += other.sent_items;
         self.appends += other.appends;
         self.logouts += other.logouts;
+        self.probes += other.probes;
     }
 }
 
@@ -139,6 +147,7 @@ pub(crate) struct Checker {
     mails_sent: BTreeMap<u64, usize>,
     mails_received: BTreeSet<(usize, u64)>,
     channel: ChannelHistory,
+    trouble: Option<TroubleHistory>,
     totals: Totals,
 }
 
@@ -161,6 +170,7 @@ impl Checker {
             mails_sent: BTreeMap::new(),
             mails_received: BTreeSet::new(),
             channel: ChannelHistory::new(plan),
+            trouble: TroubleHistory::new(plan),
             totals: Totals::default(),
         }
     }
@@ -216,6 +226,10 @@ impl Checker {
             Observation::Presence { .. } if matches!(self.phase, Phase::Away | Phase::Return) => Ok(()),
             Observation::Presence { user, is_listed } => {
                 self.channel.handle_event(*user, *is_listed).map_err(|error| format!("user {user}: {error}"))
+            }
+            Observation::Trouble | Observation::Probed(_) | Observation::Alarm(_) => {
+                let trouble = self.trouble.as_mut().ok_or("the run has no trouble")?;
+                trouble.handle(now, observation, &mut self.totals)
             }
             Observation::Stopped(stopped) => {
                 ensure!(
@@ -457,6 +471,11 @@ impl Checker {
             ensure!(view.latest.is_some(), "user {user} is not in {room:?}");
         }
         Ok(())
+    }
+
+    /// Whether an alarm was raised for each probe that was late or has failed.
+    pub(crate) fn all_harm_is_shown(&self) -> Result<(), String> {
+        self.trouble.as_ref().map_or(Ok(()), TroubleHistory::all_harm_is_shown)
     }
 
     /// Whether each user is in the channel.

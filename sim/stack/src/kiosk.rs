@@ -27,7 +27,7 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
     let uplink = Uplink::new(None, balancer);
     let builder = Client::builder("ws://balancer/")
         .dial_with(move || ready(uplink.dial()))
-        .user_with(|| ready(Ok(json!({ "is_kiosk": true }))))
+        .user_with(|| ready(Ok(json!({ "is_guest": true }))))
         .connect_timeout(Duration::from_secs(4))
         .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)))
         .resume();

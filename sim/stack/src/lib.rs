@@ -5,6 +5,9 @@
 //! gets only what clients, the store and an operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests
 //! Raft. Some runs also have a `kiosk`, a client whose user changes.
 //!
+//! A run with a *trouble* has one part that is slow or half broken, and no other fault. There a `witness` at
+//! each gate measures how long its calls take, and `monitoring` reports what the alerts would.
+//!
 //! A seed gives the same run each time: it has a process of its own (`worker`), with simulated clocks and
 //! randomness (`system`). That holds for one build of the program, since addresses determine the order of
 //! some hash maps. Replay a seed before you rebuild; `RUST_LOG` adds logs without changing the run.
@@ -18,6 +21,7 @@ mod bug;
 mod checker;
 mod kiosk;
 mod machine;
+mod monitoring;
 mod node;
 mod observation;
 mod plan;
@@ -29,6 +33,7 @@ mod subscriber;
 mod system;
 mod tokens;
 mod trace;
+mod witness;
 mod worker;
 mod world;
 

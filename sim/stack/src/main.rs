@@ -23,11 +23,14 @@ struct Arguments {
     /// Run only this seed, and print its trace. RUST_LOG selects the logs of the nodes.
     #[arg(long, conflicts_with_all = ["seeds", "from"])]
     seed: Option<u64>,
+    /// Skip the seeds without a slow or half-broken part.
+    #[arg(long, conflicts_with = "seed")]
+    troubles: bool,
     /// Plant this bug of the catalogue.
     #[arg(long)]
     bug: Option<Bug>,
     /// Search for each bug of the catalogue.
-    #[arg(long, conflicts_with_all = ["seeds", "seed", "bug", "errors", "threads"])]
+    #[arg(long, conflicts_with_all = ["seeds", "seed", "bug", "errors", "threads", "troubles"])]
     catalogue: bool,
     /// Stop after this many seeds with an error.
     #[arg(long, default_value_t = 1)]
@@ -96,6 +99,9 @@ fn run_seeds(arguments: &Arguments) -> bool {
                 break;
             }
             let seed = arguments.from.wrapping_add(index);
+            if arguments.troubles && !Job::new(seed).has_trouble() {
+                continue;
+            }
             count += 1;
             match run(Job::new(seed).with_bug(arguments.bug)).inspect(|report| totals += report.totals) {
                 Ok(Report { error: None, .. }) => continue,
@@ -121,11 +127,11 @@ fn run_seeds(arguments: &Arguments) -> bool {
     });
     let (errors, Totals { answers, pushes, resumes, notices, saves, values, items, resets, .. }) =
         (errors.into_inner(), totals);
-    let Totals { appends, sent_items, logouts, .. } = totals;
+    let Totals { appends, sent_items, logouts, probes, .. } = totals;
     println!(
         "{count} seeds in {:.1} s, {errors} with an error; {answers} answers, {pushes} pushes, {resumes} resumes, {notices} notices of a \
          loss, {saves} saves, {values} synchronized values, {items} items ({sent_items} of clients), \
-         {appends} stored items, {resets} resets and {logouts} logouts checked",
+         {appends} stored items, {resets} resets, {logouts} logouts and {probes} probes checked",
         begin.elapsed().as_secs_f64()
     );
     errors == 0

@@ -17,6 +17,8 @@ pub(crate) struct SimulatedNode {
     pub(crate) role: Role,
     pub(crate) addr: String,
     pub(crate) paused_until: Duration,
+    /// Calls that had timed out or were refused when the monitoring read the node last.
+    pub(crate) refused_at_scrape: u64,
     /// Time between the end of its process and the next start.
     downtime: Duration,
     start_at: Duration,
@@ -34,7 +36,15 @@ struct Process {
 impl SimulatedNode {
     pub(crate) const fn new(role: Role, addr: String) -> Self {
         let zero = Duration::ZERO;
-        Self { role, addr, paused_until: zero, downtime: zero, start_at: zero, process: None }
+        Self {
+            role,
+            addr,
+            paused_until: zero,
+            refused_at_scrape: 0,
+            downtime: zero,
+            start_at: zero,
+            process: None,
+        }
     }
 
     pub(crate) fn is_due(&self, now: Duration) -> bool {
@@ -60,13 +70,14 @@ impl SimulatedNode {
         let (machine, node) = (Machine::new(now), Arc::<OnceLock<Arc<Node>>>::default());
         let (is_stop_asked, mut asked) = watch::channel(false);
         let (started, balancer) = (node.clone(), self.role.is_gate.then(|| balancer.clone()));
+        let name = self.role.name;
         let main = machine.handle().spawn(async move {
             let node = match app.local().await {
                 Ok(node) => started.get_or_init(|| node),
                 // Its supervisor starts it again.
                 Err(error) => return trace::note(format!("cannot start: {error:?}")),
             };
-            balancer.inspect(|balancer| balancer.add(node));
+            balancer.inspect(|balancer| balancer.add(name, node));
             trace::note("serves".to_owned());
             asked.wait_for(|is_asked| *is_asked).await.ok();
             trace::observe(Observation::Stopped(node.stop().await));

@@ -1,6 +1,7 @@
 //! What clients, the store and an operator can observe. The checker gets nothing else.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use dunlin::Stopped;
 use dunlin_client::ChannelPosition;
@@ -25,6 +26,50 @@ pub(crate) enum Observation {
     Stopped(Stopped),
     /// The node of the channel reports that a user has joined or left.
     Presence { user: usize, is_listed: bool },
+    /// The trouble of the run begins.
+    Trouble,
+    /// A probe of a witness has ended.
+    Probed(Probed),
+    /// The metric with this name, or the readiness of a node, has a value for which an alert exists.
+    Alarm(&'static str),
+}
+
+/// What a witness tries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Probe {
+    /// Calls a service without state.
+    Echo,
+    /// Logs in as a new user.
+    Login,
+    /// Enters a room with a new key.
+    NewRoom,
+    /// Changes a stored room, and waits until the store has the change.
+    StoredRoom,
+    /// Writes an item to the store, and waits until its subscription has it.
+    StoredChannel,
+    /// Subscribes to 40 channels with permission checks at once.
+    Sidebar,
+    /// Calls the room that may be slow or overloaded.
+    Mill,
+}
+
+/// The end of a probe.
+#[derive(Debug, Clone)]
+pub(crate) struct Probed {
+    pub(crate) probe: Probe,
+    /// Index of the witness's node.
+    pub(crate) gate: usize,
+    pub(crate) time: Duration,
+    pub(crate) outcome: Result<(), Failure>,
+}
+
+/// Why a probe has failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// The client got an error, or gave up.
+    Seen(String),
+    /// A subscription has lacked an item until the witness gave up, and was live all the time.
+    LiveWithoutItems,
 }
 
 /// An observation of the client whose user changes.

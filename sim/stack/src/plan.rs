@@ -50,10 +50,48 @@ pub(crate) enum Fault {
     CutRegistry(usize, Duration),
     /// The node reaches neither the registry nor other nodes.
     Isolate(usize, Duration),
+    /// Bytes from the first node do not reach the second one.
+    OneWay(usize, usize, Duration),
+    /// The node restarts and advertises a wrong address, so that only its own links work.
+    WrongAddress(usize, Duration),
+    /// The store refuses the calls of one node.
+    StoreAway(usize, Duration),
+    /// Each call of one node reaches the store late.
+    StoreSlow { node: usize, delay: Duration, time: Duration },
+    /// Each permission check of the namespace `news` takes a while.
+    SlowChecks { delay: Duration, time: Duration },
+    /// Each call of the room `Mill` takes a while.
+    SlowHandler { delay: Duration, time: Duration },
+    /// Clients call the room `Mill` at three times its capacity.
+    Burst(Duration),
     /// The store refuses all calls.
     StoreDown(Duration),
     /// The next save of a room, and the next item of a stored channel, reach the store this late.
     LateSave(Duration),
+}
+
+impl Fault {
+    /// How long the fault lasts. A node may need longer to start again.
+    pub(crate) const fn time(self) -> Duration {
+        match self {
+            Self::Stop(_, time)
+            | Self::Kill(_, time)
+            | Self::Pause(_, time)
+            | Self::Cut(_, _, time)
+            | Self::Reset(_, _, time)
+            | Self::CutRegistry(_, time)
+            | Self::Isolate(_, time)
+            | Self::OneWay(_, _, time)
+            | Self::WrongAddress(_, time)
+            | Self::StoreAway(_, time)
+            | Self::StoreSlow { time, .. }
+            | Self::SlowChecks { time, .. }
+            | Self::SlowHandler { time, .. }
+            | Self::Burst(time)
+            | Self::StoreDown(time)
+            | Self::LateSave(time) => time,
+        }
+    }
 }
 
 /// The behavior of a user.
@@ -116,6 +154,8 @@ pub(crate) struct Plan {
     pub(crate) chat: Chat,
     /// Whether a further client changes its user all the time.
     pub(crate) has_kiosk: bool,
+    /// The only fault, if the run has witnesses.
+    pub(crate) trouble: Option<Fault>,
 }
 
 impl Plan {
@@ -156,10 +196,15 @@ impl Plan {
             drain_window: Duration::from_millis(pick(rng, [0, 500, 2_000])),
             chat: Chat::new(rng, scenario, users.len()),
             has_kiosk: rng.u8(..3) == 0,
+            trouble: None,
             users,
         };
-        if scenario == Scenario::Faults && rng.u8(..6) == 0 {
-            plan.ban_during_absence(rng);
+        if scenario == Scenario::Faults {
+            match rng.u8(..8) {
+                0 => plan.ban_during_absence(rng),
+                1..3 => plan.have_trouble(rng),
+                _ => {}
+            }
         }
         plan
     }
@@ -170,6 +215,30 @@ impl Plan {
         let fault = pick(rng, [Fault::Pause(backend, time), Fault::Isolate(backend, time)]);
         self.faults[0] = (ms(rng, 0..500), fault);
         self.chat.ban = Some((rng.usize(1..self.users.len()), rng.u32(..20)));
+    }
+
+    /// Replaces the faults by one that lasts long enough for the cluster to adapt to it.
+    fn have_trouble(&mut self, rng: &mut Rng) {
+        let (count, time) = (self.nodes.len(), ms(rng, 28_000..36_000));
+        let (node, backend) = (rng.usize(..count), count - rng.usize(1..=2));
+        let delay = |rng: &mut Rng, values| Duration::from_millis(pick(rng, values));
+        let trouble = match rng.u8(..8) {
+            0 => Fault::OneWay(node, (node + rng.usize(1..count)) % count, time),
+            1 => Fault::WrongAddress(backend, time),
+            2 => Fault::StoreAway(backend, time),
+            3 => Fault::StoreSlow { node: backend, delay: delay(rng, [1_500, 8_000, 20_000]), time },
+            4 | 5 => Fault::SlowChecks { delay: delay(rng, [300, 3_000, 12_000]), time: time / 2 },
+            6 => Fault::SlowHandler { delay: delay(rng, [1_500, 4_000, 12_000]), time: time / 2 },
+            _ => Fault::Burst(time),
+        };
+        self.faults = vec![(ms(rng, 3_000..6_000), trouble)];
+        self.trouble = Some(trouble);
+        // The long or failing calls of users would raise alarms of their own.
+        self.chat.ban = None;
+        self.has_kiosk = false;
+        for habits in &mut self.users {
+            (habits.has_slow_calls, habits.loss_interval) = (false, None);
+        }
     }
 
     /// The limit of members of a room. It is the number of its users: a room is full, as a match usually is. Without `App::logins` there are twice as many
@@ -192,7 +261,7 @@ fn fault(rng: &mut Rng, node_count: usize) -> Fault {
     // Up to just past the silence of a link, its time to come back, the lease, and the opening of a room elsewhere.
     let time = pick(rng, [100..1_500, 1_500..3_500, 3_500..6_000, 6_000..14_000]);
     let time = ms(rng, time);
-    match rng.u8(..16) {
+    match rng.u8(..19) {
         0..3 => Fault::Stop(node, ms(rng, 0..2_000)),
         3..5 => Fault::Kill(node, ms(rng, 0..7_000)),
         5..8 => Fault::Pause(node, time),
@@ -201,6 +270,9 @@ fn fault(rng: &mut Rng, node_count: usize) -> Fault {
         11..13 => Fault::CutRegistry(node, time * 2),
         13 => Fault::Isolate(node, time),
         14 => Fault::StoreDown(time),
+        15 => Fault::OneWay(node, other, time),
+        16 => Fault::StoreAway(node, time * 2),
+        17 => Fault::StoreSlow { node, delay: ms(rng, 500..12_000), time: time * 2 },
         _ => Fault::LateSave(ms(rng, 9_000..25_000)),
     }
 }

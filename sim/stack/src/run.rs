@@ -16,11 +16,11 @@ use tokio::time::sleep;
 
 use crate::application::RoomId;
 use crate::bug::{Bug, PLANTED};
-use crate::checker::{Checker, Totals};
+use crate::checker::{Checker, RECOVERY, Totals};
 use crate::plan::{Plan, Scenario};
 use crate::player::{Phase, Player};
 use crate::world::World;
-use crate::{kiosk, trace};
+use crate::{kiosk, monitoring, trace, witness};
 
 /// Time limit for each recovery. The longest pause of `stay` is 30 s.
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -55,6 +55,12 @@ impl Job {
     pub const fn traced(self) -> Self {
         Self { keeps_trace: true, ..self }
     }
+
+    /// Whether the run has a part that is slow or half broken, and witnesses.
+    #[must_use]
+    pub fn has_trouble(self) -> bool {
+        Plan::new(&mut Rng::with_seed(self.seed)).trouble.is_some()
+    }
 }
 
 /// The result of a run.
@@ -73,9 +79,9 @@ pub struct Report {
 pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
     PLANTED.set(bug);
     let mut rng = Rng::with_seed(seed);
+    let plan = Arc::new(Plan::new(&mut rng));
     // The generator of this thread, which nodes and clients use.
     fastrand::seed(rng.u64(..));
-    let plan = Arc::new(Plan::new(&mut rng));
     trace::begin(Checker::new(&plan));
     trace::note(format!("{plan:?}"));
     let mut world = World::new(&plan, rng.fork());
@@ -86,6 +92,10 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
     }
     if plan.has_kiosk {
         world.outside.handle().spawn(kiosk::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
+    }
+    if plan.trouble.is_some() {
+        monitoring::begin();
+        witness::spawn_all(&world, &plan, &phase);
     }
     let outcome = play(&mut world, &plan, &phase);
     let trace = trace::end();
@@ -106,6 +116,10 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     world.run_until(PATIENCE, |_| check(Checker::all_have_subscribed))?;
     begin(Phase::Faults, world);
     apply_faults(world, plan)?;
+    if plan.trouble.is_some() {
+        // The witnesses see whether the harm ends with its cause.
+        world.run_for(RECOVERY + Duration::from_secs(5))?;
+    }
     begin(Phase::Recovery, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_recovered))?;
     begin(Phase::Silence, world);
@@ -113,6 +127,7 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     begin(Phase::Comparison, world);
     world.run_until(SYNC_PATIENCE, |_| check(Checker::all_are_synchronized))?;
     world.run_until(PATIENCE, |_| check(Checker::all_are_current))?;
+    check(Checker::all_harm_is_shown)?;
     begin(Phase::Away, world);
     world.run_until(PATIENCE, |world| world.serving().try_for_each(|(name, node)| is_empty(name, node)))?;
     await_end_of_rooms(world, plan)?;

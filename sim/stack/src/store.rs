@@ -27,18 +27,43 @@ struct Row {
     value: Option<Bytes>,
 }
 
+/// What is wrong between a node and the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    Down,
+    /// Each statement is late by this time.
+    Slow(Duration),
+}
+
 #[derive(Default)]
 struct State {
-    rows: BTreeMap<RoomId, Row>,
-    items: Vec<Published>,
-    /// Number of outages that have begun and not ended.
-    outages: usize,
+    /// By service and key.
+    rows: BTreeMap<(String, String), Row>,
+    /// By channel.
+    items: BTreeMap<String, Vec<Published>>,
+    /// Those that have begun and not ended, each with its node; `None` for all.
+    obstacles: Vec<(Option<usize>, Obstacle)>,
     next_save_delay: Duration,
     next_append_delay: Duration,
 }
 
+impl State {
+    fn obstacles(&self, node: Option<usize>) -> impl Iterator<Item = Obstacle> {
+        self.obstacles
+            .iter()
+            .filter(move |(of, _)| of.is_none() || *of == node)
+            .map(|(_, obstacle)| *obstacle)
+    }
+
+    fn is_down(&self, node: Option<usize>) -> bool {
+        self.obstacles(node).any(|obstacle| obstacle == Obstacle::Down)
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct Store {
+    /// The node that has this handle; `None` for another program.
+    node: Option<usize>,
     state: Arc<Mutex<State>>,
     latency: Duration,
     machine: Handle,
@@ -47,16 +72,36 @@ pub(crate) struct Store {
 impl Store {
     /// A store on the current runtime.
     pub(crate) fn new(latency: Duration) -> Self {
-        Self { state: Arc::default(), latency, machine: Handle::current() }
+        Self { node: None, state: Arc::default(), latency, machine: Handle::current() }
     }
 
-    pub(crate) fn fail_for(&self, time: Duration) {
+    /// The handle of a node.
+    pub(crate) fn of(&self, node: usize) -> Self {
+        Self { node: Some(node), ..self.clone() }
+    }
+
+    /// Lets one node, or all, have an obstacle for a time.
+    pub(crate) fn obstruct(&self, node: Option<usize>, obstacle: Obstacle, time: Duration) {
         let state = self.state.clone();
-        lock(&state).outages += 1;
+        lock(&state).obstacles.push((node, obstacle));
         self.machine.spawn(async move {
             sleep(time).await;
-            lock(&state).outages -= 1;
+            let obstacles = &mut lock(&state).obstacles;
+            let index = obstacles.iter().position(|other| *other == (node, obstacle));
+            obstacles.remove(index.expect("only this task removes its obstacle"));
         });
+    }
+
+    /// Whether the stored value of a room contains a text.
+    pub(crate) fn has_text(&self, service: &str, key: &str, text: &str) -> bool {
+        let value = lock(&self.state).rows.get(&name(service, key)).and_then(|row| row.value.clone());
+        value.is_some_and(|value| String::from_utf8_lossy(&value).contains(text))
+    }
+
+    /// Duration of a statement that begins now.
+    fn statement_time(&self) -> Duration {
+        let delay = |obstacle| if let Obstacle::Slow(delay) = obstacle { delay } else { Duration::ZERO };
+        self.latency + lock(&self.state).obstacles(self.node).map(delay).sum::<Duration>()
     }
 
     pub(crate) fn delay_next_save(&self, delay: Duration) {
@@ -69,18 +114,18 @@ impl Store {
         delay: Duration,
         statement: impl FnOnce(&mut State) -> Result<T, RoomStoreError> + Send + 'static,
     ) -> Result<T, RoomStoreError> {
-        let (state, delay) = (self.state.clone(), delay + self.latency);
+        let (state, node, delay) = (self.state.clone(), self.node, delay + self.statement_time());
         let executing = self.machine.spawn(async move {
             sleep(delay).await;
             let mut state = lock(&state);
-            if state.outages > 0 { Err(RoomStoreError::failed(DOWN)) } else { statement(&mut state) }
+            if state.is_down(node) { Err(RoomStoreError::failed(DOWN)) } else { statement(&mut state) }
         });
         executing.await.map_err(RoomStoreError::failed)?
     }
 }
 
-fn room(service: &str, key: &str) -> RoomId {
-    RoomId::parse(service, key).expect("a room of the application")
+fn name(service: &str, key: &str) -> (String, String) {
+    (service.to_owned(), key.to_owned())
 }
 
 impl RoomStore for Store {
@@ -90,7 +135,7 @@ impl RoomStore for Store {
         key: &str,
         token: RoomToken,
     ) -> Result<Option<Bytes>, RoomStoreError> {
-        let room = room(service, key);
+        let room = name(service, key);
         let load = move |State { rows, .. }: &mut State| match rows.get_mut(&room) {
             Some(row) if row.id.token > token => Err(RoomStoreError::Superseded),
             Some(row) => {
@@ -109,7 +154,8 @@ impl RoomStore for Store {
         id: SaveId,
         value: Option<Bytes>,
     ) -> Result<(), RoomStoreError> {
-        let (room, delay) = (room(service, key), std::mem::take(&mut lock(&self.state).next_save_delay));
+        let checked = RoomId::parse(service, key);
+        let (room, delay) = (name(service, key), std::mem::take(&mut lock(&self.state).next_save_delay));
         let save = move |State { rows, .. }: &mut State| {
             if rows.get(&room).is_some_and(|row| row.id > id) {
                 return Err(RoomStoreError::Superseded);
@@ -118,6 +164,7 @@ impl RoomStore for Store {
                 return Ok(());
             }
             let earlier = rows.insert(room, Row { id, value: value.clone() }).and_then(|row| row.value);
+            let Some(room) = checked else { return Ok(()) };
             match (value, earlier) {
                 (Some(value), _) => trace::observe(Observation::Saved { room, life: life_in(&value) }),
                 (None, Some(value)) => trace::observe(Observation::Removed { room, life: life_in(&value) }),
@@ -129,7 +176,7 @@ impl RoomStore for Store {
     }
 
     async fn contains(&self, service: &str, key: &str) -> Result<bool, RoomStoreError> {
-        let room = room(service, key);
+        let room = name(service, key);
         self.execute(Duration::ZERO, move |state| {
             Ok(state.rows.get(&room).is_some_and(|row| row.value.is_some()))
         })
@@ -137,7 +184,7 @@ impl RoomStore for Store {
     }
 
     async fn stored_token(&self, service: &str, key: &str) -> Result<Option<RoomToken>, RoomStoreError> {
-        let room = room(service, key);
+        let room = name(service, key);
         self.execute(Duration::ZERO, move |state| Ok(state.rows.get(&room).map(|row| row.id.token))).await
     }
 }

@@ -10,15 +10,15 @@ use dunlin_cluster::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
 use fastrand::Rng;
 
-use crate::application::app;
-use crate::application::chat::Bans;
+use crate::application::{Surroundings, app};
 use crate::balancer::Balancer;
 use crate::bug::Bug;
 use crate::machine::{Machine, STEP};
 use crate::node::SimulatedNode;
+use crate::observation::Observation;
 use crate::plan::{Fault, Plan};
-use crate::store::Store;
-use crate::{system, trace};
+use crate::store::{Obstacle, Store};
+use crate::{monitoring, system, trace};
 
 /// The longest time between two steps of a machine. Its timers are late by that much at most.
 const LAG_MAX: Duration = Duration::from_millis(25);
@@ -31,6 +31,8 @@ enum Outage {
     /// The connections between two nodes are reset at its end.
     Reset(usize, usize),
     Registry(usize),
+    /// The node advertises a wrong address, and restarts at the end.
+    Address(usize),
 }
 
 pub(crate) struct World<'a> {
@@ -42,8 +44,7 @@ pub(crate) struct World<'a> {
     pub(crate) outside: Machine,
     pub(crate) balancer: Balancer,
     pub(crate) registry: MemoryRegistry,
-    store: Store,
-    bans: Bans,
+    pub(crate) surroundings: Surroundings,
     network: MemoryNetwork,
     /// Outages with their ends.
     outages: Vec<(Duration, Outage)>,
@@ -67,8 +68,7 @@ impl<'a> World<'a> {
             outside,
             balancer: Balancer::default(),
             registry,
-            store,
-            bans: Bans::default(),
+            surroundings: Surroundings::new(store),
             network,
             outages: Vec::new(),
             calm_at: Duration::ZERO,
@@ -116,8 +116,8 @@ impl<'a> World<'a> {
     }
 
     fn step(&mut self) {
-        let now = self.now;
-        let mut running = self.nodes.iter_mut().filter_map(|node| node.running(now));
+        let before = self.now;
+        let mut running = self.nodes.iter_mut().filter_map(|node| node.running(before));
         let has_input = self.outside.is_woken() || running.any(|machine| machine.is_woken());
         self.now += if has_input { STEP } else { LAG_MAX };
         system::set_time(self.now);
@@ -141,57 +141,78 @@ impl<'a> World<'a> {
         if self.outages.iter().any(|(end, _)| *end <= now) {
             self.update_network();
         }
+        if self.plan.trouble.is_some() && self.now.as_secs() != before.as_secs() {
+            self.nodes.iter_mut().for_each(monitoring::scrape);
+        }
     }
 
     fn start_nodes(&mut self) {
-        for node in self.nodes.iter_mut().filter(|node| node.is_due(self.now)) {
+        for (index, node) in self.nodes.iter_mut().enumerate().filter(|(_, node)| node.is_due(self.now)) {
             let registry = self.network.registry_of(node.role.name, self.registry.clone());
-            let config = ClusterConfig::new(node.role.name, &node.addr)
+            let mut config = ClusterConfig::new(node.role.name, &node.addr)
                 .registry(registry)
                 .network(self.network.clone());
-            node.start(
-                self.now,
-                app(self.plan, node.role, &self.store, &self.bans).cluster(config),
-                &self.balancer,
-            );
+            if self.outages.iter().any(|(_, outage)| matches!(outage, Outage::Address(of) if *of == index)) {
+                config.advertise = Some("wrong.memory:1".to_owned());
+            }
+            node.start(self.now, app(self.plan, index, &self.surroundings).cluster(config), &self.balancer);
         }
     }
 
     pub(crate) fn apply(&mut self, fault: Fault) {
         trace::note(format!("FAULT {fault:?}"));
-        let now = self.now;
+        if self.plan.trouble.is_some() {
+            trace::observe(Observation::Trouble);
+        }
+        let (now, store) = (self.now, &self.surroundings.store);
         let others = |node| (0..self.plan.nodes.len()).filter(move |other| *other != node);
         let both_ways = |one, other| [Outage::OneWay(one, other), Outage::OneWay(other, one)];
-        let (time, outages) = match fault {
+        let mut time = fault.time();
+        let outages = match fault {
             Fault::Stop(node, downtime) if Bug::StopCrashes.is_planted() => {
                 return self.nodes[node].kill(now, downtime);
             }
             Fault::Stop(node, downtime) => return self.nodes[node].stop(downtime),
             Fault::Kill(node, downtime) => return self.nodes[node].kill(now, downtime),
-            Fault::Pause(node, time) => {
+            Fault::Pause(node, _) => {
                 self.nodes[node].paused_until = now + time;
+                time += STEP;
                 // A process that continues may run its timers before it reads its sockets, or after that.
                 let inputs =
                     others(node).map(|other| Outage::OneWay(other, node)).chain([Outage::Registry(node)]);
-                (time + STEP, if self.rng.bool() { inputs.collect() } else { Vec::new() })
+                if self.rng.bool() { inputs.collect() } else { Vec::new() }
             }
-            Fault::Cut(one, other, time) => (time, both_ways(one, other).to_vec()),
-            Fault::Reset(one, other, time) => {
-                (time, both_ways(one, other).into_iter().chain([Outage::Reset(one, other)]).collect())
+            Fault::Cut(one, other, _) => both_ways(one, other).to_vec(),
+            Fault::OneWay(from, to, _) => vec![Outage::OneWay(from, to)],
+            Fault::Reset(one, other, _) => {
+                both_ways(one, other).into_iter().chain([Outage::Reset(one, other)]).collect()
             }
-            Fault::CutRegistry(node, time) => (time, vec![Outage::Registry(node)]),
-            Fault::Isolate(node, time) => (
-                time,
-                others(node)
-                    .flat_map(|other| both_ways(node, other))
-                    .chain([Outage::Registry(node)])
-                    .collect(),
-            ),
-            Fault::StoreDown(time) => {
-                self.store.fail_for(time);
-                (time, Vec::new())
+            Fault::CutRegistry(node, _) => vec![Outage::Registry(node)],
+            Fault::Isolate(node, _) => others(node)
+                .flat_map(|other| both_ways(node, other))
+                .chain([Outage::Registry(node)])
+                .collect(),
+            Fault::WrongAddress(node, _) => {
+                self.nodes[node].stop(Duration::ZERO);
+                vec![Outage::Address(node)]
             }
-            Fault::LateSave(time) => return self.store.delay_next_save(time),
+            Fault::StoreDown(_) => {
+                store.obstruct(None, Obstacle::Down, time);
+                Vec::new()
+            }
+            Fault::StoreAway(node, _) => {
+                store.obstruct(Some(node), Obstacle::Down, time);
+                Vec::new()
+            }
+            Fault::StoreSlow { node, delay, .. } => {
+                store.obstruct(Some(node), Obstacle::Slow(delay), time);
+                Vec::new()
+            }
+            Fault::SlowChecks { .. } | Fault::SlowHandler { .. } | Fault::Burst(_) => {
+                self.outside.handle().spawn(self.surroundings.load.lasting(fault));
+                Vec::new()
+            }
+            Fault::LateSave(_) => return store.delay_next_save(time),
         };
         self.calm_at = self.calm_at.max(now + time);
         self.outages.extend(outages.into_iter().map(|outage| (now + time, outage)));
@@ -206,6 +227,7 @@ impl<'a> World<'a> {
                 (Outage::OneWay(from, to), false) => self.network.cut_one_way(name(from), name(to)),
                 (Outage::Registry(node), false) => self.network.cut(name(node), MemoryNetwork::REGISTRY),
                 (Outage::Reset(one, other), true) => self.network.reset(name(one), name(other)),
+                (Outage::Address(node), true) => self.nodes[node].stop(Duration::ZERO),
                 _ => {}
             }
         }

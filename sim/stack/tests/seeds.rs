@@ -12,13 +12,18 @@ fn run(job: Job) -> Report {
     run_in_worker(PROGRAM.as_ref(), job).expect("a report")
 }
 
-fn assert_clean(seeds: Range<u64>) {
+fn run_clean(jobs: impl Iterator<Item = Job>) -> Totals {
     let mut totals = Totals::default();
-    for seed in seeds {
-        let report = run(Job::new(seed));
-        assert_eq!(report.error, None, "seed {seed}:\n{}", report.trace.join("\n"));
+    for job in jobs {
+        let report = run(job);
+        assert_eq!(report.error, None, "seed {}:\n{}", job.seed, report.trace.join("\n"));
         totals += report.totals;
     }
+    totals
+}
+
+fn assert_clean(seeds: Range<u64>) {
+    let totals = run_clean(seeds.map(Job::new));
     let counts = [
         totals.answers,
         totals.pushes,
@@ -44,6 +49,13 @@ fn all_promises_hold_for_the_first_seeds() {
 #[ignore = "slow: runs in CI"]
 fn all_promises_hold_for_further_seeds() {
     assert_clean(10..20);
+}
+
+#[test]
+#[ignore = "slow: runs in CI"]
+fn a_slow_or_half_broken_part_harms_only_its_own_work() {
+    let totals = run_clean((20..).map(Job::new).filter(|job| job.has_trouble()).take(6));
+    assert!(totals.probes > 1_000, "{totals:?}");
 }
 
 /// Compares each run of a series with the replay of its seed by a command with another environment.

@@ -43,6 +43,7 @@ fn check(scenario: Scenario, history: impl IntoIterator<Item = Seen>) -> Result<
         logins: LoginRule::NewestWins,
         users: vec![habits],
         chat: Chat { history: 3, visitors: Vec::new(), ban: None, is_stored: false },
+        trouble: None,
         ..Plan::new(&mut fastrand::Rng::with_seed(0))
     };
     let mut checker = Checker::new(&plan);
