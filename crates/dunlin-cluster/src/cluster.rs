@@ -140,8 +140,7 @@ impl Cluster {
         if config.nano_master.is_some() && options.bridge.is_none() {
             return Err(StartError::NoBridge);
         }
-        let tls = config.tls.as_ref().map(Tls::load).transpose();
-        let tls = tls.map_err(|error| StartError::Tls(Arc::new(error)))?;
+        let tls = config.tls.as_ref().map(Tls::load).transpose().map_err(|e| StartError::Tls(Arc::new(e)))?;
         let bind_error = |source| StartError::Bind { addr: config.listen.clone(), source: Arc::new(source) };
         let mut listening = config.network.listen(&config.listen).await.map_err(bind_error)?;
         warn_of_plain_text(config, &listening.addr());

@@ -32,7 +32,7 @@ impl Subsystem for HandoverSubsystem {
 
     fn finish<'a>(&self, host: &'a ClusterHost) -> Option<BoxFuture<'a, ()>> {
         Some(Box::pin(async {
-            timeout(PASS_TIMEOUT * host.slowness, departures(&host.handovers)).await.unwrap_or_default()
+            timeout(PASS_TIMEOUT * host.slowness, departures(&host.handovers)).await.unwrap_or_default();
         }))
     }
 

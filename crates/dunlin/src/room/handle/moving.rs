@@ -57,7 +57,7 @@ impl Moving {
         let count = self.expected.len();
         if let Some(followers) = self.followers.take() {
             followers.change(|counts| {
-                (counts.expected, counts.expelled) = (counts.expected - count, counts.expelled + count)
+                (counts.expected, counts.expelled) = (counts.expected - count, counts.expelled + count);
             });
         }
         std::mem::take(&mut self.expected)
