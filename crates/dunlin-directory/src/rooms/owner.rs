@@ -345,7 +345,7 @@ impl Owner {
         }
         match self.entry(key) {
             Some(entry) if entry.opening.is_some() => Decision::Join,
-            Some(entry) if self.hosts.contains_key(&entry.host) => {
+            Some(entry) if self.is_awaited(entry.host, &key.service) => {
                 if self.tenure.reporters.is_linked(entry.host) {
                     Decision::Answer(entry.found())
                 } else {
@@ -386,7 +386,7 @@ impl Owner {
                 self.answer(asker, found);
             }
             Decision::Open => {
-                // The host of the room that is there has left the list.
+                // The host of the room that is there has left the list, or is cut off.
                 self.shut(&waiting.find.key);
                 let Find { key, mode, .. } = waiting.find;
                 let takes_it =
@@ -532,6 +532,13 @@ impl Owner {
         if let Some((host, token)) = self.entry(key).map(|entry| (entry.host, entry.token)) {
             self.out.push_back((host, RoomMessage::Shut(RoomId { key: key.clone(), token })));
         }
+    }
+
+    /// Whether the room of a host keeps its key. A host that is cut off from this node can neither move nor end
+    /// it, so only a strict room does then.
+    fn is_awaited(&self, host: NodeId, service: &Arc<str>) -> bool {
+        let is_cut_off = self.unfit.cut_off.contains(&host) && !self.tenure.reporters.is_linked(host);
+        self.hosts.contains_key(&host) && (!is_cut_off || self.is_strict(service))
     }
 
     /// Whether a host has left the list and has no link.

@@ -200,6 +200,28 @@ async fn a_node_that_loses_its_links_stops_owning_and_returns_after_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rooms_of_a_node_that_is_cut_off_do_not_block_their_keys() {
+    let three = Three::start().await;
+    let visit = async |key: u32| {
+        let client = three.cluster.connect("two").await.unwrap();
+        client.request::<u32>("Tally.enter", key.to_string()).await.unwrap();
+        client
+    };
+    let mut members = Vec::new();
+    for key in 0..24 {
+        members.push(visit(key).await);
+    }
+    assert!(room_count(three.cluster.node("three")) > 0);
+    ["one", "two"].iter().for_each(|other| three.cluster.cut(other, "three"));
+    sleep(Duration::from_secs(13)).await;
+    let began = Instant::now();
+    for key in 0..24 {
+        visit(key).await;
+    }
+    assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn links_that_all_nodes_lack_leave_all_of_them_ready() {
     let three = Three::start().await;
     (0..3).for_each(|index| three.cluster.cut(NAMES[index], NAMES[(index + 1) % 3]));
