@@ -179,6 +179,22 @@ tests:
             exp_annotations: { summary: "all threads of rooms on g1 are blocked" }
       - { eval_time: 20m, alertname: DunlinRoomsBlocked, exp_alerts: [] }
 
+  - name: The database is slow for one node.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_store_seconds_bucket{instance="g1",kind="room_store",le="1"}', values: "0+5x30" }
+      - { series: 'dunlin_store_seconds_bucket{instance="g1",kind="room_store",le="2.5"}', values: "0+20x30" }
+      - { series: 'dunlin_store_seconds_bucket{instance="g1",kind="room_store",le="+Inf"}', values: "0+20x30" }
+      - { series: 'dunlin_store_seconds_bucket{instance="g2",kind="room_store",le="1"}', values: "0+19x30" }
+      - { series: 'dunlin_store_seconds_bucket{instance="g2",kind="room_store",le="2.5"}', values: "0+20x30" }
+      - { series: 'dunlin_store_seconds_bucket{instance="g2",kind="room_store",le="+Inf"}', values: "0+20x30" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: DunlinStoreSlow
+        exp_alerts:
+          - exp_labels: { instance: g1, kind: room_store, severity: ticket }
+            exp_annotations: { summary: "the room_store of g1 takes over a second for 10 % of its calls" }
+
   - name: One node loses its database for ten minutes. Another one fails in one poll and one save.
     interval: 30s
     input_series:

@@ -185,6 +185,12 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} does not reach the database of its channels"
+      - alert: DunlinStoreSlow
+        expr: histogram_quantile(0.9, sum by (instance, kind, le) (rate(dunlin_store_seconds_bucket[5m]))) > 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "the {{ $labels.kind }} of {{ $labels.instance }} takes over a second for 10 % of its calls"
       - alert: DunlinSavesFail
         expr: sum by (instance, service) (rate(dunlin_room_saves_total{result="error"}[2m])) > 0
         for: 3m

@@ -36,6 +36,7 @@ impl Follower {
     async fn poll(&self, cluster: Cluster, State(namespaces): State<Namespaces>) {
         let (began, behind) = (Instant::now(), self.behind(&namespaces).await);
         let was_down = lock(&self.host.stalls).handle_poll(began, behind.as_ref().err().map(cause_of));
+        metrics::histogram!("dunlin_store_seconds", "kind" => "history_store").record(began.elapsed());
         metrics::gauge!("dunlin_channel_store_up").set(f64::from(u8::from(behind.is_ok())));
         match (&behind, was_down) {
             (Ok(_), true) => tracing::info!("the store of channels is available again"),

@@ -14,7 +14,7 @@ use crate::observation::Observation;
 use crate::trace;
 
 /// Histograms in which a value of more than a second is an alarm.
-const SLOW: [&str; 2] = ["dunlin_call_seconds", "dunlin_call_wait_seconds"];
+const SLOW: [&str; 3] = ["dunlin_call_seconds", "dunlin_call_wait_seconds", "dunlin_store_seconds"];
 
 /// Installs the recorder of all nodes.
 pub(crate) fn begin() {

@@ -233,7 +233,8 @@ impl Plan {
         };
         self.faults = vec![(ms(rng, 3_000..6_000), trouble)];
         self.trouble = Some(trouble);
-        // The long or failing calls of users would raise alarms of their own.
+        // A slow store, and long or failing calls of users, would be further troubles with alarms of their own.
+        self.store_latency = self.store_latency.min(Duration::from_millis(50));
         self.chat.ban = None;
         self.has_kiosk = false;
         for habits in &mut self.users {

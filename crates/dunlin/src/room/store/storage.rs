@@ -148,7 +148,9 @@ impl Storage {
         let _turn = self.turns.acquire().await;
         let (service, key) = (room.service(), room.key());
         let id = SaveId { token: room.token(), number: change.number };
+        let began = Instant::now();
         let result = self.limited(SAVE_TIME, self.store.save(service, key, id, change.value.clone())).await;
+        metrics::histogram!("dunlin_store_seconds", "kind" => "room_store").record(began.elapsed());
         let saved = match &result {
             Ok(()) => Saved::Ok,
             Err(RoomStoreError::Superseded) => Saved::Refused,
