@@ -8,8 +8,10 @@ use crate::limits::{RECOVERY_TIME_MAX, RECOVERY_TIME_MIN, RELAPSE_TIME};
 #[derive(Debug, Default)]
 pub(crate) struct Verdict {
     is_own: bool,
-    /// Since when the rule has had the other result.
-    differs_since: Option<Duration>,
+    /// The last result of the rule, with its time.
+    last: Option<(Duration, bool)>,
+    /// The time that counts toward the next change of the mark.
+    evidence: Duration,
     /// How long the rule must have cleared the node before the mark is removed.
     recovery_time: Duration,
     removed_at: Option<Duration>,
@@ -17,12 +19,20 @@ pub(crate) struct Verdict {
 
 impl Verdict {
     /// Takes the result of the rule, and returns whether the fault is marked. That needs `patience`.
+    /// A short recovery takes only half of its length from that, so a fault that is mostly there gets a mark.
     pub(crate) fn handle_result(&mut self, now: Duration, is_at_fault: bool, patience: Duration) -> bool {
         let delay = if self.is_own { self.recovery_time } else { patience };
-        if is_at_fault == self.is_own {
-            self.differs_since = None;
-        } else if now >= *self.differs_since.get_or_insert(now) + delay {
-            (self.is_own, self.differs_since) = (is_at_fault, None);
+        let (then, was_at_fault) = self.last.replace((now, is_at_fault)).unwrap_or((now, is_at_fault));
+        let (time, differs) = (now.saturating_sub(then), is_at_fault != self.is_own);
+        self.evidence = if differs && was_at_fault == is_at_fault {
+            self.evidence + time
+        } else if self.is_own {
+            Duration::ZERO
+        } else {
+            self.evidence.saturating_sub(time / 2)
+        };
+        if differs && self.evidence >= delay {
+            (self.is_own, self.evidence) = (is_at_fault, Duration::ZERO);
             if !is_at_fault {
                 self.removed_at = Some(now);
             } else if self.removed_at.is_some_and(|at| now < at + RELAPSE_TIME) {
@@ -52,8 +62,14 @@ mod tests {
 
     #[test]
     fn short_faults_get_no_mark_and_short_recoveries_remove_none() {
-        assert_eq!(changes(100, |second| second % 6 != 0), [0; 0]);
+        assert_eq!(changes(100, |second| second % 12 < 5), [0; 0]);
+        assert_eq!(changes(100, |second| second % 2 == 0), [0; 0]);
         assert_eq!(changes(100, |second| second % 20 < 10), [5]);
+    }
+
+    #[test]
+    fn a_fault_with_short_recoveries_gets_a_mark_that_stays() {
+        assert_eq!(changes(100, |second| second % 7 < 5), [10]);
     }
 
     #[test]
