@@ -155,7 +155,9 @@ impl Application {
                     "a call waited too long for the web application, and was not sent"
                 );
             }
-            Error::timeout("the service did not answer in time")
+            // The reason shows the client that the call has not run.
+            let details = serde_json::json!({ "reason": "expired" });
+            Error::timeout("the service did not answer in time").with_details(details)
         })
     }
 

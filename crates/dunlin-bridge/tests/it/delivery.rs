@@ -70,6 +70,18 @@ async fn sessions_overlap_up_to_the_limit_and_calls_beyond_the_queue_are_refused
 }
 
 #[tokio::test]
+async fn a_request_that_gets_no_place_within_the_timeout_of_its_service_is_marked_as_not_run() {
+    let (app, _) = slow(Duration::from_secs(60)).await;
+    let service = app.service().requests_max(1).timeout(Duration::from_secs(3));
+    let gate = App::new().http_service("Chat", service).unwrap();
+    let (first, second) = (gate.connect().await.unwrap(), gate.connect().await.unwrap());
+    let answers =
+        tokio::join!(biased; first.request::<u32>("Chat.say", 1), second.request::<u32>("Chat.say", 2));
+    let is_expired = |answer| format!("{answer:?}").contains("expired");
+    assert_eq!([answers.0, answers.1].map(is_expired), [false, true]);
+}
+
+#[tokio::test]
 async fn a_request_that_has_waited_for_a_place_past_its_deadline_is_not_sent() {
     let (app, _) = slow(Duration::from_millis(950)).await;
     let gate = App::new().configure(|gate| gate.request_timeout = Duration::from_secs(1));
