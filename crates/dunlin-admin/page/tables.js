@@ -183,7 +183,9 @@ export function conditionOfRooms({ service, node }, { nodes }, now, before) {
   if (having.length && !having.some(({ state, is_unreached: isUnreached }) => state === "up" && !isUnreached)) {
     return { state: "failed", words: "no node takes new ones", title: "all nodes with this service stop or are not reached" };
   }
-  const state = nodes.find(({ name }) => name === node)?.state ?? "up";
+  const { state = "up", faults = [] } = nodes.find(({ name }) => name === node) ?? {};
+  const fault = faults.find((fault) => (fault.kind === "links" ? fault.is_own : fault.services.includes(service)));
+  if (fault) return { state: "failed", words: fault.is_own ? "unfit" : "store fails", title: fault.reason };
   return { state, words: state === "up" ? "ok" : state, title: state === "up" ? null : "new rooms are opened on other nodes" };
 }
 

@@ -66,6 +66,8 @@ struct NodeLine {
 struct FaultLine {
     kind: &'static str,
     reason: String,
+    /// Services whose rooms need the failing store.
+    services: Vec<String>,
     /// Whether it makes the node unfit.
     is_own: bool,
 }
@@ -263,7 +265,8 @@ fn lead(statuses: &BTreeMap<String, Value>) -> (Option<String>, u64, &'static st
 }
 
 fn fault_line(fault: &NodeFault) -> FaultLine {
-    FaultLine { kind: fault.kind().name(), reason: fault.reason.clone(), is_own: fault.is_own }
+    let (reason, services) = (fault.reason.clone(), fault.services.clone());
+    FaultLine { kind: fault.kind().name(), reason, services, is_own: fault.is_own }
 }
 
 fn record_line(record: &NodeRecord) -> Record {
