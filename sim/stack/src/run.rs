@@ -118,7 +118,7 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     apply_faults(world, plan)?;
     if plan.trouble.is_some() {
         // The witnesses see whether the harm ends with its cause.
-        world.run_for(RECOVERY + Duration::from_secs(5))?;
+        world.run_for(RECOVERY + Duration::from_secs(7))?;
     }
     begin(Phase::Recovery, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_recovered))?;

@@ -20,6 +20,9 @@ const ADAPTATION: Duration = Duration::from_secs(20);
 /// Time after the end of a trouble in which calls succeed again: `request_timeout`.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(10);
 
+/// Further time for which calls of the mill succeed late, behind those that were made during [`RECOVERY`].
+const BACKLOG_TIME: Duration = Duration::from_secs(4);
+
 /// Time that may lie between a probe that was harmed and the nearest alarm.
 const ALARM_DISTANCE: Duration = Duration::from_secs(10);
 
@@ -87,7 +90,9 @@ impl TroubleHistory {
     fn duty(&self, now: Duration, probed: &Probed) -> Option<&'static str> {
         let Some(began) = self.began else { return Some("before the trouble") };
         let probe_began = now.saturating_sub(probed.time);
-        if probe_began >= began + self.trouble.time() + RECOVERY {
+        let may_queue = probed.probe == Probe::Mill && probed.outcome.is_ok();
+        let recovery = if may_queue { RECOVERY + BACKLOG_TIME } else { RECOVERY };
+        if probe_began >= began + self.trouble.time() + recovery {
             return Some("after the trouble");
         }
         let spared_after = self.spared_after(probed.probe, probed.gate)?;
