@@ -16,8 +16,11 @@ use crate::trace;
 /// Time for which a gate considers a connection open that its client knows to be dead.
 pub(crate) const HALF_OPEN: Duration = Duration::from_secs(4);
 
+/// A gate with its name.
+type Gate = (&'static str, Weak<Node>);
+
 #[derive(Clone, Default)]
-pub(crate) struct Balancer(Arc<Mutex<Vec<(&'static str, Weak<Node>)>>>);
+pub(crate) struct Balancer(Arc<Mutex<Vec<Gate>>>);
 
 impl Balancer {
     pub(crate) fn add(&self, name: &'static str, gate: &Arc<Node>) {

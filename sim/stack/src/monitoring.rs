@@ -1,4 +1,4 @@
-//! The operator's monitoring in a run with a trouble. It reports the values of metrics, and the readiness, for
+//! The operator's monitoring in a run with a trouble. It reports the metrics, and the readiness, for
 //! which `packaging/prometheus/alerts.yaml` has an alert. The durations of those alerts are left out.
 
 use std::sync::Arc;

@@ -46,8 +46,8 @@ struct Witness {
 
 /// Starts the witnesses of all gates. They probe during the phase of the faults.
 pub(crate) fn spawn_all(world: &World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) {
-    // The calls of a session to the application run in order, so those that may be slow have sessions of their
-    // own. Calls of channels must hold up nothing, and so share a session with others.
+    // The calls of a session to the application run in order, so those that may be slow have sessions of
+    // their own. Calls of channels must hold up nothing, and so share a session with others.
     let mut sessions = vec![vec![Probe::Echo, Probe::StoredChannel]];
     sessions.extend([Probe::NewRoom, Probe::StoredRoom, Probe::Login].map(|probe| vec![probe]));
     match plan.trouble {

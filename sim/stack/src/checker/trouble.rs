@@ -2,7 +2,7 @@
 //!
 //! - A probe that does not use the broken part succeeds in time. If the cluster can replace that part, then
 //!   probes no longer use it after [`ADAPTATION`]. [`RECOVERY`] after the end of the trouble all succeed.
-//! - When a probe is late or fails, a metric or the readiness of a node shows it. None does before the trouble.
+//! - When a probe is late or fails, a metric or a node's readiness shows it. None does before the trouble.
 //! - A subscription that gets no items is not live.
 
 use std::time::Duration;
@@ -100,12 +100,12 @@ impl TroubleHistory {
             .then_some("does not use the broken part")
     }
 
-    /// Time of the trouble after which a probe at a gate does not use the broken part; `None` if it always may.
+    /// Time of the trouble after which a probe at a gate does not use the broken part; `None` for never.
     fn spared_after(&self, probe: Probe, gate: usize) -> Option<Duration> {
         let is_stored = matches!(probe, Probe::StoredRoom | Probe::StoredChannel);
         match self.trouble {
             Fault::OneWay(from, to, _) => (gate != from && gate != to).then_some(ADAPTATION),
-            // The node restarts in order, and is unfit from its start. A backend takes its copies of sessions along.
+            // Each gate answers this call itself.
             Fault::WrongAddress(node, _) if self.has_equal_nodes && probe == Probe::Echo => {
                 (gate != node).then_some(Duration::ZERO)
             }
