@@ -17,10 +17,11 @@ use crate::support::{Wire, eventually, serve};
 struct Gate(Arc<(Mutex<(usize, bool)>, Condvar)>);
 
 impl Gate {
-    fn block(&self) {
+    fn block(&self) -> Result<()> {
         let mut state = self.0.0.lock().unwrap();
         state.0 += 1;
         drop(self.0.1.wait_while(state, |(_, is_open)| !*is_open));
+        Ok(())
     }
 
     fn blocked(&self) -> usize {
@@ -58,8 +59,7 @@ impl Purse {
 
     #[request]
     async fn block(&mut self, State(gate): State<Gate>) -> Result<()> {
-        gate.block();
-        Ok(())
+        gate.block()
     }
 }
 
@@ -68,7 +68,7 @@ async fn two_nodes(gate: &Gate) -> (TempDir, [Node; 2]) {
     let (dir, addr) = (tempfile::tempdir().unwrap(), dunlin_test_ports::reserve().unwrap().to_string());
     let url = format!("http://{addr}");
     let app = |name: &str, addr: &str| {
-        let block = |State(gate): State<Gate>| async move { Ok(gate.block()) };
+        let block = |State(gate): State<Gate>| async move { gate.block() };
         let app = App::new().state(gate.clone()).rooms::<Purse>().route("Near.block", block);
         let app =
             app.configure(|gate| (gate.room_threads, gate.request_timeout) = (2, Duration::from_secs(60)));
@@ -77,10 +77,10 @@ async fn two_nodes(gate: &Gate) -> (TempDir, [Node; 2]) {
     let (one, config) = app("one", &addr);
     let one = one
         .route("Far.ping", || async { Ok(()) })
-        .route("Far.block", |State(gate): State<Gate>| async move { Ok(gate.block()) })
+        .route("Far.block", |State(gate): State<Gate>| async move { gate.block() })
         .route("Far.blockLater", |State(gate): State<Gate>| async move {
             tokio::task::yield_now().await;
-            Ok(gate.block())
+            gate.block()
         });
     let one = serve(one.cluster(config.voter(VoterConfig::new(1, dir.path())))).await.0;
     let (two, config) = app("two", "127.0.0.1:0");
