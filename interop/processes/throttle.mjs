@@ -22,7 +22,9 @@ export function throttle(child, share) {
     const [now, usedNow] = [performance.now(), usedMs()];
     budget = Math.min(budget + (now - at) * share - (usedNow - used), PERIOD_MS * share);
     [at, used] = [now, usedNow];
-    if (isSuspended !== budget < 0) child.kill((isSuspended = budget < 0) ? "SIGSTOP" : "SIGCONT");
+    const isSpent = budget < 0;
+    if (isSpent !== isSuspended) child.kill(isSpent ? "SIGSTOP" : "SIGCONT");
+    isSuspended = isSpent;
   }, TICK_MS);
   const release = () => (clearInterval(timer), void child.kill("SIGCONT"));
   child.once("exit", release);
