@@ -1,6 +1,7 @@
 //! Nodes with a stored namespace, and a subscriber that keeps its position.
 
 use std::fmt::Debug;
+use std::ops::Range;
 use std::time::Duration;
 
 use dunlin::{App, CallError, LocalClient, Node};
@@ -62,12 +63,15 @@ pub(crate) struct Reader {
     pub(crate) position: Position,
     pub(crate) bodies: Vec<u64>,
     pub(crate) resets: usize,
+    /// Numbers of the items in the last answer that have not been pushed. A member of a stalled channel gets
+    /// those pushes before that answer, and this reader takes them from its queue only afterwards.
+    recovered: Range<u64>,
 }
 
 impl Reader {
     pub(crate) async fn new(client: LocalClient) -> Self {
         let answer = eventually(async || subscribe(&client, "pond", None).await).await;
-        Self { client, position: position_of(&answer), bodies: Vec::new(), resets: 0 }
+        Self { client, position: position_of(&answer), bodies: Vec::new(), resets: 0, recovered: 0..0 }
     }
 
     pub(crate) async fn read_until(&mut self, is_done: impl Fn(&Self) -> bool) {
@@ -76,7 +80,11 @@ impl Reader {
             let push = push.unwrap_or_else(|_| panic!("no push after {:?}", self.bodies)).unwrap();
             let item: Value = serde_json::from_slice(&push.body).unwrap_or_default();
             match (&*push.route, item["body"].as_u64()) {
+                ("$channel.item", _) if self.recovered.contains(&position_of(&item).number) => {
+                    self.recovered.start = position_of(&item).number + 1;
+                }
                 ("$channel.item", Some(body)) => {
+                    self.recovered = 0..0;
                     assert_eq!(position_of(&item).number, self.position.number + 1, "{item}");
                     self.position = position_of(&item);
                     self.bodies.push(body);
@@ -86,6 +94,8 @@ impl Reader {
                         eventually(async || subscribe(&self.client, "pond", Some(self.position)).await).await;
                     let (is_recovered, bodies) = recovery(&answer);
                     self.position = position_of(&answer);
+                    let end = self.position.number + 1;
+                    self.recovered = end - bodies.len() as u64..end;
                     self.resets += usize::from(!is_recovered);
                     self.bodies.extend(bodies);
                 }
