@@ -1,4 +1,4 @@
-//! Handlers that block their thread, as a synchronous library does. `.ci/run new` adds this file to the game.
+//! Handlers that block their thread, as a synchronous library does. `.ci/run blocking` adds them to the game.
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -180,7 +180,9 @@ export function game() {
 function checkEqual(members) {
   const first = new Map();
   for (const member of members) {
-    for (const { stream, time, value } of framesOf(member).filter((frame) => frame.value)) {
+    // A member that is behind with its acknowledgements gets pushes without parts, which keep its earlier value.
+    const changes = framesOf(member).filter(({ value, distance }, index, all) => value && !(distance > 0 && value === all[index - 1]?.value));
+    for (const { stream, time, value } of changes) {
       const [key, shared] = [`${stream} ${time}`, { ...value, me: null }];
       if (!first.has(key)) first.set(key, shared);
       assert(isEqual(shared, first.get(key)), `${member.name} has another value than the others at ${time} ms`);
