@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use crate::application::RoomId;
 use crate::bug::{Bug, PLANTED};
 use crate::checker::{Checker, RECOVERY, Totals};
-use crate::plan::{Plan, Scenario};
+use crate::plan::{Fault, Plan, Scenario};
 use crate::player::{Phase, Player};
 use crate::world::World;
 use crate::{kiosk, monitoring, trace, witness};
@@ -116,9 +116,11 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     world.run_until(PATIENCE, |_| check(Checker::all_have_subscribed))?;
     begin(Phase::Faults, world);
     apply_faults(world, plan)?;
-    if plan.trouble.is_some() {
-        // The witnesses see whether the harm ends with its cause.
-        world.run_for(RECOVERY + Duration::from_secs(7))?;
+    if let Some(trouble) = plan.trouble {
+        // The witnesses see whether the harm ends with its cause. A call to a slow part ends late.
+        let is_load =
+            matches!(trouble, Fault::SlowChecks { .. } | Fault::SlowHandler { .. } | Fault::Burst(_));
+        world.run_for(RECOVERY + Duration::from_secs(if is_load { 16 } else { 7 }))?;
     }
     begin(Phase::Recovery, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_recovered))?;
