@@ -15,7 +15,7 @@ use crate::cluster::threads::Lane;
 use crate::service::{Router, Starters};
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
 
-/// See the module. The link has ended when this is dropped.
+/// Passes the frames of one link to its lane. The link has ended when this is dropped.
 pub(in crate::cluster) struct Handler(Arc<Incoming>);
 
 struct Incoming {
