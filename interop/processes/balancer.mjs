@@ -1,40 +1,34 @@
-// balancer.mjs: a round-robin balancer for TCP. It has no health checks, and skips only a node that refuses the connection.
+// balancer.mjs: runs nginx and HAProxy with the files of a project.
 import { once } from "node:events";
-import { connect, createServer } from "node:net";
+import { readFileSync, writeFileSync } from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+
+/** @import { Project } from "./project.mjs" */
+
+/** @typedef {"nginx" | "haproxy"} Balancer */
 
 /**
- * Listens on a port, and passes each connection to the next one of other ports on the same host.
+ * Copies the project's file for a balancer with another host in place of 127.0.0.1, and returns the command that runs it.
+ * @param {Project} project
+ * @param {Balancer} balancer
  * @param {string} host
- * @param {number} port
- * @param {number[]} targets
- * @returns {Promise<{ cut: () => void, close: () => void }>} `cut` breaks all current connections
+ * @param {string} folder for the copy
  */
-export async function balance(host, port, targets) {
-  const clients = new Set();
-  let turn = 0;
+export function balancerCommand(project, balancer, host, folder) {
+  const name = { nginx: "nginx.conf", haproxy: "haproxy.cfg" }[balancer];
+  const file = join(folder, name);
+  writeFileSync(file, readFileSync(join(project.folder, "cluster", name), "utf8").replaceAll("127.0.0.1", host));
+  if (balancer === "haproxy") return ["haproxy", "-f", file];
+  // This stands for the main file of a distribution, which includes conf.d.
+  const main = join(folder, "main.conf");
+  const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((kind) => `${kind}_temp_path ${kind};`).join(" ");
+  writeFileSync(main, `daemon off; master_process off; pid nginx.pid; events {} http { access_log off; ${paths} include ${file}; }`);
+  return ["nginx", "-e", "stderr", "-p", folder, "-c", main];
+}
 
-  /** @param {import("node:net").Socket} client */
-  async function pass(client) {
-    clients.add(client);
-    client.on("error", () => {}).on("close", () => clients.delete(client));
-    const first = turn++;
-    for (const offset of targets.keys()) {
-      const node = connect({ host, port: targets[(first + offset) % targets.length], noDelay: true });
-      try {
-        await once(node, "connect");
-      } catch {
-        continue;
-      }
-      if (client.destroyed) return node.destroy();
-      node.on("error", () => client.destroy());
-      client.on("close", () => node.end().resume());
-      return client.pipe(node).pipe(client);
-    }
-    client.destroy();
-  }
-
-  const server = createServer({ noDelay: true }, pass).listen(port, host);
-  await once(server, "listening");
-  const cut = () => clients.forEach((client) => client.destroy());
-  return { cut, close: () => (server.close(), cut()) };
+/** Succeeds if a port accepts a connection. @param {string} host @param {number} port */
+export async function accepts(host, port) {
+  const socket = connect({ host, port });
+  await once(socket, "connect").finally(() => socket.destroy());
 }

@@ -77,7 +77,7 @@ export const EVENTS = [
       }
     },
   },
-  { claim: "clients whose connections are cut continue on any node", happen: async ({ balancer }) => (balancer ?? assert.fail("no balancer")).cut() },
+  { claim: "after a kill of the balancer, clients continue on any node", happen: (deployment) => deployment.restartBalancer() },
   {
     claim: "reloaded pages keep session, login and seat",
     allows: ["reloaded", "entered"],
