@@ -70,16 +70,15 @@ impl Port {
 
     /// Waits until the state fulfils a condition, and returns it.
     async fn until(&self, condition: impl Fn(&Value) -> bool) -> Value {
-        let polling = async {
-            loop {
-                let state = self.state().await;
-                if condition(&state) {
-                    return state;
-                }
-                tokio::time::sleep(Duration::from_millis(20)).await;
+        let deadline = tokio::time::Instant::now() + PATIENCE;
+        loop {
+            let state = tokio::time::timeout(PATIENCE, self.state()).await.unwrap();
+            if condition(&state) {
+                return state;
             }
-        };
-        tokio::time::timeout(PATIENCE, polling).await.unwrap()
+            assert!(tokio::time::Instant::now() < deadline, "{}\n{}", state["nodes"], state["events"]);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
     }
 }
 
@@ -649,7 +648,7 @@ async fn readiness_metrics_and_the_page_show_why_a_node_is_unfit() {
     }
     port.admin.watch("wrong", &nodes[1]);
     let reason = format!("running cannot reach it at http://{wrong}");
-    let faults = json!([{ "kind": "links", "reason": reason, "is_own": true }]);
+    let faults = json!([{ "kind": "links", "reason": reason, "services": [], "is_own": true }]);
     port.until(|state| state["nodes"][1]["faults"] == faults).await;
     port.until(|state| state["events"].to_string().contains("wrong is unfit: running cannot reach")).await;
     assert_eq!(port.get("/readyz").await, (503, format!("the node is unfit: {reason}\n")));
