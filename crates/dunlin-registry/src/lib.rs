@@ -18,7 +18,7 @@
 //! The interface for programs:
 //!
 //! - `registry.rs`: the trait [`Registry`], implemented in `local.rs` (a member in the same process), [`grpc`] (remote members, and their
-//!   service) and `memory.rs` (a single process). [`http`]: a service with four routes.
+//!   service), [`shared_log`] (a log in a database) and `memory.rs` (a single process). [`http`]: a service with four routes.
 //! - `watch.rs` and its folder: watches. `lock.rs`: locks. [`nodes`]: records of the nodes in a cluster. `numbers.rs`: numbers commands, so
 //!   that each one is applied once.
 //! - `error.rs`: [`RegistryError`]. [`limits`]: all limits with their reasons.
@@ -44,6 +44,7 @@ pub mod nodes;
 mod numbers;
 mod registry;
 mod replace;
+pub mod shared_log;
 pub mod store;
 mod watch;
 
@@ -56,4 +57,5 @@ pub use node::{
     Begin, FoundVoter, Health, Node, NodeConfig, Restore, RestoreError, Restored, StartError, State,
 };
 pub use registry::{Consistency, Registry, RegistryExt};
+pub use shared_log::registry::LogRegistry;
 pub use watch::{Watch, WatchSource};

@@ -208,5 +208,30 @@ pub const MISSING_LINK_CAUSE_LEN_MAX: usize = 200;
 /// Interval of HTTP/2 pings on a connection with pending requests, and timeout for their response.
 pub const KEEP_ALIVE: std::time::Duration = std::time::Duration::from_secs(5);
 
+/// Length in bytes of a store on a shared log, which every node has in memory. All versions must have the
+/// same limit, or their stores would differ.
+pub const LOG_STORE_LEN_MAX: usize = 16 * 1024 * 1024;
+
+/// Bytes of commands at which an exchange with a shared log takes no further one, in either direction.
+pub const LOG_PAGE_LEN_MAX: usize = 8 * 1024 * 1024;
+
+/// Requests of a node that share one exchange.
+pub(crate) const LOG_BATCH_MAX: usize = 1_024;
+
+/// Time after which a node without requests asks a shared log for new entries: the delay of a watch.
+pub(crate) const LOG_POLL: std::time::Duration = std::time::Duration::from_millis(50);
+
+/// Delay after a failed exchange. Nodes return within this time of each other, far below the TTL of a lease.
+pub(crate) const LOG_RETRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(250);
+
+/// Usual time between two exchanges with a slow log. A gap of five times as long does not count for leases.
+pub(crate) const LOG_LEASE_CHECK: std::time::Duration = std::time::Duration::from_millis(200);
+
+/// Entries of a shared log between two images: what a starting node reads within a moment.
+pub(crate) const LOG_IMAGE_ENTRIES: u64 = 10_000;
+
+/// Bytes of commands after which an image is due earlier, so that long values do not fill the database.
+pub(crate) const LOG_IMAGE_LEN: usize = 4 * LOG_STORE_LEN_MAX;
+
 /// Ticks between two records of what the members have acknowledged: one more entry each second at most, and none while nothing is written.
 pub(crate) const ACKNOWLEDGED_TICKS: u64 = 10;

@@ -475,8 +475,9 @@ impl WatchedStore for LocalRegistry {
         self.wait_readable().await
     }
 
-    async fn stopped(&self) {
+    async fn ended(&self) -> RegistryError {
         self.shared.stop.cancelled().await;
+        RegistryError::Stopped
     }
 }
 

@@ -128,9 +128,9 @@ impl WatchedStore for Inner {
         Ok(())
     }
 
-    async fn stopped(&self) {
+    async fn ended(&self) -> RegistryError {
         // The store exists as long as any handle or watch.
-        std::future::pending::<()>().await;
+        std::future::pending().await
     }
 }
 

@@ -1,8 +1,8 @@
 //! [`Registry`]: the interface of programs to a registry, independent of where its data is.
 //!
 //! Implementations are [`LocalRegistry`](crate::LocalRegistry) for a member in the same process,
-//! [`RemoteRegistry`](crate::grpc::RemoteRegistry) for members that are reached over gRPC, and [`MemoryRegistry`](crate::MemoryRegistry)
-//! for a single process.
+//! [`RemoteRegistry`](crate::grpc::RemoteRegistry) for members that are reached over gRPC, [`LogRegistry`](crate::LogRegistry)
+//! for a log in a database, and [`MemoryRegistry`](crate::MemoryRegistry) for a single process.
 //!
 //! Invariants of every implementation: a command is applied at most once however often it is sent, and as a whole or not at all; a
 //! linearizable read sees every write that was acknowledged before it began; a watch delivers every event in order and once, or ends with

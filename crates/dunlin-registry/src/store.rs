@@ -376,6 +376,11 @@ impl Store {
         self.clients.limit = Some(limit);
     }
 
+    /// Limits the length of keys and values. All stores that apply one log must use the same limit.
+    pub(crate) const fn limit_len(&mut self, len_max: usize) {
+        self.len_max = len_max;
+    }
+
     #[cfg(test)]
     pub(crate) fn limited_to(mut self, len_max: usize, events_max: usize) -> Self {
         self.len_max = len_max;

@@ -104,8 +104,8 @@ pub(crate) trait WatchedStore: fmt::Debug + Send + Sync + 'static {
     /// Waits until the store has applied every change that was acknowledged anywhere before the call.
     fn caught_up(&self) -> impl Future<Output = Result<(), RegistryError>> + Send;
 
-    /// Waits until the store will not change any more.
-    fn stopped(&self) -> impl Future<Output = ()> + Send;
+    /// Waits until the store will not change any more. Returns the error with which its watches end.
+    fn ended(&self) -> impl Future<Output = RegistryError> + Send;
 }
 
 /// Source of events from a store in this process. It reads the events since its last read, so a slow watch does not delay others.
@@ -153,7 +153,7 @@ impl<S: WatchedStore> StoreSource<S> {
         while !self.is_continued {
             let caught_up = tokio::select! {
                 biased;
-                () = self.watched.stopped() => return Err(RegistryError::Stopped),
+                error = self.watched.ended() => return Err(error),
                 caught_up = self.watched.caught_up() => caught_up,
             };
             let compacted = self.watched.with_store(Store::revision);
@@ -207,7 +207,7 @@ impl<S: WatchedStore> WatchSource for StoreSource<S> {
                 }
                 tokio::select! {
                     biased;
-                    () = self.watched.stopped() => return Err(RegistryError::Stopped),
+                    error = self.watched.ended() => return Err(error),
                     () = self.registered.woken() => {}
                     () = sleep_until(self.progress_at) => {}
                 }

@@ -156,11 +156,13 @@ pub(super) async fn backlog(place: &Place) -> Result<(), Violation> {
     let mut watch = place.watch(before + 1).await?;
     let value = "x".repeat(VALUE_LEN_MAX);
     let mut revisions = Vec::new();
+    // Two keys in turns, since a registry may be smaller than this backlog.
+    let key = |n: usize| (n % 2).to_string();
     for n in 0..PUTS {
-        revisions.push(place.put(&n.to_string(), &value).await?);
+        revisions.push(place.put(&key(n), &value).await?);
     }
     for (n, revision) in revisions.into_iter().enumerate() {
-        same("an event of the backlog", place.next(&mut watch).await?, (Put, n.to_string(), revision))?;
+        same("an event of the backlog", place.next(&mut watch).await?, (Put, key(n), revision))?;
     }
     place.one.delete(place.all()).await.done("a delete").map(drop)
 }

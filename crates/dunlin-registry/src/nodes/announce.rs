@@ -277,8 +277,14 @@ impl Announcer {
                 self.put(&announced, lease).await?;
                 true
             }
-            // A registry that was restored may contain the lease but not the record.
-            Ok(()) => self.registry.get(key_of(announced.id), Consistency::Linearizable).await?.is_some(),
+            // A registry that was restored may contain the lease without the record, or with an older one.
+            Ok(()) => match self.registry.get(key_of(announced.id), Consistency::Linearizable).await? {
+                Some(entry) if entry.value != self.report.borrow().after(&announced) => {
+                    self.put(&*self.announced.lock().await, lease).await?;
+                    true
+                }
+                entry => entry.is_some(),
+            },
             Err(RegistryError::Store(StoreError::LeaseUnknown { .. })) => false,
             Err(error) => return Err(error.into()),
         };

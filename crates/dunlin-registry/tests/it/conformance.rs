@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_registry::conformance::{self, Finding};
-use dunlin_registry::{MemoryRegistry, Registry};
+use dunlin_registry::shared_log::MemoryLog;
+use dunlin_registry::{LogRegistry, MemoryRegistry, Registry};
 
 use crate::group::Group;
 use crate::grpc::Served;
@@ -26,6 +27,12 @@ async fn claim_of(one: impl Registry, other: impl Registry) {
 async fn a_registry_in_memory_conforms() {
     let registry = MemoryRegistry::new();
     claim_of(registry.clone(), registry).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_registries_on_a_shared_log_conform() {
+    let log = MemoryLog::default();
+    claim_of(LogRegistry::new(log.clone()), LogRegistry::new(log)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,6 +10,7 @@ mod locks;
 mod regrouped;
 mod restart;
 mod running;
+mod shared_log;
 mod storage;
 mod stored;
 mod wrong;

@@ -1,0 +1,323 @@
+//! The task of a node that appends its commands to the shared log, and applies the entries of all nodes.
+//!
+//! Invariants: one exchange is in flight; a command is answered when its entry is applied, and a read when
+//! an exchange that began after it has reached the end of the log; a lease expires only if this node has
+//! followed the log without a failure for the whole TTL.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use dunlin_files::chain;
+use dunlin_net::LogLimit;
+use prost::Message as _;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::replica::Replica;
+use super::{Entry, Position, SharedLog, SharedLogError};
+use crate::error::RegistryError;
+use crate::lease_clock::LeaseClock;
+use crate::limits::{
+    LOG_BATCH_MAX, LOG_IMAGE_ENTRIES, LOG_IMAGE_LEN, LOG_LEASE_CHECK, LOG_PAGE_LEN_MAX, LOG_POLL,
+    LOG_RETRY_PAUSE,
+};
+use crate::numbers::begins_client;
+use crate::store::{Answered, Command, LeaseRevoke, LeaseStatus, Operation, Outcome, Store, StoreError};
+
+type Answer = oneshot::Sender<Result<Answered, RegistryError>>;
+
+/// A command, or without one a read.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) proposal: Option<Proposal>,
+    pub(super) answer: Answer,
+}
+
+/// A command of this node that is not applied yet.
+#[derive(Debug)]
+pub(super) struct Proposal {
+    /// See [`Command::request`].
+    request: u64,
+    command: Bytes,
+    is_repeatable: bool,
+    /// Whether the log is known to have it, in a later page.
+    is_appended: bool,
+    /// Whether it may be part of an image that was loaded after it was sent.
+    may_be_in_image: bool,
+}
+
+impl Proposal {
+    pub(super) fn new(command: &Command) -> Self {
+        let is_first = |operation: &Operation| begins_client(command.sequence, operation);
+        Self {
+            request: command.request,
+            command: command.encode_to_vec().into(),
+            is_repeatable: !command.operation.as_ref().is_some_and(is_first),
+            is_appended: false,
+            may_be_in_image: false,
+        }
+    }
+}
+
+/// What the task shares with the handles.
+#[derive(Debug, Default)]
+pub(super) struct Status {
+    /// `None` until a loaded store has reached the end of the log.
+    replica: watch::Sender<Option<Arc<Replica>>>,
+    /// Why the last exchange has failed.
+    pub(super) failure: watch::Sender<Option<String>>,
+    pub(super) is_observer: AtomicBool,
+}
+
+impl Status {
+    pub(super) fn replica(&self) -> Option<Arc<Replica>> {
+        self.replica.borrow().clone()
+    }
+}
+
+pub(super) struct Follower {
+    log: Arc<dyn SharedLog>,
+    status: Arc<Status>,
+    replica: Arc<Replica>,
+    /// The last applied entry; `None` while the image has to be loaded.
+    position: Option<Position>,
+    /// Bytes of commands since an image was last due. It is the same on all nodes.
+    len_since_image: usize,
+    /// The tags of this node's entries, from a random number on. The writer of an entry saves its image.
+    tags: Range<u64>,
+    has_reached_log: bool,
+    /// Whether the next exchange appends nothing, so that it gets a whole page.
+    is_poll_due: bool,
+    /// By [`Command::request`].
+    proposals: BTreeMap<u64, (Proposal, Answer)>,
+    reads: Vec<Answer>,
+    clock: LeaseClock,
+    /// Leases that the next exchange revokes.
+    expired: Vec<LeaseStatus>,
+    warnings: LogLimit,
+    /// Whether a failure was logged, and its end was not.
+    has_warned: bool,
+}
+
+impl Follower {
+    pub(super) fn new(log: Arc<dyn SharedLog>, status: Arc<Status>) -> Self {
+        let first_tag = fastrand::u64(1..u64::MAX - (1 << 48));
+        Self {
+            log,
+            status,
+            replica: Replica::new(Store::new()),
+            position: None,
+            len_since_image: 0,
+            tags: first_tag..first_tag,
+            has_reached_log: false,
+            is_poll_due: false,
+            proposals: BTreeMap::new(),
+            reads: Vec::new(),
+            clock: LeaseClock::with_interval(LOG_LEASE_CHECK),
+            expired: Vec::new(),
+            warnings: LogLimit::default(),
+            has_warned: false,
+        }
+    }
+
+    /// Runs until all handles are dropped.
+    pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
+        let mut first = inbox.recv().await;
+        while !inbox.is_closed() {
+            self.take(first.take(), &mut inbox);
+            match self.exchange().await {
+                Ok(true) if self.expired.is_empty() => {
+                    first = timeout(LOG_POLL, inbox.recv()).await.ok().flatten();
+                }
+                Ok(_) => {}
+                Err(error) => {
+                    self.handle_failure(&error);
+                    sleep(LOG_RETRY_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Drops the requests whose callers have gone, and takes new ones up to the limits of an exchange.
+    fn take(&mut self, mut first: Option<Request>, inbox: &mut mpsc::Receiver<Request>) {
+        self.proposals.retain(|_, (_, answer)| !answer.is_closed());
+        self.reads.retain(|answer| !answer.is_closed());
+        let mut len: usize = self.proposals.values().map(|(proposal, _)| proposal.command.len()).sum();
+        while let Some(Request { proposal, answer }) = first.take().or_else(|| {
+            let has_room = self.proposals.len() + self.reads.len() < LOG_BATCH_MAX && len < LOG_PAGE_LEN_MAX;
+            has_room.then(|| inbox.try_recv().ok())?
+        }) {
+            match proposal {
+                _ if answer.is_closed() => {}
+                Some(proposal) => {
+                    len += proposal.command.len();
+                    self.proposals.insert(proposal.request, (proposal, answer));
+                }
+                None => self.reads.push(answer),
+            }
+        }
+    }
+
+    /// Sends the waiting commands and applies the next page. Returns whether that was the end of the log.
+    async fn exchange(&mut self) -> Result<bool, SharedLogError> {
+        let (mut position, is_just_loaded) = match self.position {
+            Some(position) => (position, false),
+            None => (self.load().await?, true),
+        };
+        let entries = if std::mem::take(&mut self.is_poll_due) { Vec::new() } else { self.next_entries() };
+        let is_poll = entries.is_empty();
+        let Some(page) = self.log.exchange(position, entries).await? else {
+            self.discard_replica();
+            // Loading it again at once would probably have the same result.
+            return if is_just_loaded {
+                Err(SharedLogError::Unavailable("the log lacks the entries after its image".into()))
+            } else {
+                Ok(false)
+            };
+        };
+        if !is_poll {
+            self.proposals.values_mut().for_each(|(proposal, _)| proposal.is_appended = true);
+        } else if page.entries.is_empty() && position.number < page.last {
+            let gap = format!("the log lacks entry {}", position.number + 1);
+            return Err(SharedLogError::Unavailable(gap.into()));
+        }
+        for Entry { tag, command } in page.entries {
+            position = Position::new(position.number + 1, tag);
+            self.apply(position, command);
+        }
+        self.position = Some(position);
+        let is_at_end = position.number >= page.last;
+        self.is_poll_due = !is_poll && !is_at_end;
+        if is_at_end {
+            self.handle_end();
+        }
+        Ok(is_at_end)
+    }
+
+    async fn load(&mut self) -> Result<Position, SharedLogError> {
+        let (position, store) = match self.log.load_image().await? {
+            Some((position, image)) => {
+                let store = Store::from_image(&mut &*image);
+                (position, store.map_err(|error| SharedLogError::Refused(error.into()))?)
+            }
+            None => Default::default(),
+        };
+        (self.replica, self.position, self.len_since_image) = (Replica::new(store), Some(position), 0);
+        Ok(position)
+    }
+
+    /// A repeated command gets a new tag, since it may follow other entries than its first copy.
+    fn next_entries(&mut self) -> Vec<Entry> {
+        let revoke = |LeaseStatus { lease, renewed_at, .. }| {
+            let operation = Operation::LeaseRevoke(LeaseRevoke { lease, if_renewed_at: Some(renewed_at) });
+            let command = Command { operation: Some(operation), ..Command::default() };
+            Bytes::from(command.encode_to_vec())
+        };
+        let unsent = self.proposals.values().filter(|(proposal, _)| !proposal.is_appended);
+        let commands = unsent.map(|(proposal, _)| proposal.command.clone());
+        let commands = commands.chain(self.expired.drain(..).map(revoke));
+        let entries: Vec<_> =
+            commands.zip(self.tags.end..).map(|(command, tag)| Entry::new(tag, command)).collect();
+        self.tags.end += entries.len() as u64;
+        entries
+    }
+
+    fn apply(&mut self, position: Position, command: Bytes) {
+        self.len_since_image += command.len();
+        // A malformed command has no effect on any node.
+        let command = Command::decode(command).unwrap_or_default();
+        let outcome = self.replica.apply(position.number, &command);
+        self.answer(command.request, outcome);
+        if position.number.is_multiple_of(LOG_IMAGE_ENTRIES) || self.len_since_image >= LOG_IMAGE_LEN {
+            self.len_since_image = 0;
+            if self.tags.contains(&position.tag) {
+                self.save_image(position);
+            }
+        }
+    }
+
+    fn answer(&mut self, request: u64, outcome: Outcome) {
+        let Some((proposal, answer)) = self.proposals.remove(&request) else { return };
+        let outcome = match outcome {
+            // The client may have been forgotten after an earlier copy was applied.
+            Err(StoreError::ClientForgotten { .. }) if proposal.may_be_in_image => {
+                Err(RegistryError::TimedOut)
+            }
+            outcome => outcome.map_err(RegistryError::from),
+        };
+        answer.send(outcome).ok();
+    }
+
+    /// Runs in a task of its own, so that renewals do not wait for it.
+    fn save_image(&self, position: Position) {
+        let (log, image) = (self.log.clone(), self.replica.store().image());
+        tokio::spawn(async move {
+            let image = image.chunks().collect::<Vec<_>>().concat().into();
+            if let Err(error) = log.save_image(position, image).await {
+                let error = chain(&error);
+                tracing::warn!(error, "cannot save an image of the registry; its log is shortened later");
+            }
+        });
+    }
+
+    /// The store has all entries that the log had when the exchange began.
+    fn handle_end(&mut self) {
+        self.has_reached_log = true;
+        self.status.replica.send_replace(Some(self.replica.clone()));
+        self.status.failure.send_replace(None);
+        if std::mem::take(&mut self.has_warned) {
+            tracing::info!("the log of the registry is available again");
+        }
+        self.reads.drain(..).for_each(|read| drop(read.send(Ok(Answered::default()))));
+        if !self.status.is_observer.load(Ordering::Relaxed) {
+            self.expired = self.clock.expired(Instant::now().into_std(), self.replica.store().leases());
+        }
+    }
+
+    fn handle_failure(&mut self, error: &SharedLogError) {
+        let reason = chain(error);
+        self.status.failure.send_replace(Some(reason.clone()));
+        // The holders of leases may have the same failure.
+        self.clock.forget();
+        if matches!(error, SharedLogError::Refused(_)) && !self.has_reached_log {
+            let commands = std::mem::take(&mut self.proposals).into_values().map(|(_, answer)| answer);
+            for answer in commands.chain(self.reads.drain(..)) {
+                answer.send(Err(RegistryError::Refused { reason: reason.clone() })).ok();
+            }
+        } else if self.warnings.admit().is_some() {
+            self.has_warned = true;
+            tracing::warn!(error = reason, "the log of the registry is unavailable; trying again");
+        }
+        self.fail_unrepeatable();
+    }
+
+    /// Prepares for loading the image: this node is too far behind, or the log went back.
+    fn discard_replica(&mut self) {
+        if self.status.replica.send_replace(None).is_some() {
+            tracing::warn!(
+                entry = self.position.map(|position| position.number),
+                "the log of the registry was restored, or this node fell behind; loading the registry again"
+            );
+        }
+        self.replica.outdated.cancel();
+        self.position = None;
+        self.clock.forget();
+        for (proposal, _) in self.proposals.values_mut() {
+            (proposal.is_appended, proposal.may_be_in_image) = (false, true);
+        }
+        self.fail_unrepeatable();
+    }
+
+    fn fail_unrepeatable(&mut self) {
+        for (request, (proposal, answer)) in std::mem::take(&mut self.proposals) {
+            if proposal.is_repeatable {
+                self.proposals.insert(request, (proposal, answer));
+            } else {
+                answer.send(Err(RegistryError::TimedOut)).ok();
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! [`Replica`]: the store of one node with its watches, from one load of an image to the next.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::limits::LOG_STORE_LEN_MAX;
+use crate::store::{Command, Outcome, Store};
+use crate::watch::Watchers;
+
+#[derive(Debug)]
+pub(super) struct Replica {
+    store: Mutex<Store>,
+    pub(super) watchers: Arc<Watchers>,
+    /// Cancelled when the log no longer continues this store.
+    pub(super) outdated: CancellationToken,
+}
+
+impl Replica {
+    pub(super) fn new(mut store: Store) -> Arc<Self> {
+        store.limit_len(LOG_STORE_LEN_MAX);
+        let watchers = Watchers::at(store.revision());
+        Arc::new(Self { store: Mutex::new(store), watchers, outdated: CancellationToken::new() })
+    }
+
+    pub(super) fn store(&self) -> MutexGuard<'_, Store> {
+        self.store.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn apply(&self, number: u64, command: &Command) -> Outcome {
+        let mut woken = Vec::new();
+        let mut store = self.store();
+        let before = store.revision();
+        let outcome = store.apply(number, command);
+        if store.revision() != before {
+            self.watchers.mark(&store, &mut woken);
+        }
+        drop(store);
+        Watchers::wake(woken);
+        outcome
+    }
+}
