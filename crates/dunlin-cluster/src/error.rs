@@ -82,8 +82,8 @@ pub enum StartError {
     /// The file with the identity of the voter's directory cannot be read or written.
     #[error("cannot use the identity of the voter's directory")]
     Identity(#[source] Arc<IdentityError>),
-    /// No voter answered within `join_timeout`.
-    #[error("no voter answered within {waited:?}: {reason}")]
+    /// No voter, or no other registry, answered within `join_timeout`.
+    #[error("the registry did not answer within {waited:?}: {reason}")]
     NoVoter {
         /// How long the node waited.
         waited: Duration,

@@ -97,9 +97,12 @@ impl Monitor {
             timeout(FIRST_LINKS_TIMEOUT, shown).await.ok();
         }
         monitor.is_written = true;
-        for NodeFault { reason, is_own, .. } in &monitor.report.borrow().faults {
+        let (report, table) = (monitor.report.borrow().clone(), monitor.observed.nodes.borrow().clone());
+        let urls = report.unreached.iter().filter_map(|id| Some(table.get(*id)?.urls.first()?.as_str()));
+        let unreached = Some(urls.collect::<Vec<_>>().join(" ")).filter(|urls| !urls.is_empty());
+        for NodeFault { reason, is_own, .. } in &report.faults {
             if *is_own {
-                tracing::warn!(reason, "the node is unfit, and does not join until that ends");
+                tracing::warn!(reason, unreached, "the node is unfit, and does not join until that ends");
             } else {
                 tracing::warn!(reason, "the node joins with a fault that is not its own");
             }

@@ -21,7 +21,7 @@
 //! | `dev` | no | none; adds the command `dev`, the playground |
 //! | `jwt` | no | `clients.jwt` |
 //! | `otel` | no | `log.traces` |
-//! | `postgres` | no | `store.postgres_url_file`, `store.postgres_url` |
+//! | `postgres` | no | `store.postgres_url_file`, `store.postgres_url`, `cluster.registry` |
 //!
 //! The feature `gen` adds the command `gen`, which writes typed clients.
 //!

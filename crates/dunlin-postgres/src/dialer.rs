@@ -30,6 +30,8 @@ pub(crate) struct Dialer {
     target: Arc<Target>,
     /// The server that is tried first, with its address: that of the last connection.
     preferred: Option<Server>,
+    /// Time limit on a connection if there is no other address to try.
+    connect_time: Duration,
     unread: LogLimit<60>,
     skipped: LogLimit<60>,
 }
@@ -63,7 +65,28 @@ impl Dialer {
         let target = Arc::new(Target::read(&source)?);
         let Settings { servers, is_shuffled, .. } = &target.settings;
         let preferred = fastrand::choice(servers).filter(|_| *is_shuffled).cloned();
-        Ok(Self { source, target, preferred, unread: LogLimit::default(), skipped: LogLimit::default() })
+        let (unread, skipped) = Default::default();
+        Ok(Self { source, target, preferred, connect_time: CONNECT_TIME, unread, skipped })
+    }
+
+    /// A dialer for another pool, with a time limit on a connection to the only address.
+    pub(crate) fn copy(&self, connect_time: Duration) -> Self {
+        let (source, target, preferred) = (self.source.clone(), self.target.clone(), self.preferred.clone());
+        let (unread, skipped) = Default::default();
+        Self { source, target, preferred, connect_time, unread, skipped }
+    }
+
+    /// The addresses of all hosts that have any.
+    #[cfg(feature = "registry")]
+    pub(crate) async fn addresses(&self) -> Vec<std::net::SocketAddr> {
+        let mut addresses = Vec::new();
+        for server in &self.settings().servers {
+            let found = self.target.look_up(server).await.unwrap_or_default();
+            addresses.extend(
+                found.iter().filter_map(|found| Some(std::net::SocketAddr::new(found.address?, found.port))),
+            );
+        }
+        addresses
     }
 
     pub(crate) fn settings(&self) -> &Settings {
@@ -89,7 +112,7 @@ impl Dialer {
                 target.look_up(server).await.map_err(|failure| failures.push(failure)).unwrap_or_default();
             addresses.sort_by_key(|address| self.preferred.as_ref() != Some(address));
             let time = match (servers.len(), addresses.len()) {
-                (1, 1) => CONNECT_TIME,
+                (1, 1) => self.connect_time,
                 _ => target.settings.address_time.unwrap_or(ADDRESS_TIME),
             };
             for address in addresses {

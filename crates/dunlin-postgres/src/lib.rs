@@ -1,4 +1,5 @@
-//! PostgreSQL 14 and later as the store of rooms and of the histories of channels.
+//! PostgreSQL 14 and later as the store of rooms and of the histories of channels, and with the feature
+//! `registry` as the registry of a cluster.
 //!
 //! ```no_run
 //! use dunlin::App;
@@ -17,6 +18,7 @@
 //!
 //! - `store.rs`: the value that programs use. `schema.rs` applies `migrations/`, which have the tables and the functions.
 //! - `rooms.rs`, `history.rs`: the two interfaces of a store. `batches.rs`: items that share a transaction. `copy.rs`: from a directory.
+//! - `registry.rs`: the log of a registry.
 //! - `pool.rs`: connections. `dialer.rs`, `tls.rs`: how they are made. `config.rs`, `url.rs`, `settings.rs`: from what. `limits.rs`, `error.rs`.
 //!
 //! Invariants: each statement is a transaction of its own and leaves nothing in its session, so a pooler can be in between; names and payloads are
@@ -30,6 +32,8 @@ mod error;
 mod history;
 mod limits;
 mod pool;
+#[cfg(feature = "registry")]
+mod registry;
 mod rooms;
 mod schema;
 mod settings;

@@ -14,7 +14,9 @@ use crate::batches::Batches;
 use crate::config::PostgresConfig;
 use crate::dialer::Dialer;
 use crate::error::{Failure, PostgresError, UrlError};
-use crate::limits::{CONNECTIONS_MAX, DELETE_COUNT_MAX, FORGET_EVERY, PREPARE_PAUSE, SCAN_TIME, START_TIME};
+use crate::limits::{
+    CONNECT_TIME, CONNECTIONS_MAX, DELETE_COUNT_MAX, FORGET_EVERY, PREPARE_PAUSE, SCAN_TIME, START_TIME,
+};
 use crate::pool::Pool;
 use crate::schema;
 
@@ -26,11 +28,14 @@ pub struct Postgres {
     pub(crate) batches: Batches,
     /// What the last poll has seen. Each clone has its own, so that several nodes of one process get all changes.
     pub(crate) mark: Mutex<Option<String>>,
-    thread: Arc<Thread>,
+    /// For the connections of registries.
+    #[cfg(feature = "registry")]
+    pub(crate) dialer: Arc<Dialer>,
+    pub(crate) thread: Arc<Thread>,
 }
 
 /// Ends all tasks and connections with the last clone.
-struct Thread(Option<Runtime>);
+pub(crate) struct Thread(Option<Runtime>);
 
 impl Postgres {
     /// A store for a URL such as `postgres://dunlin:PASSWORD@db.example.com/app?sslmode=verify-full`. It reads the files that the URL names, but does
@@ -56,12 +61,14 @@ impl Postgres {
         let runtime =
             Builder::new_multi_thread().worker_threads(1).thread_name("dunlin-postgres").enable_all().build();
         let runtime = runtime.map_err(UrlError::Thread)?;
-        let pool = Pool::start(dialer, connections_max, runtime.handle().clone());
+        let pool = Pool::start(dialer.copy(CONNECT_TIME), connections_max, runtime.handle().clone());
         runtime.spawn(keep_forgetting(pool.clone()));
         Ok(Self {
             batches: Batches::start(&pool),
             pool,
             mark: Mutex::default(),
+            #[cfg(feature = "registry")]
+            dialer: Arc::new(dialer),
             thread: Arc::new(Thread(Some(runtime))),
         })
     }
@@ -152,6 +159,8 @@ impl Clone for Postgres {
             pool: self.pool.clone(),
             batches: self.batches.clone(),
             mark: Mutex::default(),
+            #[cfg(feature = "registry")]
+            dialer: self.dialer.clone(),
             thread: self.thread.clone(),
         }
     }

@@ -67,8 +67,8 @@ const ARROWS: [Arrows; 41] = [
     Arrows::of("dunlin-channels", &["dunlin", "dunlin-files", "dunlin-net"], &["dunlin-client"]),
     Arrows::of(
         "dunlin-postgres",
-        &["dunlin", "dunlin-channels", "dunlin-files", "dunlin-net"],
-        &["dunlin-store-suite"],
+        &["dunlin", "dunlin-channels", "dunlin-files", "dunlin-net", "dunlin-registry"],
+        &["dunlin-postgres", "dunlin-store-suite"],
     ),
     Arrows::of("dunlin-store-suite", &["dunlin", "dunlin-channels"], &[]),
     Arrows::of("dunlin-port", &["dunlin", "dunlin-files", "dunlin-net"], &[]),

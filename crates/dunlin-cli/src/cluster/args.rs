@@ -6,14 +6,16 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use dunlin_node::cli::{duration, path, trimmed};
 
+pub(super) const DEFAULT_AT: &str = "http://127.0.0.1:7001";
+
 /// The registry of a cluster, and how to connect to it.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RegistryArgs {
     /// URLs of voters; if one does not answer, the next is asked
-    #[arg(long, global = true, value_name = "URL", value_delimiter = ',', env = "DUNLIN_AT", hide_env_values = true, default_value = "http://127.0.0.1:7001", value_parser = url)]
+    #[arg(long, global = true, value_name = "URL", value_delimiter = ',', env = "DUNLIN_AT", hide_env_values = true, default_value = DEFAULT_AT, value_parser = url)]
     pub(crate) at: Vec<String>,
 
-    /// Settings of a node, as for `dunlin serve`; its registry is used instead of --at, also if that is etcd
+    /// Settings of a node, as for `dunlin serve`; its registry is used instead of --at, also if that is etcd or PostgreSQL
     #[arg(long, short, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 

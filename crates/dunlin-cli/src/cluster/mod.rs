@@ -17,12 +17,12 @@ mod rooms;
 
 use std::io::{Write, stdout};
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::{Context, Error, Result, anyhow, bail};
-use dunlin_etcd::EtcdRegistry;
 use dunlin_node::cli::OutputClosed;
 use dunlin_registry::grpc::RemoteRegistry;
-use dunlin_registry::{Registry as _, RegistryError};
+use dunlin_registry::{Registry, RegistryError};
 
 use self::args::RegistryArgs;
 pub(crate) use self::args::{DrainArgs, KvArgs, LeaderArgs, MembersArgs, NodesArgs, RoomsArgs};
@@ -63,9 +63,17 @@ pub(crate) async fn run(query: Query) -> Result<ExitCode> {
     let (client, asked) = registry_client(query.at())?;
     let (answered, reason) = match &client {
         RegistryClient::Voters(registry) => (ask(registry, &query).await, registry.last_failure()),
-        RegistryClient::Etcd(registry) => (ask_etcd(registry, &query).await, registry.last_failure()),
+        RegistryClient::Etcd(registry) => {
+            let advice = ["etcd; use `etcdctl snapshot save`", "etcd; use `etcdctl member`"];
+            (ask_without_voters(Arc::new(registry.clone()), &query, advice).await, registry.last_failure())
+        }
+        RegistryClient::Postgres(registry) => {
+            let advice = ["PostgreSQL; use `pg_dump`", "PostgreSQL; use `dunlin nodes`"];
+            (ask_without_voters(Arc::new(registry.clone()), &query, advice).await, registry.last_failure())
+        }
     };
-    answered.map_err(|error| advised(error, query.at(), &asked, reason))
+    let is_by_settings = query.at().config.is_some() || !matches!(client, RegistryClient::Voters(_));
+    answered.map_err(|error| advised(error, query.at(), is_by_settings, &asked, reason))
 }
 
 async fn ask(registry: &RemoteRegistry, query: &Query) -> Result<ExitCode> {
@@ -80,31 +88,40 @@ async fn ask(registry: &RemoteRegistry, query: &Query) -> Result<ExitCode> {
     }
 }
 
-/// Runs a command on a cluster whose registry is etcd. Commands on voters are refused.
-async fn ask_etcd(registry: &EtcdRegistry, query: &Query) -> Result<ExitCode> {
+/// Runs a command on another registry. Backups and commands on voters are refused, each with its advice.
+async fn ask_without_voters(
+    registry: Arc<dyn Registry>,
+    query: &Query,
+    [for_backup, for_members]: [&str; 2],
+) -> Result<ExitCode> {
+    let registry = &registry;
     match query {
-        Query::Backup(_) => {
-            bail!("this cluster has no voters: its registry is etcd; use `etcdctl snapshot save`")
-        }
+        Query::Backup(_) => bail!("this cluster has no voters: its registry is {for_backup}"),
         Query::Drain(args) => members::drain(registry, args).await,
         Query::Kv(args) => kv::run(registry, args, &mut stdout()).await,
         Query::Nodes(args) => members::nodes(registry, args, &mut stdout()).await,
         Query::Rooms(args) => rooms::run(registry, args, &mut stdout()).await,
         Query::Leader(_) | Query::Members(_) => {
-            bail!("this cluster has no voters: its registry is etcd; use `etcdctl member`")
+            bail!("this cluster has no voters: its registry is {for_members}")
         }
     }
 }
 
 /// Adds the cause and advice to an error that means that no voter answered.
-fn advised(error: Error, at: &RegistryArgs, asked: &[String], reason: Option<String>) -> Error {
+fn advised(
+    error: Error,
+    at: &RegistryArgs,
+    is_by_settings: bool,
+    asked: &[String],
+    reason: Option<String>,
+) -> Error {
     match error.downcast_ref() {
         Some(RegistryError::TimedOut | RegistryError::NoLeader) => {
             let (asked, timeout) = (listed(asked), at.timeout);
-            let advice = match (&at.config, &at.tls.tls_authority) {
-                (Some(_), _) => "increase --timeout",
-                (None, Some(_)) => "check --at and the files for TLS, or increase --timeout",
-                (None, None) => {
+            let advice = match (is_by_settings, &at.tls.tls_authority) {
+                (true, _) => "increase --timeout",
+                (false, Some(_)) => "check --at and the files for TLS, or increase --timeout",
+                (false, None) => {
                     "check --at, which needs https:// for a cluster with TLS, or increase --timeout"
                 }
             };

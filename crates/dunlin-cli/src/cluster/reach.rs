@@ -1,26 +1,34 @@
-//! Connects to the registry of a cluster: to its voters, in plain text or with mutual TLS, or to its etcd cluster.
+//! Connects to the registry of a cluster: to its voters, in plain text or with mutual TLS, to its etcd cluster, or to its database.
 
 use anyhow::{Context, Result, bail};
 use dunlin::{TlsConfig, registry_over_tls};
 use dunlin_etcd::EtcdRegistry;
 use dunlin_net::masked_url;
 use dunlin_node::config::{Config, ConfigArgs};
+use dunlin_registry::LogRegistry;
 use dunlin_registry::grpc::RemoteRegistry;
 
-use super::args::{RegistryArgs, RegistryTlsArgs};
+use super::args::{DEFAULT_AT, RegistryArgs, RegistryTlsArgs};
 
 /// A client of a registry.
 pub(super) enum RegistryClient {
     Voters(RemoteRegistry),
     Etcd(EtcdRegistry),
+    Postgres(LogRegistry),
 }
 
 /// Creates a client of the registry that the flags name. Returns it with the URLs that it asks.
 pub(super) fn registry_client(at: &RegistryArgs) -> Result<(RegistryClient, Vec<String>)> {
-    let Some(file) = &at.config else {
+    let Some(Config { cluster, store, .. }) = settings(at)? else {
         return Ok((RegistryClient::Voters(registry(at)?), at.at.clone()));
     };
-    let Config { cluster, .. } = ConfigArgs::from_file(file).load()?;
+    if cluster.registry.is_some() {
+        let postgres = store.postgres()?;
+        let postgres =
+            postgres.context("cluster.registry needs store.postgres_url or store.postgres_url_file")?;
+        let registry = postgres.registry(&cluster.name).without_expiry().with_timeout(at.timeout);
+        return Ok((RegistryClient::Postgres(registry), vec![postgres.to_string()]));
+    }
     if let Some(etcd) = &cluster.etcd {
         if let Some(problem) = etcd.problems().first() {
             bail!("{problem}");
@@ -30,9 +38,21 @@ pub(super) fn registry_client(at: &RegistryArgs) -> Result<(RegistryClient, Vec<
     }
     let urls: Vec<String> = cluster.voters.values().cloned().collect();
     let tls = cluster.tls.as_ref().map(|tls| tls.files());
+    let file = at.config.clone().unwrap_or_default();
     let registry =
         voters(&urls, tls.as_ref()).with_context(|| format!("{} names no registry", file.display()))?;
     Ok((RegistryClient::Voters(registry.with_timeout(at.timeout)), urls))
+}
+
+/// The settings of the node whose registry is meant. A container may have all of them in its environment.
+fn settings(at: &RegistryArgs) -> Result<Option<Config>> {
+    let is_in_environment =
+        || at.at == [DEFAULT_AT] && std::env::var_os("DUNLIN_CLUSTER__REGISTRY").is_some();
+    let file = at.config.clone().or_else(|| std::env::var_os("DUNLIN_CONFIG").map(Into::into));
+    if at.config.is_none() && !is_in_environment() {
+        return Ok(None);
+    }
+    Ok(Some(file.map_or_else(ConfigArgs::default, ConfigArgs::from_file).load()?))
 }
 
 /// Creates a client of the voters that the flags name.
@@ -42,8 +62,7 @@ pub(super) fn registry(at: &RegistryArgs) -> Result<RemoteRegistry> {
 
 /// The files for TLS with nodes, if they use it.
 pub(super) fn node_tls(at: &RegistryArgs) -> Result<Option<TlsConfig>> {
-    let Some(file) = &at.config else { return tls(at) };
-    let Config { cluster, .. } = ConfigArgs::from_file(file).load()?;
+    let Some(Config { cluster, .. }) = settings(at)? else { return tls(at) };
     Ok(cluster.tls.as_ref().map(|tls| tls.files()))
 }
 
@@ -136,7 +155,15 @@ mod tests {
         );
         let (etcd, asked) = registry_client("cluster.etcd.members = ['http://10.0.0.5:2379']").unwrap();
         assert!(matches!(etcd, RegistryClient::Etcd(_)) && asked == ["http://10.0.0.5:2379"], "{asked:?}");
+        let database =
+            "cluster.registry = 'postgres'\nstore.postgres_url = 'postgres://a:secret@10.0.0.6/app'";
+        let (postgres, asked) = registry_client(database).unwrap();
+        assert!(
+            matches!(postgres, RegistryClient::Postgres(_)) && asked == ["10.0.0.6:5432/app"],
+            "{asked:?}"
+        );
         for (text, why) in [
+            ("cluster.registry = 'postgres'", "needs store.postgres_url"),
             ("clients.listen = []", "node.toml names no registry"),
             ("cluster.etcd.members = ['10.0.0.5']", "not a URL"),
         ] {

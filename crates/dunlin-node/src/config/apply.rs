@@ -137,7 +137,9 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
         app = apply(app, config)?;
     }
     app = super::channels::apply(app, config)?;
-    app = super::store::apply(app, &config.store).await?;
+    let mut cluster =
+        config.cluster.listen.as_deref().map(|listen| self::config(&name, listen, &config.cluster));
+    app = super::store::apply(app, config, cluster.as_mut()).await?;
     #[cfg(feature = "api")]
     if config.api.is_some() {
         app = dunlin_api::ServerApi::server_api(app);
@@ -145,7 +147,6 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     if config.log.traces.is_some() {
         app = app.layer(TraceLayer);
     }
-    let cluster = config.cluster.listen.as_deref().map(|listen| self::config(&name, listen, &config.cluster));
     #[cfg(feature = "etcd")]
     let cluster = cluster.map(|cluster| super::etcd::apply(cluster, &config.cluster)).transpose()?;
     Ok(Configured { app, name, cluster, limit })

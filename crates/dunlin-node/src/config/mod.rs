@@ -5,7 +5,7 @@
 //! - `keys.rs`: every key by itself, and the table in `docs/configuration.md`.
 //! - `secrets.rs`: keeps secrets in settings out of all output. `readers.rs`: files that a node may not be allowed to read.
 //! - `check.rs`: finds settings that cannot work. `apply.rs` applies settings to an application.
-//! - `api.rs`, `channels.rs`, `dev.rs`, `etcd.rs`, `http_services.rs`, `login.rs`, `store.rs`, `tokens.rs`, `webhooks.rs`: one section each, with its type, its
+//! - `api.rs`, `channels.rs`, `dev.rs`, `etcd.rs`, `http_services.rs`, `login.rs`, `registry.rs`, `store.rs`, `tokens.rs`, `webhooks.rs`: one section each, with its type, its
 //!   check and its application. `endpoint.rs` has what the sections of web applications share. `features.rs` refuses a section whose feature is off.
 
 mod api;
@@ -23,6 +23,7 @@ mod keys;
 mod lists;
 mod login;
 mod readers;
+mod registry;
 mod secrets;
 mod sections;
 mod sources;
@@ -46,6 +47,7 @@ pub use self::http_services::HttpServiceSection;
 pub(crate) use self::keys::{changed, table};
 pub use self::login::LoginSection;
 pub(crate) use self::readers::root_only_files;
+pub use self::registry::RegistryKind;
 pub use self::sections::{
     AdminSection, ClientsSection, ClusterSection, ClusterTlsSection, Config, LogFormat, LogSection,
     NodeSection, SessionsPerUser, TimingSection, TlsSection, VoterSection, WhenFull,

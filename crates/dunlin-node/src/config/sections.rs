@@ -17,6 +17,7 @@ use super::etcd::EtcdSection;
 use super::http_services::HttpServiceSection;
 use super::lists::{list, some_list};
 use super::login::LoginSection;
+use super::registry::RegistryKind;
 use super::store::StoreSection;
 use super::tokens::JwtSection;
 use super::units::{Limit, Size, Time, bytes, some_size};
@@ -208,7 +209,8 @@ pub struct TlsSection {
 pub struct ClusterSection {
     /// Address for other nodes, `host:port`. Without it the node is not part of a cluster.
     pub listen: Option<String>,
-    /// Address that other nodes connect to. The same as `cluster.listen` unless set.
+    /// Address that other nodes connect to. The same as `cluster.listen` unless set; if that is `0.0.0.0` or `[::]`
+    /// and `cluster.registry` is set, the address from which the node reaches the database.
     pub advertise: Option<String>,
     /// Name of the cluster. Nodes of other clusters are refused.
     pub name: String,
@@ -218,6 +220,8 @@ pub struct ClusterSection {
     pub labels: BTreeMap<String, String>,
     /// Makes the node a voter, which stores the registry.
     pub voter: Option<VoterSection>,
+    /// Keeps the registry in the database of `[store]`, instead of voters. All nodes can then have equal settings.
+    pub registry: Option<RegistryKind>,
     /// Uses an existing etcd cluster as the registry, instead of voters.
     pub etcd: Option<EtcdSection>,
     /// Mutual TLS between nodes.
@@ -437,6 +441,7 @@ impl Default for ClusterSection {
             voters: BTreeMap::new(),
             labels: BTreeMap::new(),
             voter: None,
+            registry: None,
             etcd: None,
             tls: None,
             nano_master: None,

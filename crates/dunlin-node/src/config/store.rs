@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
-use dunlin::{App, FileStore, FileStoreError};
+use dunlin::{App, ClusterConfig, FileStore, FileStoreError};
 use dunlin_channels::WithChannels as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -69,6 +69,10 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
             "set only one of directory, postgres_url_file and postgres_url; an empty value unsets one";
         return vec![Problem::error("store", message)];
     }
+    if config.cluster.registry.is_some() && !store.is_set() {
+        let message = "needs a database; set store.postgres_url or store.postgres_url_file";
+        return vec![Problem::error("cluster.registry", message)];
+    }
     let message = match &store.directory {
         Some(path) if path.to_string_lossy().contains("://") => {
             "is a URL; write it into a file, and name that in store.postgres_url_file"
@@ -84,13 +88,25 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
     vec![Problem::error("store.directory", message)]
 }
 
-/// Gives an application the store of the section, in the place of its own.
-pub(super) async fn apply(app: App, store: &StoreSection) -> anyhow::Result<App> {
+/// Gives an application the store of the settings, in the place of its own, and its cluster the registry there.
+pub(super) async fn apply(
+    app: App,
+    config: &Config,
+    #[cfg_attr(
+        not(feature = "postgres"),
+        expect(unused_variables, reason = "only a database has a registry")
+    )]
+    cluster: Option<&mut ClusterConfig>,
+) -> anyhow::Result<App> {
+    let store = &config.store;
     let app = store.history_memory_max.map(Size::len).into_iter().fold(app, App::history_memory_max);
     #[cfg(feature = "postgres")]
-    if let Some(postgres) = with_feature::postgres(store)? {
+    if let Some(postgres) = store.postgres()? {
         let prepared = postgres.prepare_or_retry(store.migrate).await;
         prepared.with_context(|| format!("cannot use the database {postgres}"))?;
+        if let Some(cluster) = cluster.filter(|_| config.cluster.registry.is_some()) {
+            super::registry::apply(cluster, &postgres).await?;
+        }
         return Ok(app.room_store(postgres.clone()).history_store(postgres));
     }
     let Some(directory) = &store.directory else { return Ok(app) };
@@ -106,19 +122,27 @@ pub(super) async fn apply(app: App, store: &StoreSection) -> anyhow::Result<App>
 
 #[cfg(feature = "postgres")]
 mod with_feature {
-    use dunlin_postgres::{Postgres, PostgresConfig};
+    use dunlin_postgres::{Postgres, PostgresConfig, UrlError};
 
     use super::StoreSection;
     use crate::config::check::{Problem, is_any_pipe};
 
-    /// The database of the section, if it has one. No connection is made.
-    pub(super) fn postgres(store: &StoreSection) -> anyhow::Result<Option<Postgres>> {
-        let from_file = store.postgres_url_file.as_ref().map(PostgresConfig::url_file);
-        let Some(config) = from_file.or_else(|| store.postgres_url.as_ref().map(PostgresConfig::url)) else {
-            return Ok(None);
-        };
-        let config = store.postgres_connections_max.into_iter().fold(config, PostgresConfig::connections_max);
-        Ok(Some(Postgres::with_config(config)?))
+    impl StoreSection {
+        /// The database of the section, if it has one. No connection is made. Only with the feature `postgres`.
+        ///
+        /// # Errors
+        ///
+        /// [`UrlError`].
+        pub fn postgres(&self) -> Result<Option<Postgres>, UrlError> {
+            let from_file = self.postgres_url_file.as_ref().map(PostgresConfig::url_file);
+            let Some(config) = from_file.or_else(|| self.postgres_url.as_ref().map(PostgresConfig::url))
+            else {
+                return Ok(None);
+            };
+            let config =
+                self.postgres_connections_max.into_iter().fold(config, PostgresConfig::connections_max);
+            Postgres::with_config(config).map(Some)
+        }
     }
 
     pub(super) fn problem(store: &StoreSection) -> Option<Problem> {
@@ -127,7 +151,7 @@ mod with_feature {
             Some(_) => "store.postgres_url_file",
             None => "store.postgres_url",
         };
-        postgres(store).err().map(|error| Problem::error(key, format!("{error:#}")))
+        store.postgres().err().map(|error| Problem::error(key, dunlin_files::chain(&error)))
     }
 }
 
@@ -178,7 +202,7 @@ mod tests {
         let texts = [format!("{url}\n"), format!("\u{feff}{url}\r\n"), format!("\"{url}\" \n\n")];
         for bytes in texts.map(String::into_bytes).into_iter().chain([utf16]) {
             std::fs::write(&file, bytes).unwrap();
-            assert_eq!(with_feature::postgres(&store).unwrap().unwrap().to_string(), "db:5433/shop");
+            assert_eq!(store.postgres().unwrap().unwrap().to_string(), "db:5433/shop");
         }
         for text in ["", "hunter2", "mysql://app:hunter2@db/shop"] {
             std::fs::write(&file, text).unwrap();

@@ -176,7 +176,7 @@ pub(crate) async fn serve(
     let Configured { mut app, name, cluster, limit } = apply(&config, app).await?;
     if let Some(mut cluster) = cluster {
         if let Some(admin) = &admin {
-            label(&mut cluster, &config.admin, admin);
+            label(&mut cluster, &config, admin);
         }
         app = app.cluster(cluster);
     }
@@ -246,12 +246,20 @@ async fn start_api(config: &Config, node: &Node) -> Result<Option<Api>> {
 }
 
 /// Announces the URL of the admin port to other nodes, if they can connect to it.
-fn label(cluster: &mut ClusterConfig, section: &AdminSection, admin: &Admin) {
+fn label(cluster: &mut ClusterConfig, config: &Config, admin: &Admin) {
     let addr = admin.addr();
     let is_local_cluster = ["127.", "localhost", "[::1]"].iter().any(|own| cluster.listen.starts_with(own));
     let is_reachable = !addr.ip().is_unspecified() && (!addr.ip().is_loopback() || is_local_cluster);
-    let url = section.advertise.as_deref().map(masked_url).or_else(|| is_reachable.then(|| admin.url()));
-    if let Some(url) = url {
+    // Nodes with equal settings cannot set `admin.advertise`.
+    let at_cluster_host = || {
+        let (host, _) = cluster.advertise.as_ref().unwrap_or(&cluster.listen).rsplit_once(':')?;
+        let url = admin.url();
+        let (scheme, _) = url.split_once("://")?;
+        let is_meant = config.cluster.registry.is_some() && addr.ip().is_unspecified();
+        is_meant.then(|| format!("{scheme}://{host}:{}", addr.port()))
+    };
+    let url = config.admin.advertise.as_deref().map(masked_url).or_else(|| is_reachable.then(|| admin.url()));
+    if let Some(url) = url.or_else(at_cluster_host) {
         cluster.labels.insert(LABEL.to_owned(), url);
     }
 }

@@ -1,5 +1,6 @@
 //! Checks of the section `[cluster]`.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,9 +14,10 @@ use crate::config::units::Time;
 
 impl Checker {
     pub(super) fn cluster(&mut self, cluster: &ClusterSection) {
-        let ClusterSection { listen, advertise, voters, voter, etcd, tls, nano_master, .. } = cluster;
+        let ClusterSection { listen, advertise, voters, voter, registry, etcd, tls, nano_master, .. } =
+            cluster;
         let Some(listen) = listen else {
-            let has_registry = voter.is_some() || !voters.is_empty() || etcd.is_some();
+            let has_registry = voter.is_some() || !voters.is_empty() || registry.is_some() || etcd.is_some();
             if has_registry || tls.is_some() || nano_master.is_some() {
                 self.add("cluster.listen", "is not set, so the rest of [cluster] has no effect");
             }
@@ -24,6 +26,8 @@ impl Checker {
         let addrs = self.listen("cluster.listen", listen);
         match advertise {
             Some(addr) => self.remote_address("cluster.advertise", addr),
+            // The node finds its address when it starts.
+            None if registry.is_some() && listen.parse().is_ok_and(|addr: SocketAddr| addr.port() != 0) => {}
             None if addrs.iter().any(|addr| addr.ip().is_unspecified()) => {
                 self.add(
                     "cluster.advertise",
@@ -35,14 +39,18 @@ impl Checker {
         if let Some(addr) = nano_master {
             self.remote_address("cluster.nano_master", addr);
         }
-        match etcd {
-            Some(_) => self.etcd(cluster),
-            None if voters.is_empty() => self.add(
+        match (registry, etcd) {
+            (Some(_), Some(_)) => self.add("cluster.registry", "cannot be set together with cluster.etcd"),
+            (Some(_), None) => self.no_voters(cluster, "cluster.registry"),
+            (None, Some(_)) => self.no_voters(cluster, "cluster.etcd"),
+            (None, None) if voters.is_empty() => self.add(
                 "cluster.voters",
-                "is empty; name at least one, such as { 1 = \"http://10.0.0.1:7001\" }, or set cluster.etcd",
+                "is empty; name at least one, such as { 1 = \"http://10.0.0.1:7001\" }, or set cluster.registry or cluster.etcd",
             ),
-            None => {}
+            (None, None) => {}
         }
+        #[cfg(feature = "etcd")]
+        self.problems.extend(etcd.iter().flat_map(crate::config::EtcdSection::problems));
         self.voters(cluster);
         if let Some(voter) = voter {
             self.voter(voter, listen, cluster);
@@ -76,7 +84,8 @@ impl Checker {
     }
 
     fn voter(&mut self, voter: &VoterSection, listen: &str, cluster: &ClusterSection) {
-        if cluster.etcd.is_none() && !voter.join && !cluster.voters.contains_key(&voter.id.to_string()) {
+        let has_voters = cluster.registry.is_none() && cluster.etcd.is_none();
+        if has_voters && !voter.join && !cluster.voters.contains_key(&voter.id.to_string()) {
             self.add("cluster.voter.id", format!("{} is not in cluster.voters", voter.id));
         } else if let Err(refusal) = cluster_config("", listen, cluster).check_voter() {
             self.add("cluster.voter.id", refusal.to_string());
@@ -112,22 +121,20 @@ impl Checker {
         }
     }
 
-    /// Checks that the cluster has one registry: that of its voters or that of etcd.
-    fn etcd(&mut self, cluster: &ClusterSection) {
+    /// Checks that the cluster has no registry besides that of the setting `other`.
+    fn no_voters(&mut self, cluster: &ClusterSection, other: &str) {
         if cluster.voter.is_some() {
             self.add(
                 "cluster.voter",
-                "cannot be set together with cluster.etcd: no node would read the registry of the voter",
+                format!("cannot be set together with {other}: no node would read the registry of the voter"),
             );
         }
         if !cluster.voters.is_empty() {
             self.add(
                 "cluster.voters",
-                "cannot be set together with cluster.etcd: no node would connect to the voters",
+                format!("cannot be set together with {other}: no node would connect to the voters"),
             );
         }
-        #[cfg(feature = "etcd")]
-        self.problems.extend(cluster.etcd.iter().flat_map(crate::config::EtcdSection::problems));
     }
 
     /// Checks the syntax of an address that other nodes connect to, or of another node's address. Its name does not have to resolve on this machine.

@@ -44,6 +44,27 @@ fn a_voter_that_is_missing_in_the_list_and_urls_of_the_wrong_scheme_are_reported
 }
 
 #[test]
+#[cfg(feature = "postgres")]
+fn the_database_as_registry_needs_no_voters_and_no_address_and_excludes_other_registries() {
+    let (store, cluster) = ("store.postgres_url = 'postgres://db/app'", "cluster.registry = 'postgres'");
+    let listen = "cluster.listen = '0.0.0.0:7001'";
+    assert_eq!(found(&[store, cluster, listen].join("\n")), [""; 0]);
+    for ([one, other, third], problem) in [
+        (["", listen, ""], "`cluster.registry`: needs a database"),
+        ([store, "", ""], "`cluster.listen`: is not set"),
+        ([store, "cluster.listen = '0.0.0.0:0'", ""], "`cluster.advertise`: is required"),
+        ([store, listen, "cluster.voters.1 = 'http://a:1'"], "`cluster.voters`: cannot be set together"),
+        (
+            [store, listen, "cluster.etcd.members = ['http://a:1']"],
+            "`cluster.registry`: cannot be set together",
+        ),
+    ] {
+        let said = found(&[cluster, one, other, third].join("\n"));
+        assert!(said.len() == 1 && said[0].starts_with(problem), "{said:#?}");
+    }
+}
+
+#[test]
 fn voters_and_etcd_cannot_both_be_the_registry() {
     let etcd = "[cluster]\nlisten = '127.0.0.1:7001'\netcd = { members = ['http://127.0.0.1:2379'] }\n";
     assert_eq!(found(etcd), [""; 0]);

@@ -13,16 +13,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::server::{Server, Way};
-use super::support::{Reader, chat, eventually, line, subscribe};
+use super::support::{Reader, await_rows, chat, eventually, line, subscribe};
 
 const END_CONNECTIONS: &str =
     "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = 'dunlin'";
 const COUNT_CONNECTIONS: &str = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'dunlin'";
-
-async fn await_rows(server: &Server, statement: &str, expected: &str) {
-    eventually(async || Some(server.sql(statement)).filter(|rows| rows != expected).map_or(Ok(()), Err))
-        .await;
-}
 
 fn url_of_both(first: &Server, second: &Server) -> String {
     format!("postgres://dunlin:hunter2@{},{}/app?connect_timeout=2", first.host(), second.host())

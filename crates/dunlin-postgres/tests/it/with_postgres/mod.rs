@@ -1,11 +1,13 @@
 //! Tests with a real PostgreSQL, on real time.
 
+mod clusters;
 mod connections;
 mod copy;
 mod faults;
 mod functions;
 mod hosted;
 mod like_psql;
+mod registry;
 mod schema;
 mod server;
 mod stores;

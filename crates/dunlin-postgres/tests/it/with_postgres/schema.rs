@@ -4,12 +4,13 @@ use dunlin::{RoomStore as _, RoomToken};
 use dunlin_channels::{HistoryStore as _, Position};
 use dunlin_files::chain;
 use dunlin_postgres::{Postgres, migrations_sql};
+use dunlin_registry::RegistryExt as _;
 use dunlin_store_suite::{check_histories, check_late_saves};
 use futures_util::future::join_all;
 
 use super::functions::grants;
 use super::server::{Server, Way};
-use super::support::{eventually, line};
+use super::support::{PATIENCE, eventually, line};
 
 #[tokio::test]
 #[ignore = "slow: runs in CI"]
@@ -32,7 +33,7 @@ async fn three_nodes_that_start_at_once_migrate_once() {
         };
         let (results, ()) = tokio::join!(join_all(stores.iter().map(|store| store.prepare(true))), release);
         assert!(results.iter().all(Result::is_ok), "{isolation}: {results:?}");
-        assert_eq!(server.sql("SELECT number FROM dunlin.migrations"), "1");
+        assert_eq!(server.sql("SELECT count(*) = max(number) FROM dunlin.migrations"), "t");
         let item = line(1).id("once");
         let appended = join_all(stores.iter().map(|store| store.append("chat:pond", &item))).await;
         assert!(appended.into_iter().all(|appended| appended.unwrap().position.number == 1));
@@ -80,6 +81,7 @@ async fn a_database_of_schema_1_can_be_opened_and_written() {
     let server = Server::new(Way::Direct);
     server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-1.sql")));
     let store = server.store().await;
+    assert_eq!(store.registry("dunlin").with_timeout(PATIENCE).put("key", "", 0).await, Ok(1));
     assert_eq!(store.load("Table", "pond", RoomToken::new(2, 1)).await.unwrap().unwrap(), r#"{"coins":7}"#);
     assert_eq!(store.stored_token("Table", "closed").await.unwrap(), Some(RoomToken::new(1, 2)));
     let zero = store.read_before("chat:pond", 1, 0).await.unwrap().before;
@@ -94,4 +96,20 @@ async fn a_database_of_schema_1_can_be_opened_and_written() {
     assert_eq!(store.append("chat:pond", &line(1).id("first")).await.unwrap().position, items[0].position);
     let Position { number, .. } = store.append("chat:pond", &line(3)).await.unwrap().position;
     assert_eq!(number, 3);
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn migrations_keep_the_columns_and_functions_that_nodes_of_schema_1_use() {
+    const OBJECTS: &str = "SELECT concat_ws(' ', table_name, column_name, data_type, is_nullable, column_default)
+        FROM information_schema.columns WHERE table_schema = 'dunlin'
+        UNION SELECT concat_ws(' ', proname, pg_get_function_arguments(oid), pg_get_function_result(oid), proacl)
+        FROM pg_proc WHERE pronamespace = 'dunlin'::regnamespace";
+    let server = Server::new(Way::Direct);
+    server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-1.sql")));
+    let before = server.sql(OBJECTS);
+    drop(server.store().await);
+    let after = server.sql(OBJECTS);
+    let lost: Vec<_> = before.lines().filter(|line| !after.lines().any(|kept| kept == *line)).collect();
+    assert!(lost.is_empty() && before.lines().count() > 30, "{lost:#?}");
 }

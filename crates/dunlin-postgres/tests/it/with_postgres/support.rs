@@ -10,6 +10,8 @@ use dunlin_postgres::Postgres;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::server::Server;
+
 /// Time limit on what has to happen, on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
@@ -41,6 +43,11 @@ pub(crate) async fn eventually<T, E: Debug>(mut call: impl AsyncFnMut() -> Resul
         }
         sleep(Duration::from_millis(50)).await;
     }
+}
+
+pub(crate) async fn await_rows(server: &Server, statement: &str, expected: &str) {
+    eventually(async || Some(server.sql(statement)).filter(|rows| rows != expected).map_or(Ok(()), Err))
+        .await;
 }
 
 pub(crate) async fn subscribe(

@@ -1,0 +1,132 @@
+//! The database as the log of a cluster's registry, with the feature `registry`.
+//!
+//! Invariant: the log has connections of its own, so that rooms and channels cannot delay a renewal.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dunlin_registry::LogRegistry;
+use dunlin_registry::shared_log::{Entry, Page, Position, SharedLog, SharedLogError};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use tokio_postgres::error::SqlState;
+use tokio_postgres::types::Type;
+
+use crate::error::Failure;
+use crate::limits::{ADDRESS_TIME, CALL_TIME, SAVE_TIME};
+use crate::pool::{Parameters, Pool, bigint};
+use crate::store::{Postgres, Thread};
+
+/// One for exchanges, and one while an image is saved.
+const CONNECTIONS_MAX: usize = 2;
+
+impl Postgres {
+    /// The registry of the cluster with this name, for `ClusterConfig::registry`. It connects with its first
+    /// request, and needs the schema that [`prepare`](Self::prepare) creates. Only with the feature `registry`.
+    ///
+    /// ```no_run
+    /// # fn cluster(postgres: &dunlin_postgres::Postgres) -> dunlin::ClusterConfig {
+    /// dunlin::ClusterConfig::new("node-1", "10.0.0.1:7001").registry(postgres.registry("dunlin"))
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn registry(&self, cluster: &str) -> LogRegistry {
+        let _runtime = self.pool.runtime.enter();
+        // After a failover all nodes have to return within the TTL of a lease, also one that was dialing.
+        let dialer = self.dialer.copy(self.dialer.settings().address_time.unwrap_or(ADDRESS_TIME));
+        let pool = Pool::start(dialer, CONNECTIONS_MAX, self.pool.runtime.clone());
+        LogRegistry::new(Log { pool, cluster: cluster.to_owned(), _thread: self.thread.clone() })
+    }
+
+    /// The addresses of the database's hosts, from which a node can derive its own. Unix sockets and names
+    /// that cannot be resolved are left out. Only with the feature `registry`.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn addresses(&self) -> Vec<SocketAddr> {
+        self.dialer.addresses().await
+    }
+}
+
+struct Log {
+    pool: Arc<Pool>,
+    cluster: String,
+    _thread: Arc<Thread>,
+}
+
+impl Log {
+    async fn exchange(&self, after: Position, entries: Vec<Entry>) -> Result<Option<Page>, Failure> {
+        let (tags, commands): (Vec<i64>, Vec<&[u8]>) =
+            entries.iter().map(|entry| (entry.tag.cast_signed(), &*entry.command)).unzip();
+        let parameters: &Parameters<'_> = &[
+            (&self.cluster, Type::TEXT),
+            (&bigint(after.number), Type::INT8),
+            (&after.tag.cast_signed(), Type::INT8),
+            (&tags, Type::INT8_ARRAY),
+            (&commands, Type::BYTEA_ARRAY),
+        ];
+        let statement = "SELECT * FROM dunlin.registry_exchange($1, $2, $3, $4, $5)";
+        let row = self.pool.query_one(CALL_TIME, statement, parameters).await?;
+        let Some(last) = row.try_get::<_, Option<i64>>(0)? else { return Ok(None) };
+        let (tags, commands): (Vec<i64>, Vec<Vec<u8>>) = (row.try_get(1)?, row.try_get(2)?);
+        let entry = |(tag, command): (i64, Vec<u8>)| Entry::new(tag.cast_unsigned(), command.into());
+        Ok(Some(Page::new(tags.into_iter().zip(commands).map(entry).collect(), last.cast_unsigned())))
+    }
+
+    async fn load_image(&self) -> Result<Option<(Position, Bytes)>, Failure> {
+        let statement = "SELECT number, tag, image FROM dunlin.registry_log
+            JOIN dunlin.registry_image USING (cluster, number, tag) WHERE cluster = $1";
+        let rows = self.pool.query(SAVE_TIME, statement, &[(&self.cluster, Type::TEXT)]).await?;
+        let Some(row) = rows.first() else { return Ok(None) };
+        let (number, tag, image): (i64, i64, Vec<u8>) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+        Ok(Some((Position::new(number.cast_unsigned(), tag.cast_unsigned()), image.into())))
+    }
+
+    async fn save_image(&self, at: Position, image: Bytes) -> Result<(), Failure> {
+        let parameters: &Parameters<'_> = &[
+            (&self.cluster, Type::TEXT),
+            (&bigint(at.number), Type::INT8),
+            (&at.tag.cast_signed(), Type::INT8),
+            (&&*image, Type::BYTEA),
+        ];
+        self.pool.query(SAVE_TIME, "SELECT dunlin.registry_save_image($1, $2, $3, $4)", parameters).await?;
+        Ok(())
+    }
+}
+
+impl SharedLog for Log {
+    fn exchange(
+        &self,
+        after: Position,
+        entries: Vec<Entry>,
+    ) -> BoxFuture<'_, Result<Option<Page>, SharedLogError>> {
+        self.exchange(after, entries).map_err(log_error).boxed()
+    }
+
+    fn load_image(&self) -> BoxFuture<'_, Result<Option<(Position, Bytes)>, SharedLogError>> {
+        self.load_image().map_err(log_error).boxed()
+    }
+
+    fn save_image(&self, at: Position, image: Bytes) -> BoxFuture<'_, Result<(), SharedLogError>> {
+        self.save_image(at, image).map_err(log_error).boxed()
+    }
+}
+
+fn log_error(failure: Failure) -> SharedLogError {
+    // A node that has started without its database migrates in the background.
+    let unmigrated = [SqlState::INVALID_SCHEMA_NAME, SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_FUNCTION];
+    if failure.is_retryable() || failure.code().is_some_and(|code| unmigrated.contains(code)) {
+        SharedLogError::Unavailable(failure.into())
+    } else {
+        SharedLogError::Refused(failure.into())
+    }
+}
+
+impl fmt::Debug for Log {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Log").field(&self.pool.server()).field(&self.cluster).finish()
+    }
+}
