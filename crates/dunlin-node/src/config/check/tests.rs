@@ -51,7 +51,7 @@ fn the_database_as_registry_needs_no_voters_and_no_address_and_excludes_other_re
     assert_eq!(found(&[store, cluster, listen].join("\n")), [""; 0]);
     for ([one, other, third], problem) in [
         (["", listen, ""], "`cluster.registry`: needs a database"),
-        ([store, "", ""], "`cluster.listen`: is not set"),
+        ([store, "clients.listen = ['127.0.0.1:3250']", ""], "`cluster.listen`: is not set"),
         ([store, "cluster.listen = '0.0.0.0:0'", ""], "`cluster.advertise`: is required"),
         ([store, listen, "cluster.voters.1 = 'http://a:1'"], "`cluster.voters`: cannot be set together"),
         (
