@@ -96,7 +96,7 @@ export interface ReconnectOptions {
 export interface Options {
   /** Application data for the handshake: a JSON value, or a function that is called before each connection, and to renew a login before it expires. */
   user?: unknown | (() => unknown | Promise<unknown>);
-  /** `API_ID` of the generated types. The server counts its clients by it. */
+  /** The version of the application's API, such as `API_ID` of the generated types. The server counts its clients by it, and may answer with `$outdated`. */
   api?: string;
   /** Whether listeners of `gap` get the event `$gap`, besides pushes of the route `gap`. Default `true`. */
   gapAlias?: boolean;
@@ -192,6 +192,11 @@ export interface ClientEvents {
   $gap: { reason: string | null };
   /** The earlier name of `$gap`, unless the option `gapAlias` is `false`. */
   gap: { reason: string | null };
+  /**
+   * The server does not serve the version in the option `api`; `current` is its own. The client stays connected.
+   * Reconnects do not repeat the event, unless a server has served the client since, and the next one has yet another version.
+   */
+  $outdated: { current: string };
   /** The server kicked this client, which is closed permanently. */
   kick: { reason: string; [key: string]: unknown };
   /** An attempt to connect failed, a push was malformed or undeliverable, `stay` or a renewal failed, or a listener threw an error. */
@@ -245,6 +250,8 @@ export class Client<A extends Api = Api> {
   readonly rtt: number | null;
   /** The server's last handshake. */
   readonly handshake: Handshake | null;
+  /** Whether the server of that handshake does not serve the version in the option `api`. It changes before the event `state`. */
+  readonly isOutdated: boolean;
 
   /** Resolves when connected. Rejects with a `DunlinError` when the client is closed. */
   ready(): Promise<this>;

@@ -23,6 +23,9 @@ export function useSynced<T, S>(handle: Synced<T> | null | undefined, select: (v
 /** The status of a handle; `joining` without one. */
 export function useSyncStatus(handle: Synced | Channel | null | undefined): SyncStatus;
 
+/** Whether the server does not serve the client's version of the API, also if the event `$outdated` came before the component was mounted. */
+export function useOutdated<A extends Api = any>(client: Client<A> | null | undefined): boolean;
+
 export interface UseChannelOptions extends SubscribeOptions {
   /** Number of the newest items in `items`: 100 by default, or `last` if that is more. With 0 no item causes a render. */
   keep?: number;

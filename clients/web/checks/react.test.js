@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { connect } from "@dunlin/client";
-import { useChannel, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
+import { useChannel, useOutdated, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
 import { parseHTML } from "linkedom";
 import { Fragment, StrictMode, act, createElement as h } from "react";
 import { renderToString } from "react-dom/server";
@@ -163,4 +163,20 @@ for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMo
 test("a page that is rendered on a server has no value, and enters no room", async () => {
   assert.equal(renderToString(h(Table)).replace(/<.*?>/g, ""), "joining - - -");
   assert.deepEqual(await serve(), []);
+});
+
+test("useOutdated follows the last handshake, also in a component that is mounted after the event", async () => {
+  const WebSocket = fakeWebSocket();
+  const old = connect("ws://gate.test/", { WebSocket, api: "1", reconnect: true });
+  const Banner = () => String(useOutdated(old));
+  await act(async () => root.render(h("p", null, h(Banner))));
+  assert.equal(container.textContent, "false");
+  await deliver(() => WebSocket.last.welcome({ outdated: { current: "2" } }));
+  await act(async () => root.render(h("p", null, h(Banner), " ", h(Banner))));
+  assert.equal(container.textContent, "true true");
+  await deliver(() => WebSocket.last.onclose({ code: 1006 }));
+  await deliver(() => old.check());
+  await deliver(() => WebSocket.last.welcome({}));
+  assert.equal(container.textContent, "false false");
+  await deliver(() => old.close());
 });

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_net::masked_url;
+use dunlin_wire::api::put_version;
 use dunlin_wire::login::EXPIRES_ROUTE;
 use dunlin_wire::{CAP_RENEW, ClientConfig, ClientSys};
 #[cfg(feature = "tls")]
@@ -42,6 +43,7 @@ pub struct ClientBuilder {
     /// Whether `protocol` came from the caller, with the client's identity or without one.
     has_own_protocol: bool,
     user: Credential<Value>,
+    api_version: Option<String>,
     connect_timeout: Duration,
     request_timeout: Duration,
     reconnect: Option<Reconnect>,
@@ -70,6 +72,7 @@ impl ClientBuilder {
             protocol: ClientConfig::default(),
             has_own_protocol: false,
             user: Credential::Fixed(Value::Null),
+            api_version: None,
             connect_timeout: CONNECT_TIMEOUT_DEFAULT,
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
             reconnect: None,
@@ -107,6 +110,13 @@ impl ClientBuilder {
         Fut: Future<Output = Result<Value, BoxError>> + Send + 'static,
     {
         self.user = Credential::obtained_by(user);
+        self
+    }
+
+    /// The version of the application's API that this client was built for, such as the output of `gen id`.
+    /// The server counts its clients by it, and [`Client::outdated`] reports a server that does not serve it.
+    pub fn api(mut self, version: &str) -> Self {
+        self.api_version = Some(version.to_owned());
         self
     }
 
@@ -302,6 +312,9 @@ impl ClientBuilder {
         protocol.handshake_timeout_ms = u64::MAX;
         if self.user.is_obtained() && !self.has_own_protocol && !protocol.sys.caps.is_empty() {
             protocol.sys.caps.push(CAP_RENEW.to_owned());
+        }
+        if let Some(version) = &self.api_version {
+            put_version(&mut protocol.sys, version);
         }
         Ok(Connector {
             address,

@@ -317,6 +317,29 @@ impl Client {
         self.handle.shared.kick_code()
     }
 
+    /// Whether the server of the last handshake does not serve the version in [`ClientBuilder::api`].
+    #[must_use]
+    pub fn is_outdated(&self) -> bool {
+        self.handle.shared.outdated.is_outdated()
+    }
+
+    /// Waits for the event that the server does not serve the version in [`ClientBuilder::api`], and returns
+    /// the server's current version. `None` if the client is closed first. The client stays connected.
+    ///
+    /// The event is kept until one caller takes it. Reconnects do not repeat it, unless a server has served
+    /// the client since, and the next one has yet another version.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: no event is lost.
+    pub async fn outdated(&self) -> Option<String> {
+        tokio::select! {
+            biased;
+            current = self.handle.shared.outdated.next() => current,
+            _ = self.closed() => None,
+        }
+    }
+
     /// The current state.
     #[must_use]
     pub fn state(&self) -> State {

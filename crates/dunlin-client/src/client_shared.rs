@@ -9,6 +9,7 @@ use dunlin_wire::resume::Returned;
 use tokio::sync::{Notify, watch};
 
 use crate::channel::Channels;
+use crate::outdated::Outdated;
 use crate::push::Subscriptions;
 use crate::state::{CloseReason, State};
 use crate::stay::Places;
@@ -22,6 +23,7 @@ pub(crate) struct ClientShared {
     pub(crate) places: Places,
     pub(crate) mirrors: Mirrors,
     pub(crate) channels: Channels,
+    pub(crate) outdated: Outdated,
     /// Whether the next connection may continue the session, so that notifications wait for it. Set before the state becomes `Reconnecting`.
     pub(crate) has_kept_session: AtomicBool,
     /// Separate from the queue of commands, so that a close takes effect while the server reads nothing.
@@ -42,6 +44,7 @@ impl ClientShared {
             places: Places::default(),
             mirrors: Mirrors::default(),
             channels: Channels::default(),
+            outdated: Outdated::default(),
             has_kept_session: AtomicBool::new(false),
             close_requested: Notify::new(),
             handshake: Mutex::default(),

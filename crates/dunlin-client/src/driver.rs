@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_wire::KickReason;
+use dunlin_wire::api::outdated_by;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -48,6 +49,7 @@ impl Driver {
             // The application's own data is only in an answer for which its validator has run.
             Arc::make_mut(&mut handshake).user.clone_from(&shared.handshake().user);
         }
+        shared.outdated.handle_handshake(handshake.sys.as_ref().and_then(outdated_by));
         shared.set_handshake(handshake);
         shared.set_resumed(connection.resumed());
         shared.set_kick_code(None);

@@ -26,6 +26,7 @@ mod driver;
 mod error;
 mod limits;
 mod link;
+mod outdated;
 mod push;
 mod reconnect;
 mod refusal;

@@ -57,7 +57,7 @@ pub fn typescript(document: &Document, file: TypeScriptFile) -> (String, Vec<Str
     }
     text += &writer.api();
     if file == TypeScriptFile::Module {
-        text += "\n/** For the option `api` of `connect`, by which the server counts old clients. */\n";
+        text += "\n/** For the option `api` of `connect`, by which the server recognizes old clients. */\n";
         text += &format!("export const API_ID = \"{}\";\n{IS_ERROR}", document.id());
     }
     (text, warnings(document))

@@ -15,6 +15,7 @@
 //! - [`resume`]: counts and buffers for a session that continues over a new connection.
 //! - [`sync`]: snapshots and patches of the synchronized state of rooms.
 //! - [`login`]: manual logins, and logins that expire.
+//! - [`api`]: the version of the application's API that a client has, and whether the server serves it.
 //! - [`text`], [`compress`], [`dictionary`]: encodings of text, payloads and routes, also for old clients.
 //! - [`proxy`]: the PROXY protocol, in which a load balancer sends the address of a client.
 //! - [`forwarded`]: the HTTP headers in which a load balancer sends that address.
@@ -26,6 +27,7 @@
 //! changed its output.
 #![cfg_attr(not(test), warn(clippy::indexing_slicing, clippy::string_slice))]
 
+pub mod api;
 mod append;
 pub mod client;
 pub mod compress;

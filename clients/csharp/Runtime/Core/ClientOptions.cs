@@ -19,6 +19,9 @@ namespace Dunlin
         /// </summary>
         public Func<CancellationToken, Task<JsonValue>>? User { get; set; }
 
+        /// <summary>The version of the application's API, for <see cref="DunlinClient.ApiOutdated"/>. By default a generated client sends the ID of its API document.</summary>
+        public string? Api { get; set; }
+
         /// <summary>Reconnects after the loss of a connection, with random delays; not after a kick or a permanent refusal.</summary>
         public bool Reconnect { get; set; }
 

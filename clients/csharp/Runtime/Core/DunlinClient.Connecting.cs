@@ -80,7 +80,14 @@ namespace Dunlin
             _session.Replay(link.Socket);
             _connectedAt = _heartbeats.ReceivedAt;
             _heartbeats.Start(sys["heartbeat"].NumberOr(0) * 1000);
+            string? current = sys["outdated"]["current"].Text;
+            bool wasOutdated = IsApiOutdated;
+            IsApiOutdated = current != null;
             Announce(link, resume, isSame);
+            // During a deployment a client may change between old and new nodes several times.
+            if (current == null || wasOutdated || current == _reportedApi) return;
+            _reportedApi = current;
+            if (State != ClientState.Closed) _apiOutdated.Raise(current);
         }
 
         /// <summary>Requests of the previous connection are answered on this one if the session continues, and fail otherwise.</summary>

@@ -29,9 +29,12 @@ namespace Dunlin
         private readonly Listeners<Action<StateChange>> _dropped;
         private readonly Listeners<Action> _reconnected;
         private readonly Listeners<Action<string?>> _gap;
+        private readonly Listeners<Action<string>> _apiOutdated;
         private readonly Listeners<Action<DunlinException>> _kicked;
         private readonly Listeners<Action<DunlinException>> _error;
         private readonly List<(TaskCompletionSource<bool> Result, CancellationToken Token)> _readyCalls = new();
+        /// <summary>The server's version in the last event <see cref="ApiOutdated"/>.</summary>
+        private string? _reportedApi;
         private bool _isUpdating;
         private bool _isRaisingError;
         private int _updateThread = Environment.CurrentManagedThreadId;
@@ -42,15 +45,15 @@ namespace Dunlin
         /// <exception cref="ArgumentException">The URL is invalid.</exception>
         public DunlinClient(string url, ClientOptions? options = null) : this(url, options, null) { }
 
-        /// <summary>Creates a generated client, which sends the ID of its API document so that the server can count old clients.</summary>
+        /// <summary>Creates a generated client, which sends the ID of its API document so that the server recognizes old clients.</summary>
         protected DunlinClient(string url, ClientOptions? options, string? apiId)
         {
             _address = ParseAddress(url);
             _options = (options ?? new ClientOptions()).Copy();
             Scheduler = new Scheduler(_options, ReportListener);
             (_stateChanged, _dropped, _reconnected) = (new(Scheduler), new(Scheduler), new(Scheduler));
-            (_gap, _kicked, _error) = (new(Scheduler), new(Scheduler), new(Scheduler));
-            _session = new Session(_options, apiId);
+            (_gap, _apiOutdated, _kicked, _error) = (new(Scheduler), new(Scheduler), new(Scheduler), new(Scheduler));
+            _session = new Session(_options, _options.Api ?? apiId);
             _login = new Login(this, _options);
             _heartbeats = new Heartbeats(Scheduler, SendHeartbeat, error => Disconnect(error));
             _calls = new PendingCalls(Scheduler, HandleCallEnded, HandleCancellation);
@@ -72,6 +75,12 @@ namespace Dunlin
         /// <summary>The session continues, but pushes may be missing. The argument is the reason.</summary>
         public event Action<string?> Gap { add => _gap.Add(value); remove => _gap.Remove(value); }
 
+        /// <summary>
+        /// The server does not serve this client's version of the API. The argument is its current one. The client stays connected.
+        /// Reconnects do not repeat the event, unless a server has served the client since, and the next one has yet another version.
+        /// </summary>
+        public event Action<string> ApiOutdated { add => _apiOutdated.Add(value); remove => _apiOutdated.Remove(value); }
+
         /// <summary>The server has kicked this client, which is closed permanently.</summary>
         public event Action<DunlinException> Kicked { add => _kicked.Add(value); remove => _kicked.Remove(value); }
 
@@ -92,6 +101,9 @@ namespace Dunlin
 
         /// <summary>The server's last admission, with the fields <c>code</c>, <c>sys</c> and <c>user</c>.</summary>
         public JsonValue Handshake { get; private set; } = JsonValue.Missing;
+
+        /// <summary>Whether the server of the last admission does not serve this client's version of the API.</summary>
+        public bool IsApiOutdated { get; private set; }
 
         /// <summary>The lock that <see cref="Update"/> holds. Take it to read synchronized state from another thread.</summary>
         public object SyncRoot => Scheduler.Gate;

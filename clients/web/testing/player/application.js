@@ -28,6 +28,7 @@ export class Application {
     this.#observe = observe;
     this.#client = connect(options.url, {
       WebSocket,
+      api: options.api,
       connectTimeout: options.connect_timeout_ms,
       timeout: options.request_timeout_ms,
       receiveLimit: options.receive_limit,
@@ -36,6 +37,7 @@ export class Application {
       user: users ? () => users[Math.min(calls++, users.length - 1)] : options.user,
     });
     this.#client.on("state", (change) => this.#handleState(change));
+    this.#client.on("$outdated", ({ current }) => observe({ event: "outdated", current }));
     for (const route of options.pushes) this.#client.on(route, (body) => observe({ event: "push", route, body }));
   }
 
@@ -101,7 +103,8 @@ export class Application {
   /** @param {Step} change */
   #handleState({ state, previous, reason, resume }) {
     if (state === "connected") {
-      this.#observe({ event: state, session: resume?.outcome ?? "new", lost: resume?.lost, user: this.#client.handshake?.user });
+      const { handshake, isOutdated } = this.#client;
+      this.#observe({ event: state, session: resume?.outcome ?? "new", lost: resume?.lost, user: handshake?.user, outdated: isOutdated });
     } else if (state === "closed" || previous === "connected") {
       const event = state === "closed" ? state : "reconnecting";
       this.#observe({ event, reason: END_REASONS[reason.code] ?? reason.code, code: reason.details?.code, message: reason.message });

@@ -11,8 +11,9 @@ use crate::document::{Channel, Document, Room};
 use crate::shape::Shape;
 
 /// The members of `DunlinClient`, `Synced` and `Channel`, which generated ones must not hide. A test of the package compares them.
-const OF_CLIENT: &str = "AddListener CheckAsync Dispose Dropped Error Gap Handshake Kicked Notify NotifyBytes On OnBytes PingAsync ReadyAsync \
-    Reason Reconnected RemoveListener RequestAsync RequestBytesAsync RoundTrip RunAsync State StateChanged Stay Subscribe Sync SyncRoot Update Version";
+const OF_CLIENT: &str = "AddListener ApiOutdated CheckAsync Dispose Dropped Error Gap Handshake IsApiOutdated Kicked Notify NotifyBytes On \
+    OnBytes PingAsync ReadyAsync Reason Reconnected RemoveListener RequestAsync RequestBytesAsync RoundTrip RunAsync State StateChanged Stay Subscribe \
+    Sync SyncRoot Update Version";
 const OF_SYNCED: &str = "Dispose IsLive Status StatusChanged Time Updated Value";
 const OF_CHANNEL: &str = "AddListener Dispose HistoryAsync IsLive MembersAsync Name On OnClient Position Presence Received RemoveListener Reset \
     SendAsync SetInfo Status StatusChanged";

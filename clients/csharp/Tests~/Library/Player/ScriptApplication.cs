@@ -25,8 +25,10 @@ namespace Dunlin.Tests
             if (reconnect["attempts"].HasValue) options.ReconnectAttempts = reconnect["attempts"].AsInt32();
             if (script["receive_limit"].HasValue) options.ReceiveLimit = script["receive_limit"].AsInt32();
             if (users.HasValue) options.User = _ => Task.FromResult(users[Math.Min(calls++, users.Count - 1)]);
+            options.Api = script["api"].Text;
             (_observe, Client) = (observe, new DunlinClient(script["url"].AsString(), options));
             Client.StateChanged += HandleState;
+            Client.ApiOutdated += current => observe(new() { ["event"] = "outdated", ["current"] = current });
             Client.Error += HandleError;
             foreach (var route in script["pushes"].Items) Client.On(route.AsString(), body => observe(new() { ["event"] = "push", ["route"] = route, ["body"] = body }));
         }
@@ -143,7 +145,8 @@ namespace Dunlin.Tests
             if (change.State == ClientState.Connected)
             {
                 string session = change.Resume?.Outcome.ToString().ToLowerInvariant() ?? "new";
-                _observe(new() { ["event"] = "connected", ["session"] = session, ["lost"] = change.Resume?.Lost ?? JsonValue.Missing, ["user"] = Client.Handshake["user"] });
+                JsonValue lost = change.Resume?.Lost ?? JsonValue.Missing;
+                _observe(new() { ["event"] = "connected", ["session"] = session, ["lost"] = lost, ["user"] = Client.Handshake["user"], ["outdated"] = Client.IsApiOutdated });
             }
             else if (change.Reason is { } error && (change.State == ClientState.Closed || change.Previous == ClientState.Connected))
             {

@@ -89,6 +89,9 @@ fn configure(options: &Value) -> ClientBuilder {
         let policy = Reconnect::full_jitter(millis(&reconnect["min_ms"]), millis(&reconnect["max_ms"]));
         builder = builder.reconnect(policy.attempts_max(attempts));
     }
+    if let Some(version) = options["api"].as_str() {
+        builder = builder.api(version);
+    }
     if let Some(len) = options.get("receive_limit") {
         builder = builder.body_len_max(number(len).try_into().unwrap());
     }
@@ -104,7 +107,14 @@ async fn report_states(builder: ClientBuilder, slot: Arc<OnceLock<Client>>, log:
     let (mut next, mut was_connected) = (Some(states.current()), false);
     while let Some(state) = next {
         match &state {
-            State::Connected { .. } => log.add(connected(client)),
+            State::Connected { .. } => {
+                log.add(connected(client));
+                tokio::select! {
+                    biased;
+                    Some(current) = client.outdated() => log.add(json!({ "event": "outdated", "current": current })),
+                    () = std::future::ready(()) => {}
+                }
+            }
             State::Reconnecting { reason, .. } if was_connected => {
                 log.add(loss("reconnecting", reason, client));
             }
@@ -283,7 +293,8 @@ fn connected(client: &Client) -> Value {
         Some(_) => "gap",
     };
     let lost = client.resumed().map(|returned| returned.lost);
-    json!({ "event": "connected", "session": session, "lost": lost, "user": client.handshake().user })
+    let (user, is_outdated) = (client.handshake().user.clone(), client.is_outdated());
+    json!({ "event": "connected", "session": session, "lost": lost, "user": user, "outdated": is_outdated })
 }
 
 fn loss(event: &str, reason: &CloseReason, client: &Client) -> Value {

@@ -1,0 +1,48 @@
+//! Whether the server serves the client's version of the API, and when the application gets an event for it.
+//!
+//! The rule is in `docs/protocol/handshake.md`, and is the same in all clients.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+/// What the handshakes of a client have said about its version.
+#[derive(Debug, Default)]
+pub(crate) struct Outdated {
+    known: Mutex<Known>,
+    /// Keeps an event until the application takes it.
+    event: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    is_outdated: bool,
+    /// The server's version in the last event.
+    reported: Option<String>,
+}
+
+impl Outdated {
+    /// Handles an admission. `current` is the version of a server that does not serve the client's.
+    pub(crate) fn handle_handshake(&self, current: Option<&str>) {
+        let mut known = self.known();
+        let was_outdated = std::mem::replace(&mut known.is_outdated, current.is_some());
+        if known.is_outdated && !was_outdated && known.reported.as_deref() != current {
+            known.reported = current.map(str::to_owned);
+            self.event.notify_one();
+        }
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.known().is_outdated
+    }
+
+    /// Waits for an event, and returns the server's version.
+    pub(crate) async fn next(&self) -> Option<String> {
+        self.event.notified().await;
+        self.known().reported.clone()
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
