@@ -23,6 +23,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_channel_subscriptions_total", "Requests to subscribe to channels, by result."),
     ("dunlin_claims_total", "Sessions that this gate asked another one for, by result."),
     ("dunlin_client_api_total", "Handshakes for new sessions, by the API document of the client."),
+    ("dunlin_clients", "Connected clients, by their version of the API."),
     ("dunlin_connections", "Open connections of clients."),
     ("dunlin_connections_closed_total", "Connections that ended."),
     ("dunlin_connections_opened_total", "Connections accepted."),

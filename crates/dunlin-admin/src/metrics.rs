@@ -134,6 +134,9 @@ fn measure_counts(name: &str, node: &Node) {
     for (metric, value) in now {
         gauge!(metric, "node" => name.to_owned()).set(value);
     }
+    for (api, count) in node.clients_by_api() {
+        gauge!("dunlin_clients", "node" => name.to_owned(), "api" => api).set(count as f64);
+    }
 }
 
 fn measure_faults(name: &str, node: &Node) {

@@ -395,6 +395,20 @@ async fn the_expiry_of_a_certificate_of_the_registry_is_reported() {
 }
 
 #[tokio::test]
+async fn metrics_have_the_connected_clients_of_each_version() {
+    let port = Port::new(loopback()).await;
+    let node = gate("versioned").await;
+    port.admin.watch("versioned", &node);
+    let clients = |state: &Value| metric(state, "dunlin_clients", &[("node", "versioned"), ("api", "v1")]);
+    let builder = Client::builder(&format!("ws://{}", node.addrs()[0])).api("v1");
+    let client = builder.connect().await.unwrap();
+    port.until(|state| clients(state) == Some(1.0)).await;
+    client.close().await;
+    port.until(|state| clients(state) == Some(0.0)).await;
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn metrics_have_the_ranks_of_the_largest_groups_and_the_page_has_their_names() {
     let port = Port::new(loopback()).await;
     let node = gate("grouped").await;

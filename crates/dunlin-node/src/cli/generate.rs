@@ -55,6 +55,8 @@ enum Output {
     },
     /// Write the API document
     Json(Destination),
+    /// Print the ID of the API document, which clients send as their version
+    Id,
     /// Compare the types with an earlier API document
     ///
     /// Exits with 0 if they are equal, with 1 if the changes are compatible, and with 6 if they break clients.
@@ -99,16 +101,26 @@ pub(super) fn run(args: &GenArgs, app: &App) -> Result<ExitCode> {
             destination.write(&dunlin_gen::csharp(&document, namespace))?;
         }
         Output::Json(destination) => destination.write(&document.text())?,
+        Output::Id => print_text(&format!("{}\n", document.id()))?,
         Output::Check { file, allow_breaking } => return check(file, &document, *allow_breaking),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Lets the application count its clients by their API document. Invalid routes are reported when it starts.
+/// The current version of an application's API: the ID of its API document, as `gen id` prints it. A program
+/// that serves a page can put it into the page's script.
+///
+/// `None` without routes, or with invalid ones, which are reported when the application starts.
+#[must_use]
+pub fn api_id(app: &App) -> Option<String> {
+    of_program(app, None).ok().map(|(document, _)| document.id())
+}
+
+/// Gives the application its own version.
 pub(super) fn with_api_id(app: App) -> App {
-    match of_program(&app, None) {
-        Ok((document, _)) => app.api_id(document.id()),
-        Err(_) => app,
+    match api_id(&app) {
+        Some(id) => app.api_id(id),
+        None => app,
     }
 }
 

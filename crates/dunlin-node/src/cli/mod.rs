@@ -44,7 +44,7 @@ use dunlin::App;
 use dunlin_net::masked_url;
 
 #[cfg(feature = "gen")]
-pub use self::generate::GenArgs;
+pub use self::generate::{GenArgs, api_id};
 pub use self::output::OutputClosed;
 use self::output::is_reader_gone;
 pub(crate) use self::output::print_text;

@@ -120,6 +120,9 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
         gate.saves_format_1 = config.node.saves_format_1;
         set_gate(&config.clients, gate);
     });
+    if let Some(versions) = &config.clients.api_versions {
+        app = app.api_versions(&versions.iter().map(String::as_str).collect::<Vec<_>>());
+    }
     for addr in &config.clients.listen {
         app = app.listen(config.clients.listener(addr));
     }

@@ -87,6 +87,9 @@ pub struct ClientsSection {
     pub listen: Vec<String>,
     /// Certificate and key for client connections over TLS, as PEM files. Read again when they change.
     pub tls: Option<TlsSection>,
+    /// Versions of the API that are served besides the program's own, such as IDs from `gen id`; the current one first. Clients with another version get an event. None does unless set.
+    #[serde(deserialize_with = "some_list")]
+    pub api_versions: Option<Vec<String>>,
     /// Interval of heartbeats. A client that sends nothing for two and a half intervals is disconnected.
     pub heartbeat_interval: Time,
     /// Time limit from accepting a connection to the end of its handshake.
@@ -393,6 +396,7 @@ impl Default for ClientsSection {
         Self {
             listen: Vec::new(),
             tls: None,
+            api_versions: None,
             heartbeat_interval: Time(gate.heartbeat_interval),
             handshake_timeout: Time(gate.handshake_timeout),
             request_timeout: Time(gate.request_timeout),

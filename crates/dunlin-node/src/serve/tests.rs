@@ -61,3 +61,19 @@ async fn a_single_voter_has_a_quorum_and_restarts_from_its_directory() {
         node.stop().await;
     }
 }
+
+#[tokio::test]
+async fn the_settings_say_which_versions_of_the_api_are_served() {
+    // An ID may consist of digits.
+    for (listed, outdated) in
+        [("12345678", [false, true, true]), ("12345678, 0a0a0a0a", [false, false, true])]
+    {
+        let config = config(&[("clients.listen", "127.0.0.1:0"), ("clients.api_versions", listed)]);
+        let node = started(&config, echo()).await.unwrap();
+        for (version, is_outdated) in ["12345678", "0a0a0a0a", "0b0b0b0b"].into_iter().zip(outdated) {
+            let client = Client::builder(&format!("ws://{}", node.addrs()[0])).api(version);
+            assert_eq!(client.connect().await.unwrap().is_outdated(), is_outdated, "{version} in {listed}");
+        }
+        node.stop().await;
+    }
+}

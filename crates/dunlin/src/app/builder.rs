@@ -12,7 +12,7 @@ use super::cluster::ClusterSettings;
 use super::extension::Extensions;
 use super::node::Node;
 use super::{ConnectError, LocalClient, ServeError, StartError, start};
-use crate::context::{Admission, GateConfig, Hooks, Pages, Resumed, Validate};
+use crate::context::{Admission, ApiVersions, GateConfig, Hooks, Pages, Resumed, Validate};
 use crate::edge::Listen;
 use crate::error::Error;
 use crate::group::Group;
@@ -52,6 +52,7 @@ pub(crate) struct Parts {
     pub(super) config: GateConfig,
     pub(super) listens: Vec<Listen>,
     pub(crate) hooks: Hooks,
+    pub(crate) api_versions: ApiVersions,
     pub(super) on_started: Vec<OnStarted>,
     pub(super) pages: Pages,
     pub(super) dictionary: Vec<(String, u16)>,
@@ -79,6 +80,7 @@ impl App {
             config: GateConfig::default(),
             listens: Vec::new(),
             hooks: Hooks::default(),
+            api_versions: ApiVersions::new(),
             on_started: Vec::new(),
             pages: Pages::default(),
             dictionary: Vec::new(),
@@ -355,6 +357,23 @@ impl App {
     #[must_use]
     pub fn on_group_changed(self, hook: impl Fn(&Group) + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.hooks.on_group_changed.push(Box::new(hook)))
+    }
+
+    /// Says which versions of its API the application serves besides its own, which is the ID of its API
+    /// document. A client that names any other version is admitted, and gets an event that it is out of date.
+    /// Without this call no client does. Further calls add to the list.
+    ///
+    /// `dunlin-node` with the feature `gen` sets the own version. Without one, the first of the list is the
+    /// current version.
+    ///
+    /// ```
+    /// // The clients of the previous release still work; `gen id` has printed its version.
+    /// let app = dunlin::App::new().api_versions(&["3f2a9c1b"]);
+    /// # drop(app);
+    /// ```
+    #[must_use]
+    pub fn api_versions(self, versions: &[&str]) -> Self {
+        self.with(|parts| parts.api_versions.serve(versions))
     }
 
     /// Serves a fixed page on the client port, for example `/` or `/app.js`.

@@ -43,10 +43,10 @@ impl App {
         self.with(|parts| drop(parts.services.types.channels.insert(namespace.to_owned(), types)))
     }
 
-    /// Sets the ID of the API document, by which `dunlin_client_api_total` counts clients. `dunlin-node` calls it.
+    /// Sets the ID of the API document, which is the current version of the API. `dunlin-node` calls it.
     #[must_use]
     pub fn api_id(self, id: impl Into<String>) -> Self {
-        self.with(|parts| parts.hooks.api_id = Some(id.into()))
+        self.with(|parts| parts.api_versions.set_own(id.into()))
     }
 
     /// The types of all that clients can call and receive. No service is started.

@@ -1,5 +1,6 @@
 //! [`Node`], a running application. `stop.rs` has the steps of its stop.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -132,6 +133,14 @@ impl Node {
     #[must_use]
     pub fn stats(&self) -> GateStats {
         self.shared().snapshot(self.parts.gate.shed())
+    }
+
+    /// The number of connected clients by their version of the API, also those that have resumed a session.
+    /// Clients that name no version are under `none`. There are at most 32 entries, which are never removed;
+    /// further versions are under `other`.
+    #[must_use]
+    pub fn clients_by_api(&self) -> BTreeMap<String, u64> {
+        self.shared().api_versions.clients()
     }
 
     /// The sessions that are bound to a uid.

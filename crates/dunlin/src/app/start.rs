@@ -242,6 +242,7 @@ fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartErro
             dictionary,
             validator,
             hooks: parts.hooks,
+            api_versions: parts.api_versions,
             logins: parts.logins.map(LoginDirectory::new),
             pages: parts.pages,
             sessions: Arc::new(Sessions::default()),

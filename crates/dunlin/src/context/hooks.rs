@@ -19,9 +19,6 @@ type GroupChanged = Box<dyn Fn(&Group) + Send + Sync>;
 /// Hooks of an application. They run on the session's shard, in the order in which they were added.
 #[derive(Default)]
 pub(crate) struct Hooks {
-    /// The ID of the API document, with which that of each new client is compared.
-    #[cfg(feature = "schema")]
-    pub(crate) api_id: Option<String>,
     pub(crate) on_opened: Vec<Opened>,
     pub(crate) on_bound: Vec<Opened>,
     pub(crate) on_closed: Vec<Closed>,
@@ -35,14 +32,6 @@ pub(crate) struct Hooks {
 }
 
 impl Hooks {
-    /// Counts a new client by the API document that it was generated from.
-    #[cfg(feature = "schema")]
-    pub(crate) fn count_api(&self, client: &dunlin_wire::ClientSys) {
-        let Some(own) = &self.api_id else { return };
-        let api = client.other.get("api").map_or("none", |id| if id == own { "current" } else { "other" });
-        metrics::counter!("dunlin_client_api_total", "api" => api).increment(1);
-    }
-
     pub(crate) fn opened(&self, session: &Session, stats: &Stats) {
         stats.sessions_opened.add(1);
         for hook in &self.on_opened {

@@ -3,10 +3,12 @@
 //! - `shared.rs`: the settings and tables. `stats.rs`: the counters. `clock.rs`: deadlines.
 //! - `config.rs`: limits and times. `page.rs`: pages on the client port. `hooks.rs`: hooks on the life of sessions.
 //! - `admission.rs`, `welcome.rs`, `resume.rs`: admitting clients, the handshake response, and settings for sessions that can be resumed.
+//! - `api_versions.rs`: the versions of the API that are served, and the clients of each.
 //! - `calls.rs`: calls that the application makes itself. `directory.rs`: the shell of the directories of logins, rooms and keys.
 //! - `call_log.rs`, `client_log.rs`: log lines about calls and clients. `logged.rs`: those lines, for tests.
 
 mod admission;
+mod api_versions;
 mod call_log;
 mod calls;
 mod client_log;
@@ -25,6 +27,7 @@ mod welcome;
 pub(crate) use admission::in_order;
 pub use admission::{Admission, Admitted, Refusal, UpgradeHeaders};
 pub(crate) use admission::{Validate, Verdict};
+pub(crate) use api_versions::{ApiLabel, ApiVersions};
 #[cfg(feature = "cluster")]
 pub(crate) use call_log::printable;
 pub(crate) use call_log::{CallLog, Waited, Who, who};

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use dunlin_wire::{ClientAbilities, EncodeError, MessageHead, RouteDictionary};
 
 use super::{
-    CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks, Pages, ShardStats, Stats, Tokens,
-    Validate,
+    ApiVersions, CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks, Pages, ShardStats,
+    Stats, Tokens, Validate,
 };
 #[cfg(feature = "cluster")]
 use crate::cluster::ClusterHost;
@@ -33,6 +33,7 @@ pub(crate) struct AppContext {
     pub(crate) dictionary_fields: Option<DictionaryFields>,
     pub(crate) validator: Option<Arc<dyn Validate>>,
     pub(crate) hooks: Hooks,
+    pub(crate) api_versions: ApiVersions,
     /// The directory of logins; `None` without [`App::logins`](crate::App::logins).
     pub(crate) logins: Option<Arc<LoginDirectory>>,
     pub(crate) pages: Pages,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use dunlin_wire::api::{put_outdated, version_of};
 use dunlin_wire::resume::ResumeAnswer;
 use dunlin_wire::{
     CAP_AWAY, CAP_ERROR, CAP_RENEW, CAP_RESUME, CAP_UTF8, CAP_ZLIB, ClientSys, EncodedSys, HandshakeResponse,
@@ -59,9 +60,15 @@ pub(crate) struct Wanted {
     has_dictionary: bool,
     /// The client has kept protobuf descriptors of a pomelo server.
     has_protos: bool,
+    api_version: Option<String>,
 }
 
 impl Wanted {
+    /// The version of the application's API that the client was built for.
+    pub(crate) fn api_version(&self) -> Option<&str> {
+        self.api_version.as_deref()
+    }
+
     /// Whether the client gets the time at which its login expires.
     pub(crate) fn takes_expiry(&self) -> bool {
         self.caps.iter().any(|cap| cap == CAP_RENEW)
@@ -82,7 +89,7 @@ impl AppContext {
         let version = self.dictionary_fields.as_ref().map(|fields| &fields.version);
         let has_dictionary = version.is_some() && client.dict_version.as_ref() == version;
         let has_protos = client.proto_version.as_ref().is_some_and(|version| version.as_f64() != Some(0.0));
-        Wanted { caps, has_dictionary, has_protos }
+        Wanted { caps, has_dictionary, has_protos, api_version: version_of(client).map(str::to_owned) }
     }
 
     /// The body of the response.
@@ -94,7 +101,7 @@ impl AppContext {
         resume: Option<ResumeAnswer>,
     ) -> Output {
         let is_pitaya = session.is_pitaya();
-        let Wanted { caps, has_dictionary, has_protos } = wanted;
+        let Wanted { caps, has_dictionary, has_protos, api_version } = wanted;
         let mut sys = ServerSys {
             heartbeat: Some(self.gate.heartbeat_secs()),
             servertime: SystemTime::now().duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs()),
@@ -106,6 +113,9 @@ impl AppContext {
             caps,
             ..ServerSys::default()
         };
+        if let Some(current) = api_version.and_then(|version| self.api_versions.replacement_of(&version)) {
+            put_outdated(&mut sys, current);
+        }
         if let Some(resume) = resume {
             sys.caps.push(CAP_RESUME.to_owned());
             resume.put_into(&mut sys);

@@ -9,6 +9,7 @@
 
 mod answers;
 mod api;
+mod api_versions;
 mod clients;
 #[cfg(feature = "cluster")]
 mod cluster;

@@ -128,6 +128,7 @@ impl Agent {
     }
 
     pub(super) fn end_session(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
+        ctx.app().api_versions.remove_client(&mut self.api_label);
         #[cfg(feature = "cluster")]
         if self.has_left() {
             // The session continues on another gate.

@@ -29,8 +29,7 @@ impl Agent {
 
     /// Starts a new session, if the application's validator accepts the client.
     pub(super) fn begin_session(&mut self, request: HandshakeRequest, ctx: &mut AgentContext<'_>) {
-        #[cfg(feature = "schema")]
-        ctx.app().hooks.count_api(&request.sys);
+        ctx.app().api_versions.count_handshake(&request.sys);
         let kind = ClientKind::of(&request.sys);
         let abilities = ClientAbilities::from(&request.sys);
         self.protocol.set_abilities(abilities);
@@ -141,6 +140,7 @@ impl Agent {
         session.keep_upgrade_headers(self.take_upgrade_headers());
         session.set_takes_expiry(wanted.takes_expiry());
         session.repeat_expiry();
+        ctx.app().api_versions.add_client(&mut self.api_label, wanted.api_version());
         let body = ctx.app().welcome(&session, wanted, admitted.into_user(), resume);
         self.protocol.accept(ctx.now);
         self.write_handshake(body, ctx);

@@ -35,6 +35,7 @@ impl Agent {
         self.drop_input();
         self.discard_queued_answers();
         self.state = ConnState::Leaving;
+        ctx.app().api_versions.remove_client(&mut self.api_label);
         let time_ms = u64::try_from(ctx.app().gate.request_timeout.as_millis()).unwrap_or(u64::MAX);
         self.deadline = ctx.now.plus(time_ms);
         ctx.wake_by(self.deadline);

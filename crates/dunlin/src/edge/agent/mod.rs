@@ -61,7 +61,7 @@ use super::resume::DetachedSessions;
 use super::{ShardHandle, SlotKey};
 #[cfg(feature = "cluster")]
 use crate::cluster::ClaimOutcome;
-use crate::context::{AppContext, Verdict, Wanted};
+use crate::context::{ApiLabel, AppContext, Verdict, Wanted};
 use crate::error::Error;
 use crate::service::{CallOrder, ChannelCall, Reply, ReplyTo, RouteEntry, Starters};
 use crate::session::Session;
@@ -167,6 +167,8 @@ pub(crate) struct Agent {
     running_notifies: u16,
     /// Heartbeats answered since the last tick although they followed one of ours closely.
     answered_heartbeats: u8,
+    /// The version under which the client is counted while it is connected.
+    api_label: ApiLabel,
     state: ConnState,
     order: CallOrder,
     /// Whether the client has acknowledged its first handshake.
@@ -196,6 +198,7 @@ impl Agent {
             unanswered: 0,
             running_notifies: 0,
             answered_heartbeats: 0,
+            api_label: ApiLabel::default(),
             state: ConnState::Sniffing,
             order: CallOrder::Idle,
             is_opened: false,

@@ -185,6 +185,7 @@ impl Agent {
         let wanted = ctx.app().wanted_by(&claim.handshake.sys);
         session.set_takes_expiry(wanted.takes_expiry());
         let user = claim.admitted.clone().and_then(Admitted::into_user);
+        ctx.app().api_versions.add_client(&mut self.api_label, wanted.api_version());
         let body = ctx.app().welcome(&session, wanted, user, answer);
         self.protocol.accept(ctx.now);
         self.write_handshake(body, ctx);
@@ -258,6 +259,7 @@ impl Agent {
             return true;
         }
         self.state = ConnState::Detached;
+        ctx.app().api_versions.remove_client(&mut self.api_label);
         self.protocol.refuse();
         self.packets = PacketDecoder::new();
         self.frames = dunlin_wire::ws::WsDecoder::new();
