@@ -1,8 +1,15 @@
-// templates.mjs: opens the pages of `dunlin new --game` and `--http express` in a real browser, each with its single node.
+// templates.mjs: opens the pages of `dunlin new --game` and `--http express` in a real browser, each with its single node, and the game
+// during a deployment to three nodes.
 //
 // Usage: node templates.mjs FOLDER GAME:PROGRAM:EDITED CHAT:DUNLIN. GAME and CHAT are the folders of the projects. EDITED is the game's program after
 // `points` was renamed in server and page. One line is printed per claim, logs and screenshots go into FOLDER, and the exit code is 0 when every claim holds.
+import { execFileSync } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
+import { connect, createServer } from "node:net";
 import { join, resolve } from "node:path";
+import { pipeline } from "node:stream";
+import { setTimeout as sleep } from "node:timers/promises";
 import { PacketReader, decodeMessage } from "../../clients/web/dunlin.js";
 import { Replica, readHead } from "../../clients/web/sync.js";
 import { Deployment } from "../processes/deployment.mjs";
@@ -17,12 +24,16 @@ const DESKTOP = { viewport: { width: 1280, height: 800 } };
 const PHONE = { viewport: { width: 390, height: 844 }, colorScheme: "dark", hasTouch: true };
 /** The type of the packets that have messages. */
 const DATA = 4;
+/** Time in which a page that reloads without need would have done so. */
+const QUIET_MS = 1500;
 
 const [folder, ...projects] = process.argv.slice(2);
 const [game, chat] = projects.map((project) => {
   const [home, program] = project.split(":");
   return new Deployment(home, program, join(folder, "pages"));
 });
+const rollout = new Deployment(game.folder, game.program, join(folder, "pages"));
+const edited = resolve(projects[0].split(":")[2]);
 /** @type {string[]} */
 const complaints = [];
 /** While a node is away on purpose, a browser complains of connections to it. */
@@ -61,7 +72,7 @@ const ponds = new Map();
 /** @param {object} options of the browser's context @param {string} [link] */
 async function openGame(options, link = game.pageUrl) {
   /** @type {Page} */
-  const page = await newPage(browser, options, game.pageUrl, complaints, () => isBroken);
+  const page = await newPage(browser, options, link, complaints, () => isBroken);
   const pond = new Replica();
   ponds.set(page, pond);
   page.on("websocket", (socket) => {
@@ -117,7 +128,7 @@ function idOf(page) {
   return Object.keys(ducks).find((id) => ducks[id].name === me.duck.name);
 }
 
-await Promise.all([game.start(0), chat.start(0), chat.startApplication()]);
+await Promise.all([game.start(0), chat.start(0), chat.startApplication(), rollout.start(1), rollout.start(2)]);
 const ann = await openGame(DESKTOP);
 
 await claim("a visitor plays at once, against bots, with the pointer", async () => {
@@ -184,14 +195,99 @@ await claim("after Ctrl-C and a new start the page plays on, without a reload", 
 });
 
 await claim("after an edit that renames a field, the page reloads by itself and plays on", async () => {
-  game.program = resolve(projects[0].split(":")[2]);
+  game.program = edited;
   await Promise.all([ann.waitForEvent("load"), restart(game)]);
   await shows(ann, "#connection", "connected");
   assert(!("points" in pondOf(ann).me.duck), "the edited program has the same fields");
   await play(ann, [500, 150]);
   await ann.close();
-  isBroken = false;
 });
+
+// Nodes 1 and 2 have the first game, and node 3 gets the edited one. The check chooses the node of each connection and of each download.
+let [gate, loads, downloads] = [1, 0, 0];
+/** The node for a download. @type {(isByScript: boolean) => number} */
+let nodeOf = () => 1;
+const inTurn = () => 1 + (downloads++ % 3);
+/** The connections with a WebSocket. @type {import("node:net").Socket[]} */
+const sockets = [];
+const balancer = createServer({ noDelay: true }, (socket) => {
+  socket.on("error", () => {}).once("data", (head) => {
+    const isUpgrade = head.includes("Upgrade: websocket");
+    if (isUpgrade) sockets.push(socket);
+    const node = connect({ host: rollout.host, port: 3250 + (isUpgrade ? gate : nodeOf(head.includes("Sec-Fetch-Dest: empty"))), noDelay: true });
+    node.write(head);
+    pipeline(socket, node, socket, () => {});
+  });
+});
+await once(balancer.listen(3250, rollout.host), "listening");
+const eve = await openGame(DESKTOP, rollout.pageUrl);
+await shows(eve, "#connection", "connected");
+await play(eve, [100, 100]);
+const seatOf = () => String([idOf(eve), pondOf(eve).me.goal]);
+const seat = seatOf();
+eve.on("load", () => (loads += 1));
+
+/** Breaks the page's connection, so that it continues at another node. @param {number} node */
+function changeTo(node) {
+  gate = node;
+  for (const socket of sockets.splice(0)) socket.destroy();
+}
+
+/** Checks that the page has the same duck, and has been loaded this often since the deployment began. @param {number} count */
+async function hasSeatAfterLoads(count) {
+  await shows(eve, "#ducks .you");
+  assert(loads === count, `the page was loaded ${loads} times`);
+  assert(seatOf() === seat, `the duck ${seat} has become ${seatOf()}`);
+}
+
+/** Changes to a node with another version while all nodes serve the files in turn, and gives the page time to reload. @param {number} node */
+async function meet(node) {
+  nodeOf = inTurn;
+  await Promise.all([eve.waitForRequest("**/game.js"), changeTo(node)]);
+  await sleep(QUIET_MS);
+}
+
+await claim("an old page on a new node does not reload while old and new nodes serve its files in turn", async () => {
+  rollout.program = edited;
+  await rollout.start(3);
+  await meet(3);
+  await hasSeatAfterLoads(0);
+});
+
+await claim("the page reloads with its duck while old nodes still run, and waits after a reload that has fetched the old page", async () => {
+  nodeOf = (isByScript) => (isByScript ? 3 : 1);
+  await eve.waitForEvent("load");
+  nodeOf = () => 3;
+  const [first] = await Promise.all([eve.evaluate(() => performance.timeOrigin), eve.waitForEvent("load")]);
+  const pause = (await eve.evaluate(() => performance.timeOrigin)) - first;
+  assert(pause > 3000, `the second reload came after ${pause} ms`);
+  await hasSeatAfterLoads(2);
+});
+
+await claim("a new page that meets an old node does not reload", async () => {
+  await meet(1);
+  await hasSeatAfterLoads(2);
+});
+
+await claim("after the deployment the page shows the renamed field of the same duck, and the gauge has its version", async () => {
+  nodeOf = () => 3;
+  changeTo(3);
+  await rollout.end(1, "SIGTERM");
+  await rollout.start(1);
+  await rollout.end(2, "SIGTERM");
+  await shows(eve, "#ducks .you .tally", /^\d+$/);
+  await hasSeatAfterLoads(2);
+  const version = execFileSync(edited, ["gen", "id"], { encoding: "utf8" }).trim();
+  await eventually(async () => {
+    const metrics = await (await fetch(`http://${rollout.host}:7073/metrics`)).text();
+    const counted = metrics.split("\n").filter((line) => line.startsWith("dunlin_clients{") && !line.endsWith(" 0"));
+    assert(String(counted) === `dunlin_clients{node="node-3",api="${version}"} 1`, `node 3 has ${counted}`);
+  });
+});
+await eve.close();
+balancer.close();
+await rollout.close();
+isBroken = false;
 
 const [cid, dan] = [await open(chat, DESKTOP), await open(chat, PHONE)];
 /** @param {Page} page @param {string} text */
@@ -261,6 +357,18 @@ await claim("the chat reports lost lines, and joins again after a restart", asyn
   await showsLine(dan, "dan", "again");
   await showsUsers(dan, ["dan"]);
   await shoot(dan, "chat-restarted-phone");
+});
+
+await claim("after a deployment with another version the chat reloads by itself, and returns to its room", async () => {
+  /** @param {string} file */
+  const raiseVersion = (file) => {
+    const path = join(chat.folder, file);
+    writeFileSync(path, readFileSync(path, "utf8").replace(/"[0-9a-f]{8}"/, '"2"'));
+  };
+  ["page/chat.js", "dunlin.toml"].forEach(raiseVersion);
+  await Promise.all([dan.waitForEvent("load"), restart(chat)]);
+  await shows(dan, "#room", "lake");
+  await showsUsers(dan, ["dan"]);
 });
 
 await claim("the pages log no errors", () => assert(complaints.length === 0, complaints.join("; ")));

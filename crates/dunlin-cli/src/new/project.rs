@@ -80,7 +80,7 @@ const CHAT: [Template; 4] = [
     ("README.md", include_str!("../../templates/chat/README.md")),
 ];
 
-const GAME: [Template; 12] = [
+const GAME: [Template; 13] = [
     ("api.json", include_str!("../../templates/game/api.json")),
     ("package.json", include_str!("../../templates/game/package.json")),
     ("tsconfig.json", include_str!("../../templates/game/tsconfig.json")),
@@ -90,6 +90,7 @@ const GAME: [Template; 12] = [
     ("page/index.html", include_str!("../../templates/game/page/index.html")),
     ("page/game.js", include_str!("../../templates/game/page/game.js")),
     ("page/motion.js", include_str!("../../templates/game/page/motion.js")),
+    ("page/reload.js", include_str!("../../templates/game/page/reload.js")),
     ("page/scene.js", include_str!("../../templates/game/page/scene.js")),
     ("page/game.css", include_str!("../../templates/game/page/game.css")),
     ("README.md", include_str!("../../templates/game/README.md")),

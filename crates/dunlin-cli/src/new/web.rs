@@ -29,11 +29,12 @@ pub(crate) enum Framework {
 const SETTINGS: Settings = Settings { template: template!("dunlin.toml"), serve: "dunlin serve" };
 
 /// The files that all frameworks have.
-const FILES: [(&str, &str); 6] = [
+const FILES: [(&str, &str); 7] = [
     ("api.json", template!("api.json")),
     ("{{page}}/index.html", template!("page/index.html")),
     ("{{page}}/chat.css", template!("page/chat.css")),
     ("{{page}}/chat.js", template!("page/chat.js")),
+    ("{{page}}/reload.js", include_str!("../../templates/game/page/reload.js")),
     (".gitignore", template!("gitignore")),
     ("README.md", template!("README.md")),
 ];

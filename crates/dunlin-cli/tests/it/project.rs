@@ -176,3 +176,18 @@ fn the_document_of_a_web_project_gives_typed_clients() {
     let without_routes = text(&dunlin(&web, &["gen", "ts"]).stderr);
     assert!(without_routes.contains("name an API document with --from"), "{without_routes}");
 }
+
+#[test]
+fn the_page_and_the_nodes_of_a_web_project_have_the_version_of_its_document() {
+    let dir = tempfile::tempdir().unwrap();
+    let web = dir.path().join("pond-web");
+    assert!(dunlin_new(&web, &["--http", "express"]).status.success());
+    let id = text(&dunlin(&web, &["gen", "id", "--from", "api.json"]).stdout);
+    let (in_page, in_settings) =
+        (format!("API = {:?};", id.trim()), format!("api_versions = [{:?}]", id.trim()));
+    for (file, line) in
+        [("page/chat.js", &in_page), ("dunlin.toml", &in_settings), ("cluster/node-3.toml", &in_settings)]
+    {
+        assert!(fs::read_to_string(web.join(file)).unwrap().contains(line), "{file} lacks {line}");
+    }
+}

@@ -1,13 +1,17 @@
 // The chat page: joins a room, and shows the lines and the users of its channel. It reports each line that may be lost.
 import { subscribe } from "./channels.js";
 import { connect } from "./dunlin.js";
+import { reloadWhenOutdated } from "./reload.js";
 
+/** The version of the API that this file uses: `dunlin gen id --from api.json`. The nodes have it in `clients.api_versions`. */
+const API = "df17fa1e";
 /** Lines of the history that a newcomer gets, and lines that the page keeps. */
 const [LAST, LINES_MAX] = [50, 500];
 
 const [join, say, connection, lines, users, count, title] = ["join", "say", "connection", "lines", "users", "count", "room"].map((id) => document.getElementById(id));
 // With `resume` the session continues after a lost connection or a restart of its node, and with `store` after a reload.
-const client = connect(`ws://${location.hostname}:3250/`, { reconnect: { maxDelay: 3000 }, resume: true, store: sessionStorage });
+const client = connect(`ws://${location.hostname}:3250/`, { api: API, reconnect: { maxDelay: 3000 }, resume: true, store: sessionStorage });
+reloadWhenOutdated(client, API, import.meta.url);
 
 /** The user's name, and the channel of the current room. */
 let [me, channel] = [null, null];
