@@ -63,16 +63,26 @@ END $$;
 CREATE FUNCTION dunlin.registry_exchange(
     cluster text, number bigint, tag bigint, tags bigint[], commands bytea[],
     OUT last bigint, OUT page_tags bigint[], OUT page_commands bytea[]
-) LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
+) LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 #variable_conflict use_variable
 DECLARE
     is_poll boolean := cardinality(tags) = 0;
+    newest_tag bigint;
 BEGIN
     -- A standby may be behind, and a node that can still read would see no renewals and expire all leases.
     IF current_setting('transaction_read_only')::boolean THEN
         RAISE read_only_sql_transaction USING MESSAGE = 'the database is read-only, or a standby';
     END IF;
-    IF NOT is_poll THEN
+    IF is_poll THEN
+        -- Most polls find nothing new.
+        SELECT l.number, l.tag INTO last, newest_tag FROM dunlin.registry_log l WHERE l.cluster = cluster
+        ORDER BY l.number DESC LIMIT 1;
+        IF last = number AND newest_tag = tag THEN
+            page_tags := '{}';
+            page_commands := '{}';
+            RETURN;
+        END IF;
+    ELSE
         -- A restore locks the log before the other tables, so another order could end it with a deadlock.
         LOCK dunlin.registry_log IN ACCESS SHARE MODE;
         LOOP
