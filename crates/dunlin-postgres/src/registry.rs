@@ -24,7 +24,8 @@ const CONNECTIONS_MAX: usize = 2;
 
 impl Postgres {
     /// The registry of the cluster with this name, for `ClusterConfig::registry`. It connects with its first
-    /// request, and needs the schema that [`prepare`](Self::prepare) creates. Only with the feature `registry`.
+    /// request, and needs the schema that [`prepare`](Self::prepare) creates. Only with the feature
+    /// `registry`.
     ///
     /// ```no_run
     /// # fn cluster(postgres: &dunlin_postgres::Postgres) -> dunlin::ClusterConfig {
