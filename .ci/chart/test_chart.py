@@ -13,6 +13,7 @@ import yaml
 from api_server import Object, serve
 
 EVERYTHING = "--values=.ci/chart/values.yaml"
+WITHOUT_VOTERS = "--set=voters.replicas=0,postgres.existingSecret=database"
 WORKLOADS = [("StatefulSet", "voter"), ("Deployment", "gate"), ("Deployment", "backend")]
 
 
@@ -68,13 +69,14 @@ class Rendering(unittest.TestCase):
             ("gates.replica=3", "replica"),
             ("gates.preStopSeconds=25", "terminationGracePeriodSeconds"),
             ("settings.node.stop_timeout=1m", "terminationGracePeriodSeconds"),
+            ("voters.replicas=0", "postgres.existingSecret"),
             ("voters.settings.cluster.voters.4=http://other", "cluster.voters"),
         ]:
             self.assertRaisesRegex(RuntimeError, cause, template, f"--set={value}")
 
     def test_upgrade_that_reuses_the_values_of_the_first_chart_changes_no_selector(self) -> None:
         added = ["api", "serviceAccount", "settings", "networkPolicy.egress", "gates.preStopSeconds", "gates.settings"]
-        objects = render(*(f"--set={name}=null" for name in added))
+        objects = render(*(f"--set={name}=null" for name in [*added, "postgres"]))
         self.assertEqual(objects, render())
         for kind, role in WORKLOADS[:2]:
             selector = find(objects, kind, role)["spec"]["selector"]["matchLabels"]
@@ -88,6 +90,13 @@ class NumberOfVoters(unittest.TestCase):
         for installed in [find(one, "StatefulSet", "voter"), find(one, "ConfigMap", "voter-count")]:
             self.assertRaisesRegex(RuntimeError, "is 3, but .* installed with 1", template, installed=[installed])
             template("--set=voters.replicas=1", installed=[installed])
+
+    def test_change_between_voters_and_postgres_is_refused(self) -> None:
+        voters, none = (find(render(*flags), "ConfigMap", "voter-count") for flags in [[], [WITHOUT_VOTERS]])
+        self.assertRaisesRegex(RuntimeError, "is 0, but .* uninstall", template, WITHOUT_VOTERS, installed=[voters])
+        self.assertRaisesRegex(RuntimeError, "is 3, but .* uninstall", template, installed=[none])
+        template(WITHOUT_VOTERS, installed=[none])
+        self.assertNotIn("helm.sh/resource-policy", none["metadata"]["annotations"])
 
     def test_without_lookup_pods_of_another_number_need_a_key_that_the_immutable_record_lacks(self) -> None:
         record = find(render("--set=voters.replicas=1"), "ConfigMap", "voter-count")
@@ -155,10 +164,12 @@ class Settings(unittest.TestCase):
         """Creates a folder for each Secret and ConfigMap that the values name."""
         self.sources = at = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.dunlin = dunlin = os.environ["DUNLIN"]
-        for name in ["admin", "dunlin-admin-token", "keys", "shop", "login"]:
+        for name in ["admin", "dunlin-admin-token", "keys", "shop", "login", "database"]:
             (at / name).mkdir()
         for name in ["admin", "dunlin-admin-token"]:
             (at / name / "token").write_text("0123456789abcdef" * 2)
+        for key in ["url", "uri"]:
+            (at / "database" / key).write_text("postgres://dunlin@database/app")
         run(dunlin, "certs", at / "node")
         shutil.copytree(at / "node", at / "certificate")
         run(dunlin, "secret", at / "shop/secret")
@@ -186,6 +197,22 @@ class Settings(unittest.TestCase):
             objects = render(f"--set=voters.replicas={count}")
             for workload in WORKLOADS[:2]:
                 self.assertIn(f"dunlin-voter-{count}.", self.check(objects, *workload))
+
+    def test_without_voters_one_deployment_runs_all_services_and_claims_no_volume(self) -> None:
+        objects = render(WITHOUT_VOTERS)
+        self.assertEqual([each["kind"] for each in objects if "template" in each.get("spec", {})], ["Deployment"])
+        for volume in pod(objects, "Deployment", "gate")["spec"]["volumes"]:
+            self.assertTrue("secret" in volume or "configMap" in volume, volume)
+        shown = self.check(objects, "Deployment", "gate")
+        self.assertIn('registry = "postgres"', shown)
+        self.assertIn("resume_grace =", shown)
+        self.assertNotIn("services = []", shown)
+
+    def test_without_voters_backends_take_the_services(self) -> None:
+        objects = render(EVERYTHING, WITHOUT_VOTERS)
+        gate, backend = (self.check(objects, *workload) for workload in WORKLOADS[1:])
+        self.assertIn("services = []", gate)
+        self.assertIn('registry = "postgres"', backend)
 
     def test_settings_with_mounted_files_are_valid(self) -> None:
         objects = render(EVERYTHING)

@@ -7,6 +7,7 @@ settings:
   cluster: { labels: { example.com/tier: 'a "b" & c' } }
 admin: { existingSecret: admin }
 tls: { existingSecret: node }
+postgres: { existingSecret: database, key: uri }
 api: { existingSecret: keys, service: { port: 80 } }
 gates:
   secrets: [shop, certificate]

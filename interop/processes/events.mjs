@@ -9,9 +9,10 @@ import { eventually } from "./wait.mjs";
 /** @import { Notice, Visitor } from "./visitor.mjs" */
 
 /**
+ * @template [Nodes=Deployment]
  * @typedef {object} Event
  * @property {string} claim
- * @property {(deployment: Deployment, visitors: Visitor[], workload: import("./workloads.mjs").Workload) => Promise<unknown>} happen
+ * @property {(deployment: Nodes, visitors: Visitor[], workload: import("./workloads.mjs").Workload) => Promise<unknown>} happen
  * @property {Notice[]} [allows] notices that visitors may get; without any they keep their sessions and miss nothing
  * @property {boolean} [isQuiet] whether visitors make no calls meanwhile
  */
@@ -30,6 +31,19 @@ async function restartAll(deployment) {
     await deployment.start(number);
     assert.equal(code, 0, `node ${number} has ended with ${code}`);
   }
+}
+
+/** The notices that the kill of a node may cause. @type {Notice[]} */
+export const AFTER_KILL = ["new session", "room lost", "gap", "entered", "failed call", "reset", "presence"];
+
+/** Waits until a kill was noticed, and the other nodes serve all rooms by themselves. @param {Visitor[]} visitors */
+export async function recover(visitors) {
+  await eventually(() => assert(visitors.some((visitor) => has(visitor, "new session")), "no client has a new session"));
+  await Promise.all(visitors.map((visitor) => {
+    const seen = visitor.record.length;
+    const isServed = () => visitor.isInRoom && visitor.record.slice(seen).some(({ push }) => push);
+    return eventually(() => assert(isServed(), `${visitor.name} gets no pushes any more`));
+  }));
 }
 
 /** For a project with the handlers of blocking.rs. @type {Event[]} */
@@ -94,17 +108,11 @@ export const EVENTS = [
   { claim: "the reloaded pages see the same", happen: nothing },
   {
     claim: "after a kill, clients that missed something get a notice, and all return to their rooms",
-    allows: ["new session", "room lost", "gap", "entered", "failed call", "reset", "presence"],
+    allows: AFTER_KILL,
     async happen(deployment, visitors, workload) {
       await workload.strand?.(`ws://${deployment.host}:3251/`, visitors);
       await deployment.end(1, "SIGKILL");
-      await eventually(() => assert(visitors.some((visitor) => has(visitor, "new session")), "no client has a new session"));
-      // The other two nodes serve all rooms by themselves.
-      await Promise.all(visitors.map((visitor) => {
-        const seen = visitor.record.length;
-        const isServed = () => visitor.isInRoom && visitor.record.slice(seen).some(({ push }) => push);
-        return eventually(() => assert(isServed(), `${visitor.name} gets no pushes any more`));
-      }));
+      await recover(visitors);
       await deployment.start(1);
     },
   },

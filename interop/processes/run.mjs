@@ -1,6 +1,6 @@
-// run.mjs: runs projects of `dunlin new`, unchanged, as three equal nodes behind a round-robin balancer, through the events of events.mjs.
+// run.mjs: runs projects of `dunlin new`, unchanged, as equal nodes behind a balancer, through the events of a scenario.
 //
-// Usage: node --experimental-websocket run.mjs LOGS WORKLOAD:FOLDER:PROGRAM...
+// Usage: node --experimental-websocket run.mjs LOGS SCENARIO:WORKLOAD:FOLDER:PROGRAM...
 // The projects run one after another. One line is printed for each claim, and the exit code is 0 if all hold. LOGS gets the logs of the nodes, and after
 // a failure the records of the visitors.
 import assert from "node:assert/strict";
@@ -10,29 +10,52 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { channels } from "./channels.mjs";
 import { chat } from "./chat.mjs";
+import { Containers } from "./containers.mjs";
 import { Deployment, NODES } from "./deployment.mjs";
 import { BLOCKING_EVENTS, EVENTS } from "./events.mjs";
 import { game } from "./game.mjs";
+import { enterSandbox } from "./network.mjs";
+import { BALANCE_EVENTS, OUTAGES, REPLACEMENTS } from "./platform.mjs";
 import { Visitor } from "./visitor.mjs";
 import { eventually } from "./wait.mjs";
 
 /** @import { Event } from "./events.mjs" */
 /** @import { Workload } from "./workloads.mjs" */
 
-const ROOMS = ["pond", "lake", "creek", "marsh"];
-/** The mean pause between two calls of a visitor. */
-const PAUSE_MS = 150;
+/**
+ * @typedef {object} Scenario
+ * @property {typeof Deployment | typeof Containers} Nodes
+ * @property {(nodes: any) => Promise<unknown>} start
+ * @property {Event<any>[]} events
+ * @property {number} [roomCount] 4 unless set
+ */
+
+/** @type {Record<string, Scenario>} */
+const SCENARIOS = {
+  nginx: { Nodes: Deployment, start: (nodes) => nodes.startCluster("nginx"), events: EVENTS },
+  haproxy: { Nodes: Deployment, start: (nodes) => nodes.startCluster("haproxy"), events: EVENTS },
+  blocking: { Nodes: Deployment, start: (nodes) => nodes.startCluster(), events: BLOCKING_EVENTS },
+  replace: { Nodes: Containers, start: (nodes) => nodes.up(1), events: REPLACEMENTS },
+  outage: { Nodes: Containers, start: (nodes) => nodes.up(3), events: OUTAGES },
+  balance: { Nodes: Containers, start: (nodes) => nodes.up(1), events: BALANCE_EVENTS, roomCount: 24 },
+};
+/** @type {Record<string, () => Workload>} */
+const WORKLOADS = { channels, chat, game };
+
+/** The mean pause between two calls of all visitors together. */
+const PAUSE_MS = 12.5;
 /** Time for which visitors act before and after an event. */
 const MARGIN_MS = 500;
 
 /**
- * Fills each room with one visitor for each node: the balancer passes consecutive connections to different nodes.
- * @param {Deployment} deployment
+ * Fills each room with three visitors. The balancer passes consecutive connections to different nodes.
+ * @param {string} url
  * @param {Workload} workload
+ * @param {number} roomCount
  */
-async function fillRooms({ url }, workload) {
+async function fillRooms(url, workload, roomCount = 4) {
   const rooms = [];
-  for (const room of ROOMS) {
+  for (const room of Array.from({ length: roomCount }, (_, index) => `pond${index}`)) {
     const members = [];
     for (const number of NODES) {
       const visitor = new Visitor(url, workload, room, `${room}-${number}`);
@@ -49,8 +72,8 @@ async function fillRooms({ url }, workload) {
 
 /**
  * Lets the visitors act while the event happens.
- * @param {Event} event
- * @param {Deployment} deployment
+ * @param {Event<any>} event
+ * @param {Deployment | Containers} deployment
  * @param {Workload} workload
  * @param {Visitor[]} visitors
  */
@@ -61,7 +84,7 @@ async function act(event, deployment, workload, visitors) {
   const acting = visitors.map(async (visitor) => {
     while (!over.signal.aborted) {
       await workload.act(visitor).catch((error) => visitor.note("failed call", `${error.code}: ${error.message}`));
-      await Promise.race([sleep(Math.random() * 2 * PAUSE_MS), aborted]);
+      await Promise.race([sleep(Math.random() * 2 * PAUSE_MS * visitors.length), aborted]);
     }
   });
   try {
@@ -102,31 +125,38 @@ function forget(workload, rooms) {
   return calls;
 }
 
-/** Runs one project up to its first false claim. Returns whether all claims hold. @param {string} logs @param {string} project */
-async function run(logs, project) {
-  const [kind, folder, program] = project.split(":");
-  assert(kind === "channels" || kind === "chat" || kind === "game" || kind === "blocking", `unknown workload ${kind}`);
-  const [workload, deployment] = [{ channels, chat, game, blocking: game }[kind](), new Deployment(folder, program, logs)];
-  let claim = "three nodes start, and clients enter their rooms";
+/** @param {string} argument */
+function parse(argument) {
+  const [name, kind, folder, program] = argument.split(":");
+  const scenario = SCENARIOS[name] ?? assert.fail(`unknown scenario ${name}`);
+  return { name, scenario, createWorkload: WORKLOADS[kind] ?? assert.fail(`unknown workload ${kind}`), folder, program };
+}
+
+/** Runs one project up to its first false claim. Returns whether all claims hold. @param {string} logs @param {ReturnType<typeof parse>} project */
+async function run(logs, { name, scenario, createWorkload, folder, program }) {
+  const [workload, deployment] = [createWorkload(), new scenario.Nodes(folder, program, join(logs, name))];
+  const label = `${deployment.name}, ${name}`;
+  let claim = "the nodes start, and clients enter their rooms";
   /** @type {Visitor[][]} */
   let rooms = [];
   try {
-    await deployment.startCluster();
-    rooms = await fillRooms(deployment, workload);
+    await scenario.start(deployment);
+    rooms = await fillRooms(deployment.url, workload, scenario.roomCount);
     forget(workload, rooms);
-    for (const event of kind === "blocking" ? BLOCKING_EVENTS : EVENTS) {
+    for (const event of scenario.events) {
       claim = event.claim;
+      const began = performance.now();
       await act(event, deployment, workload, rooms.flat());
       await check(event, workload, rooms);
       const calls = forget(workload, rooms);
       assert(event.isQuiet || calls > 0, "no call was made");
-      console.log(`ok      ${deployment.name}: ${claim} (${calls} calls)`);
+      console.log(`ok      ${label}: ${claim} (${calls} calls, ${Math.round((performance.now() - began) / 1000)} s)`);
     }
     return true;
   } catch (error) {
-    const file = join(logs, `${deployment.name}-records.json`);
+    const file = join(deployment.logs, `${deployment.name}-records.json`);
     writeFileSync(file, JSON.stringify(Object.fromEntries(rooms.flat().map(({ name, record }) => [name, record])), null, 1));
-    console.log(`FAILED  ${deployment.name}: ${claim}: ${error instanceof Error ? error.message : error}\n        see ${file}, and the logs beside it`);
+    console.log(`FAILED  ${label}: ${claim}: ${error instanceof Error ? error.message : error}\n        see ${file}, and the logs beside it`);
     return false;
   } finally {
     for (const { client } of rooms.flat()) client.close();
@@ -134,11 +164,13 @@ async function run(logs, project) {
   }
 }
 
-const [logs, ...projects] = process.argv.slice(2);
+const [logs, ...rest] = process.argv.slice(2);
+const projects = rest.map(parse);
 if (projects.length === 0) {
-  console.error("usage: node --experimental-websocket run.mjs LOGS WORKLOAD:FOLDER:PROGRAM...");
+  console.error("usage: node --experimental-websocket run.mjs LOGS SCENARIO:WORKLOAD:FOLDER:PROGRAM...");
   process.exit(2);
 }
+if (projects.some(({ scenario }) => scenario.Nodes === Containers)) await enterSandbox();
 // Nine unoptimized nodes at once can starve each other on two cores, until their leases expire.
 const results = [];
 for (const project of projects) results.push(await run(logs, project));

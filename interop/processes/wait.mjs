@@ -7,10 +7,11 @@ const WAIT_MS = 40_000;
  * Repeats a check until it no longer throws, and returns its result. After the deadline its last error is thrown.
  * @template T
  * @param {() => T | Promise<T>} check
+ * @param {number} waitMs
  * @returns {Promise<T>}
  */
-export async function eventually(check) {
-  const deadline = performance.now() + WAIT_MS;
+export async function eventually(check, waitMs = WAIT_MS) {
+  const deadline = performance.now() + waitMs;
   for (;;) {
     try {
       return await check();

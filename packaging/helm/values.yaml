@@ -1,7 +1,7 @@
 # Values of the chart. values.schema.json refuses names that are not here.
 
 image:
-  # Required: the place that you have pushed the image of packaging/Dockerfile to, such as registry.example/dunlin.
+  # Required: the place that you have pushed the image of packaging/Dockerfile or of your project to.
   repository: ""
   # Default: the version of the chart's application.
   tag: ""
@@ -33,6 +33,13 @@ tls:
   # A Secret with ca.pem, node.pem and node.key for TLS between nodes, such as `dunlin certs` makes them. Default: plain text.
   existingSecret: ""
 
+# The store of rooms and channels. With `voters.replicas: 0` it is the registry, too.
+postgres:
+  # A Secret with the URL of the database. Default: no store.
+  existingSecret: ""
+  # The key of the URL in that Secret.
+  key: url
+
 # The server API, on the gates, behind the Service NAME-api.
 api:
   # A Secret with api-keys.toml, such as `dunlin key` writes it. Default: no API.
@@ -41,7 +48,7 @@ api:
     port: 7080
     annotations: {}
 
-# Gates hold the connections of clients.
+# Gates hold the connections of clients. Without voters and backends they run the services of the image, too.
 gates:
   replicas: 2
   service:
@@ -77,7 +84,7 @@ gates:
 
 # Voters store the registry. They serve no clients.
 voters:
-  # 1, 3 or 5. The chart refuses a change after the installation.
+  # 1, 3 or 5; or 0 with `postgres`, which needs no volume. The chart refuses a change after the installation.
   replicas: 3
   # Whether each voter needs a machine of its own. Set it to false for minikube, kind and Docker Desktop.
   separateMachines: true

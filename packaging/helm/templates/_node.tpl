@@ -53,6 +53,9 @@ app.kubernetes.io/component: {{ .role }}
 {{- if and (eq .role "gate") (.root.Values.api).existingSecret }}
 {{- $secrets = append $secrets (dict "volume" "api" "name" .root.Values.api.existingSecret "folder" "/etc/dunlin-api") }}
 {{- end }}
+{{- if and (ne .role "voter") (.root.Values.postgres).existingSecret }}
+{{- $secrets = append $secrets (dict "volume" "postgres" "name" .root.Values.postgres.existingSecret "folder" "/etc/dunlin-postgres") }}
+{{- end }}
 {{- range $index, $name := .values.secrets }}
 {{- $secrets = append $secrets (dict "volume" (printf "secret-%d" $index) "name" $name "folder" (printf "/etc/dunlin-secrets/%s" $name)) }}
 {{- end }}
@@ -142,7 +145,7 @@ spec:
         {{- end }}
         - { name: cluster, containerPort: 7001 }
         - { name: admin, containerPort: 7070 }
-      # The node may wait long for its voters, which is no reason to restart it.
+      # The node may wait long for its registry, which is no reason to restart it.
       startupProbe:
         httpGet: { path: /healthz, port: admin }
         periodSeconds: 2

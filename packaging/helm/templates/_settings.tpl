@@ -10,28 +10,43 @@
 {{- define "dunlin.chartSettings" -}}
 {{- $scheme := ternary "https" "http" (ne .root.Values.tls.existingSecret "") }}
 {{- $root := .root }}
+{{- $hasVoters := .root.Values.voters.replicas }}
+{{- $postgres := .root.Values.postgres | default dict }}
+{{- if not (or $hasVoters $postgres.existingSecret) }}{{ fail "voters.replicas is 0, so the registry needs postgres.existingSecret" }}{{ end }}
 node:
-  {{- if ne .role "backend" }}
+  {{- if and (ne .role "backend") (or $hasVoters .root.Values.backends.replicas) }}
   services: []
   {{- end }}
   stop_timeout: 20s
 {{- if eq .role "gate" }}
 clients:
   listen: ["0.0.0.0:3250"]
+  {{- if not $hasVoters }}
+  # Sessions need it to continue on the next pod.
+  resume_grace: 60s
+  {{- end }}
 {{- if (.root.Values.api).existingSecret }}
 api:
   listen: 0.0.0.0:7080
   keys_file: /etc/dunlin-api/api-keys.toml
 {{- end }}
 {{- end }}
+{{- if and $postgres.existingSecret (ne .role "voter") }}
+store:
+  postgres_url_file: /etc/dunlin-postgres/{{ $postgres.key | default "url" }}
+{{- end }}
 cluster:
   listen: 0.0.0.0:7001
+  {{- if $hasVoters }}
   voters:
     {{- range $id := untilStep 1 (int (add1 .root.Values.voters.replicas)) 1 }}
     "{{ $id }}": {{ $scheme }}://{{ include "dunlin.voterHost" (dict "root" $root "pod" (printf "%s-voter-%d" $root.Release.Name $id)) }}:7001
     {{- end }}
+  {{- else }}
+  registry: postgres
+  {{- end }}
   timing:
-    # Kubernetes waits up to 5 minutes between restarts, so a node waits for its voters instead of ending.
+    # Kubernetes waits up to 5 minutes between restarts, so a node waits for its registry instead of ending.
     join_timeout: 24h
   {{- if .root.Values.tls.existingSecret }}
   tls:

@@ -1,3 +1,4 @@
+{{- if .Values.voters.replicas -}}
 {{- $voter := dict "root" . "role" "voter" "values" .Values.voters -}}
 apiVersion: v1
 kind: Service
@@ -47,3 +48,4 @@ spec:
         resources: { requests: { storage: {{ .Values.voters.storage.size }} } }
 ---
 {{ include "dunlin.common" $voter }}
+{{- end }}

@@ -1,8 +1,9 @@
 //! `dunlin new`: creates a project: a chat server or a game, with tests.
 //!
 //! Pure: `name.rs` checks the name; `project.rs` fills in the templates of a server in Rust, `web.rs` those of a web application from
-//! `frameworks.rs`, and `settings.rs` those of their nodes. This file writes them.
+//! `frameworks.rs`, and `settings.rs` and `compose.rs` those of their nodes. This file writes them.
 
+mod compose;
 mod frameworks;
 mod name;
 mod project;

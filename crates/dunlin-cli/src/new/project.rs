@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use super::compose::Compose;
 use super::settings::Settings;
 use super::{File, fill};
 use crate::source::{FOLDER, WEB_MODULES};
@@ -15,8 +16,11 @@ pub(super) enum Source {
     Checkout(PathBuf),
 }
 
-const SETTINGS: Settings =
-    Settings { template: include_str!("../../templates/common/dunlin.toml"), serve: "cargo run -- serve" };
+const SETTINGS: Settings = Settings {
+    template: include_str!("../../templates/common/dunlin.toml"),
+    serve: "cargo run -- serve",
+    compose: Compose::PROGRAM,
+};
 
 /// The kind of a project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,6 +107,7 @@ pub(super) fn files(name: &str, kind: Kind, source: &Source) -> Vec<File> {
         ("rust_version", env!("CARGO_PKG_RUST_VERSION")),
         ("dependencies", kind.dependencies()),
         ("three_nodes", &SETTINGS.readme()),
+        ("containers", &SETTINGS.compose.readme()),
         ("dunlin", &crate_path("dunlin", source)),
         ("dunlin-node", &crate_path("dunlin-node", source)),
         ("dunlin-channels", &crate_path("dunlin-channels", source)),

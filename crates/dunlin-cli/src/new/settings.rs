@@ -1,9 +1,11 @@
-//! The settings of a project: for one node, and for three equal nodes behind a balancer. Pure.
+//! The settings of a project: for one node, for three nodes behind a balancer, and for containers. Pure.
 
+use super::compose::Compose;
 use super::{File, fill};
 
 const CLUSTER: &str = include_str!("../../templates/cluster/node.toml");
-const BALANCER: &str = include_str!("../../templates/cluster/haproxy.cfg");
+const HAPROXY: &str = include_str!("../../templates/cluster/haproxy.cfg");
+const NGINX: &str = include_str!("../../templates/cluster/nginx.conf");
 const README: &str = include_str!("../../templates/cluster/README.md");
 
 /// The settings of one kind of project.
@@ -12,17 +14,20 @@ pub(super) struct Settings {
     pub(super) template: &'static str,
     /// Command that starts a node, without its flags.
     pub(super) serve: &'static str,
+    pub(super) compose: Compose,
 }
 
 impl Settings {
-    /// The files of all nodes, and that of the balancer.
+    /// The files of all nodes, and those of the balancers.
     pub(super) fn files(&self) -> Vec<File> {
         let mut files = vec![self.file("dunlin.toml", "a single node", "0", self.template)];
         for number in ["1", "2", "3"] {
             let (path, node) = (format!("cluster/node-{number}.toml"), format!("node {number} of three"));
             files.push(self.file(&path, &node, number, &format!("{}{CLUSTER}", self.template)));
         }
-        files.push(("cluster/haproxy.cfg".to_owned(), BALANCER.to_owned()));
+        files.push(("cluster/haproxy.cfg".to_owned(), HAPROXY.to_owned()));
+        files.push(("cluster/nginx.conf".to_owned(), NGINX.to_owned()));
+        files.extend(self.compose.files());
         files
     }
 

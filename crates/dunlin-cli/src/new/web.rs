@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 
+use super::compose::Compose;
 use super::frameworks::{DJANGO, EXPRESS, FASTAPI, FLASK, LARAVEL, Parts, RAILS, SPRING, template};
 use super::settings::Settings;
 use super::{File, fill};
@@ -26,7 +27,8 @@ pub(crate) enum Framework {
     Spring,
 }
 
-const SETTINGS: Settings = Settings { template: template!("dunlin.toml"), serve: "dunlin serve" };
+const SETTINGS: Settings =
+    Settings { template: template!("dunlin.toml"), serve: "dunlin serve", compose: Compose::WEB };
 
 /// The files that all frameworks have.
 const FILES: [(&str, &str); 7] = [
@@ -67,6 +69,7 @@ impl Framework {
             ("test", parts.test),
             ("start", parts.start),
             ("three_nodes", &SETTINGS.readme()),
+            ("containers", &SETTINGS.compose.readme()),
         ];
         let templates = FILES.iter().chain(parts.files);
         let mut files: Vec<_> =

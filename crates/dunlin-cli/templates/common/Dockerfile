@@ -16,6 +16,6 @@ USER 10001
 EXPOSE 3250
 # SIGTERM drains the node: running requests end, and clients connect to other nodes.
 STOPSIGNAL SIGTERM
-HEALTHCHECK CMD ["/usr/local/bin/{{name}}", "health", "--config", "/etc/dunlin.toml"]
+HEALTHCHECK --interval=5s --start-period=1m CMD ["/usr/local/bin/{{name}}", "health", "--config", "/etc/dunlin.toml"]
 ENTRYPOINT ["/usr/local/bin/{{name}}"]
 CMD ["serve", "--config", "/etc/dunlin.toml"]

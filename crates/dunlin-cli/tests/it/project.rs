@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 15] = [
     ".dockerignore",
     ".gitignore",
     "Cargo.lock",
@@ -12,7 +12,10 @@ const FILES: [&str; 12] = [
     "Dockerfile",
     "README.md",
     "cluster/haproxy.cfg",
+    "cluster/nginx.conf",
     "cluster/node-3.toml",
+    "compose.yaml",
+    "compose/haproxy.cfg",
     "dunlin.toml",
     "rustfmt.toml",
     "src/main.rs",

@@ -1,0 +1,47 @@
+# Equal nodes without disks, behind a balancer, beside PostgreSQL. The README has the commands.
+
+services:
+  node:
+{{image}}
+    deploy:
+      replicas: 2
+    environment:
+      # Nodes with the same database are one cluster.
+      DUNLIN_STORE__POSTGRES_URL: postgres://dunlin:${DATABASE_PASSWORD:?see the README}@postgres/dunlin
+      DUNLIN_CLUSTER__REGISTRY: postgres
+      DUNLIN_CLUSTER__LISTEN: 0.0.0.0:7001
+      DUNLIN_CLIENTS__LISTEN: 0.0.0.0:3250
+      # The balancer sends the address of each client, from one of Docker's networks.
+      DUNLIN_CLIENTS__PROXIES: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
+      DUNLIN_ADMIN__LISTEN: 0.0.0.0:7070
+      DUNLIN_ADMIN__TOKEN_FILE: /run/secrets/admin-token{{environment}}
+    secrets: [admin-token]
+    depends_on:
+      postgres: { condition: service_healthy }
+    # Docker's default of 10 s can cut a stop short.
+    stop_grace_period: 30s
+    restart: unless-stopped
+
+  balancer:
+    image: haproxy:lts
+    ports: ["3250:3250"{{ports}}]
+    volumes: ["./compose/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
+    restart: unless-stopped
+
+  postgres:
+    image: postgres:17
+    environment:
+      POSTGRES_USER: dunlin
+      POSTGRES_PASSWORD: ${DATABASE_PASSWORD:?see the README}
+    volumes: ["database:/var/lib/postgresql/data"]
+    healthcheck:
+      test: [CMD, pg_isready, --host, 127.0.0.1, --username, dunlin]
+      interval: 2s
+      start_period: 1m
+    restart: unless-stopped
+
+secrets:
+  admin-token: { environment: ADMIN_TOKEN }
+
+volumes:
+  database:

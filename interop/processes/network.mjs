@@ -1,0 +1,79 @@
+// network.mjs: a private network as a container engine has it, made of Linux's namespaces: a bridge, an address for each container, and DNS.
+//
+// The namespaces have no connection to any other network. All their processes, mounts and addresses end with this program.
+import { execFileSync, spawn } from "node:child_process";
+import { createSocket } from "node:dgram";
+import { once } from "node:events";
+
+/** The address of the bridge, at which containers reach the database and the web application. */
+export const GATEWAY = "10.0.0.1";
+
+/** The addresses of the running containers: the answer of DNS for the name `node`. @type {Set<string>} */
+export const addresses = new Set();
+
+const UNSHARE = ["--user", "--map-root-user", "--mount", "--net", "--ipc", "--pid", "--fork", "--mount-proc", "--kill-child"];
+
+/** With a session of their own, the clients get their share of the processors on a busy machine. */
+const PREPARE = `
+  ip link set lo up
+  ip link add br0 address 02:00:00:00:00:01 type bridge
+  ip address add ${GATEWAY}/24 dev br0
+  ip link set br0 up
+  mount -t tmpfs none /run
+  mount -t tmpfs none /dev/shm
+  mkdir /run/secrets
+  printf '127.0.0.1 localhost\\n${GATEWAY} postgres host.docker.internal\\n' >/run/hosts
+  mount --bind /run/hosts /etc/hosts
+  export IS_IN_SANDBOX=1
+  exec setsid "$@"`;
+
+/** Runs this program again in the namespaces, and exits with its result. Inside of them it starts the name server, and returns. */
+export async function enterSandbox() {
+  if (process.env.IS_IN_SANDBOX) return serveNames();
+  const inside = ["sh", "-ec", PREPARE, "sh"];
+  try {
+    execFileSync("unshare", [...UNSHARE, "ip", "link", "add", "type", "veth"], { stdio: "pipe" });
+  } catch (error) {
+    console.log(`NOT RUN: nodes in place of containers: the machine allows no namespaces: ${String(error).trim().split("\n").at(-1)}`);
+    process.exit(0);
+  }
+  const program = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
+  const sandbox = spawn("unshare", [...UNSHARE, ...inside, ...program], { stdio: "inherit" });
+  process.on("exit", () => sandbox.kill("SIGKILL"));
+  const [code] = await once(sandbox, "exit");
+  process.exit(code ?? 1);
+}
+
+let lastNumber = 1;
+
+/**
+ * A host name and an address that no container has had, and the start of a command that runs a program with them. When the program has ended, the
+ * address no longer answers, not even with a refusal.
+ */
+export function newContainer() {
+  const number = ++lastNumber;
+  const [name, address] = [`node-${number}`, `10.0.0.${number}`];
+  const prepare = `
+    hostname ${name}
+    ip link add eth0 type veth peer name veth${number} netns 1
+    nsenter --target 1 --net ip link set veth${number} master br0 up
+    ip address add ${address}/24 dev eth0
+    ip link set eth0 up
+    ip link set lo up
+    exec "$@"`;
+  return { name, address, command: ["unshare", "--net", "--uts", "sh", "-ec", prepare, "sh"] };
+}
+
+/** Answers at the address of Docker's name server. */
+async function serveNames() {
+  const [HEADER_LEN, TYPE_A] = [12, 1];
+  const server = createSocket("udp4", (query, { port, address }) => {
+    const nameEnd = query.indexOf(0, HEADER_LEN) + 1;
+    const isForNodes = query.toString("latin1", HEADER_LEN, nameEnd) === "\x04node\0" && query.readUInt16BE(nameEnd) === TYPE_A;
+    // Each record points to the name of the question, and has Docker's time to live of 600 s.
+    const records = (isForNodes ? [...addresses] : []).map((each) => [0xc0, HEADER_LEN, 0, TYPE_A, 0, 1, 0, 0, 2, 88, 0, 4, ...each.split(".").map(Number)]);
+    const header = [query[0], query[1], 0x81, 0x80, 0, 1, 0, records.length, 0, 0, 0, 0];
+    server.send(Buffer.from([...header, ...query.subarray(HEADER_LEN, nameEnd + 4), ...records.flat()]), port, address);
+  });
+  await once(server.bind(53, "127.0.0.11"), "listening");
+}
