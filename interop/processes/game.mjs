@@ -157,7 +157,7 @@ export function game() {
     // These read whole records, so they run only once nothing is awaited.
     rooms.flat().forEach(checkPushes);
     rooms.flat().forEach(checkSeat);
-    rooms.forEach(checkEqual);
+    for (const members of rooms) checkEqual(members, (member) => of(member).checked?.frame);
     rooms.forEach(checkHidden);
     asked.clear();
     checks += 1;
@@ -176,12 +176,17 @@ export function game() {
   return { service: "Pond", open, act, check, end };
 }
 
-/** At each time of the room, all members have the same shared parts. @param {Visitor[]} members */
-function checkEqual(members) {
+/**
+ * At each time of the room, all members have the same shared parts.
+ * @param {Visitor[]} members
+ * @param {(member: Visitor) => Frame | undefined} frameBefore the last one that a member's record no longer has
+ */
+function checkEqual(members, frameBefore) {
   const first = new Map();
   for (const member of members) {
     // A member that is behind with its acknowledgements gets pushes without parts, which keep its earlier value.
-    const changes = framesOf(member).filter(({ value, distance }, index, all) => value && !(distance > 0 && value === all[index - 1]?.value));
+    const earlier = [frameBefore(member), ...framesOf(member)];
+    const changes = framesOf(member).filter(({ value, distance }, index) => value && !(distance > 0 && value === earlier[index]?.value));
     for (const { stream, time, value } of changes) {
       const [key, shared] = [`${stream} ${time}`, { ...value, me: null }];
       if (!first.has(key)) first.set(key, shared);
