@@ -9,8 +9,11 @@ use crate::error::Failure;
 use crate::limits::{CONNECT_TIME, SCAN_TIME};
 use crate::pool::Pool;
 
-const MIGRATIONS: [(i32, &str); 2] =
-    [(1, include_str!("migrations/1.sql")), (2, include_str!("migrations/2.sql"))];
+const MIGRATIONS: [(i32, &str); 3] = [
+    (1, include_str!("migrations/1.sql")),
+    (2, include_str!("migrations/2.sql")),
+    (3, include_str!("migrations/3.sql")),
+];
 
 /// An administrator may have created the schema for a role that cannot create one; `IF NOT EXISTS` would fail for that role.
 const BEGINNING: &str = "-- The schema of dunlin. This is one statement, which applies the migrations that the database lacks.

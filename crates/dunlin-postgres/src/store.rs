@@ -18,6 +18,7 @@ use crate::limits::{
     CONNECT_TIME, CONNECTIONS_MAX, DELETE_COUNT_MAX, FORGET_EVERY, PREPARE_PAUSE, SCAN_TIME, START_TIME,
 };
 use crate::pool::Pool;
+use crate::rooms::FORGET_HOLDERS;
 use crate::schema;
 
 /// A database as [`RoomStore`](dunlin::RoomStore) and [`HistoryStore`](dunlin_channels::HistoryStore).
@@ -133,7 +134,7 @@ async fn keep_preparing(pool: &Pool, migrate: bool) {
     }
 }
 
-/// Deletes unused channels and closed rooms from time to time.
+/// Deletes unused channels, closed rooms and dead holders from time to time.
 async fn keep_forgetting(pool: Arc<Pool>) {
     loop {
         sleep(FORGET_EVERY).await;
@@ -144,6 +145,7 @@ async fn keep_forgetting(pool: Arc<Pool>) {
 }
 
 async fn forget(pool: &Pool) -> Result<(), Failure> {
+    pool.query(SCAN_TIME, FORGET_HOLDERS, &[]).await?;
     loop {
         let row =
             pool.query_one(SCAN_TIME, "SELECT dunlin.forget($1)", &[(&DELETE_COUNT_MAX, Type::INT8)]).await?;

@@ -6,15 +6,18 @@
 //! dunlin_store_suite::check_rooms(&store).await;
 //! dunlin_store_suite::check_late_saves(&store).await;
 //! dunlin_store_suite::check_expiry(&store).await;
+//! dunlin_store_suite::check_holds(&store).await;
 //! # }
 //! ```
 //!
 //! They use only services and namespaces with random names that begin with `suite-`, and leave their rooms and items in the store.
 
 mod histories;
+mod holds;
 mod rooms;
 
 pub use self::histories::check_histories;
+pub use self::holds::check_holds;
 pub use self::rooms::{check_expiry, check_late_saves, check_rooms};
 
 /// A name for a service or a namespace that no earlier run has used.

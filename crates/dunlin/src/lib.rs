@@ -208,8 +208,8 @@ pub use event::{Event, SessionGap};
 pub use group::{BroadcastError, Delivery, Group, GroupError, Groups};
 pub use login::{LoginStats, Logins};
 pub use room::{
-    Deferred, EarlierRoom, FileStore, FileStoreError, Left, ListedRoom, Room, RoomEnded, RoomLeft, RoomList,
-    RoomLost, RoomRef, RoomStore, RoomStoreError, Rooms, SaveId,
+    Deferred, EarlierRoom, FileStore, FileStoreError, Hold, Left, ListedRoom, Room, RoomEnded, RoomHolder,
+    RoomLeft, RoomList, RoomLost, RoomRef, RoomStore, RoomStoreError, Rooms, SaveId,
 };
 pub use serializer::{Json, Protobuf, Serializer};
 #[cfg(feature = "protobuf")]

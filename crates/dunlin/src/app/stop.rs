@@ -100,6 +100,12 @@ impl Ending {
             if !std::mem::replace(are_hooks_run, true) {
                 lifecycle.before_shutdown(deadline).await;
                 parts.report_open_rooms();
+                // The other nodes of a cluster have the same holds.
+                if let Some(storage) =
+                    parts.rooms.storage.as_ref().filter(|_| app.room_cluster.get().is_none())
+                {
+                    storage.release_all().await;
+                }
             }
         }));
         // Clients are still connected, so they receive what hooks and rooms push.

@@ -6,7 +6,7 @@
 //! - `rooms/moves.rs`: moves rooms to other nodes. `rooms/follow.rs`: their members follow them. `rooms/followers.rs`: whether they have.
 //! - `rooms/stays.rs`: the rooms of a gate's sessions on other nodes. `rooms/leaves.rs`: how a gate removes a session from such a room.
 //! - `rooms/routing.rs`: which gate has the rooms of a session that moves. `rooms/unfit.rs`: nodes that are
-//!   unfit for rooms.
+//!   unfit for rooms. `rooms/holder.rs`: the ID with which the cluster holds stored rooms.
 //!
 //! The host of a room knows its members. The gate of a member knows the address of the room: the host sends it with the answer to the call that
 //! has entered, and revokes it when the session has left. So calls of members go straight to the host.
@@ -15,6 +15,7 @@ mod calls;
 mod follow;
 mod followers;
 mod frames;
+mod holder;
 mod leaves;
 mod lists;
 mod moves;

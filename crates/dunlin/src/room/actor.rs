@@ -18,7 +18,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 use self::idle::Cause;
 pub(super) use self::idle::{Borrower, Turn, Turned};
 pub(super) use self::saving::follow_store;
-use self::saving::{NotLoaded, Saver};
+use self::saving::{NotLoaded, Saver, release};
 use super::handle::Room;
 use super::host::OnStopped;
 use super::job::Instance;
@@ -110,8 +110,8 @@ pub(super) fn run(
     let key = room.clone();
     let opening = Box::pin(open(host, parts, room, jobs, moved));
     OWN_ROOM.scope(key.clone(), async move {
-        let _key = KeyGuard(key);
-        let Some((mut actor, begun)) = opening.await else { return };
+        let key = KeyGuard(key);
+        let Some((mut actor, begun)) = opening.await else { return release(&key.0) };
         match begun {
             Ok(()) => {
                 let exit;
@@ -125,7 +125,7 @@ pub(super) fn run(
                 }
             }
             // A room whose `init` has failed needs no shutdown.
-            Err(Stage::Init) => {}
+            Err(Stage::Init) => release(&key.0),
             Err(_) => Box::pin(actor.end(EndReason::Refused)).await,
         }
         // Dropping the value runs code of the application.
@@ -458,6 +458,7 @@ impl Actor {
         if why == EndReason::Closed {
             self.remove().await;
         }
+        release(&self.instance.room);
         self.host.table.count(|meter: &RoomMeter| meter.ended(why));
     }
 

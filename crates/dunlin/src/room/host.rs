@@ -226,7 +226,7 @@ pub(crate) struct RoomHosts {
     pub(crate) raised_view: AtomicU64,
     pub(super) lists: Lists,
     /// Set if there are services whose rooms are saved.
-    pub(super) storage: Option<Arc<Storage>>,
+    pub(crate) storage: Option<Arc<Storage>>,
 }
 
 impl RoomHosts {

@@ -50,6 +50,13 @@ pub(super) const SCHEDULED_PAUSE: Duration = Duration::from_millis(50);
 pub(super) const SHUTDOWN_TIME: Duration = Duration::from_secs(5);
 /// Time limit on loading a room. In a cluster another node opens the room after 5 s.
 pub(super) const LOAD_TIME: Duration = Duration::from_secs(3);
+/// How long a server holds its stored rooms after a renewal: it may miss three, and its successor after a
+/// crash waits no longer than a cluster does for the rooms of a dead node.
+pub(super) const HOLD_TIME: Duration = Duration::from_secs(5);
+/// Time between two such renewals.
+pub(super) const RENEW_EVERY: Duration = Duration::from_secs(1);
+/// Time between two requests for a room that another server holds.
+pub(super) const HOLD_PAUSE: Duration = Duration::from_millis(250);
 /// Time limit on one save of a room, which runs beside its calls.
 pub(super) const SAVE_TIME: Duration = Duration::from_secs(10);
 /// Time between two searches for expired rooms in a store. Each one may list a whole directory.

@@ -85,6 +85,7 @@ pub(crate) use stay::Stay;
 #[cfg(feature = "cluster")]
 pub(crate) use store::checks::StoreFailure;
 pub use store::files::{FileStore, FileStoreError};
+pub use store::holds::{Hold, RoomHolder};
 pub(crate) use store::storage::Storage;
 pub use store::{RoomStore, RoomStoreError, SaveId};
 #[cfg(feature = "cluster")]

@@ -17,6 +17,7 @@ use super::lobby::seats;
 use super::logout::OnLogout;
 use super::packed::PackedRoom;
 use super::state::Left;
+use super::store::holds::keep_holding;
 use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn, routes};
 use super::table::{Options, Table};
 use crate::error::Result;
@@ -404,8 +405,9 @@ impl Component for RoomComponent {
             let service = self.0.table.name.clone();
             parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;
         }
-        if self.0.table.is_saved() {
-            // Not a timer of the application, for which a stop would wait.
+        if let Some(storage) = parts.rooms.storage.as_ref().filter(|_| self.0.table.is_saved()) {
+            // Not timers of the application, for which a stop would wait.
+            tokio::spawn(keep_holding(Arc::downgrade(storage), Arc::downgrade(&self.0)));
             tokio::spawn(follow_store(Arc::downgrade(&self.0), Arc::downgrade(parts)));
         }
         Ok(())

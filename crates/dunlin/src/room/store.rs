@@ -3,16 +3,19 @@
 #[cfg(feature = "cluster")]
 pub(super) mod checks;
 pub(super) mod files;
+pub(super) mod holds;
 pub(super) mod saves;
 pub(super) mod storage;
 
 use std::error::Error;
 use std::future::Future;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use dunlin_directory::RoomToken;
 
+use self::holds::{Hold, RoomHolder};
+use super::handle::Room;
 use crate::service::BoxFuture;
 
 /// Keeps the rooms of services with `#[service(room, saved = "..")]`, see [`App::room_store`](crate::App::room_store).
@@ -25,6 +28,10 @@ use crate::service::BoxFuture;
 ///
 /// Implement [`load`](Self::load), [`save_in_order`](Self::save_in_order), [`contains`](Self::contains) and [`stored_token`](Self::stored_token). A store
 /// in which no call can arrive late may implement [`save`](Self::save) and [`remove`](Self::remove) instead of `save_in_order`.
+///
+/// With [`hold_room`](Self::hold_room), [`release_room`](Self::release_room) and
+/// [`renew_holder`](Self::renew_holder), servers that share a store and are no cluster cannot take open rooms
+/// from each other.
 pub trait RoomStore: Send + Sync + 'static {
     /// Loads the value that was saved last; `None` if the room is not in the store, or was closed. If the stored token is smaller, the stored ID becomes
     /// `token` with the number 0.
@@ -140,6 +147,57 @@ pub trait RoomStore: Send + Sync + 'static {
         std::future::ready(Ok(None))
     }
 
+    /// Gives a room to `holder`, unless another holder has it and is live. The check and the change are one
+    /// step. Called before each load, also of a room that has no value.
+    ///
+    /// The holder is live for at least half of [`RoomHolder::TIME`] afterwards. The store keeps the greatest token with
+    /// which this holder has asked.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`]. The room is not opened.
+    fn hold_room(
+        &self,
+        service: &str,
+        key: &str,
+        token: RoomToken,
+        holder: &RoomHolder,
+    ) -> impl Future<Output = Result<Hold, RoomStoreError>> + Send {
+        let _ = (service, key, token, holder);
+        std::future::ready(Ok(Hold::Granted))
+    }
+
+    /// Frees a room that has ended, if `holder` has it with this token or a smaller one.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`]. The room is free when its holder is no longer live.
+    fn release_room(
+        &self,
+        service: &str,
+        key: &str,
+        token: RoomToken,
+        holder: &RoomHolder,
+    ) -> impl Future<Output = Result<(), RoomStoreError>> + Send {
+        let _ = (service, key, token, holder);
+        std::future::ready(Ok(()))
+    }
+
+    /// Makes `holder` live for `time` from now; a server that has stopped passes zero. A node calls this once
+    /// a second for each service with open rooms.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`].
+    fn renew_holder(
+        &self,
+        holder: &RoomHolder,
+        time: Duration,
+    ) -> impl Future<Output = Result<(), RoomStoreError>> + Send {
+        let _ = (holder, time);
+        std::future::ready(Ok(()))
+    }
+
     /// Whether all nodes of a cluster find the same rooms in the store. A node whose store is not shared joins no cluster.
     fn is_shared(&self) -> bool {
         true
@@ -191,6 +249,9 @@ pub(super) trait AnyStore: Send + Sync {
     fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool>;
     fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()>;
     fn origin(&self) -> StoreFuture<'_, Option<String>>;
+    fn hold<'a>(&'a self, room: &'a Room, holder: &'a RoomHolder) -> StoreFuture<'a, Hold>;
+    fn release<'a>(&'a self, room: &'a Room, holder: &'a RoomHolder) -> StoreFuture<'a, ()>;
+    fn renew<'a>(&'a self, holder: &'a RoomHolder, time: Duration) -> StoreFuture<'a, ()>;
 }
 
 impl<T: RoomStore> AnyStore for T {
@@ -227,5 +288,17 @@ impl<T: RoomStore> AnyStore for T {
 
     fn origin(&self) -> StoreFuture<'_, Option<String>> {
         Box::pin(RoomStore::origin(self))
+    }
+
+    fn hold<'a>(&'a self, room: &'a Room, holder: &'a RoomHolder) -> StoreFuture<'a, Hold> {
+        Box::pin(self.hold_room(room.service(), room.key(), room.token(), holder))
+    }
+
+    fn release<'a>(&'a self, room: &'a Room, holder: &'a RoomHolder) -> StoreFuture<'a, ()> {
+        Box::pin(self.release_room(room.service(), room.key(), room.token(), holder))
+    }
+
+    fn renew<'a>(&'a self, holder: &'a RoomHolder, time: Duration) -> StoreFuture<'a, ()> {
+        Box::pin(self.renew_holder(holder, time))
     }
 }

@@ -267,6 +267,11 @@ impl Table {
         }
     }
 
+    /// Whether a room is open, opens or ends.
+    pub(super) fn has_rooms(&self) -> bool {
+        !self.lock().by_key.is_empty()
+    }
+
     /// Logs the fields of a loaded or moved room whose values were not read.
     pub(super) fn log_unread(&self, key: &str, unread: &Unread) {
         let Some(left_out) = (*unread != Unread::default()).then(|| self.unread.admit()).flatten() else {

@@ -5,6 +5,7 @@ mod connections;
 mod copy;
 mod faults;
 mod functions;
+mod holds;
 mod hosted;
 mod like_psql;
 mod registry;

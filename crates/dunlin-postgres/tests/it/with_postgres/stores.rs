@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dunlin::{RoomStore, RoomToken};
 use dunlin_channels::{Changes, HistoryStore, Position};
-use dunlin_store_suite::{check_expiry, check_histories, check_late_saves, check_rooms};
+use dunlin_store_suite::{check_expiry, check_histories, check_holds, check_late_saves, check_rooms};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
@@ -18,6 +18,7 @@ async fn suite(way: Way) {
     check_rooms(&one).await;
     check_late_saves(&one).await;
     check_expiry(&one).await;
+    check_holds(&one).await;
     check_histories(&one, &other).await;
 }
 

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep_until};
 use super::follow::FOLLOW;
 use super::followers::{ABSENT, FOLLOWED};
 use super::frames::{message_of, refusal};
+use super::holder::share_holder;
 use super::leaves::{LEAVE, leave, logout_feature};
 use super::stays::state_of;
 use super::{RoomNode, lists};
@@ -38,6 +39,9 @@ impl Subsystem for RoomSubsystem {
         host.spawn_vital(node.clone().report_load());
         host.spawn_vital(node.standing.clone().keep(links.renewals(), host.lease_ttl, host.slowness));
         links.spawn(node.clone().hand_over(host.id(), links.subscribe()));
+        if let Some(storage) = host.router.parts().rooms.storage.clone() {
+            host.spawn_vital(share_holder(links.registry(), storage));
+        }
         if links.record().rooms.iter().any(|service| service.is_strict) {
             host.spawn_vital(lease::keep(node.clone(), links.registry(), links.renewals(), host.lease_ttl));
         }

@@ -132,13 +132,23 @@ impl RoomHost {
 pub(in crate::room) async fn follow_store(service: Weak<RoomHost>, parts: Weak<AppParts>) {
     loop {
         sleep(ORIGIN_EVERY).await;
-        let has_rooms = service.upgrade().is_some_and(|service| !service.table.lock().by_key.is_empty());
+        let has_rooms = service.upgrade().is_some_and(|service| service.table.has_rooms());
         let Some(parts) = parts.upgrade().filter(|parts| !parts.losses.is_stopping()) else { return };
         if let Some(storage) = parts.rooms.storage.as_ref().filter(|_| has_rooms)
             && storage.check_origin().await
         {
             parts.rooms.rooms().iter().filter(|room| room.table().is_saved()).for_each(Room::wake);
         }
+    }
+}
+
+/// Lets other servers open a saved room that has ended here. A server that stops releases all at once.
+pub(super) fn release(room: &Room) {
+    let Ok(started) = room.table().started() else { return };
+    let is_meant = room.table().is_saved() && !started.parts.losses.is_stopping();
+    if let Some(storage) = started.parts.rooms.storage.clone().filter(|_| is_meant) {
+        // The next room with this key need not wait, because it has a greater token.
+        tokio::spawn(storage.release(room.clone()));
     }
 }
 

@@ -19,12 +19,15 @@ use sha1_smol::Sha1;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
+use super::holds::{ADVICE, RoomHolder};
 use super::{RoomStore, RoomStoreError};
 
 /// Format of the files. Later versions read all earlier ones.
 const FORMAT: u32 = 1;
 /// Extension of a file that is being written.
 const NEW: &str = "new";
+/// Attribute of the directory that names the process which has it.
+const HOLDER: &str = "user.dunlin.holder";
 /// Characters of a service and of a key in the name of a file.
 const NAME_LEN: usize = 40;
 /// Files that are read or written at the same time.
@@ -132,8 +135,12 @@ impl FileStore {
         DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(cannot("create", &path))?;
         let handle = File::open(&path).map_err(cannot("open", &path))?;
         match handle.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(FileStoreError::InUse { path }),
+            Ok(()) => note_holder(&handle),
+            Err(TryLockError::WouldBlock) => {
+                let holder = read_holder(&handle);
+                tracing::error!(holder, advice = ADVICE, "another server has the directory of rooms");
+                return Err(FileStoreError::InUse { path });
+            }
             Err(TryLockError::Error(source)) => return Err(cannot("lock", &path)(source)),
         }
         Ok(Self { dir: Arc::new(Dir { path, handle }), turns: [(); TURNS].map(|()| Arc::default()) })
@@ -281,6 +288,19 @@ impl Dir {
     fn sync(&self) -> Result<(), FileStoreError> {
         self.handle.sync_all().map_err(cannot("sync", &self.path))
     }
+}
+
+/// Names this process in an attribute of the directory. Not every file system has attributes.
+fn note_holder(dir: &File) {
+    let name = RoomHolder::of_process().name;
+    rustix::fs::fsetxattr(dir, HOLDER, name.as_bytes(), rustix::fs::XattrFlags::empty()).ok();
+}
+
+/// The process that has opened the directory last.
+fn read_holder(dir: &File) -> Option<String> {
+    let mut name = [0; 256];
+    let len = rustix::fs::fgetxattr(dir, HOLDER, &mut name).ok()?;
+    Some(String::from_utf8_lossy(name.get(..len)?).into_owned())
 }
 
 /// A service or a key as a part of a file's name.

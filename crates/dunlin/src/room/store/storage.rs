@@ -13,6 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::holds::RoomHolder;
 use super::saves::Saved;
 use super::{AnyStore, RoomStore, RoomStoreError, SaveId};
 use crate::room::handle::Room;
@@ -24,10 +25,11 @@ use crate::service::contain;
 
 /// See the module.
 pub(crate) struct Storage {
-    store: Box<dyn AnyStore>,
+    pub(super) store: Box<dyn AnyStore>,
+    pub(super) holder: Mutex<RoomHolder>,
     is_shared: bool,
-    /// For saves and removals.
-    turns: Semaphore,
+    /// For saves, removals and releases.
+    pub(super) turns: Semaphore,
     /// When the store has last worked.
     worked: Mutex<Option<Instant>>,
     /// Whether the last check has failed.
@@ -54,6 +56,7 @@ impl Storage {
         Self {
             is_shared: store.is_shared(),
             store: Box::new(store),
+            holder: Mutex::new(RoomHolder::of_process()),
             turns: Semaphore::new(SAVES_MAX),
             worked: Mutex::default(),
             #[cfg(feature = "cluster")]
@@ -71,8 +74,9 @@ impl Storage {
         self.is_shared
     }
 
-    /// Loads a room.
+    /// Loads a room, unless another server has it open.
     pub(in crate::room) async fn load(&self, room: &Room) -> Result<Option<Bytes>, RoomStoreError> {
+        self.hold(room).await?;
         self.limited(LOAD_TIME, self.store.load(room.service(), room.key(), room.token())).await
     }
 
@@ -230,7 +234,7 @@ impl Storage {
 }
 
 /// The result of a call of the store. A panic and the end of the time limit are failures.
-async fn answer<T>(
+pub(super) async fn answer<T>(
     time: Duration,
     call: impl Future<Output = Result<T, RoomStoreError>>,
 ) -> Result<T, RoomStoreError> {

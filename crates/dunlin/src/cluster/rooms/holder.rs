@@ -1,0 +1,50 @@
+//! The ID with which all nodes of a cluster hold stored rooms. The first node puts its own into the registry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin_files::chain;
+use dunlin_registry::store::{Compare, Compared, Put, Relation, Txn, TxnStep};
+use dunlin_registry::{Consistency, Registry, RegistryError, RegistryExt as _};
+use tokio::time::{sleep, timeout};
+
+use crate::room::Storage;
+
+const KEY: &str = "directory/holder";
+/// Time between two reads, and the limit on one. The key changes only when the registry has lost it.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Time before the next attempt after a failure.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Keeps the ID of this node equal to that of the others, until it stops.
+pub(super) async fn share_holder(registry: Arc<dyn Registry>, storage: Arc<Storage>) {
+    loop {
+        match timeout(INTERVAL, agree(&registry, storage.holder().id)).await {
+            Ok(Ok(id)) => {
+                storage.set_holder_id(id);
+                sleep(INTERVAL).await;
+            }
+            Ok(Err(error)) => {
+                tracing::debug!(error = chain(&error), "cannot read the ID of the holder of stored rooms");
+                sleep(PAUSE).await;
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+/// The ID in the registry, which becomes `own` if it is missing or malformed.
+async fn agree(registry: &Arc<dyn Registry>, own: u64) -> Result<u64, RegistryError> {
+    loop {
+        let entry = registry.get(KEY, Consistency::Linearizable).await?;
+        let id = entry.as_ref().and_then(|entry| str::from_utf8(&entry.value).ok()?.parse::<i64>().ok());
+        if let Some(id) = id {
+            return Ok(id.unsigned_abs());
+        }
+        let compared =
+            entry.map_or(Compared::CreateRevision(0), |entry| Compared::ModRevision(entry.mod_revision));
+        let compare = Compare { key: KEY.into(), relation: Relation::Equal.into(), compared: Some(compared) };
+        let put = TxnStep::Put(Put { key: KEY.into(), value: own.to_string().into(), lease: 0 });
+        registry.txn(Txn { compares: vec![compare], then: vec![put.into()], otherwise: Vec::new() }).await?;
+    }
+}
