@@ -3,7 +3,8 @@
 //! A seed selects the nodes, the users and the faults (`plan`). Each node has a runtime of its own (`machine`), so it can be suspended and killed like a
 //! process. `world` runs the nodes and applies the faults; `player` is a user with `dunlin-client`, who has a `seat` in each of their rooms and is a `subscriber` of a channel. The `checker`
 //! gets only what clients, the store and an operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests
-//! Raft. Some runs also have a `kiosk`, a client whose user changes.
+//! Raft. In some runs the registry is a `log` in a database. Some also have a `kiosk`, a client whose user
+//! changes.
 //!
 //! A run with a *trouble* has one part that is slow or half broken, and no other fault. There a `witness` at
 //! each gate measures how long its calls take, and `monitoring` reports what the alerts would.
@@ -20,6 +21,7 @@ mod balancer;
 mod bug;
 mod checker;
 mod kiosk;
+mod log;
 mod machine;
 mod monitoring;
 mod node;

@@ -26,6 +26,9 @@ struct Arguments {
     /// Skip the seeds without a slow or half-broken part.
     #[arg(long, conflicts_with = "seed")]
     troubles: bool,
+    /// Skip the seeds that do not replace all nodes.
+    #[arg(long, conflicts_with_all = ["seed", "troubles", "catalogue"])]
+    replacements: bool,
     /// Plant this bug of the catalogue.
     #[arg(long)]
     bug: Option<Bug>,
@@ -99,11 +102,13 @@ fn run_seeds(arguments: &Arguments) -> bool {
                 break;
             }
             let seed = arguments.from.wrapping_add(index);
-            if arguments.troubles && !Job::new(seed).has_trouble() {
+            let job = Job::new(seed).with_bug(arguments.bug);
+            if (arguments.troubles && !job.has_trouble()) || (arguments.replacements && !job.replaces_nodes())
+            {
                 continue;
             }
             count += 1;
-            match run(Job::new(seed).with_bug(arguments.bug)).inspect(|report| totals += report.totals) {
+            match run(job).inspect(|report| totals += report.totals) {
                 Ok(Report { error: None, .. }) => continue,
                 Ok(Report { error: Some(error), trace, .. }) => {
                     println!("seed {seed}: {error}\n  {}", save(seed, &trace));

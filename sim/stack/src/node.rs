@@ -17,6 +17,8 @@ pub(crate) struct SimulatedNode {
     pub(crate) role: Role,
     pub(crate) addr: String,
     pub(crate) paused_until: Duration,
+    /// Whether its supervisor keeps it running.
+    pub(crate) is_wanted: bool,
     /// Calls that had timed out or were refused when the monitoring read the node last.
     pub(crate) refused_at_scrape: u64,
     /// Time between the end of its process and the next start.
@@ -40,6 +42,7 @@ impl SimulatedNode {
             role,
             addr,
             paused_until: zero,
+            is_wanted: role.generation == 0,
             refused_at_scrape: 0,
             downtime: zero,
             start_at: zero,
@@ -48,7 +51,7 @@ impl SimulatedNode {
     }
 
     pub(crate) fn is_due(&self, now: Duration) -> bool {
-        self.process.is_none() && self.start_at <= now
+        self.is_wanted && self.process.is_none() && self.start_at <= now
     }
 
     pub(crate) const fn is_down(&self) -> bool {
@@ -66,8 +69,12 @@ impl SimulatedNode {
         self.process.as_mut().filter(|_| self.paused_until <= now).map(|process| &mut process.machine)
     }
 
-    pub(crate) fn start(&mut self, now: Duration, app: App, balancer: &Balancer) {
+    pub(crate) fn start(&mut self, now: Duration, app: impl FnOnce() -> App, balancer: &Balancer) {
         let (machine, node) = (Machine::new(now), Arc::<OnceLock<Arc<Node>>>::default());
+        let app = {
+            let _machine = machine.handle().enter();
+            app()
+        };
         let (is_stop_asked, mut asked) = watch::channel(false);
         let (started, balancer) = (node.clone(), self.role.is_gate.then(|| balancer.clone()));
         let name = self.role.name;

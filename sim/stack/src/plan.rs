@@ -9,7 +9,8 @@ use crate::application::{KINDS, RoomId};
 /// The kind of a run, which determines how much clients may lose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scenario {
-    /// Nodes are restarted one after another. Clients keep their sessions, and their seats in rooms that move.
+    /// Nodes are restarted one after another, or replaced as containers are. Clients keep their sessions, and
+    /// their seats in rooms that move.
     Deployment,
     /// All nodes stop, and start again with an old backup of the registry. Stored rooms lose nothing.
     Restore,
@@ -31,6 +32,8 @@ pub(crate) struct Role {
     pub(crate) name: &'static str,
     pub(crate) is_gate: bool,
     pub(crate) is_backend: bool,
+    /// Number of replacements before it starts.
+    pub(crate) generation: usize,
 }
 
 /// A fault. Nodes are indexes into [`Plan::nodes`].
@@ -38,6 +41,8 @@ pub(crate) struct Role {
 pub(crate) enum Fault {
     /// An orderly stop, and a start after the duration.
     Stop(usize, Duration),
+    /// The next generation of nodes starts. The duration after all of them serve, the others stop together.
+    Replace(Duration),
     /// A crash, and a start after the duration.
     Kill(usize, Duration),
     /// The process is suspended.
@@ -75,6 +80,7 @@ impl Fault {
     pub(crate) const fn time(self) -> Duration {
         match self {
             Self::Stop(_, time)
+            | Self::Replace(time)
             | Self::Kill(_, time)
             | Self::Pause(_, time)
             | Self::Cut(_, _, time)
@@ -154,6 +160,8 @@ pub(crate) struct Plan {
     pub(crate) chat: Chat,
     /// Whether a further client changes its user all the time.
     pub(crate) has_kiosk: bool,
+    /// Whether the registry is a log in a database.
+    pub(crate) has_log: bool,
     /// The only fault, if the run has witnesses.
     pub(crate) trouble: Option<Fault>,
 }
@@ -166,7 +174,7 @@ impl Plan {
             _ => Scenario::Faults,
         };
         let has_equal_nodes = rng.bool();
-        let role = |name, is_gate, is_backend| Role { name, is_gate, is_backend };
+        let role = |name, is_gate, is_backend| Role { name, is_gate, is_backend, generation: 0 };
         let nodes = if has_equal_nodes {
             ["n1", "n2", "n3"].map(|name| role(name, true, true)).to_vec()
         } else {
@@ -196,6 +204,7 @@ impl Plan {
             drain_window: Duration::from_millis(pick(rng, [0, 500, 2_000])),
             chat: Chat::new(rng, scenario, users.len()),
             has_kiosk: rng.u8(..3) == 0,
+            has_log: false,
             trouble: None,
             users,
         };
@@ -206,7 +215,23 @@ impl Plan {
                 _ => {}
             }
         }
+        if scenario == Scenario::Deployment && has_equal_nodes && rng.bool() {
+            plan.replace_nodes(rng);
+        }
+        plan.has_log = scenario != Scenario::Restore && rng.u8(..3) == 0;
         plan
+    }
+
+    /// Goes from one node to another, to five, to five others and back to one, and never reuses a name.
+    fn replace_nodes(&mut self, rng: &mut Rng) {
+        const NAMES: [&[&str]; 5] =
+            [&["a1"], &["b1"], &["c1", "c2", "c3", "c4", "c5"], &["d1", "d2", "d3", "d4", "d5"], &["e1"]];
+        let roles = NAMES.into_iter().enumerate().flat_map(|(generation, names)| {
+            names.iter().map(move |name| Role { name, is_gate: true, is_backend: true, generation })
+        });
+        self.nodes = roles.collect();
+        self.faults =
+            (1..NAMES.len()).map(|_| (ms(rng, 0..1_500), Fault::Replace(ms(rng, 0..1_000)))).collect();
     }
 
     /// Lets the ban meet a backend that is away until others have opened its rooms. By chance that is rare.

@@ -59,7 +59,23 @@ impl Job {
     /// Whether the run has a part that is slow or half broken, and witnesses.
     #[must_use]
     pub fn has_trouble(self) -> bool {
-        Plan::new(&mut Rng::with_seed(self.seed)).trouble.is_some()
+        self.plan().trouble.is_some()
+    }
+
+    /// Whether the run replaces its nodes as a platform for containers does.
+    #[must_use]
+    pub fn replaces_nodes(self) -> bool {
+        self.plan().nodes.iter().any(|role| role.generation > 0)
+    }
+
+    /// Whether its registry is a log in a database.
+    #[must_use]
+    pub fn has_log(self) -> bool {
+        self.plan().has_log
+    }
+
+    fn plan(self) -> Plan {
+        Plan::new(&mut Rng::with_seed(self.seed))
     }
 }
 
@@ -143,6 +159,11 @@ fn apply_faults(world: &mut World<'_>, plan: &Plan) -> Result<(), String> {
         world.run_for(*delay)?;
         world.apply(*fault);
         if plan.scenario != Scenario::Faults {
+            world.run_until(PATIENCE, is_calm)?;
+        }
+        if let Fault::Replace(overlap) = fault {
+            world.run_for(*overlap)?;
+            world.stop_earlier_generations();
             world.run_until(PATIENCE, is_calm)?;
         }
     }

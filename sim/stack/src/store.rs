@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin::{RoomStore, RoomStoreError, RoomToken, SaveId};
+use dunlin::{Hold, RoomHolder, RoomStore, RoomStoreError, RoomToken, SaveId};
 use dunlin_channels::Published;
 use tokio::runtime::Handle;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 pub(crate) use self::history::Histories;
 use crate::application::{RoomId, life_in};
@@ -39,6 +39,10 @@ pub(crate) enum Obstacle {
 struct State {
     /// By service and key.
     rows: BTreeMap<(String, String), Row>,
+    /// The holder of each open room, and its greatest token.
+    holds: BTreeMap<(String, String), (u64, RoomToken)>,
+    /// Until when each holder is live.
+    holders: BTreeMap<u64, Instant>,
     /// By channel.
     items: BTreeMap<String, Vec<Published>>,
     /// Those that have begun and not ended, each with its node; `None` for all.
@@ -186,5 +190,49 @@ impl RoomStore for Store {
     async fn stored_token(&self, service: &str, key: &str) -> Result<Option<RoomToken>, RoomStoreError> {
         let room = name(service, key);
         self.execute(Duration::ZERO, move |state| Ok(state.rows.get(&room).map(|row| row.id.token))).await
+    }
+
+    async fn hold_room(
+        &self,
+        service: &str,
+        key: &str,
+        token: RoomToken,
+        holder: &RoomHolder,
+    ) -> Result<Hold, RoomStoreError> {
+        let (room, id) = (name(service, key), holder.id);
+        let hold = move |State { holds, holders, .. }: &mut State| {
+            let (now, held) = (Instant::now(), holds.entry(room).or_insert((id, token)));
+            if let Some(until) = holders.get(&held.0).filter(|until| held.0 != id && **until > now) {
+                return Ok(Hold::Refused { name: held.0.to_string(), time_left: *until - now });
+            }
+            *held = (id, if held.0 == id { held.1.max(token) } else { token });
+            holders.insert(id, now + RoomHolder::TIME);
+            Ok(Hold::Granted)
+        };
+        self.execute(Duration::ZERO, hold).await
+    }
+
+    async fn release_room(
+        &self,
+        service: &str,
+        key: &str,
+        token: RoomToken,
+        holder: &RoomHolder,
+    ) -> Result<(), RoomStoreError> {
+        let (room, id) = (name(service, key), holder.id);
+        let release = move |State { holds, .. }: &mut State| {
+            holds.retain(|other, held| *other != room || held.0 != id || held.1 > token);
+            Ok(())
+        };
+        self.execute(Duration::ZERO, release).await
+    }
+
+    async fn renew_holder(&self, holder: &RoomHolder, time: Duration) -> Result<(), RoomStoreError> {
+        let id = holder.id;
+        let renew = move |State { holders, .. }: &mut State| {
+            holders.insert(id, Instant::now() + time);
+            Ok(())
+        };
+        self.execute(Duration::ZERO, renew).await
     }
 }

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use dunlin::{ClusterConfig, Node};
 use dunlin_cluster::MemoryNetwork;
-use dunlin_registry::MemoryRegistry;
+use dunlin_registry::{LogRegistry, MemoryRegistry};
 use fastrand::Rng;
 
 use crate::application::{Surroundings, app};
 use crate::balancer::Balancer;
 use crate::bug::Bug;
+use crate::log::Log;
 use crate::machine::{Machine, STEP};
 use crate::node::SimulatedNode;
 use crate::observation::Observation;
@@ -44,6 +45,8 @@ pub(crate) struct World<'a> {
     pub(crate) outside: Machine,
     pub(crate) balancer: Balancer,
     pub(crate) registry: MemoryRegistry,
+    /// Takes the place of `registry` if the plan says so.
+    log: Log,
     pub(crate) surroundings: Surroundings,
     network: MemoryNetwork,
     /// Outages with their ends.
@@ -68,6 +71,7 @@ impl<'a> World<'a> {
             outside,
             balancer: Balancer::default(),
             registry,
+            log: Log::default(),
             surroundings: Surroundings::new(store),
             network,
             outages: Vec::new(),
@@ -75,9 +79,11 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Whether all faults are over, and all nodes serve.
+    /// Whether all faults are over, and the wanted nodes serve and no others run.
     pub(crate) fn is_calm(&self) -> bool {
-        self.now > self.calm_at && self.serving().count() == self.nodes.len()
+        let is_as_wanted =
+            |node: &SimulatedNode| if node.is_wanted { node.serving().is_some() } else { node.is_down() };
+        self.now > self.calm_at && self.nodes.iter().all(is_as_wanted)
     }
 
     pub(crate) fn serving(&self) -> impl Iterator<Item = (&'static str, &Node)> {
@@ -148,14 +154,20 @@ impl<'a> World<'a> {
 
     fn start_nodes(&mut self) {
         for (index, node) in self.nodes.iter_mut().enumerate().filter(|(_, node)| node.is_due(self.now)) {
-            let registry = self.network.registry_of(node.role.name, self.registry.clone());
-            let mut config = ClusterConfig::new(node.role.name, &node.addr)
-                .registry(registry)
-                .network(self.network.clone());
+            let name = node.role.name;
+            let mut config = ClusterConfig::new(name, &node.addr).network(self.network.clone());
             if self.outages.iter().any(|(_, outage)| matches!(outage, Outage::Address(of) if *of == index)) {
                 config.advertise = Some("wrong.memory:1".to_owned());
             }
-            node.start(self.now, app(self.plan, index, &self.surroundings).cluster(config), &self.balancer);
+            let app = || {
+                let config = if self.plan.has_log {
+                    config.registry(LogRegistry::new(self.log.of(index)))
+                } else {
+                    config.registry(self.network.registry_of(name, self.registry.clone()))
+                };
+                app(self.plan, index, &self.surroundings).cluster(config)
+            };
+            node.start(self.now, app, &self.balancer);
         }
     }
 
@@ -173,6 +185,7 @@ impl<'a> World<'a> {
                 return self.nodes[node].kill(now, downtime);
             }
             Fault::Stop(node, downtime) => return self.nodes[node].stop(downtime),
+            Fault::Replace(_) => return self.start_next_generation(),
             Fault::Kill(node, downtime) => return self.nodes[node].kill(now, downtime),
             Fault::Pause(node, _) => {
                 self.nodes[node].paused_until = now + time;
@@ -219,6 +232,24 @@ impl<'a> World<'a> {
         self.update_network();
     }
 
+    fn newest_generation(&self) -> usize {
+        self.nodes.iter().filter(|node| node.is_wanted).map(|node| node.role.generation).max().unwrap_or(0)
+    }
+
+    fn start_next_generation(&mut self) {
+        let next = self.newest_generation() + 1;
+        self.nodes.iter_mut().for_each(|node| node.is_wanted |= node.role.generation == next);
+    }
+
+    pub(crate) fn stop_earlier_generations(&mut self) {
+        trace::note("FAULT the earlier nodes stop".to_owned());
+        let newest = self.newest_generation();
+        for node in self.nodes.iter_mut().filter(|node| node.role.generation < newest) {
+            node.is_wanted = false;
+            node.stop(Duration::ZERO);
+        }
+    }
+
     fn update_network(&mut self) {
         let name = |node: usize| self.plan.nodes[node].name;
         self.network.heal();
@@ -232,5 +263,8 @@ impl<'a> World<'a> {
             }
         }
         self.outages.retain(|(end, _)| *end > self.now);
+        let cut_off =
+            |(_, outage): &(_, Outage)| if let Outage::Registry(node) = outage { Some(*node) } else { None };
+        self.log.set_cut_off(self.outages.iter().filter_map(cut_off).collect());
     }
 }

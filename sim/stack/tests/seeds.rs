@@ -58,6 +58,15 @@ fn a_slow_or_half_broken_part_harms_only_its_own_work() {
     assert!(totals.probes > 1_000, "{totals:?}");
 }
 
+#[test]
+#[ignore = "slow: runs in CI"]
+fn no_client_notices_that_all_nodes_are_replaced_with_either_registry() {
+    for has_log in [false, true] {
+        let jobs = (20..).map(Job::new).filter(|job| job.replaces_nodes() && job.has_log() == has_log);
+        assert!(run_clean(jobs.take(2)).resumes > 0);
+    }
+}
+
 /// Compares each run of a series with the replay of its seed by a command with another environment.
 fn assert_repeated(seeds: Range<u64>) {
     let mut traces = BTreeSet::new();
