@@ -5,6 +5,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_answers_out_total", "Responses written or queued."),
     ("dunlin_api_requests_total", "Requests to the server API, by status."),
     ("dunlin_api_seconds", "Time that requests to the server API took."),
+    ("dunlin_balance_moves_total", "Sessions, rooms and channels selected to move, to even out the load."),
+    ("dunlin_balance_state", "1 for what the node does about its share of a kind of load, else 0."),
     ("dunlin_blocked_seconds_total", "Whole seconds in which a call, tick or hook has blocked its thread."),
     ("dunlin_build_info", "1; the label has the version of dunlin that the process was built with."),
     ("dunlin_call_seconds", "Time that calls took."),

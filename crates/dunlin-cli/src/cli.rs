@@ -8,7 +8,7 @@ use crate::bench::BenchArgs;
 use crate::certs::CertsArgs;
 use crate::client::ClientArgs;
 use crate::cluster::{
-    BackupArgs, DrainArgs, KvArgs, LeaderArgs, MembersArgs, NodesArgs, RestoreArgs, RoomsArgs,
+    BackupArgs, BalanceArgs, DrainArgs, KvArgs, LeaderArgs, MembersArgs, NodesArgs, RestoreArgs, RoomsArgs,
 };
 use crate::docs::{CompletionsArgs, ManArgs};
 use crate::key::KeyArgs;
@@ -49,6 +49,8 @@ pub(crate) enum Command {
 pub(crate) enum Tool {
     /// Back up the registry of a cluster to a file
     Backup(BackupArgs),
+    /// Even out sessions, rooms and channels among the nodes
+    Balance(BalanceArgs),
     /// Measure a server of the nano protocol under load
     Bench(BenchArgs),
     /// Create an authority and certificates for development

@@ -64,6 +64,7 @@ fn run_tool(tool: Tool) -> anyhow::Result<ExitCode> {
     let out = &mut stdout();
     match tool {
         Tool::Backup(args) => return ask(Query::Backup(args)),
+        Tool::Balance(args) => return ask(Query::Balance(args)),
         Tool::Bench(args) => return bench::run(&args, out),
         Tool::Certs(args) => certs::run(&args, out)?,
         Tool::Client(args) => return block_on(client::run(&args)),

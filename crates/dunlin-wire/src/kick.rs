@@ -110,7 +110,20 @@ pub fn encode_away(within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError>
 ///
 /// As [`encode_kick`].
 pub fn encode_away_with_session(within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError> {
-    let body = format!("{{\"reason\":\"{AWAY_REASON}\",\"away_ms\":{within_ms},\"resume\":true}}");
+    encode_away_resuming(AWAY_REASON, within_ms, out)
+}
+
+/// As [`encode_away_with_session`], for a server that goes on and has more than its share of clients.
+///
+/// # Errors
+///
+/// As [`encode_kick`].
+pub fn encode_away_for_balance(within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError> {
+    encode_away_resuming("the cluster evens out its load", within_ms, out)
+}
+
+fn encode_away_resuming(reason: &str, within_ms: u64, out: &mut Vec<u8>) -> Result<(), PacketError> {
+    let body = format!("{{\"reason\":\"{reason}\",\"away_ms\":{within_ms},\"resume\":true}}");
     out.extend_from_slice(&packet_header(PacketKind::Kick, body.len())?);
     out.extend_from_slice(body.as_bytes());
     Ok(())

@@ -174,7 +174,7 @@ pub use app::{
 #[cfg(feature = "cluster")]
 pub use app::{LinkState, TestCluster};
 #[cfg(feature = "cluster")]
-pub use cluster::{Audience, ClusterPush, MovedRooms, Operator, RunningRoom};
+pub use cluster::{Audience, ClusterPush, LoadShare, MovedRooms, Operator, RunningRoom};
 pub use context::{
     Admission, Admitted, CallOptions, Cluster, GateConfig, GateStats, NodeAnswer, Refusal, Resume, Resumed,
     UpgradeHeaders,

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a failed test panics")]
 
 mod access;
+mod balance;
 mod cluster;
 mod database;
 mod items;

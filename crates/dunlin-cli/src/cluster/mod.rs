@@ -2,11 +2,12 @@
 //!
 //! - `reach.rs` connects to the registry that the flags in `args.rs` name.
 //! - `kv.rs` has the commands on keys, `members.rs` those on voters and nodes, with the missing links of `missing.rs` in tables of `columns.rs`.
-//! - `rooms.rs` has the commands on rooms, which ask the nodes themselves.
+//! - `rooms.rs` has the commands on rooms and `balance.rs` that on load, which ask the nodes themselves.
 //! - `backup.rs` writes the registry to a file, and `restore.rs` creates a new group of voters from it.
 
 mod args;
 mod backup;
+mod balance;
 mod columns;
 mod kv;
 mod members;
@@ -27,6 +28,7 @@ use dunlin_registry::{Registry, RegistryError};
 use self::args::RegistryArgs;
 pub(crate) use self::args::{DrainArgs, KvArgs, LeaderArgs, MembersArgs, NodesArgs, RoomsArgs};
 pub(crate) use self::backup::BackupArgs;
+pub(crate) use self::balance::BalanceArgs;
 use self::reach::{RegistryClient, listed, registry_client};
 pub(crate) use self::restore::{RestoreArgs, restore};
 
@@ -36,6 +38,7 @@ const NOT_FOUND: u8 = 3;
 /// A command with its flags.
 pub(crate) enum Query {
     Backup(BackupArgs),
+    Balance(BalanceArgs),
     Drain(DrainArgs),
     Kv(KvArgs),
     Leader(LeaderArgs),
@@ -48,6 +51,7 @@ impl Query {
     fn at(&self) -> &RegistryArgs {
         match self {
             Self::Backup(args) => &args.at,
+            Self::Balance(args) => &args.at,
             Self::Drain(args) => &args.at,
             Self::Kv(args) => &args.at,
             Self::Leader(args) => &args.at,
@@ -79,6 +83,7 @@ pub(crate) async fn run(query: Query) -> Result<ExitCode> {
 async fn ask(registry: &RemoteRegistry, query: &Query) -> Result<ExitCode> {
     match query {
         Query::Backup(args) => backup::run(registry, args, &mut stdout()).await,
+        Query::Balance(args) => balance::run(registry, args, &mut stdout()).await,
         Query::Drain(args) => members::drain(registry, args).await,
         Query::Kv(args) => kv::run(registry, args, &mut stdout()).await,
         Query::Leader(args) => members::transfer(registry, args).await,
@@ -97,6 +102,7 @@ async fn ask_without_voters(
     let registry = &registry;
     match query {
         Query::Backup(_) => bail!("this cluster has no voters: its registry is {for_backup}"),
+        Query::Balance(args) => balance::run(registry, args, &mut stdout()).await,
         Query::Drain(args) => members::drain(registry, args).await,
         Query::Kv(args) => kv::run(registry, args, &mut stdout()).await,
         Query::Nodes(args) => members::nodes(registry, args, &mut stdout()).await,

@@ -55,7 +55,7 @@ pub(super) async fn run(
 }
 
 /// The address of a node for other nodes.
-fn url(node: &NodeRecord) -> &str {
+pub(super) fn url(node: &NodeRecord) -> &str {
     node.urls.first().map_or("", String::as_str)
 }
 

@@ -26,6 +26,9 @@ pub struct Find {
     /// Token of a room that moves, at the sender.
     #[prost(bytes = "bytes", tag = "6")]
     pub token: Bytes,
+    /// ID of the node to which that room should move; 0 leaves the choice to the owner.
+    #[prost(fixed64, tag = "7")]
+    pub next: u64,
 }
 
 /// What a search is for.

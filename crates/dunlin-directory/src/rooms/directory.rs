@@ -71,6 +71,12 @@ impl RoomDirectory {
         self.finder.find(now, key, mode)
     }
 
+    /// Another host that should create a room in place of this one, because it has less load. `key` is the
+    /// random key that the room would get here.
+    pub fn better_creator(&mut self, key: &RoomKey) -> Option<NodeId> {
+        self.owner.choose_creator(key, self.node)
+    }
+
     /// Ends a search whose result is not needed.
     pub fn forget(&mut self, search: u64) {
         self.finder.forget(search);
@@ -104,6 +110,12 @@ impl RoomDirectory {
     pub fn move_room(&mut self, now: Time, room: RoomId) {
         self.now = now;
         self.mover.start(now, room, &mut self.finder);
+    }
+
+    /// Notes to which host a room should move next. It has an effect on the owner of the room, before the request
+    /// of [`move_room`](Self::move_room) arrives there. The owner selects another host if that one cannot take it.
+    pub fn handle_wish(&mut self, key: &RoomKey, next: NodeId) {
+        self.owner.handle_wish(key, next);
     }
 
     /// A room of [`RoomOutput::Stop`] has stopped. Without its state it cannot move.

@@ -20,7 +20,7 @@ use super::message::{
 use super::unfit::Unfit;
 use crate::limits::{HOST_WAIT, OPEN_TIMEOUT, VIEW_WAIT};
 use crate::login::Time;
-use crate::placement::{Partition, Placement, mix};
+use crate::placement::{Partition, Placement};
 use crate::tenure::{Standing, Tenure};
 use crate::token::RoomToken;
 
@@ -34,6 +34,10 @@ pub(super) struct Owner {
     hosts: Arc<Hosts>,
     unfit: Unfit,
     entries: BTreeMap<Partition, BTreeMap<RoomKey, Entry>>,
+    /// Number of entries of each service and host.
+    counts: BTreeMap<(Arc<str>, NodeId), u32>,
+    /// The hosts to which some of the entries should move.
+    wishes: BTreeMap<RoomKey, NodeId>,
     ended: Ended,
     /// Partitions of which hosts have sent rooms for a view that this node does not have yet, with that view.
     early: BTreeMap<Partition, u64>,
@@ -57,8 +61,8 @@ struct HostData {
     early_view: u64,
     /// The load in its last message.
     load: u32,
-    /// Rooms that it was given since.
-    given: u32,
+    /// Rooms that were sent to it since, and that it has not taken yet.
+    arriving: u32,
 }
 
 /// The room of a key.
@@ -133,6 +137,8 @@ impl Owner {
             hosts: Arc::default(),
             unfit: Unfit::default(),
             entries: BTreeMap::new(),
+            counts: BTreeMap::new(),
+            wishes: BTreeMap::new(),
             ended: Ended::default(),
             early: BTreeMap::new(),
             waiting: Vec::new(),
@@ -238,7 +244,7 @@ impl Owner {
         self.doubt(host, &hosted);
         let Hosted { view, load, rooms, is_last, .. } = hosted;
         let data = &mut self.tenure.reporters.get_mut(host).data;
-        (data.load, data.given) = (load, 0);
+        (data.load, data.arriving) = (load, 0);
         let mut rooms = rooms.into_iter().peekable();
         while let Some(room) = rooms.next() {
             let is_its_end = |next: &HostedRoom| !room.is_ended && next.is_ended && next.room == room.room;
@@ -416,11 +422,10 @@ impl Owner {
             return opening.askers.into_iter().for_each(|asker| self.answer(asker, Found::NoHost));
         };
         let token = self.next_token();
-        self.tenure.reporters.get_mut(host).data.given += 1;
         self.opening.insert((opening.until, key.clone()));
         self.out.push_back((host, RoomMessage::Open(RoomId { key: key.clone(), token })));
         let entry = Entry { opening: Some(Box::new(opening)), ..Entry::of(host, token) };
-        self.entries.entry(key.partition()).or_default().insert(key, entry);
+        self.put(key, entry);
     }
 
     /// A token that is greater than all that this node has given or seen.
@@ -445,18 +450,6 @@ impl Owner {
         let hosts = self.takers(service).filter(|host| Some(*host) != avoided);
         let (unfit, fit): (Vec<_>, Vec<_>) = hosts.partition(|host| self.unfit.avoids(*host, service));
         if fit.is_empty() { unfit } else { fit }
-    }
-
-    /// Selects the host of a new room, or the next one of a room that moves.
-    fn choose(&mut self, service: &Arc<str>, avoided: Option<NodeId>) -> Option<NodeId> {
-        let hosts = self.best_takers(service, avoided);
-        // The counter of tokens makes each choice another one.
-        let random = mix(u128::from_be_bytes(self.newest.to_bytes()) as u64);
-        let with_load = |host: NodeId| {
-            let data = &self.tenure.reporters.get_mut(host).data;
-            (host, data.load.saturating_add(data.given))
-        };
-        choice::less_loaded(hosts.into_iter().map(with_load).collect(), random)
     }
 
     /// A host has not opened a room, and must not do so later. One other host is tried.
@@ -485,7 +478,7 @@ impl Owner {
         }
         let opening = self.take(&id.key).and_then(|entry| entry.opening);
         let entry = Entry { opening, ..Entry::of(host, id.token) };
-        self.entries.entry(id.key.partition()).or_default().insert(id.key.clone(), entry);
+        self.put(id.key.clone(), entry);
         self.settle(&id.key);
     }
 
@@ -564,12 +557,24 @@ impl Owner {
         }
     }
 
+    /// Adds an entry, or replaces that of the key.
+    fn put(&mut self, key: RoomKey, entry: Entry) {
+        self.take(&key);
+        *self.counts.entry((key.service.clone(), entry.host)).or_default() += 1;
+        self.entries.entry(key.partition()).or_default().insert(key, entry);
+    }
+
     fn take(&mut self, key: &RoomKey) -> Option<Entry> {
         let partition = key.partition();
         let entries = self.entries.get_mut(&partition)?;
         let entry = entries.remove(key)?;
         if entries.is_empty() {
             self.entries.remove(&partition);
+        }
+        self.wishes.remove(key);
+        let counted = (key.service.clone(), entry.host);
+        if let Some(count @ 2..) = self.counts.remove(&counted) {
+            self.counts.insert(counted, count - 1);
         }
         if let Some(opening) = &entry.opening {
             self.opening.remove(&(opening.until, key.clone()));

@@ -147,6 +147,9 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     if config.api.is_some() {
         app = dunlin_api::ServerApi::server_api(app);
     }
+    if config.cluster.balance {
+        app = app.balance(true);
+    }
     if config.log.traces.is_some() {
         app = app.layer(TraceLayer);
     }

@@ -229,6 +229,8 @@ pub struct ClusterSection {
     pub etcd: Option<EtcdSection>,
     /// Mutual TLS between nodes.
     pub tls: Option<ClusterTlsSection>,
+    /// Whether the node gives sessions, rooms and channels to other nodes while it has more than its share.
+    pub balance: bool,
     /// Master of a cluster of Go's nano that the node joins, `host:port`.
     pub nano_master: Option<String>,
     /// Interval at which nodes of Go's nano send heartbeats.
@@ -448,6 +450,7 @@ impl Default for ClusterSection {
             registry: None,
             etcd: None,
             tls: None,
+            balance: false,
             nano_master: None,
             nano_heartbeat: Time(nano_heartbeat),
             timing: TimingSection::default(),

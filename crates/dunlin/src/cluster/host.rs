@@ -18,6 +18,7 @@ use tokio::runtime::Handle;
 
 pub(super) use self::gaps::notify;
 use self::notices::Notices;
+use super::balance::Balance;
 use super::calls::convert::ended;
 use super::calls::copied_sessions::CopiedSessions;
 use super::calls::dispatch::Dispatch;
@@ -60,6 +61,7 @@ pub(crate) struct ClusterHost {
     pub(super) handovers: Handovers,
     pub(super) keys: Keys,
     pub(super) kicks: Kicks,
+    pub(crate) balance: Balance,
     /// Routes of other nodes, by name.
     routes: RwLock<HashMap<Arc<str>, Arc<RouteEntry>>>,
     /// Whether each service that other nodes announce has been reached since the start. Stays `true`.
@@ -98,6 +100,7 @@ impl ClusterHost {
             handovers: Handovers::new(timing.slowness()),
             keys: Keys::default(),
             kicks: Kicks::default(),
+            balance: Balance::default(),
             routes: RwLock::default(),
             has_reached_all: AtomicBool::new(false),
             rooms: OnceLock::new(),

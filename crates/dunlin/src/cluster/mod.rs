@@ -5,6 +5,7 @@
 //! - `calls/`: calls between nodes, and the copies of sessions.
 //! - Features: `handover/` moves sessions from gate to gate, `rooms/` has rooms on several nodes, `keys/` keeps the keys of calls on their nodes, and
 //!   `logins/` has one login for each user on all gates. Each plugs in by the trait of `subsystem.rs`.
+//! - `balance.rs`: evens out sessions, rooms and channels among the nodes.
 //! - `owners.rs`: the lists of the nodes that own rooms, keys and logins. `lease.rs`: the lease of strict rooms and logins.
 //! - `kicks.rs`: repeats kicks to gates that have missed them. `operators.rs`: requests of operators. `downgrade.rs`: values for nodes of earlier releases.
 //!
@@ -13,6 +14,7 @@
 //! Invariants: a forwarded call has exactly one answer; calls of one session to one service are handled in the order in which they came; every node
 //! with a copy of a session learns of its end once, and a session also ends there when its gate leaves the cluster.
 
+mod balance;
 mod calls;
 mod downgrade;
 mod handover;
@@ -29,6 +31,8 @@ mod stop;
 mod subsystem;
 mod threads;
 
+pub(crate) use balance::BALANCE_FEATURE;
+pub use balance::LoadShare;
 pub(crate) use calls::dispatch::Dispatch;
 pub(crate) use handover::{
     Arrival, ClaimDecision, ClaimOutcome, Departure, GROUPS_FEATURE, GateClaim, Reclaimed, SessionGate,

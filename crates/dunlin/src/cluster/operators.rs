@@ -1,4 +1,4 @@
-//! Requests of operators to a node: they list, move and end its rooms. A tool of an operator is not a node, so it has no link.
+//! Requests of operators to a node: they list, move and end its rooms, and even out its load. A tool of an operator is not a node, so it has no link.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::ClusterHost;
 use super::calls::convert;
+use super::{ClusterHost, LoadShare};
 use crate::error::{Error, Result};
 use crate::room::Room;
 use crate::service::Reply;
@@ -32,6 +32,8 @@ enum Request {
     Move,
     /// The answer is whether there was such a room.
     End { service: String, key: String },
+    /// The answer is a list of [`LoadShare`]s.
+    Balance { begins: bool },
 }
 
 /// A room, as operators see it.
@@ -126,6 +128,33 @@ impl Operator {
         self.ask(url, &Request::End { service: service.to_owned(), key: key.to_owned() }).await
     }
 
+    /// What a node has of each kind of load, and what it does about that.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 if the node does not answer, and 400 if it has an earlier version.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    pub async fn load(&self, url: &str) -> Result<Vec<LoadShare>> {
+        self.ask(url, &Request::Balance { begins: false }).await
+    }
+
+    /// Lets a node give away what it has above its share, as with [`App::balance`](crate::App::balance): from now
+    /// on, for two minutes or until the nodes change. Returns its [`load`](Self::load).
+    ///
+    /// # Errors
+    ///
+    /// As for [`load`](Self::load).
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped early, the node may still begin.
+    pub async fn balance(&self, url: &str) -> Result<Vec<LoadShare>> {
+        self.ask(url, &Request::Balance { begins: true }).await
+    }
+
     async fn ask<T: DeserializeOwned>(&self, url: &str, request: &Request) -> Result<T> {
         let malformed = |error| Error::internal("malformed answer of the node").with_cause(error);
         let call = frame::Call {
@@ -169,6 +198,13 @@ impl ClusterHost {
                 }
                 reply(&room.is_some())
             }
+            Request::Balance { begins } => {
+                if begins {
+                    tracing::info!("an operator lets this node even out its load");
+                    self.balance.request();
+                }
+                reply(&self.load_shares())
+            }
         }
     }
 
@@ -178,7 +214,7 @@ impl ClusterHost {
     }
 }
 
-fn reply(value: &impl Serialize) -> Result<Reply> {
+pub(super) fn reply(value: &impl Serialize) -> Result<Reply> {
     let body = serde_json::to_vec(value);
     body.map(Reply::raw).map_err(|error| Error::internal("internal error").with_cause(error))
 }

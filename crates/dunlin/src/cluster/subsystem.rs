@@ -9,6 +9,7 @@ use dunlin_cluster::{Loss, Peer};
 use dunlin_ids::NodeId;
 
 use super::ClusterHost;
+use super::balance::BalanceSubsystem;
 use super::calls::gate_link::GateLink;
 use super::handover::HandoverSubsystem;
 use super::keys::KeySubsystem;
@@ -20,8 +21,8 @@ use crate::service::{BoxFuture, Reply, RouteEntry, Router};
 use crate::session::{CloseReason, Session, SessionId};
 
 /// All features. A session's move is announced on a new link before its other frames, so handovers are first.
-pub(super) const SUBSYSTEMS: [&dyn Subsystem; 5] =
-    [&HandoverSubsystem, &RoomSubsystem, &KeySubsystem, &LoginSubsystem, &KickSubsystem];
+pub(super) const SUBSYSTEMS: [&dyn Subsystem; 6] =
+    [&HandoverSubsystem, &RoomSubsystem, &KeySubsystem, &LoginSubsystem, &KickSubsystem, &BalanceSubsystem];
 
 /// The node that has sent a frame, by the link on which it came.
 #[derive(Clone, Copy)]

@@ -36,6 +36,9 @@ pub(crate) enum ShardMessage {
     /// Another gate has done something with a session.
     #[cfg(feature = "cluster")]
     Move(SlotKey, MoveEvent),
+    /// This gate has too many sessions, and asks up to this many clients to leave. The sender gets their number.
+    #[cfg(feature = "cluster")]
+    Shed(usize, tokio::sync::oneshot::Sender<usize>),
 }
 
 /// The inbox of one shard.

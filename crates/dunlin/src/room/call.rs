@@ -200,8 +200,21 @@ impl RoomHost {
             RoomTarget::OfSession => self.room_of(session).await,
             RoomTarget::Join(key) | RoomTarget::To(key) => self.locate(key, session, FindMode::Look).await,
             RoomTarget::Enter(key) => self.locate(key, session, FindMode::Enter).await,
-            RoomTarget::New => self.locate(&self.new_key(session)?, session, FindMode::Create).await,
+            RoomTarget::New => {
+                let key = self.new_key(session)?;
+                match self.better_creator(&key, session) {
+                    Some(node) => self.count_opened(session, &key).map(|()| Located::At(node)),
+                    None => self.locate(&key, session, FindMode::Create).await,
+                }
+            }
         }
+    }
+
+    /// A node with less load, which gets the call and creates the room under a key of its own. Only the
+    /// client's gate passes the call on, so that happens once.
+    fn better_creator(&self, key: &str, session: &Session) -> Option<NodeId> {
+        let is_at_gate = session.gate().is_none() && !is_of_node(session);
+        session.app().room_cluster.get().filter(|_| is_at_gate)?.better_creator(&self.key_of(key))
     }
 
     /// The other node on which a session of this gate has entered the room with this key. A gate that was

@@ -25,6 +25,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Whether the owner of a key can be asked now.
     fn reaches_owner(&self, key: &RoomKey) -> bool;
 
+    /// Another node that should create a room in place of this one, because it has less load.
+    fn better_creator(&self, key: &RoomKey) -> Option<NodeId>;
+
     /// Raises the tokens of later rooms.
     fn raise_tokens(&self, raise: Raise) -> BoxFuture<'_, Result<()>>;
 

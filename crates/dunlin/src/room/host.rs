@@ -65,6 +65,9 @@ pub(crate) trait HostsRooms: Send + Sync {
     /// All rooms, for operators.
     fn rooms(&self) -> Vec<Room>;
 
+    /// Number of rooms.
+    fn count(&self) -> usize;
+
     /// Whether the service lets its rooms move whenever their node stops.
     fn may_move(&self) -> bool;
 
@@ -151,6 +154,10 @@ impl HostsRooms for RoomHost {
 
     fn rooms(&self) -> Vec<Room> {
         self.table.lock().by_key.values().cloned().collect()
+    }
+
+    fn count(&self) -> usize {
+        self.table.lock().by_key.len()
     }
 
     fn may_move(&self) -> bool {

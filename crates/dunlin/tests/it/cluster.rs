@@ -1,5 +1,6 @@
 //! Several nodes in one process that work as one server.
 
+mod balance;
 mod blocking;
 mod fitness;
 mod forwarding;

@@ -1,12 +1,62 @@
 //! The choice of a host for a room.
 
+use std::sync::Arc;
+
 use dunlin_ids::NodeId;
 
+use super::Owner;
 use crate::placement::mix;
-use crate::rooms::RoomDirectory;
+use crate::rooms::{RoomDirectory, RoomKey};
+
+impl Owner {
+    /// Selects the host of a new room, or the next one of a room that moves.
+    pub(super) fn choose(&mut self, service: &Arc<str>, avoided: Option<NodeId>) -> Option<NodeId> {
+        // The counter of tokens makes each choice another one.
+        let random = mix(u128::from_be_bytes(self.newest.to_bytes()) as u64);
+        less_loaded(self.loads(service, avoided), random)
+    }
+
+    /// Selects a host that should create a room in place of `own`. The node of the creator saves a hop for
+    /// each call, so it may have a tenth more load than another one.
+    pub(in crate::rooms) fn choose_creator(&mut self, key: &RoomKey, own: NodeId) -> Option<NodeId> {
+        let loads = self.loads(&key.service, None);
+        let own_load = loads.iter().find(|(host, _)| *host == own).map(|(_, load)| *load);
+        // The key is random.
+        let other = less_loaded(loads, mix(key.partition().number().into()))?;
+        let load = self.load(&key.service, other);
+        own_load.is_none_or(|own_load| own_load > load.saturating_add(load / 10)).then_some(other)
+    }
+
+    /// Selects the next host of a room: the one that was wished for, if it can take the room.
+    pub(super) fn choose_next(&mut self, key: &RoomKey, host: NodeId) -> Option<NodeId> {
+        let wished = self.wishes.remove(key).filter(|next| {
+            self.best_takers(&key.service, Some(host)).contains(next)
+                && self.load(&key.service, *next) != RoomDirectory::LOAD_BLOCKED
+        });
+        wished.or_else(|| self.choose(&key.service, Some(host)))
+    }
+
+    /// Notes to which host a room should move next.
+    pub(in crate::rooms) fn handle_wish(&mut self, key: &RoomKey, next: NodeId) {
+        if self.entry(key).is_some() {
+            self.wishes.insert(key.clone(), next);
+        }
+    }
+
+    fn loads(&mut self, service: &Arc<str>, avoided: Option<NodeId>) -> Vec<(NodeId, u32)> {
+        self.best_takers(service, avoided).into_iter().map(|host| (host, self.load(service, host))).collect()
+    }
+
+    /// The busy time of a host, plus its rooms of the service in the partitions of this node: idle rooms count, too.
+    fn load(&mut self, service: &Arc<str>, host: NodeId) -> u32 {
+        let rooms = self.counts.get(&(service.clone(), host)).copied().unwrap_or_default();
+        let data = &self.tenure.reporters.get_mut(host).data;
+        data.load.saturating_add(data.arriving).saturating_add(rooms)
+    }
+}
 
 /// Selects one of two random hosts: the one with less load. A blocked host is selected only if all are blocked.
-pub(super) fn less_loaded(mut hosts: Vec<(NodeId, u32)>, random: u64) -> Option<NodeId> {
+fn less_loaded(mut hosts: Vec<(NodeId, u32)>, random: u64) -> Option<NodeId> {
     let works = |&(_, load): &(NodeId, u32)| load != RoomDirectory::LOAD_BLOCKED;
     if hosts.iter().any(works) {
         hosts.retain(works);

@@ -21,19 +21,22 @@ impl Owner {
             }
             FindMode::Keep(token) => {
                 // Without an entry no other host has a room with this key: all have reported theirs.
-                let entries = self.entries.entry(key.partition()).or_default();
-                entries.entry(key.clone()).or_insert_with(|| Entry::of(host, token)).keep(host, token)
+                if self.entry(key).is_none() {
+                    self.put(key.clone(), Entry::of(host, token));
+                }
+                self.entry_mut(key).map_or(Found::Unavailable, |entry| entry.keep(host, token))
             }
             // Without an entry the room has ended, or its host is about to report it.
             FindMode::Confirm(token) => {
                 self.entry_mut(key).map_or(Found::Unavailable, |entry| entry.keep(host, token))
             }
             FindMode::Take(token) => {
-                let Some(entry) = self.entry_mut(key) else { return Found::NoRoom };
-                if entry.next == Some((host, token)) {
-                    *entry = Entry::of(host, token);
+                if self.entry(key).is_some_and(|entry| entry.next == Some((host, token))) {
+                    self.put(key.clone(), Entry::of(host, token));
+                    let data = &mut self.tenure.reporters.get_mut(host).data;
+                    data.arriving = data.arriving.saturating_sub(1);
                 }
-                entry.found()
+                self.entry(key).map_or(Found::NoRoom, Entry::found)
             }
             FindMode::Look | FindMode::Enter | FindMode::Create => Found::Unavailable,
         }
@@ -44,9 +47,9 @@ impl Owner {
         if !self.entry(key).is_some_and(is_there) {
             return Found::NoRoom;
         }
-        let Some(next) = self.choose(&key.service, Some(host)) else { return Found::NoHost };
+        let Some(next) = self.choose_next(key, host) else { return Found::NoHost };
         let token = self.next_token();
-        self.tenure.reporters.get_mut(next).data.given += 1;
+        self.tenure.reporters.get_mut(next).data.arriving += 1;
         if let Some(entry) = self.entry_mut(key) {
             entry.next = Some((next, token));
         }

@@ -12,7 +12,8 @@ use dunlin_registry::nodes::{NodeRecord, RoomService};
 
 use crate::app::{App, StartError};
 use crate::cluster::{
-    ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, KICKS_FEATURE, LinkThreads, logout_feature,
+    BALANCE_FEATURE, ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, KICKS_FEATURE, LinkThreads,
+    logout_feature,
 };
 use crate::context::AppContext;
 use crate::edge::Listen;
@@ -26,6 +27,8 @@ pub(crate) struct ClusterSettings {
     config: Option<Box<ClusterConfig>>,
     /// Services whose calls find their node in another way than by default.
     dispatch: HashMap<String, Dispatch>,
+    /// Whether the node gives away what it has above its share.
+    is_balanced: bool,
 }
 
 /// Clusters. Only with the feature `cluster`, which is on by default.
@@ -46,6 +49,14 @@ impl App {
     #[must_use]
     pub fn cluster(self, config: ClusterConfig) -> Self {
         self.with(|parts| parts.cluster.config = Some(Box::new(config)))
+    }
+
+    /// Whether this node gives sessions, rooms with `moves` and channels to other nodes while it has more than
+    /// its share of them, as after a deployment. Only what can move unnoticed does, at a bounded rate and not
+    /// during a rollout. Set it on all nodes. Default: no.
+    #[must_use]
+    pub fn balance(self, is_on: bool) -> Self {
+        self.with(|parts| parts.cluster.is_balanced = is_on)
     }
 
     /// How calls to a service of other nodes find their node. Default [`Policy::Sticky`].
@@ -119,6 +130,7 @@ impl ClusterSettings {
         let threads = listens.map(|_| LinkThreads::start()).transpose();
         let (threads, _starting) = threads.map_err(|source| StartError::Thread(Arc::new(source)))?.unzip();
         let host = ClusterHost::new(shared, router, self.dispatch, &config.timing, threads);
+        host.balance.set_on(self.is_balanced);
         // An application starts once.
         shared.cluster.set(host.clone()).ok();
         shared.room_cluster.set(host.clone()).ok();
@@ -165,6 +177,7 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
     let features =
         [NodeRecord::MOVE, NodeRecord::MOVE_IN_ORDER, NodeRecord::KEYS, GROUPS_FEATURE, KICKS_FEATURE]
             .into_iter()
+            .chain([BALANCE_FEATURE])
             .chain(logins.into_iter().flatten())
             .chain(rooms_feature.into_iter().flatten());
     Offer {

@@ -65,7 +65,7 @@ pub(super) fn frame_of(message: RoomMessage) -> Frame {
             };
             let (service, key) = (key.service.to_string(), key.key.to_string());
             let token = token.map(token_bytes).unwrap_or_default();
-            frame::Find { id, view, service, key, mode: mode.into(), token }.into()
+            frame::Find { id, view, service, key, mode: mode.into(), token, next: 0 }.into()
         }
         RoomMessage::Found { id, found } => found_frame(id, found).into(),
         RoomMessage::Open(room) => {
@@ -138,7 +138,7 @@ fn found_of(frame: &frame::Found) -> Found {
 /// The message of a frame about rooms; `None` for other frames and for malformed ones.
 pub(super) fn message_of(said: &Said) -> Option<RoomMessage> {
     Some(match said {
-        Said::Find(frame::Find { id, view, service, key, mode, token }) => {
+        Said::Find(frame::Find { id, view, service, key, mode, token, .. }) => {
             let mode = match frame::FindMode::try_from(*mode).ok()? {
                 frame::FindMode::Look => FindMode::Look,
                 frame::FindMode::Enter => FindMode::Enter,

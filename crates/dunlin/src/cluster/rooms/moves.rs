@@ -1,4 +1,4 @@
-//! Moves the rooms of a node to other nodes: when it stops, or for an operator.
+//! Moves the rooms of a node to other nodes: when it stops, for an operator, or to even out the load.
 //!
 //! [`PROGRESS_TIME`], [`VIEW_TIME`] and [`ATTEMPTS_MAX`] are multiplied by [`ClusterHost::slowness`].
 
@@ -10,14 +10,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_cluster::Peer;
-use dunlin_directory::{RoomId, RoomOutput};
+use dunlin_cluster::frame::{self, Frame, Said};
+use dunlin_directory::{Find, FindMode, RoomId, RoomMessage, RoomOutput, Time};
+use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeState;
 use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{self, FuturesUnordered};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::node::{RoomNode, change_node};
+use super::frames::frame_of;
+use super::node::{RoomNode, State, change_node};
 use crate::cluster::ClusterHost;
 use crate::context::Directory as _;
 use crate::room::{OnStopped, RemoteRoom};
@@ -95,6 +98,17 @@ impl ClusterHost {
         moved.into_inner()
     }
 
+    /// Makes one attempt to move each room to its node. A room that is on its way already is left to that move.
+    pub(in crate::cluster) async fn move_rooms_to(&self, moves: Vec<(RoomId, NodeId)>) {
+        let Some(node) = self.rooms.get() else { return };
+        let moving = stream::iter(moves).for_each_concurrent(MOVES_MIN, |(room, next)| async move {
+            if !node.shell().read(|state, _| state.moves.contains_key(&room)) {
+                node.try_move(&room, Some(next)).await;
+            }
+        });
+        moving.await;
+    }
+
     /// Whether another node has a service and does not stop. Its link may be interrupted.
     fn has_other_host(&self, service: &str) -> bool {
         let is_staying = |peer: &Arc<Peer>| peer.record().state() == NodeState::Up && !peer.is_lost();
@@ -122,17 +136,27 @@ impl RoomNode {
     /// Moves a room to another node. Returns whether it has moved.
     async fn move_room(&self, room: RoomId) -> bool {
         for _ in 0..ATTEMPTS_MAX * self.cluster.upgrade().map_or(1, |cluster| cluster.slowness) {
-            let (sender, moved) = oneshot::channel();
-            self.with(|state, now| {
-                state.moves.insert(room.clone(), sender);
-                state.directory.move_room(now, room.clone());
-            });
-            if moved.await.unwrap_or(true) {
+            if self.try_move(&room, None).await {
                 return true;
             }
             sleep(PAUSE).await;
         }
         false
+    }
+
+    /// One attempt of that, with the node that the owner should select.
+    async fn try_move(&self, room: &RoomId, wished: Option<NodeId>) -> bool {
+        let (sender, moved) = oneshot::channel();
+        self.with(|state, now| {
+            state.moves.insert(room.clone(), sender);
+            if let Some(next) = wished {
+                state.wishes.insert(room.key.clone(), next);
+                // This node may be the owner.
+                state.directory.handle_wish(&room.key, next);
+            }
+            state.directory.move_room(now, room.clone());
+        });
+        moved.await.unwrap_or(true)
     }
 
     /// Applies a decision of the directory about a room that moves.
@@ -198,7 +222,11 @@ impl RoomNode {
 
     /// A room goes on at `next`, or here.
     fn finish_move(&self, room: &RoomId, next: Option<RemoteRoom>) {
-        let (waiting, has_moved) = (self.with(|state, _| state.moves.remove(room)), next.is_some());
+        let waiting = self.with(|state, _| {
+            state.wishes.remove(&room.key);
+            state.moves.remove(room)
+        });
+        let has_moved = next.is_some();
         if let Some(service) = self.service(room) {
             service.decide(&room.key.key, room.token, next);
         }
@@ -206,6 +234,30 @@ impl RoomNode {
             // The node may have stopped waiting.
             waiting.send(has_moved).ok();
         }
+    }
+}
+
+impl State {
+    /// The frame of a message. A request to move a room names the node that the owner should select.
+    pub(super) fn frame_with_wish(&self, message: RoomMessage) -> Frame {
+        let wished = match &message {
+            RoomMessage::Find(Find { key, mode: FindMode::Move(_), .. }) => self.wishes.get(key),
+            _ => None,
+        };
+        let mut frame = frame_of(message);
+        if let (Some(Said::Find(find)), Some(next)) = (&mut frame.said, wished) {
+            find.next = next.0;
+        }
+        frame
+    }
+
+    /// Takes a message of another node, with the wish in its frame.
+    pub(super) fn handle_message(&mut self, now: Time, from: NodeId, message: RoomMessage, said: &Said) {
+        if let (RoomMessage::Find(find), Said::Find(frame::Find { next: next @ 1.., .. })) = (&message, said)
+        {
+            self.directory.handle_wish(&find.key, NodeId(*next));
+        }
+        self.directory.handle_message(now, from, message);
     }
 }
 

@@ -13,7 +13,7 @@ use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, RoomService};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, interval};
 
-use super::frames::{error_of, frame_of};
+use super::frames::error_of;
 use super::moves::STOPS_MAX;
 use super::unfit::unfit_hosts;
 use crate::cluster::ClusterHost;
@@ -42,6 +42,8 @@ pub(in crate::cluster) struct State {
     searches: HashMap<u64, oneshot::Sender<Found>>,
     /// Moves whose result is waited for: whether the room has moved.
     pub(super) moves: HashMap<RoomId, oneshot::Sender<bool>>,
+    /// The nodes to which some of these rooms should move.
+    pub(super) wishes: HashMap<RoomKey, NodeId>,
     /// Length of the longest room that has stopped to move.
     pub(super) moved_len_max: usize,
     /// Nodes to which rooms have moved, and which were not asked about their members yet.
@@ -94,6 +96,7 @@ impl RoomNode {
             directory,
             searches: HashMap::new(),
             moves: HashMap::new(),
+            wishes: HashMap::new(),
             moved_len_max: 0,
             next_hosts: BTreeSet::new(),
             followers: HashMap::new(),
@@ -197,7 +200,7 @@ impl Directory for RoomNode {
             match output {
                 RoomOutput::Send { to, message } => {
                     if let Some(cluster) = self.cluster.upgrade() {
-                        cluster.send_directory(to, message.is_from_opener(), frame_of(message));
+                        cluster.send_directory(to, message.is_from_opener(), state.frame_with_wish(message));
                     }
                 }
                 RoomOutput::Found { search, found } => {

@@ -77,7 +77,7 @@ impl Subsystem for RoomSubsystem {
                 let (Some(message), Some(node)) = (message_of(&said), host.rooms.get()) else {
                     return Some(said);
                 };
-                node.with(|state, now| state.directory.handle_message(now, sender.node(), message));
+                node.with(|state, now| state.handle_message(now, sender.node(), message, &said));
             }
         }
         None
@@ -129,6 +129,11 @@ impl RoomCluster for ClusterHost {
 
     fn reaches_owner(&self, key: &RoomKey) -> bool {
         self.rooms.get().is_some_and(|node| node.shell().read(|state, _| state.directory.reaches_owner(key)))
+    }
+
+    fn better_creator(&self, key: &RoomKey) -> Option<NodeId> {
+        let node = self.rooms.get()?.with(|state, _| state.directory.better_creator(key))?;
+        self.links()?.peer(node).filter(|peer| peer.takes_new()).map(|_| node)
     }
 
     fn raise_tokens(&self, raise: Raise) -> BoxFuture<'_, Result<()>> {

@@ -29,6 +29,11 @@ use crate::session::{CloseReason, Session};
 /// How long the gate waits for the next message of a client, to close its connection right after the answer.
 const NEXT_MESSAGE_WAIT_MS: u64 = 1_000;
 
+/// Time within which a client leaves a gate that has too many. It is short, because the session is lost if a handler
+/// gives it something meanwhile that cannot move.
+#[cfg(feature = "cluster")]
+const MOVE_WITHIN_MS: u64 = 250;
+
 /// Phase of the drain of one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DrainPhase {
@@ -147,6 +152,41 @@ impl Agent {
         if dunlin_wire::encode_away_with_session(away_ms, &mut packet).is_ok() {
             self.write_packet(&packet, ctx);
         }
+    }
+
+    /// Whether the client is connected, was not asked to leave yet, and would keep all that it has at another gate.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn can_move_unnoticed(&mut self) -> bool {
+        let can_move = |session: &Session| {
+            !session.is_closed() && session.can_move() && session.staying_part(true).is_none()
+        };
+        self.resumable().is_some()
+            && self.drain_phase == DrainPhase::Inactive
+            && self.protocol.is_working()
+            && self.protocol.abilities().takes_away()
+            && !(self.is_closing() || self.is_close_pending || self.awaits_previous_gate())
+            && self.session.as_ref().is_some_and(can_move)
+    }
+
+    /// Asks the client to continue its session on another gate, although this one goes on.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn ask_to_move(&mut self, ctx: &mut AgentContext<'_>) {
+        self.drain_phase = DrainPhase::SessionKept;
+        let mut packet = Vec::new();
+        // A few bytes always fit a packet.
+        if dunlin_wire::encode_away_for_balance(MOVE_WITHIN_MS, &mut packet).is_ok() {
+            self.write_packet(&packet, ctx);
+        }
+    }
+
+    /// Whether the client was asked to move. It counts as not asked afterwards.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn take_move_request(&mut self) -> bool {
+        let was_asked = self.drain_phase == DrainPhase::SessionKept;
+        if was_asked {
+            self.drain_phase = DrainPhase::Inactive;
+        }
+        was_asked
     }
 
     /// Ends a session that waits for its client while the node stops.

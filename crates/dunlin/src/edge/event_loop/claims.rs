@@ -144,6 +144,6 @@ impl<N: Net> EventLoop<N> {
     }
 }
 
-fn has_session<C>(slot: &Slot<C>, claim: &ResumeClaim) -> bool {
+pub(super) fn has_session<C>(slot: &Slot<C>, claim: &ResumeClaim) -> bool {
     slot.agent.session().is_some_and(|session| session.id() == claim.token.session)
 }

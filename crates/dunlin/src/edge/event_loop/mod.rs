@@ -10,8 +10,8 @@
 //!
 //! `table.rs` holds the connections, `read.rs` and `write.rs` move their bytes, `close.rs` ends them, `timers.rs` runs
 //! their deadlines. `resume.rs` gives a session the new connection of its client, `claims.rs` moves sessions between
-//! gates. `shutdown.rs` closes everything when the node stops. The network is a type parameter, so the tests run all of
-//! this without sockets.
+//! gates, and `shed.rs` asks clients to leave a full one. `shutdown.rs` closes everything when the node stops. The
+//! network is a type parameter, so the tests run all of this without sockets.
 //!
 //! Invariants: the output of one connection from one run of its agent leaves in one write, unless it is long; what is not
 //! written at once is kept in the slot and counts against the session's send queue; a connection with such output is not read;
@@ -24,6 +24,8 @@ mod claims;
 mod close;
 mod read;
 mod resume;
+#[cfg(feature = "cluster")]
+mod shed;
 mod shutdown;
 mod table;
 #[cfg(test)]

@@ -64,6 +64,8 @@ impl<N: Net> EventLoop<N> {
             ShardMessage::Move(key, event) => {
                 self.run_agent(key, now, |agent, ctx| agent.handle_move(event, ctx));
             }
+            #[cfg(feature = "cluster")]
+            ShardMessage::Shed(count, asked) => self.shed(count, asked, now),
         }
     }
 
@@ -94,6 +96,10 @@ impl<N: Net> EventLoop<N> {
         }
         #[cfg(feature = "cluster")]
         let Some(claim) = self.take_back(key, claim, now) else { return };
+        #[cfg(feature = "cluster")]
+        if self.is_back_by_own_url(&claim) {
+            return self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
+        }
         let (token, is_other_page) = (claim.token, claim.is_other_page());
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
             return self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));

@@ -49,13 +49,18 @@ impl Session {
 
     /// Whether the session cannot move, because this node has values, timers or callbacks of it, or groups that the next gate does not take. The log says which.
     pub(crate) fn must_stay(&self, takes_groups: bool) -> bool {
-        let names_len = || self.named_groups().iter().map(|group| group.name().len()).sum::<usize>();
-        let can_move = |part: &str| part == GROUPS && takes_groups && names_len() <= GROUP_NAMES_LEN_MAX;
-        let part = self.local_part().filter(|(part, _)| !can_move(part));
+        let part = self.staying_part(takes_groups);
         if let Some((part, name)) = &part {
             self.app().client_log.kept_session(part, name, self);
         }
         part.is_some()
+    }
+
+    /// The part for which the session [must stay](Self::must_stay), without a log line.
+    pub(crate) fn staying_part(&self, takes_groups: bool) -> Option<(&'static str, String)> {
+        let names_len = || self.named_groups().iter().map(|group| group.name().len()).sum::<usize>();
+        let can_move = |part: &str| part == GROUPS && takes_groups && names_len() <= GROUP_NAMES_LEN_MAX;
+        self.local_part().filter(|(part, _)| !can_move(part))
     }
 
     /// Any part of the session that the application keeps on this node: its kind, and its type or name. A group comes last.

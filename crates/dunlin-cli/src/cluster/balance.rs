@@ -1,0 +1,177 @@
+//! `dunlin balance`: lets the nodes even out their load, and shows what each one has.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use dunlin::{LoadShare, NodeRecord, NodeTable, Operator};
+use dunlin_registry::Registry;
+use dunlin_registry::nodes::NodeState;
+use futures_util::future::try_join_all;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::args::RegistryArgs;
+use super::columns::Columns;
+use super::members::read_nodes;
+use super::print_line;
+use super::reach::node_tls;
+use super::rooms::url;
+
+/// Time between two questions. Each node has a round in it.
+const PAUSE: Duration = Duration::from_millis(2_500);
+/// How long the nodes follow the request.
+const WAIT_MAX: Duration = Duration::from_secs(115);
+
+/// Flags of `balance`.
+#[derive(Debug, Clone, Args)]
+#[command(after_help = "Examples:
+  dunlin balance          even out the load now, and wait for the result
+  dunlin balance --show   show the load of each node, and why nothing moves
+
+The command connects to each node at its cluster port. It waits for up to two
+minutes, and fails if the load is not even then. With the setting
+`cluster.balance`, nodes do the same by themselves.")]
+pub(crate) struct BalanceArgs {
+    #[command(flatten)]
+    pub(crate) at: RegistryArgs,
+    /// Only show the load; move nothing
+    #[arg(long)]
+    show: bool,
+}
+
+type Loads<'a> = Vec<(&'a NodeRecord, Vec<LoadShare>)>;
+
+pub(super) async fn run(
+    registry: &impl Registry,
+    args: &BalanceArgs,
+    out: &mut impl Write,
+) -> Result<ExitCode> {
+    let (nodes, _) = read_nodes(registry, false).await.context("cannot read the nodes")?;
+    let operator =
+        Operator::new(node_tls(&args.at)?.as_ref(), args.at.timeout).context("cannot set up TLS")?;
+    let mut loads = ask_all(&nodes, async |url| operator.load(url).await).await?;
+    if !args.show {
+        ask_all(&nodes, async |url| operator.balance(url).await).await?;
+        // The last moves of one node may give another one too much, which its next round finds.
+        let (deadline, mut quiet_count) = (Instant::now() + WAIT_MAX, 0);
+        while quiet_count < 2 && Instant::now() < deadline {
+            sleep(PAUSE).await;
+            loads = ask_all(&nodes, async |url| operator.load(url).await).await?;
+            quiet_count = if has_state(&loads, |state| ["checking", "moving"].contains(&state)) {
+                0
+            } else {
+                quiet_count + 1
+            };
+        }
+    }
+    if args.at.json {
+        for (node, shares) in &loads {
+            print_line(out, format_args!("{}", json!({ "node": node.name, "load": shares })))?;
+        }
+    } else {
+        print_line(out, format_args!("{}", table(&loads)))?;
+    }
+    if !args.show && has_state(&loads, |state| !["even", "unfit"].contains(&state)) {
+        bail!("the load is not even; the states of the nodes give the reason");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Asks all nodes that serve, at the same time. Returns those that can have load, by name.
+async fn ask_all<'a>(
+    nodes: &'a NodeTable,
+    ask: impl AsyncFn(&'a str) -> dunlin::Result<Vec<LoadShare>>,
+) -> Result<Loads<'a>> {
+    let serves = |node: &&NodeRecord| node.state() == NodeState::Up && !nodes.is_cut_off(node.node_id());
+    let asking = nodes.iter().filter(serves).map(async |node| match ask(url(node)).await {
+        Err(error) if error.code() == 400 => {
+            bail!("{} has an earlier version, which cannot even out load", node.name)
+        }
+        answer => Ok((node, answer.with_context(|| format!("cannot read the load of {}", node.name))?)),
+    });
+    let mut loads: Loads<'a> = try_join_all(asking).await?;
+    loads.retain(|(_, shares)| !shares.is_empty());
+    loads.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
+    Ok(loads)
+}
+
+fn has_state(loads: &Loads<'_>, is_meant: impl Fn(&str) -> bool) -> bool {
+    loads.iter().flat_map(|(_, shares)| shares).any(|share| is_meant(&share.state))
+}
+
+/// The counts of each node, and the meaning of the states besides `even`.
+fn table(loads: &Loads<'_>) -> String {
+    let (mut columns, mut reasons) =
+        (Columns::new(["NODE", "SESSIONS", "ROOMS", "CHANNELS"]), BTreeMap::new());
+    for (node, shares) in loads {
+        let mut cell = |kind: &str| match shares.iter().find(|share| share.kind == kind) {
+            None => "-".to_owned(),
+            Some(share) if share.state == "even" => share.count.to_string(),
+            Some(LoadShare { count, state, reason, .. }) => {
+                reasons.insert(state, format!("\n{state}: {reason}"));
+                format!("{count} ({state})")
+            }
+        };
+        columns.add([node.name.clone(), cell("sessions"), cell("rooms"), cell("channels")]);
+    }
+    let gap = if reasons.is_empty() { "" } else { "\n" };
+    format!("{columns}{gap}{}", reasons.into_values().collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+    use dunlin::{App, ClusterConfig, Node};
+    use dunlin_channels::{ChannelRules, WithChannels as _};
+    use dunlin_registry::MemoryRegistry;
+    use serde_json::Value;
+
+    use super::*;
+
+    async fn node(name: &str, registry: &MemoryRegistry) -> Node {
+        let mut config = ClusterConfig::new(name, "127.0.0.1:0").registry(registry.clone());
+        // A busy machine must not change the nodes.
+        (config.timing.lease_ttl, config.timing.silence_max) =
+            (Duration::from_secs(60), Duration::from_secs(30));
+        let app = App::new().channels("chat", ChannelRules::anyone());
+        app.cluster(config).listen("127.0.0.1:0").start().await.unwrap()
+    }
+
+    async fn output(registry: &MemoryRegistry, line: &str) -> (String, bool) {
+        let command = BalanceArgs::augment_args(clap::Command::new("balance"));
+        let args = BalanceArgs::from_arg_matches(&command.get_matches_from(line.split(' '))).unwrap();
+        let mut out = Vec::new();
+        let is_ok = run(registry, &args, &mut out).await.is_ok();
+        (String::from_utf8(out).unwrap(), is_ok)
+    }
+
+    #[tokio::test]
+    #[ignore = "slow: runs in CI"]
+    async fn the_command_moves_what_it_can_without_the_setting_and_says_why_the_rest_stays() {
+        let registry = MemoryRegistry::new();
+        let one = node("one", &registry).await;
+        let mut clients = Vec::new();
+        for key in ["pond", "lake"] {
+            let client = dunlin_client::Client::connect(&format!("ws://{}", one.addrs()[0])).await.unwrap();
+            client.request::<_, Value>("$channel:chat.subscribe", &json!({ "key": key })).await.unwrap();
+            clients.push(client);
+        }
+        let _two = node("two", &registry).await;
+        let (shown, is_ok) = output(&registry, "balance --show --json --timeout 30s").await;
+        let first: Value = serde_json::from_str(shown.lines().next().unwrap()).unwrap();
+        assert_eq!((&first["node"], &first["load"][1]["count"], is_ok), (&json!("one"), &json!(2), true));
+
+        let expected = "NODE  SESSIONS       ROOMS  CHANNELS\n\
+                        one   2 (immovable)  -      1\n\
+                        two   0              -      1\n\
+                        \n\
+                        immovable: the node has too many, but none of them can move unnoticed\n";
+        assert_eq!(output(&registry, "balance --timeout 30s").await, (expected.to_owned(), false));
+        clients.pop();
+        assert!(output(&registry, "balance --timeout 30s").await.1);
+    }
+}

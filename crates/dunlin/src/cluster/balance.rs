@@ -1,0 +1,137 @@
+//! Evens out sessions, rooms and channels: a node that has more than its share gives some away.
+//!
+//! There is no coordinator. In each round a node asks the nodes that can take its things for their counts.
+//! Rooms then move as in a stop. Clients are asked to reconnect, so the load balancer selects their gate.
+//!
+//! - `balance/pool.rs` decides how much a node gives away, and when it gives up.
+//! - `balance/rounds.rs` decides whether a round takes place, and carries it out.
+//! - `balance/state.rs` has what operators see.
+
+mod pool;
+mod rounds;
+mod state;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use dunlin_cluster::Peer;
+use dunlin_cluster::frame::{self, Said};
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::{NodeRecord, NodeRole};
+use serde::{Deserialize, Serialize};
+
+pub use self::state::LoadShare;
+use self::state::{Kind, State};
+use super::ClusterHost;
+use super::calls::gate_link::GateLink;
+use super::operators::reply;
+use super::subsystem::{Sender, Subsystem};
+use crate::error::Result;
+use crate::service::Reply;
+
+/// Feature of nodes that answer [`LOAD`], and move a room to the node that its host wishes for.
+pub(crate) const BALANCE_FEATURE: &str = "balance/1";
+/// Route whose answer is the [`Load`] of a node.
+const LOAD: &str = "$balance.load";
+
+/// What the rounds share with the rest of the node.
+#[derive(Default)]
+pub(crate) struct Balance {
+    is_on: AtomicBool,
+    /// Set from the request of an operator to the end of the round that handles it.
+    is_requested: AtomicBool,
+    /// The outcome of the last round.
+    states: Mutex<BTreeMap<Kind, State>>,
+}
+
+/// What a node has. The counts are `u32`, so that no sum of them overflows.
+#[derive(Default, Serialize, Deserialize)]
+struct Load {
+    sessions: u32,
+    /// Fingerprint of the route dictionary; `None` if sessions cannot be resumed. A session moves unnoticed
+    /// only between gates with the same value.
+    resumes: Option<u64>,
+    /// Number of rooms of each service whose rooms move.
+    rooms: BTreeMap<String, u32>,
+}
+
+impl Balance {
+    pub(crate) fn set_on(&self, is_on: bool) {
+        self.is_on.store(is_on, Ordering::Relaxed);
+    }
+
+    pub(super) fn request(&self) {
+        self.is_requested.store(true, Ordering::Relaxed);
+    }
+
+    fn states(&self) -> MutexGuard<'_, BTreeMap<Kind, State>> {
+        self.states.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ClusterHost {
+    fn load(&self) -> Load {
+        let Some(app) = self.app.upgrade() else { return Load::default() };
+        let services = self.router.parts().rooms.services(|service| service.may_move());
+        let rooms = services.iter().map(|(name, service)| (name.to_string(), service.count().try_into()));
+        let sessions = app.stats.sessions_opened.get().saturating_sub(app.stats.sessions_closed.get());
+        Load {
+            sessions: sessions.try_into().unwrap_or(u32::MAX),
+            resumes: app.gate.resume.map(|_| app.dictionary_fingerprint()),
+            rooms: rooms.map(|(name, count)| (name, count.unwrap_or(u32::MAX))).collect(),
+        }
+    }
+
+    /// The kinds of load that this node can have, each with its count.
+    fn counts(&self) -> BTreeMap<Kind, usize> {
+        let (load, mut counts) = (self.load(), BTreeMap::new());
+        let sessions =
+            self.record().filter(|record| is_gate(record)).map(|_| (Kind::Sessions, load.sessions));
+        let rooms = load.rooms.iter().map(|(service, count)| (Kind::of(service), *count));
+        for (kind, count) in rooms.chain(sessions) {
+            *counts.entry(kind).or_default() += usize::try_from(count).unwrap_or_default();
+        }
+        counts
+    }
+
+    /// The same for an operator, with what this node does about each.
+    pub(super) fn load_shares(&self) -> Vec<LoadShare> {
+        let is_requested = self.balance.is_requested.load(Ordering::Relaxed);
+        let state = |kind| self.balance.states().get(&kind).copied().filter(|_| !is_requested);
+        let share = |(kind, count)| LoadShare::new(kind, count, state(kind).unwrap_or(State::Checking));
+        self.counts().into_iter().map(share).collect()
+    }
+}
+
+fn is_gate(node: &NodeRecord) -> bool {
+    node.roles().any(|role| role == NodeRole::Gate)
+}
+
+pub(super) struct BalanceSubsystem;
+
+impl Subsystem for BalanceSubsystem {
+    fn begin(&self, host: &Arc<ClusterHost>) {
+        if let Some(links) = host.links() {
+            links.spawn(rounds::run(Arc::downgrade(host)));
+        }
+    }
+
+    fn handle_link(&self, _host: &ClusterHost, _peer: &Peer, _is_up: bool) {}
+
+    fn handle_gate_link(&self, _host: &ClusterHost, _gate: NodeId, _is_up: bool) {}
+
+    fn handle_frame(&self, _host: &ClusterHost, _sender: Sender<'_>, said: Said) -> Option<Said> {
+        Some(said)
+    }
+
+    fn answer_at_once(
+        &self,
+        host: &ClusterHost,
+        _: &Arc<GateLink>,
+        call: &frame::Call,
+    ) -> Option<Result<Reply>> {
+        // The answer is for nodes only.
+        (call.route == LOAD && call.session == 0).then(|| reply(&host.load()))
+    }
+}

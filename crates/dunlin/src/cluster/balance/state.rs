@@ -1,0 +1,112 @@
+//! What a node does about its load, and why: for the log, the metrics and `dunlin balance`.
+
+use metrics::gauge;
+use serde::{Deserialize, Serialize};
+
+use crate::service::CHANNEL_PREFIX;
+
+/// The things that are evened out, each apart from the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Sessions,
+    Rooms,
+    Channels,
+}
+
+impl Kind {
+    /// The kind of the rooms of a service.
+    pub(super) fn of(service: &str) -> Self {
+        if service.starts_with(CHANNEL_PREFIX) { Self::Channels } else { Self::Rooms }
+    }
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Sessions => "sessions",
+            Self::Rooms => "rooms",
+            Self::Channels => "channels",
+        }
+    }
+}
+
+/// The outcome of a round. Of several pools of one kind, operators see the greatest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum State {
+    Off,
+    Even,
+    Checking,
+    Rollout,
+    Mixed,
+    Unfit,
+    Unreachable,
+    Immovable,
+    Stalled,
+    Moving,
+}
+
+impl State {
+    /// The name, and what it means.
+    const fn texts(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Off => ("off", "`cluster.balance` is off"),
+            Self::Even => ("even", "the node has no more than its share"),
+            Self::Checking => ("checking", "the node is about to compare its load"),
+            Self::Rollout => ("rollout", "a node is starting or stopping, or was in the last 30 s"),
+            Self::Mixed => (
+                "mixed",
+                "nodes differ in their release, their label `version` or their settings for clients",
+            ),
+            Self::Unfit => ("unfit", "the node has a fault; `dunlin nodes` shows it"),
+            Self::Unreachable => ("unreachable", "another node does not report its load; check the links"),
+            Self::Immovable => ("immovable", "the node has too many, but none of them can move unnoticed"),
+            Self::Stalled => (
+                "stalled",
+                "moves do not reach the emptier nodes; check the load balancer, or the log for rooms that stay",
+            ),
+            Self::Moving => ("moving", "the node has more than its share, and gives some to other nodes"),
+        }
+    }
+
+    /// Logs a change, and updates the gauge. A node that has never evened out its load does neither.
+    pub(super) fn report(self, before: Option<Self>, kind: Kind, count: usize) {
+        if before.unwrap_or(Self::Off) == self {
+            return;
+        }
+        let (kind, (state, reason)) = (kind.name(), self.texts());
+        if let Some(before) = before {
+            gauge!("dunlin_balance_state", "kind" => kind, "state" => before.texts().0).set(0.0);
+        }
+        gauge!("dunlin_balance_state", "kind" => kind, "state" => state).set(1.0);
+        match self {
+            Self::Moving => tracing::info!(kind, count, "evening out the load"),
+            Self::Even => tracing::info!(kind, count, "this node has no more than its share of the load"),
+            Self::Unreachable | Self::Immovable | Self::Stalled => {
+                tracing::warn!(kind, count, state, reason, "cannot even out the load");
+            }
+            Self::Off | Self::Checking | Self::Rollout | Self::Mixed | Self::Unfit => {
+                tracing::info!(kind, count, state, reason, "not evening out the load");
+            }
+        }
+    }
+}
+
+/// What a node has of one kind of load, and what it does about that.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LoadShare {
+    /// `sessions`, `rooms` (those with `moves`) or `channels`.
+    pub kind: String,
+    /// Number of them on the node.
+    pub count: usize,
+    /// `even`, `checking`, `moving`, or why nothing moves: `off`, `rollout`, `mixed`, `unfit`, `unreachable`,
+    /// `immovable` or `stalled`. Later versions may add states.
+    pub state: String,
+    /// The meaning of the state, for people.
+    pub reason: String,
+}
+
+impl LoadShare {
+    pub(super) fn new(kind: Kind, count: usize, state: State) -> Self {
+        let (state, reason) = state.texts();
+        Self { kind: kind.name().to_owned(), count, state: state.to_owned(), reason: reason.to_owned() }
+    }
+}

@@ -1,0 +1,44 @@
+//! A gate that has more than its share of sessions asks clients to continue theirs on another gate.
+
+use dunlin_wire::Millis;
+use tokio::sync::oneshot;
+
+use super::super::agent::ResumeClaim;
+use super::super::net::Net;
+use super::EventLoop;
+use super::claims::has_session;
+
+/// Connections that are examined in one turn. It bounds the delay of a shard on which few sessions can move.
+const EXAMINED_MAX: usize = 10_000;
+
+impl<N: Net> EventLoop<N> {
+    /// Asks up to `count` random clients to leave, and reports their number.
+    pub(super) fn shed(&mut self, count: usize, asked: oneshot::Sender<usize>, now: Millis) {
+        // The request is outdated if this shard was blocked.
+        if asked.is_closed() || self.stop_by.is_some() {
+            return;
+        }
+        let mut keys = fastrand::choose_multiple(self.table.keys(), EXAMINED_MAX);
+        fastrand::shuffle(&mut keys);
+        let can_leave = |key: &_| {
+            self.table
+                .get_mut(*key)
+                .is_some_and(|slot| slot.unsent.is_none() && slot.agent.can_move_unnoticed())
+        };
+        let keys: Vec<_> = keys.into_iter().filter(can_leave).take(count).collect();
+        for key in &keys {
+            self.run_agent(*key, now, |agent, ctx| agent.ask_to_move(ctx));
+        }
+        asked.send(keys.len()).ok();
+    }
+
+    /// Whether a client that was asked to leave has made its first attempt at the URL of this gate. After a
+    /// refusal it uses the address of the load balancer.
+    pub(super) fn is_back_by_own_url(&mut self, claim: &ResumeClaim) -> bool {
+        let owner = self.table.get_mut(claim.token.slot).filter(|slot| has_session(slot, claim));
+        self.shard.app.gate.resume_url.is_some()
+            && owner.is_some_and(|owner| {
+                owner.agent.opens_with(&claim.token.secret) && owner.agent.take_move_request()
+            })
+    }
+}
