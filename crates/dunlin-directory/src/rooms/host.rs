@@ -218,7 +218,8 @@ impl Host {
         }
     }
 
-    fn report_end(&mut self, id: &RoomId, has_run: bool) {
+    /// Notifies the owner that this host does not have a room.
+    pub(super) fn report_end(&mut self, id: &RoomId, has_run: bool) {
         if let Some(owner) = self.placement.owner(id.key.partition()) {
             let [running, ended] = ended::reported(id.clone());
             let rooms = if has_run { vec![running, ended] } else { vec![ended] };

@@ -169,6 +169,10 @@ impl Mover {
             if is_here && host.take(&room) {
                 self.out.push_back(RoomOutput::Begin(room));
             } else {
+                if place.is_none() {
+                    // The search may have ended before its answer, so the owner could still grant the room.
+                    host.report_end(&room, false);
+                }
                 self.answer(&room, false);
                 self.out.push_back(RoomOutput::Discard(room));
             }

@@ -503,6 +503,10 @@ impl Owner {
     }
 
     fn handle_ended(&mut self, now: Time, host: NodeId, id: &RoomId) {
+        if let Some(entry) = self.entry_mut(&id.key) {
+            // The next host has discarded the room, and its request to take it may still wait here.
+            entry.next.take_if(|next| *next == (host, id.token));
+        }
         let entry = self.entry(&id.key).filter(|entry| (entry.host, entry.token) == (host, id.token));
         match entry.map(|entry| entry.opening.is_some()) {
             Some(true) => self.try_another(now, &id.key),
