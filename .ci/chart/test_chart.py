@@ -214,6 +214,15 @@ class Settings(unittest.TestCase):
         self.assertIn("services = []", gate)
         self.assertIn('registry = "postgres"', backend)
 
+    def test_load_is_balanced_unless_the_settings_say_otherwise(self) -> None:
+        for flags, expected in [([], "true"), (["--set=settings.cluster.balance=false"], "false")]:
+            self.assertIn(f"balance = {expected}", find(render(*flags), "ConfigMap", "gate")["data"]["dunlin.toml"])
+
+    def test_nodes_have_the_version_of_their_image_as_a_label(self) -> None:
+        objects = render(EVERYTHING, "--set-string=image.tag=7")
+        for role, version in [("gate", "7"), ("backend", "server:1")]:
+            self.assertIn(f'version = "{version}"', self.check(objects, "Deployment", role))
+
     def test_settings_with_mounted_files_are_valid(self) -> None:
         objects = render(EVERYTHING)
         shown = {role: self.check(objects, kind, role) for kind, role in WORKLOADS}

@@ -37,6 +37,10 @@ store:
 {{- end }}
 cluster:
   listen: 0.0.0.0:7001
+  balance: true
+  labels:
+    # Load does not move between versions while a rollout is paused.
+    version: {{ ternary .values.image (.root.Values.image.tag | default .root.Chart.AppVersion) (eq .role "backend") | quote }}
   {{- if $hasVoters }}
   voters:
     {{- range $id := untilStep 1 (int (add1 .root.Values.voters.replicas)) 1 }}

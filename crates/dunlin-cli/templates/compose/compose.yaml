@@ -10,6 +10,7 @@ services:
       DUNLIN_STORE__POSTGRES_URL: postgres://dunlin:${DATABASE_PASSWORD:?see the README}@postgres/dunlin
       DUNLIN_CLUSTER__REGISTRY: postgres
       DUNLIN_CLUSTER__LISTEN: 0.0.0.0:7001
+      DUNLIN_CLUSTER__BALANCE: "true"
       DUNLIN_CLIENTS__LISTEN: 0.0.0.0:3250
       # The balancer sends the address of each client, from one of Docker's networks.
       DUNLIN_CLIENTS__PROXIES: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
