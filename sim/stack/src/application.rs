@@ -182,7 +182,7 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: 
             if is_guest { Ok(Admitted::new()) } else { auth.admit(&session, &handshake).await }
         }
     };
-    let mut app = App::new().validate(validate).configure(|gate| {
+    let mut app = App::new().balance(plan.is_balanced).validate(validate).configure(|gate| {
         gate.resume = Some(Resume::default().grace(GRACE));
         gate.drain_window = plan.drain_window;
         if plan.trouble.is_some() {

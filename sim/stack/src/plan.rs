@@ -162,6 +162,8 @@ pub(crate) struct Plan {
     pub(crate) has_kiosk: bool,
     /// Whether the registry is a log in a database.
     pub(crate) has_log: bool,
+    /// Whether the nodes even out their load.
+    pub(crate) is_balanced: bool,
     /// The only fault, if the run has witnesses.
     pub(crate) trouble: Option<Fault>,
 }
@@ -205,6 +207,7 @@ impl Plan {
             chat: Chat::new(rng, scenario, users.len()),
             has_kiosk: rng.u8(..3) == 0,
             has_log: false,
+            is_balanced: false,
             trouble: None,
             users,
         };
@@ -219,6 +222,7 @@ impl Plan {
             plan.replace_nodes(rng);
         }
         plan.has_log = scenario != Scenario::Restore && rng.u8(..3) == 0;
+        plan.is_balanced = rng.u8(..3) == 0;
         plan
     }
 

@@ -28,6 +28,9 @@ const PATIENCE: Duration = Duration::from_secs(45);
 /// Time after the last change by which each client has the value of its rooms: 5 s to detect a lost push, three slow rounds, and the comparison.
 const SYNC_PATIENCE: Duration = Duration::from_secs(10);
 
+/// Time after a deployment in which the nodes wait for its end, and have some rounds to even out their load.
+const BALANCE_TIME: Duration = Duration::from_secs(40);
+
 /// The input of a run.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Job {
@@ -137,6 +140,9 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
         let is_load =
             matches!(trouble, Fault::SlowChecks { .. } | Fault::SlowHandler { .. } | Fault::Burst(_));
         world.run_for(RECOVERY + Duration::from_secs(if is_load { 16 } else { 7 }))?;
+    }
+    if plan.is_balanced && plan.scenario == Scenario::Deployment && world.serving().count() > 1 {
+        world.run_for(BALANCE_TIME)?;
     }
     begin(Phase::Recovery, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_recovered))?;
