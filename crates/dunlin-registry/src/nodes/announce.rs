@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -52,6 +53,8 @@ struct Announcer {
     /// The latest lease. It changes under the lock of `announced`, for which renewals must not wait.
     lease: watch::Sender<LeaseId>,
     sender: watch::Sender<NodeRecord>,
+    /// The revision at which the record was written last.
+    revision: AtomicU64,
     /// See [`Announced::renewals`].
     renewals: watch::Sender<Instant>,
     /// See [`Announced::absences`].
@@ -83,13 +86,21 @@ impl Announced {
             report: watch::Sender::default(),
             lease: watch::Sender::default(),
             sender,
+            revision: AtomicU64::new(0),
             renewals: watch::Sender::new(Instant::now()),
             absences: watch::Sender::default(),
         });
         announcer.while_renewing(announcer.announce()).await?;
         let alive = CancellationToken::new();
-        let keeping = announcer.clone().keep();
-        tokio::spawn(alive.clone().run_until_cancelled_owned(keeping));
+        let (ended, keeping) = (alive.clone().cancelled_owned(), announcer.clone().keep());
+        // The end comes first: a renewal that meets the revoked lease would announce the node again.
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = ended => {}
+                () = keeping => {}
+            }
+        });
         Ok(Self { announcer, current, _alive: alive.drop_guard() })
     }
 
@@ -224,7 +235,7 @@ impl Announcer {
 
     async fn put(&self, record: &NodeRecord, lease: LeaseId) -> Result<(), RegistryError> {
         let value = self.report.borrow().after(record);
-        self.registry.put(key_of(record.id), value, lease).await?;
+        self.revision.store(self.registry.put(key_of(record.id), value, lease).await?, Ordering::Relaxed);
         self.sender.send_replace(record.clone());
         Ok(())
     }
@@ -279,7 +290,7 @@ impl Announcer {
             }
             // A registry that was restored may contain the lease without the record, or with an older one.
             Ok(()) => match self.registry.get(key_of(announced.id), Consistency::Linearizable).await? {
-                Some(entry) if entry.value != self.report.borrow().after(&announced) => {
+                Some(entry) if entry.mod_revision < self.revision.load(Ordering::Relaxed) => {
                     self.put(&*self.announced.lock().await, lease).await?;
                     true
                 }
