@@ -23,6 +23,7 @@ mod keys;
 mod lists;
 mod login;
 mod readers;
+#[cfg(feature = "postgres")]
 mod registry;
 mod secrets;
 mod sections;
@@ -47,10 +48,9 @@ pub use self::http_services::HttpServiceSection;
 pub(crate) use self::keys::{changed, table};
 pub use self::login::LoginSection;
 pub(crate) use self::readers::root_only_files;
-pub use self::registry::RegistryKind;
 pub use self::sections::{
     AdminSection, ClientsSection, ClusterSection, ClusterTlsSection, Config, LogFormat, LogSection,
-    NodeSection, SessionsPerUser, TimingSection, TlsSection, VoterSection, WhenFull,
+    NodeSection, RegistryKind, SessionsPerUser, TimingSection, TlsSection, VoterSection, WhenFull,
 };
 pub use self::sources::ConfigError;
 pub(crate) use self::sources::Sources;

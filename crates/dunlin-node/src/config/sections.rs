@@ -17,7 +17,6 @@ use super::etcd::EtcdSection;
 use super::http_services::HttpServiceSection;
 use super::lists::{list, some_list};
 use super::login::LoginSection;
-use super::registry::RegistryKind;
 use super::store::StoreSection;
 use super::tokens::JwtSection;
 use super::units::{Limit, Size, Time, bytes, some_size};
@@ -237,6 +236,15 @@ pub struct ClusterSection {
     pub nano_heartbeat: Time,
     /// Intervals and time limits of links and of the registry.
     pub timing: TimingSection,
+}
+
+/// What keeps the registry of a cluster without voters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum RegistryKind {
+    /// The database of `[store]`.
+    Postgres,
 }
 
 /// A voter, which stores the registry.
