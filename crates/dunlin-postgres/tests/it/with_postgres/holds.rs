@@ -51,6 +51,8 @@ async fn assert_refused(client: &LocalClient) {
 async fn a_server_that_starts_before_the_first_one_stops_loses_no_call_and_names_it() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
+    // With a single subscriber, another test that reaches the log statement first would turn it off.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _guard = tracing::subscriber::set_default(lines.finish());
     let server = Server::new(Way::Pooled);
     let (old, new) = (vaults(&server).await, vaults(&server).await);
