@@ -113,7 +113,7 @@ pub fn encode_away_with_session(within_ms: u64, out: &mut Vec<u8>) -> Result<(),
     encode_away_resuming(AWAY_REASON, within_ms, out)
 }
 
-/// As [`encode_away_with_session`], for a server that goes on and has more than its share of clients.
+/// As [`encode_away_with_session`], for a server that continues and has more than its share of clients.
 ///
 /// # Errors
 ///

@@ -61,7 +61,7 @@ enum Phase {
 }
 
 impl Pool {
-    /// Decides on a round. `counts` has all nodes of the pool, with `own` among them.
+    /// Returns what to do in a round. `counts` has all nodes of the pool, with `own` among them.
     pub(super) fn decide(&mut self, own: NodeId, counts: &[(NodeId, usize)]) -> Decision {
         let Some(&(_, count)) = counts.iter().find(|(node, _)| *node == own) else { return Decision::Even };
         let (goal, limit) = (of_mean(counts, GOAL_PERCENT), of_mean(counts, LIMIT_PERCENT));

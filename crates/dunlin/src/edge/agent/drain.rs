@@ -168,7 +168,7 @@ impl Agent {
             && self.session.as_ref().is_some_and(can_move)
     }
 
-    /// Asks the client to continue its session on another gate, although this one goes on.
+    /// Asks the client to continue its session on another gate, although this one does not stop.
     #[cfg(feature = "cluster")]
     pub(crate) fn ask_to_move(&mut self, ctx: &mut AgentContext<'_>) {
         self.drain_phase = DrainPhase::SessionKept;
