@@ -14,12 +14,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
+use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use self::cursor::Next;
 pub(crate) use self::inbox::{Channels, Inbox};
-pub use self::values::{ChannelItem, ChannelPosition, ChannelPositionError, ItemPage, Members, Received};
+pub use self::values::{
+    ChannelItem, ChannelPosition, ChannelPositionError, Erasure, ItemPage, Members, Received,
+    SubscriptionEvent,
+};
 use crate::client::{Client, WeakClient, decode_answer};
 use crate::client_shared::ClientShared;
 use crate::error::{RequestError, ServerError};
@@ -41,6 +45,8 @@ pub struct SubscribeOptions {
 pub struct Subscription {
     target: Arc<Target>,
     request_timeout: Duration,
+    /// Held during an update of the info, so that the next one begins with its result.
+    updating: Mutex<()>,
 }
 
 /// What the handle and the task of a subscription share.
@@ -110,7 +116,7 @@ impl Client {
     ///
     /// Unread items wait in a queue of the length [`push_queue`](crate::ClientBuilder::push_queue); those that do not fit are read from the channel's history
     /// later. Each handle gets all items, and dropping the last one of a channel unsubscribes. From the first call on, no [`Pushes`](crate::Pushes) of this
-    /// client receives `$channel.item`.
+    /// client receives `$channel.item` or `$channel.event`.
     ///
     /// # Panics
     ///
@@ -128,12 +134,13 @@ impl Client {
         } else {
             target.handle_error(SubscriptionError::Name, true);
         }
-        Subscription { target, request_timeout: settings.request_timeout }
+        Subscription { target, request_timeout: settings.request_timeout, updating: Mutex::new(()) }
     }
 }
 
 impl Subscription {
-    /// Waits for the next item, or for the notice that items are missing.
+    /// Waits for the next item, or for the notice that items are missing. It skips the other entries of
+    /// [`next_event`](Self::next_event).
     ///
     /// # Errors
     ///
@@ -143,14 +150,34 @@ impl Subscription {
     ///
     /// Cancel safe: no item is lost.
     pub async fn next(&mut self) -> Result<Received, SubscriptionError> {
+        loop {
+            match self.next_event().await? {
+                SubscriptionEvent::Item(item) => return Ok(Received::Item(item)),
+                SubscriptionEvent::Reset => return Ok(Received::Reset),
+                SubscriptionEvent::Cut | SubscriptionEvent::Erased(_) | SubscriptionEvent::Passing(_) => {}
+            }
+        }
+    }
+
+    /// Waits for the next item, passing event or notice. An item that is erased while it is unread is left
+    /// out.
+    ///
+    /// # Errors
+    ///
+    /// [`SubscriptionError`] after the last entry.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: no entry is lost.
+    pub async fn next_event(&mut self) -> Result<SubscriptionEvent, SubscriptionError> {
         let Target { place, inbox, .. } = &*self.target;
         loop {
             let end = place.end();
-            if let Some((received, next)) = inbox.lock().cursor.pop() {
+            if let Some((event, next)) = inbox.lock().cursor.pop() {
                 if next == Next::Subscribe {
                     place.repeat();
                 }
-                return Ok(received);
+                return Ok(event);
             }
             if let Some(end) = end {
                 return Err(self.end_error(end));
@@ -178,11 +205,12 @@ impl Subscription {
         }
     }
 
-    /// Whether the client is connected and subscribed, and has detected no loss since.
+    /// Whether the client is connected and subscribed, has all pages of a recovery, and has detected no loss
+    /// since.
     #[must_use]
     pub fn is_live(&self) -> bool {
         let is_connected = matches!(*self.target.shared.state.borrow(), State::Connected { .. });
-        is_connected && self.target.place.entry().is_some()
+        is_connected && self.target.place.entry().is_some() && !self.target.inbox.lock().cursor.has_more()
     }
 
     /// The position up to which the program has read, for [`SubscribeOptions::since`] of a later subscription.
@@ -233,7 +261,22 @@ impl Subscription {
         Ok(position)
     }
 
-    /// Sets the user's own fields in presence. The client sets them again whenever it has subscribed again.
+    /// Sends a passing event as the user: it reaches the present subscribers, and enters no history.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::request`]: code 403 without the permission, 404 from a node without passing events.
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`Client::request`].
+    pub async fn pass(&self, event: &str, body: &(impl Serialize + ?Sized)) -> Result<(), RequestError> {
+        let body = serde_json::to_value(body).map_err(RequestError::Serialize)?;
+        let payload = self.target.payload(json!({ "event": event, "body": body }));
+        self.call::<IgnoredAny>("pass", payload).await.map(drop)
+    }
+
+    /// Replaces the user's own fields in presence. The client sets them again whenever it has subscribed again.
     ///
     /// # Errors
     ///
@@ -245,9 +288,29 @@ impl Subscription {
     pub async fn set_info(&self, info: &(impl Serialize + ?Sized)) -> Result<(), RequestError> {
         let info = serde_json::to_value(info).map_err(RequestError::Serialize)?;
         let payload = self.target.payload(json!({ "info": info }));
-        self.call::<IgnoredAny>("set_info", payload.clone()).await?;
-        self.target.inbox.lock().info = Some(payload);
+        self.call::<IgnoredAny>("set_info", payload).await?;
+        self.target.inbox.lock().info = Some(info);
         Ok(())
+    }
+
+    /// Changes some fields of the info that this handle has set, and keeps the others. Null removes a field.
+    ///
+    /// # Errors
+    ///
+    /// As [`set_info`](Self::set_info); [`RequestError::Serialize`] if `fields` is no map or struct.
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`Client::request`].
+    pub async fn update_info(&self, fields: &(impl Serialize + ?Sized)) -> Result<(), RequestError> {
+        let fields = serde_json::to_value(fields).and_then(serde_json::from_value::<Map<String, Value>>);
+        let fields = fields.map_err(RequestError::Serialize)?;
+        let _turn = self.updating.lock().await;
+        let info = self.target.inbox.lock().info.clone();
+        let mut info = if let Some(Value::Object(info)) = info { info } else { Map::new() };
+        info.retain(|name, _| !fields.contains_key(name));
+        info.extend(fields.into_iter().filter(|(_, value)| !value.is_null()));
+        self.set_info(&info).await
     }
 
     /// Reads up to `limit` items before a position; without one, the newest.
@@ -265,6 +328,30 @@ impl Subscription {
         limit: usize,
     ) -> Result<ItemPage, RequestError> {
         self.call("history", self.target.payload(json!({ "before": before, "limit": limit }))).await
+    }
+
+    /// Reads up to `limit` items after a position.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::request`]: code 409 if the channel does not have the position any more;
+    /// [`RequestError::Deserialize`] from a node that reads only backwards.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: it has no effect.
+    pub async fn history_after(
+        &self,
+        after: ChannelPosition,
+        limit: usize,
+    ) -> Result<ItemPage, RequestError> {
+        let payload = self.target.payload(json!({ "after": after, "limit": limit }));
+        let page: ItemPage = self.call("history", payload).await?;
+        // An earlier release ignores `after`, and answers with the newest items.
+        Some(page).filter(|page| page.after.is_some()).ok_or_else(|| RequestError::Deserialize {
+            route: route(&self.target.name, "history"),
+            source: serde::de::Error::custom("the node is too old to read history forwards"),
+        })
     }
 
     /// Reads a page of the users whose IDs follow `after`; without it, the first ones.
@@ -316,6 +403,8 @@ impl Target {
     async fn run(self: Arc<Self>, mut visit: Visit) {
         let report = |_: &str, outcome| {
             match outcome {
+                // Another call follows, for example for the next page.
+                Ok(_) if self.place.entry().is_none() => {}
                 Ok(_) => self.restore_info(),
                 Err(error) => {
                     let is_final = !is_repeated(&error, self.place.was_entered());
@@ -333,8 +422,8 @@ impl Target {
     /// The channel may have lost the user's info. If this call is lost with the channel or the session, another subscription follows.
     fn restore_info(&self) {
         let Some((client, info)) = self.client.upgrade().zip(self.inbox.lock().info.clone()) else { return };
-        let route = route(&self.name, "set_info");
-        tokio::spawn(async move { drop(client.request_raw(&route, info).await) });
+        let (route, payload) = (route(&self.name, "set_info"), self.payload(json!({ "info": info })));
+        tokio::spawn(async move { drop(client.request_raw(&route, payload).await) });
     }
 
     fn handle_error(&self, error: SubscriptionError, is_final: bool) {

@@ -44,8 +44,8 @@ mod url;
 
 pub use builder::ClientBuilder;
 pub use channel::{
-    ChannelItem, ChannelPosition, ChannelPositionError, ItemPage, Members, Received, SubscribeOptions,
-    Subscription, SubscriptionError,
+    ChannelItem, ChannelPosition, ChannelPositionError, Erasure, ItemPage, Members, Received,
+    SubscribeOptions, Subscription, SubscriptionError, SubscriptionEvent,
 };
 pub use client::Client;
 pub use error::{ConnectError, NotifyError, ProtocolFault, RequestError, ServerError};

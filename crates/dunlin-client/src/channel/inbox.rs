@@ -15,6 +15,7 @@ use crate::client::decode_answer;
 use crate::stay::{Place, StayEnd};
 
 const ITEM_ROUTE: &str = "$channel.item";
+const PASSING_ROUTE: &str = "$channel.event";
 const REMOVED_ROUTE: &str = "$channel.removed";
 
 /// The places of a client's subscriptions, by the name of their channel. `None` until the first one.
@@ -34,8 +35,8 @@ pub(super) struct InboxState {
     pub(super) cursor: Cursor,
     /// The last reported error, until the client has subscribed.
     pub(super) error: Option<SubscriptionError>,
-    /// The last accepted payload of `set_info`.
-    pub(super) info: Option<Bytes>,
+    /// The last accepted info.
+    pub(super) info: Option<Value>,
     /// Payload of `subscribe`.
     request: Value,
 }
@@ -62,14 +63,14 @@ impl Channels {
 
     /// Whether pushes of this route are for channels only. A channel still sends some after its handle was dropped.
     pub(crate) fn takes(&self, route: &str) -> bool {
-        route == ITEM_ROUTE && self.lock().is_some()
+        matches!(route, ITEM_ROUTE | PASSING_ROUTE) && self.lock().is_some()
     }
 
     /// Handles a push of any route.
     pub(crate) fn handle_push(&self, route: &str, payload: &[u8]) {
         match route {
-            ITEM_ROUTE if self.takes(route) => match serde_json::from_slice::<ItemFields>(payload) {
-                Ok(fields) => self.handle_item(fields),
+            _ if self.takes(route) => match serde_json::from_slice::<ItemFields>(payload) {
+                Ok(fields) => self.handle_item(fields, route == PASSING_ROUTE),
                 Err(error) => tracing::warn!(%error, "ignored a malformed item of a channel"),
             },
             REMOVED_ROUTE => {
@@ -83,14 +84,18 @@ impl Channels {
         }
     }
 
-    fn handle_item(&self, fields: ItemFields) {
+    fn handle_item(&self, fields: ItemFields, is_passing: bool) {
         let (places, position) = (self.places(&fields.channel), fields.position);
         let item = fields.into_item();
         for (place, inbox) in places.iter().filter_map(|place| Some((place, place.inbox()?))) {
             // The lock comes first, so that the position does not change after a call has read it.
             let mut state = inbox.lock();
-            if place.entry().is_some() && state.cursor.handle_push(position, item.clone()) == Next::Subscribe
-            {
+            let next = match item.clone() {
+                _ if place.entry().is_none() => Next::Continue,
+                Some(event) if is_passing => state.cursor.handle_passing(event),
+                item => state.cursor.handle_push(position, item),
+            };
+            if next == Next::Subscribe {
                 place.repeat();
             }
             inbox.filled.notify_one();
@@ -109,7 +114,7 @@ impl Channels {
 impl Inbox {
     pub(super) fn new(key: &str, options: SubscribeOptions, queue_len_max: usize) -> Self {
         let SubscribeOptions { last, since, data } = options;
-        let request = json!({ "key": key, "last": last, "data": data });
+        let request = json!({ "key": key, "last": last, "data": data, "pages": true });
         let state =
             InboxState { cursor: Cursor::new(since, queue_len_max), error: None, info: None, request };
         Self { filled: Notify::new(), state: Mutex::new(state) }
@@ -122,14 +127,18 @@ impl Inbox {
         state.request.to_string().into()
     }
 
-    /// Handles the answer of `subscribe`. Returns `false` if it is malformed.
-    pub(crate) fn handle_answer(&self, answer: &[u8]) -> bool {
+    /// Handles the answer of `subscribe` for the place that has this inbox. A malformed one ends it.
+    pub(crate) fn handle_answer(&self, answer: &[u8], place: &Place) {
         let answer = decode_answer("subscribe", answer);
         let mut state = self.lock();
         let handled = answer.map(|answer| state.cursor.handle_answer(answer));
+        match handled {
+            Ok(Next::Continue) => {}
+            Ok(Next::Subscribe) => place.repeat(),
+            Err(_) => place.finish(StayEnd::Refused),
+        }
         state.error = handled.err().map(|error| SubscriptionError::Request(Arc::new(error)));
         self.filled.notify_one();
-        state.error.is_none()
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, InboxState> {

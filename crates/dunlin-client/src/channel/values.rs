@@ -12,6 +12,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+/// The event of the notice of an erasure, and of an item that was erased before it was pushed.
+const ERASED_EVENT: &str = "$erased";
+
 /// The place of an item in its channel, written as `77-1798223400123456`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ChannelPosition {
@@ -37,6 +40,35 @@ pub enum Received {
     Reset,
 }
 
+/// An entry of a subscription, from [`Subscription::next_event`](super::Subscription::next_event).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SubscriptionEvent {
+    /// The next item.
+    Item(ChannelItem),
+    /// As [`Received::Reset`].
+    Reset,
+    /// Fewer than the [`last`](super::SubscribeOptions::last) items follow, because the channel has dropped
+    /// earlier ones.
+    Cut,
+    /// The application has erased items: delete the copies of them.
+    Erased(Erasure),
+    /// An event that is in no history, and may be lost. Its position is that of the item before it.
+    Passing(ChannelItem),
+}
+
+/// The notice that items of a channel were erased.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Erasure {
+    /// The place of the notice in the channel.
+    pub position: ChannelPosition,
+    /// The erased items; empty with `is_all`.
+    pub positions: Vec<ChannelPosition>,
+    /// Whether all items before the notice were erased.
+    pub is_all: bool,
+}
+
 /// An item of a channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -56,9 +88,15 @@ pub struct ChannelItem {
 #[non_exhaustive]
 pub struct ItemPage {
     /// At most 1,000, and 256 KiB.
+    #[serde(deserialize_with = "without_erasures")]
     pub items: Vec<ChannelItem>,
-    /// The argument `before` for the page of older items, if there is one.
+    /// The argument `before` or `after` for the next page, if there is one. An empty page can have it too.
     pub next: Option<ChannelPosition>,
+    /// Whether this is the oldest page, and the channel has dropped earlier items.
+    #[serde(default, rename = "cut")]
+    pub is_cut: bool,
+    /// The argument `after`, if the node has applied it.
+    pub(super) after: Option<ChannelPosition>,
 }
 
 /// Users of a channel, each with an info of the type `I`.
@@ -82,9 +120,13 @@ pub(super) struct Answer {
     pub(super) position: ChannelPosition,
     pub(super) items: Vec<ChannelItem>,
     pub(super) recovered: Option<bool>,
+    #[serde(default, rename = "more")]
+    pub(super) has_more: bool,
+    #[serde(default, rename = "cut")]
+    pub(super) is_cut: bool,
 }
 
-/// An item in JSON, or the push `$channel.item`, which may have only `channel` and `position`.
+/// An item in JSON, or a push of a channel. `$channel.item` may have only `channel` and `position`.
 #[derive(Deserialize)]
 pub(super) struct ItemFields {
     #[serde(default)]
@@ -105,6 +147,32 @@ impl ChannelItem {
     /// If the body is not JSON, or does not have the shape of `T`.
     pub fn json<T: DeserializeOwned>(&self) -> serde_json::Result<T> {
         serde_json::from_slice(&self.body)
+    }
+}
+
+impl SubscriptionEvent {
+    /// The entry for a numbered item; `None` for one that was erased.
+    pub(super) fn of_item(item: ChannelItem) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Notice {
+            #[serde(default)]
+            positions: Vec<ChannelPosition>,
+            #[serde(default)]
+            all: bool,
+        }
+        if !is_of_erasure(&item) {
+            return Some(Self::Item(item));
+        }
+        let Notice { positions, all } = item.json().ok()?;
+        Some(Self::Erased(Erasure { position: item.position, positions, is_all: all }))
+    }
+}
+
+impl Erasure {
+    /// Whether the item at this position was erased.
+    #[must_use]
+    pub fn covers(&self, position: ChannelPosition) -> bool {
+        self.is_all && position.time_us < self.position.time_us || self.positions.contains(&position)
     }
 }
 
@@ -154,6 +222,17 @@ impl<'de> Deserialize<'de> for ChannelPosition {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
     }
+}
+
+/// A client can send an item with any event, so only one without a sender counts.
+fn is_of_erasure(item: &ChannelItem) -> bool {
+    item.from.is_none() && item.event == ERASED_EVENT
+}
+
+fn without_erasures<'de, D: Deserializer<'de>>(items: D) -> Result<Vec<ChannelItem>, D::Error> {
+    let mut items = Vec::<ChannelItem>::deserialize(items)?;
+    items.retain(|item| !is_of_erasure(item));
+    Ok(items)
 }
 
 /// The parts of presence are null in a namespace without it.

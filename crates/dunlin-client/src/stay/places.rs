@@ -239,8 +239,8 @@ impl Place {
 
     /// The call has succeeded.
     pub(crate) fn handle_answer(&self, answer: &Bytes) {
-        if self.end().is_none() && self.inbox().is_some_and(|inbox| !inbox.handle_answer(answer)) {
-            self.finish(StayEnd::Refused);
+        if let Some(inbox) = self.inbox().filter(|_| self.end().is_none()) {
+            inbox.handle_answer(answer, self);
         }
         // The answer of a channel contains no key, and may be long.
         let answer = if self.inbox.is_some() { Bytes::new() } else { answer.clone() };

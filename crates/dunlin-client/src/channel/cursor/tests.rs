@@ -1,4 +1,4 @@
-//! A cursor against a model of a channel, with joins, leaves, moves, crashes, restored backups, dropped and late pushes, and a slow reader.
+//! A cursor against a model of a channel, with pages, joins, leaves, moves, crashes, restored backups, dropped and late pushes, and a slow reader.
 
 use fastrand::Rng;
 
@@ -102,8 +102,10 @@ impl Run {
         let kept = &self.log[(self.log.len() - 1).saturating_sub(self.history_len)..];
         let known = kept.iter().position(|position| Some(*position) == since);
         let first = known.map_or(kept.len().saturating_sub(self.last).max(1), |index| index + 1);
-        let items = kept[first..].iter().copied().map(item).collect();
-        let answer = Answer { position: self.newest(), items, recovered: since.map(|_| known.is_some()) };
+        let end = kept.len().min(first + self.rng.usize(1..6));
+        let items = kept[first..end].iter().copied().map(item).collect();
+        let (recovered, has_more) = (since.map(|_| known.is_some()), end < kept.len());
+        let answer = Answer { position: kept[end - 1], items, recovered, has_more, is_cut: false };
         self.is_member = true;
         self.wire.push_back(if self.rng.u8(..8) == 0 { Message::Failed } else { Message::Answer(answer) });
     }
@@ -117,7 +119,7 @@ impl Run {
             }
             Some(Message::Answer(answer)) => {
                 self.is_calling = false;
-                self.cursor.handle_answer(answer);
+                self.is_due |= self.cursor.handle_answer(answer) == Next::Subscribe;
             }
             Some(Message::Failed) => (self.is_calling, self.is_due) = (false, true),
             Some(Message::Notice) => self.is_due = true,
@@ -136,12 +138,13 @@ impl Run {
         let Some((received, next)) = self.cursor.pop() else { return };
         self.is_due |= next == Next::Subscribe;
         match received {
-            Received::Reset => (self.shown, self.resets) = (None, self.resets + 1),
-            Received::Item(item) => {
+            SubscriptionEvent::Reset => (self.shown, self.resets) = (None, self.resets + 1),
+            SubscriptionEvent::Item(item) => {
                 let previous = self.previous[usize::try_from(item.position.time_us).unwrap()];
                 assert!(self.shown.is_none() || self.shown == previous, "{item:?} follows {:?}", self.shown);
                 (self.shown, self.items) = (Some(item.position), self.items + 1);
             }
+            other => panic!("{other:?}"),
         }
     }
 
@@ -213,6 +216,30 @@ fn no_item_is_repeated_reordered_or_missing_without_a_reset() {
 #[ignore = "slow: runs in CI"]
 fn no_item_is_repeated_reordered_or_missing_without_a_reset_for_10_000_seeds() {
     assert_complete(500..10_500);
+}
+
+#[test]
+fn erasure_removes_the_unread_items_that_it_covers() {
+    for (body, unread) in [(r#"{"positions":["1-1"]}"#, vec![at(2, 2)]), (r#"{"all":true}"#, vec![])] {
+        let mut cursor = Cursor::new(Some(at(0, 0)), 8);
+        let notice = ChannelItem { event: "$erased".into(), body: body.into(), ..item(at(3, 3)) };
+        for item in [item(at(1, 1)), item(at(2, 2)), notice] {
+            assert_eq!(cursor.handle_push(item.position, Some(item)), Next::Continue);
+        }
+        for position in unread {
+            assert_eq!(cursor.pop().unwrap().0, SubscriptionEvent::Item(item(position)));
+        }
+        assert!(matches!(cursor.pop(), Some((SubscriptionEvent::Erased(_), _))));
+        assert_eq!(cursor.read(), Some(at(3, 3)));
+    }
+}
+
+#[test]
+fn unread_passing_events_leave_room_for_items() {
+    let mut cursor = Cursor::new(Some(at(0, 0)), 4);
+    (0..100).for_each(|_| assert_eq!(cursor.handle_passing(item(at(0, 0))), Next::Continue));
+    assert_eq!(cursor.handle_push(at(1, 1), Some(item(at(1, 1)))), Next::Continue);
+    assert_eq!((cursor.queue.len(), cursor.since()), (3, Some(at(1, 1))));
 }
 
 #[test]
