@@ -18,6 +18,30 @@ export interface Item<Body = any> {
   readonly body: Body;
   /** The user whose client has sent it; `undefined` for an item of the application. */
   readonly from: string | undefined;
+  /** Set for a passing event, which is in no history and has the position of the item before it. */
+  readonly isPassing?: true;
+}
+
+/** An item of the application with one of these events. Its `event` selects the type of its body. */
+export type EventItem<Events, E extends keyof Events = keyof Events> = E extends string
+  ? Item<Events[E]> & { readonly event: E; readonly from: undefined }
+  : never;
+
+/** Any item of a channel. Those of clients have unchecked bodies, so the types apply where `from === undefined`. */
+export type AnyItem<Events> = string extends keyof Events
+  ? Item
+  : [keyof Events] extends [never]
+    ? Item
+    : EventItem<Events> | (Item & { readonly from: string });
+
+/** The notice that the application has erased items. */
+export interface Erasure {
+  /** The place of the notice in the channel. */
+  readonly position: string;
+  /** The erased items; empty with `all`. */
+  readonly positions: readonly string[];
+  /** Whether all items before the notice were erased. */
+  readonly all: boolean;
 }
 
 /** Both parts are `null` in a namespace without presence. */
@@ -40,14 +64,20 @@ export interface Channel<Events = any, Info = any> {
 
   /** Items are missing. The `last` items follow, as for a new handle, and may include delivered ones. No item can cause this event. */
   on(event: "reset", fn: () => void): () => void;
-  /** Items of the application with this event. */
+  /** Items and passing events of the application with this name. */
   on<E extends Extract<keyof Events, string>>(event: E, fn: (body: Events[E], item: Item<Events[E]>) => void): () => void;
 
-  /** Items with this event that clients have sent, also this one. Their bodies are unchecked input. */
+  /** Items and passing events with this name that clients have sent, also this one. Their bodies are unchecked input. */
   onClient(event: string, fn: (body: any, item: Item & { from: string }) => void): () => void;
 
-  /** All items. Clients choose their events freely, so check `from`. */
-  onItem(fn: (item: Item) => void): () => void;
+  /** All items, and no passing events. Clients choose their events freely, so check `from`. */
+  onItem(fn: (item: AnyItem<Events>) => void): () => void;
+
+  /** Items were erased, perhaps ones that this handle has not delivered. Delete the copies of them. */
+  onErased(fn: (erasure: Erasure) => void): () => void;
+
+  /** Fewer than the `last` items follow, because the channel has dropped earlier ones. */
+  onCut(fn: () => void): () => void;
 
   /** Calls `fn` at once, and with each new status. */
   watchStatus(fn: (status: SyncStatus) => void): () => void;
@@ -55,14 +85,24 @@ export interface Channel<Events = any, Info = any> {
   /** The users in the channel, from the first call on. The value ends with this handle. */
   presence(): Synced<Presence<Info>>;
 
-  /** Sets this user's info as soon as possible, and again after each new subscription. The client's event `error` reports a refusal. */
+  /** Replaces this session's info as soon as possible, and again after each new subscription. The client's event `error` reports a refusal. */
   setInfo(info: Partial<Info>): void;
 
-  /** Publishes an item, and resolves with its position. Like the next two methods it fails as `client.request` does, and is not repeated. */
+  /** As `setInfo`, but keeps the fields that are not named. `null` removes a field. */
+  updateInfo(fields: { [Name in keyof Info]?: Info[Name] | null }): void;
+
+  /** Publishes an item, and resolves with its position. Like the next three methods it fails as `client.request` does, and is not repeated. */
   send(event: string, body?: unknown): Promise<string>;
 
-  /** The newest items before a position, oldest first; 100 by default. `next` is `before` for the next page, if there is one. */
-  history(page?: { before?: string; limit?: number }): Promise<{ items: Item[]; next?: string }>;
+  /** Sends a passing event: it reaches the present subscribers, and enters no history. */
+  pass(event: string, body?: unknown): Promise<void>;
+
+  /**
+   * The newest items before a position, or the first ones after it; oldest first, 100 by default. `next` is
+   * that position for the next page, if there is one. `isCut` is set on the oldest page if the channel has
+   * dropped earlier items. Like `members` it waits up to 10 seconds for the subscription.
+   */
+  history(page?: { before?: string; after?: string; limit?: number }): Promise<{ items: AnyItem<Events>[]; next?: string; isCut?: true }>;
 
   /** A page of users. `next` is `after` for the next page, if there is one. */
   members(page?: { after?: string }): Promise<{ members: Record<string, Info>; count: number; next?: string }>;

@@ -197,6 +197,8 @@ export interface ClientEvents {
    * Reconnects do not repeat the event, unless a server has served the client since, and the next one has yet another version.
    */
   $outdated: { current: string };
+  /** The user leaves the page, and the session stays for the next one. The client can still send notifications. */
+  $pagehide: undefined;
   /** The server kicked this client, which is closed permanently. */
   kick: { reason: string; [key: string]: unknown };
   /** An attempt to connect failed, a push was malformed or undeliverable, `stay` or a renewal failed, or a listener threw an error. */

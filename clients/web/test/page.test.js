@@ -1,6 +1,7 @@
 // page.test.js: sessions in the pages of a tab: reloads, the Back button, duplicated tabs and several clients, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
+import { subscribe } from "../channels.js";
 import { connect } from "../dunlin.js";
 import { loadPage } from "../testing/fake-page.js";
 import { fakeWebSocket, parse } from "../testing/fake-socket.js";
@@ -115,6 +116,21 @@ test("a restored page without a store logs in if the page after it has replaced 
   page.restore();
   answer({ outcome: "ended", reason: "replaced" }, 410);
   assert.deepEqual([answer({ token: "T2" }).manual, client.state], [true, "connected"]);
+});
+
+test("a page that is left unsubscribes with `linger`, and subscribes again when its session continues", async () => {
+  const page = loadPage(items);
+  const { client, answer, WebSocket } = open(undefined);
+  answer({ token: "T1" });
+  const pond = subscribe(client, "chat:pond");
+  WebSocket.last.answer(WebSocket.last.takeMessages()[0].id, { position: "1-10", items: [] });
+  await new Promise((resolve) => setImmediate(resolve));
+  page.cache();
+  const calls = () => WebSocket.last.takeMessages().map(({ route, json }) => [route, json.linger ?? json.since]);
+  assert.deepEqual(calls(), [["$channel:chat.unsubscribe", true]]);
+  page.restore();
+  answer({ token: "T2", outcome: "resumed", received: 2, sent: 1 });
+  assert.deepEqual([calls(), pond.status.state], [[["$channel:chat.subscribe", "1-10"]], "returning"]);
 });
 
 test("a duplicated tab gets a session of its own", () => {

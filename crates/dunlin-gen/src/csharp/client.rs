@@ -16,7 +16,7 @@ const OF_CLIENT: &str = "AddListener ApiOutdated CheckAsync Dispose Dropped Erro
     Sync SyncRoot Update Version";
 const OF_SYNCED: &str = "Dispose IsLive Status StatusChanged Time Updated Value";
 const OF_CHANNEL: &str = "AddListener Dispose HistoryAsync IsLive MembersAsync Name On OnClient Position Presence Received RemoveListener Reset \
-    SendAsync SetInfo Status StatusChanged";
+    SendAsync SetInfo Status StatusChanged HistoryAfterAsync HistoryCut ItemsErased PassAsync UpdateInfo";
 
 /// The client, followed by the classes that it returns.
 pub(super) fn client(document: &Document, model: &mut Model<'_>) -> Vec<String> {

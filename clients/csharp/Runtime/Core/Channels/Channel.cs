@@ -1,9 +1,10 @@
 // A subscription to a channel. See docs/protocol/channels.md.
 //
-// Invariants: Position is that of the last delivered item or answer; pushes are ignored from when `subscribe` is due until its answer, which has
+// Invariants: Position is that of the last delivered item or answer; pushes are ignored from when `subscribe` is due until its last page, which has
 // all items up to then.
 using System;
 using System.Globalization;
+using System.Linq;
 using System.Threading;
 using System.Threading.Tasks;
 
@@ -15,12 +16,18 @@ namespace Dunlin
     /// </summary>
     public class Channel : Membership
     {
+        /// <summary>How long a read waits for the subscription.</summary>
+        private const double LiveWaitMs = 10_000;
+
         private readonly ChannelSeat _seat;
         /// <summary>The body of the next <c>subscribe</c>.</summary>
         private readonly JsonObject _ask;
         private readonly Stay _stay;
+        /// <summary>They get passing events too, which <see cref="Received"/> filters out.</summary>
         private readonly Listeners<Action<ChannelItem>> _items;
+        private readonly Listeners<Action<Erasure>> _erased;
         private readonly Listeners<Action> _reset;
+        private readonly Listeners<Action> _cut;
         private Synced? _presence;
         private bool _hasEntered;
 
@@ -28,14 +35,16 @@ namespace Dunlin
         protected internal Channel(DunlinClient client, string name, SubscribeOptions? options) : base(client)
         {
             (Name, _items, _reset) = (name, new(client.Scheduler), new(client.Scheduler));
-            _ask = new JsonObject { ["last"] = options?.Last ?? JsonValue.Missing, ["data"] = options?.Data ?? JsonValue.Missing };
+            (_erased, _cut) = (new(client.Scheduler), new(client.Scheduler));
+            _ask = new JsonObject { ["last"] = options?.Last ?? JsonValue.Missing, ["data"] = options?.Data ?? JsonValue.Missing, ["pages"] = true };
             if (!string.IsNullOrEmpty(options?.Since)) _ask["since"] = options.Since;
             lock (client.SyncRoot)
             {
                 _seat = ChannelSeat.Take(client, name);
                 var hooks = new StayOptions<JsonValue> { IgnoresRooms = true, Entering = HandleEntering, Failed = HandleFailure };
                 Owned.Add(_stay = client.Stay(_seat.RequestOf("subscribe", _ask), static answer => answer, HandleAnswer, hooks));
-                Owned.Add(client.On("$channel.item", HandlePush));
+                Owned.Add(client.On("$channel.item", push => HandlePush(push, isPassing: false)));
+                Owned.Add(client.On("$channel.event", push => HandlePush(push, isPassing: true)));
                 Owned.Add(client.On("$channel.removed", HandleRemoved));
                 Owned.Add(client.On("$room.lost", HandleLoss));
                 Owned.Add(client.On("$room.ended", HandleLoss));
@@ -46,7 +55,17 @@ namespace Dunlin
         }
 
         /// <summary>Any item has arrived. Clients choose their events freely, so check <see cref="ChannelItem.From"/>.</summary>
-        public event Action<ChannelItem> Received { add => _items.Add(value); remove => _items.Remove(value); }
+        public event Action<ChannelItem> Received
+        {
+            add => _items.Add(item => { if (!item.IsPassing) value(item); }, value);
+            remove => _items.Remove(value);
+        }
+
+        /// <summary>The application has erased items, perhaps ones that this handle has not delivered. Delete the copies of them.</summary>
+        public event Action<Erasure> ItemsErased { add => _erased.Add(value); remove => _erased.Remove(value); }
+
+        /// <summary>Fewer than the <see cref="SubscribeOptions.Last"/> items follow, because the channel has dropped earlier ones.</summary>
+        public event Action HistoryCut { add => _cut.Add(value); remove => _cut.Remove(value); }
 
         /// <summary>Items are missing. The <see cref="SubscribeOptions.Last"/> items follow, and may include delivered ones.</summary>
         public event Action Reset { add => _reset.Add(value); remove => _reset.Remove(value); }
@@ -60,12 +79,12 @@ namespace Dunlin
         /// </summary>
         public string? Position => _ask["since"].Text;
 
-        private protected override bool HasBegun => _hasEntered;
+        private protected override bool HasBegun => Status.State != SyncState.Joining;
 
-        /// <summary>Adds a listener for the application's items with this event. Disposing the result removes it.</summary>
+        /// <summary>Adds a listener for the application's items and passing events with this name. Disposing the result removes it.</summary>
         public IDisposable On(string name, Action<ChannelItem> listener) => _items.Add(Only(name, isFromClient: false, listener));
 
-        /// <summary>Adds a listener for the items with this event that clients have sent, also this one. Disposing the result removes it.</summary>
+        /// <summary>As <see cref="On"/>, for the items and passing events that clients have sent, also this one.</summary>
         public IDisposable OnClient(string name, Action<ChannelItem> listener) => _items.Add(Only(name, isFromClient: true, listener));
 
         /// <summary>
@@ -85,7 +104,7 @@ namespace Dunlin
         }
 
         /// <summary>
-        /// Sets this user's info as soon as possible, and again after each new subscription. <see cref="DunlinClient.Error"/> reports a
+        /// Replaces this session's info as soon as possible, and again after each new subscription. <see cref="DunlinClient.Error"/> reports a
         /// refusal.
         /// </summary>
         public void SetInfo(JsonValue info)
@@ -98,23 +117,48 @@ namespace Dunlin
             }
         }
 
-        /// <summary>Publishes an item, and returns its position. Like the next two methods it fails as a request does, and is not retried.</summary>
+        /// <summary>As <see cref="SetInfo"/>, but keeps the fields that are not named. Null removes a field.</summary>
+        public void UpdateInfo(JsonValue fields)
+        {
+            if (fields.Kind != JsonKind.Map) throw new ArgumentException("the fields of an info are a JSON object", nameof(fields));
+            string[] removed = fields.Keys.Where(name => fields[name].Kind == JsonKind.Null).ToArray();
+            var given = fields.Without(fields.Keys.Where(name => !fields[name].HasValue).ToArray());
+            lock (Client.SyncRoot) SetInfo(new JsonObject().With(_seat.Info ?? JsonValue.Null).With(given).Without(removed));
+        }
+
+        /// <summary>Publishes an item, and returns its position. Like the methods below it fails as a request does, and is not retried.</summary>
         public Task<string> SendAsync(string name, JsonValue? body = null, CancellationToken cancellationToken = default)
         {
             var fields = new JsonObject { ["event"] = name, ["body"] = body ?? JsonValue.Missing };
             return CallAsync("send", fields, static answer => answer["position"].AsString(), cancellationToken);
         }
 
-        /// <summary>Returns the newest items before a position, 100 by default.</summary>
+        /// <summary>Sends a passing event: it reaches the present subscribers, and enters no history.</summary>
+        public Task PassAsync(string name, JsonValue? body = null, CancellationToken cancellationToken = default) =>
+            CallAsync("pass", new() { ["event"] = name, ["body"] = body ?? JsonValue.Missing }, static answer => answer, cancellationToken);
+
+        /// <summary>
+        /// Returns the newest items before a position, 100 by default. Like the next two methods it waits up to 10
+        /// seconds for the subscription.
+        /// </summary>
         public Task<HistoryPage> HistoryAsync(string? before = null, int? limit = null, CancellationToken cancellationToken = default)
         {
             var fields = new JsonObject { ["before"] = before ?? JsonValue.Missing, ["limit"] = limit ?? JsonValue.Missing };
-            return CallAsync("history", fields, static answer => new HistoryPage(answer), cancellationToken);
+            return ReadAsync("history", fields, static answer => new HistoryPage(answer), cancellationToken);
+        }
+
+        /// <summary>Returns the first items after a position, 100 by default. It fails with 409 if the channel lacks the position.</summary>
+        public Task<HistoryPage> HistoryAfterAsync(string after, int? limit = null, CancellationToken cancellationToken = default)
+        {
+            // An earlier release ignores `after`, and answers with the newest items.
+            static HistoryPage Read(JsonValue answer) =>
+                answer["after"].HasValue ? new HistoryPage(answer) : throw new FormatException("the node is too old to read history forwards");
+            return ReadAsync("history", new() { ["after"] = after, ["limit"] = limit ?? JsonValue.Missing }, Read, cancellationToken);
         }
 
         /// <summary>Returns a page of users, also above the 1,000 users up to which presence lists them.</summary>
         public Task<MembersPage> MembersAsync(string? after = null, CancellationToken cancellationToken = default) =>
-            CallAsync("members", new() { ["after"] = after ?? JsonValue.Missing }, static answer => new MembersPage(answer), cancellationToken);
+            ReadAsync("members", new() { ["after"] = after ?? JsonValue.Missing }, static answer => new MembersPage(answer), cancellationToken);
 
         internal override void HandleEntering()
         {
@@ -138,7 +182,9 @@ namespace Dunlin
             _seat.Release();
             _presence?.End(Status.Reason ?? EndReasons.Left, Status.Error);
             _items.Clear();
+            _erased.Clear();
             _reset.Clear();
+            _cut.Clear();
         }
 
         private static Action<ChannelItem> Only(string name, bool isFromClient, Action<ChannelItem> listener) => item =>
@@ -156,6 +202,35 @@ namespace Dunlin
             ? Task.FromException<T>(new DunlinException(ErrorKind.Closed, $"the subscription to {Name} has ended: {Status.Reason}"))
             : Client.RequestAsync(_seat.RequestOf(method, fields), read, null, token);
 
+        /// <summary>A request that first waits for the subscription. After the time limit the request reports what is wrong.</summary>
+        private Task<T> ReadAsync<T>(string method, JsonObject fields, Func<JsonValue, T> read, CancellationToken token)
+        {
+            lock (Client.SyncRoot)
+            {
+                if (IsLive || IsEnded) return CallAsync(method, fields, read, token);
+                var started = new TaskCompletionSource<Task<T>>();
+                var cancellation = token.Register(() => started.TrySetCanceled(token));
+                Scheduler.Alarm? limit = null;
+                limit = new Scheduler.Alarm(Client.Scheduler, Begin);
+                limit.Set(LiveWaitMs);
+                StatusChanged += HandleStatus;
+                return started.Task.Unwrap();
+
+                void HandleStatus(SyncStatus status)
+                {
+                    if (IsLive || IsEnded) Begin();
+                }
+
+                void Begin()
+                {
+                    StatusChanged -= HandleStatus;
+                    limit?.Clear();
+                    cancellation.Dispose();
+                    started.TrySetResult(CallAsync(method, fields, read, token));
+                }
+            }
+        }
+
         private void HandleLoss(JsonValue push)
         {
             if (push["service"].IsText(_seat.Service) && push["room"].IsText(_seat.Key)) _stay.Repeat();
@@ -171,22 +246,34 @@ namespace Dunlin
         {
             _hasEntered = true;
             if (answer["recovered"].DeepEquals(false)) _reset.Raise();
+            if (answer["cut"].DeepEquals(true)) _cut.Raise();
             foreach (var item in answer["items"].Items) Deliver(item);
             if (IsEnded) return;
-            (_ask["since"], IsCurrent) = (answer["position"], true);
+            _ask["since"] = answer["position"];
+            if (answer["more"].DeepEquals(true))
+            {
+                _stay.Repeat();
+                return;
+            }
+            IsCurrent = true;
             // The info comes first, so that the snapshot of presence has it.
             _seat.SendInfo();
             _presence?.HandleEntered(JsonValue.Null, JsonValue.Null);
             UpdateStatus(null);
         }
 
-        /// <summary>Without an event the push has only the channel's position.</summary>
-        private void HandlePush(JsonValue push)
+        /// <summary>A passing event, and a push without an event, have the position of the channel's newest item.</summary>
+        private void HandlePush(JsonValue push, bool isPassing)
         {
-            if (!push["channel"].IsText(Name) || !IsCurrent || push["position"].Text == Position) return;
+            if (!push["channel"].IsText(Name) || !IsCurrent) return;
+            if (push["position"].Text == Position)
+            {
+                if (isPassing) _items.Raise(new ChannelItem(push, isPassing));
+                return;
+            }
             var (before, next) = (Split(Position), Split(push["position"].Text));
             if (next.Number < before.Number && next.Time < before.Time) return;
-            if (push["event"].HasValue && next.Number == before.Number + 1 && next.Time > before.Time) Deliver(push);
+            if (!isPassing && push["event"].HasValue && next.Number == before.Number + 1 && next.Time > before.Time) Deliver(push);
             else _stay.Repeat();
         }
 
@@ -194,7 +281,8 @@ namespace Dunlin
         {
             if (IsEnded) return;
             _ask["since"] = wire["position"];
-            _items.Raise(new ChannelItem(wire));
+            if (!Erasure.Concerns(wire)) _items.Raise(new ChannelItem(wire));
+            else if (wire["body"].HasValue) _erased.Raise(new Erasure(wire));
         }
     }
 }

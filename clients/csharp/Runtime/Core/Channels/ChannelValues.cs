@@ -1,6 +1,7 @@
 // The settings of a subscription, and the items and pages that a channel delivers.
 using System;
 using System.Collections.Generic;
+using System.Linq;
 
 namespace Dunlin
 {
@@ -23,8 +24,9 @@ namespace Dunlin
     public sealed class ChannelItem
     {
         /// <exception cref="FormatException">A field has another type.</exception>
-        internal ChannelItem(JsonValue wire)
+        internal ChannelItem(JsonValue wire, bool isPassing = false)
         {
+            IsPassing = isPassing;
             (Position, Event, Body, From) = (wire["position"].AsString(), wire["event"].AsString(), wire["body"], wire["from"].Text);
             Bytes = wire["body_base64"].Text is string base64 ? Convert.FromBase64String(base64) : null;
         }
@@ -45,19 +47,53 @@ namespace Dunlin
         /// The user whose client has sent it, which makes event and body unchecked input; <c>null</c> for an item of the application.
         /// </summary>
         public string? From { get; }
+
+        /// <summary>Whether it is a passing event, which is in no history and has the position of the item before it.</summary>
+        public bool IsPassing { get; }
+    }
+
+    /// <summary>The notice that the application has erased items of a channel.</summary>
+    public sealed class Erasure
+    {
+        internal Erasure(JsonValue wire)
+        {
+            (Position, IsAll) = (wire["position"].AsString(), wire["body"]["all"].DeepEquals(true));
+            Positions = wire["body"]["positions"].Items.Select(static position => position.AsString()).ToArray();
+        }
+
+        /// <summary>The place of the notice in the channel.</summary>
+        public string Position { get; }
+
+        /// <summary>The erased items; empty with <see cref="IsAll"/>.</summary>
+        public IReadOnlyList<string> Positions { get; }
+
+        /// <summary>Whether all items before the notice were erased.</summary>
+        public bool IsAll { get; }
+
+        /// <summary>
+        /// Whether this is a notice, or an erased item, which has no body. A client can send an item with any event,
+        /// so only one without a sender counts.
+        /// </summary>
+        internal static bool Concerns(JsonValue wire) => wire["event"].IsText("$erased") && !wire["from"].HasValue;
     }
 
     /// <summary>A page of a channel's history.</summary>
     public sealed class HistoryPage
     {
-        internal HistoryPage(JsonValue answer) =>
-            (Items, Next) = (answer["items"].AsArray(static item => new ChannelItem(item)), answer["next"].Text);
+        internal HistoryPage(JsonValue answer)
+        {
+            Items = answer["items"].Items.Where(static wire => !Erasure.Concerns(wire)).Select(static wire => new ChannelItem(wire)).ToArray();
+            (Next, IsCut) = (answer["next"].Text, answer["cut"].DeepEquals(true));
+        }
 
         /// <summary>The items, oldest first.</summary>
         public IReadOnlyList<ChannelItem> Items { get; }
 
-        /// <summary>The argument <c>before</c> for the older page, if there is one.</summary>
+        /// <summary>The argument <c>before</c> or <c>after</c> for the next page, if there is one. An empty page can have it too.</summary>
         public string? Next { get; }
+
+        /// <summary>Whether this is the oldest page, and the channel has dropped earlier items.</summary>
+        public bool IsCut { get; }
     }
 
     /// <summary>A page of a channel's users.</summary>
