@@ -1,5 +1,5 @@
 // react.d.ts: types of react.js, hooks of React for the synchronized state of a room, and for channels.
-import type { Channel, ChannelNamed, Item, Presence, SubscribeOptions } from "./channels.js";
+import type { AnyItem, Channel, ChannelNamed, Erasure, EventItem, Item, Presence, SubscribeOptions } from "./channels.js";
 import type { Api, Client, EnteringRoute, RoomState, WithBody } from "./dunlin.js";
 import type { SyncOptions, SyncStatus, Synced } from "./sync.js";
 
@@ -26,25 +26,60 @@ export function useSyncStatus(handle: Synced | Channel | null | undefined): Sync
 /** Whether the server does not serve the client's version of the API, also if the event `$outdated` came before the component was mounted. */
 export function useOutdated<A extends Api = any>(client: Client<A> | null | undefined): boolean;
 
-export interface UseChannelOptions extends SubscribeOptions {
-  /** Number of the newest items in `items`: 100 by default, or `last` if that is more. With 0 no item causes a render. */
+export interface UseChannelOptions<I = Item> extends SubscribeOptions {
+  /**
+   * Number of the newest items in `items`. By default all with `since`, and otherwise 100, or `last` if that is
+   * more. With 0 no item causes a render.
+   */
   keep?: number;
-  /** Gets each item. */
-  onItem?: (item: Item) => void;
-  /** Called when items are missing. */
+  /** Gets each item once. */
+  onItem?: (item: I) => void;
+  /** Called when items are missing, or may come again. */
   onReset?: () => void;
+  /** Called when items were erased. They are gone from `items`; other copies are up to the page. */
+  onErased?: (erasure: Erasure) => void;
 }
+
+export interface UsedChannel<C, I> {
+  /** `null` until the handle is open, and without a client or a name. */
+  channel: C | null;
+  /** The items after the current `since`, oldest first. A reset empties it. */
+  items: readonly I[];
+  /** Whether items are missing before `items`, because of `keep` or because the history has fewer than `last`. */
+  isCut: boolean;
+  /** Subscribes again at the last position, as after a removal or a refusal. */
+  retry: () => void;
+}
+
+export interface EventsOption<E = string> {
+  /** Limits `items` and `onItem` to the application's items with these events, and gives their bodies exact types. */
+  events: readonly E[];
+}
+
+/** The bodies of the events of the channel with this name. */
+type EventsNamed<A, Name extends string, Events> = ChannelNamed<A, Name, Events, any> extends Channel<infer Own, any> ? Own : Events;
 
 /**
  * Calls `subscribe` when the component is mounted, and closes the handle when it is unmounted. In strict mode it subscribes once.
- * Another client, name, `last` or content of `data` replaces the handle; `since` is read only then. `channel` is `null` until the handle is open.
- * `items` has the newest items of the application and of clients, oldest first, and is emptied by a `reset`.
+ * After `Activity` has hidden the component, and with another content of `data`, a new handle continues at the last position.
+ * A later `since` removes the items up to it. Another name begins anew; so do another client, `last`, `events` or an earlier `since`, with `onReset`.
  */
+export function useChannel<
+  Events = any,
+  Info = any,
+  A extends Api = any,
+  Name extends string = string,
+  E extends keyof EventsNamed<A, Name, Events> & string = keyof EventsNamed<A, Name, Events> & string,
+>(
+  client: Client<A> | null | undefined,
+  name: Name | null | undefined,
+  options: UseChannelOptions<EventItem<EventsNamed<A, Name, Events>, E>> & EventsOption<E>,
+): UsedChannel<ChannelNamed<A, Name, Events, Info>, EventItem<EventsNamed<A, Name, Events>, E>>;
 export function useChannel<Events = any, Info = any, A extends Api = any, Name extends string = string>(
   client: Client<A> | null | undefined,
-  name: Name,
-  options?: UseChannelOptions,
-): { channel: ChannelNamed<A, Name, Events, Info> | null; items: readonly Item[] };
+  name: Name | null | undefined,
+  options?: UseChannelOptions<AnyItem<EventsNamed<A, Name, Events>>>,
+): UsedChannel<ChannelNamed<A, Name, Events, Info>, AnyItem<EventsNamed<A, Name, Events>>>;
 
 /** The presence of a channel, for `useSynced`; `null` at first. */
 export function usePresence<Info>(channel: Channel<any, Info> | null | undefined): Synced<Presence<Info>> | null;

@@ -1,46 +1,15 @@
-// server.test.js: a mini game and a real node, with real sockets behind the stand-in for `wx`. The variable DUNLIN is the path of the command.
+// server.test.js: a mini game and a real node, with real sockets behind the stand-in for `wx`.
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { createContext } from "node:vm";
 import WebSocket from "ws";
 import { importInto } from "../testing/context.js";
 import { FakePlatform } from "../testing/fake-platform.js";
+import { serve, skip } from "./node.js";
 
-const { DUNLIN } = process.env;
-const SETTINGS = [
-  ...["clients.listen=127.0.0.1:0", "clients.resume_grace=60s", "clients.compress_from=1KiB", "admin.listen=off"],
-  ...["api.listen=127.0.0.1:0", "api.keys_file=api-keys.toml", "channels.chat.allow=anyone", "channels.chat.presence=true"],
-];
-
-/** Starts a node. Resolves with its address for clients, and a function that publishes to `chat:pond`. */
-async function serve(t) {
-  const cwd = mkdtempSync(join(tmpdir(), "dunlin-minigame-"));
-  const key = execFileSync(DUNLIN, ["key", "test", "--may", "publish"], { cwd, encoding: "utf8", stdio: "pipe" }).trim();
-  const node = spawn(DUNLIN, ["serve", ...SETTINGS.flatMap((setting) => ["--set", setting])], { cwd, stdio: ["ignore", "ignore", "pipe"] });
-  t.after(() => {
-    node.kill("SIGKILL");
-    rmSync(cwd, { recursive: true });
-  });
-  let log = "";
-  for await (const line of createInterface(node.stderr)) if (/ serving /.test((log += `${line}\n`))) break;
-  node.stderr.resume();
-  const address = (name) => log.match(new RegExp(` ${name}=\\S*?(127\\.0\\.0\\.1:\\d+)`))?.[1] ?? assert.fail(log);
-  const publish = async (fields) => {
-    const body = JSON.stringify({ channel: "chat:pond", event: "onLine", ...fields });
-    const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
-    const response = await fetch(`http://${address("api")}/v1/publish`, { method: "POST", headers, body });
-    assert.equal(response.status, 200, await response.text());
-  };
-  return { url: `ws://${address("clients")}/`, publish };
-}
-
-test("a mini game keeps its session and its channel while it is hidden", { skip: !DUNLIN && "DUNLIN is not set", timeout: 60_000 }, async (t) => {
-  const { url, publish } = await serve(t);
+test("a mini game keeps its session and its channel while it is hidden", { skip, timeout: 60_000 }, async (t) => {
+  const { url, command } = await serve(t, ["clients.compress_from=1KiB"]);
+  const publish = (fields) => command("publish", { channel: "chat:pond", event: "onLine", ...fields });
   const [wx, sockets] = [new FakePlatform(), []];
   wx.useNetwork(
     class extends WebSocket {

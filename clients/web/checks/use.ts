@@ -67,6 +67,7 @@ untyped.on("push:state", (body) => untyped.notify("Any.route", body.anything));
 export function Online() {
   const { channel, items } = useChannel<any, { name: string }>(client, "chat:pond", { last: 20 });
   exactly<string | undefined>()(useSynced(usePresence(channel), (s) => s.members?.ann.name));
+  useChannel(untyped, undefined, { events: ["onLine"] }).items.map(({ body }) => body.anything);
   return [useSyncStatus(channel).state, items[0].position];
 }
 

@@ -62,6 +62,26 @@ news.on("onLien", () => {});
 // Settings can add namespaces, which have no types.
 subscribe(client, "other:all").on("anything", (body) => body.anything);
 
+news.onItem((item) => item.from === undefined && item.event === "onLine" && exactly<string>()(item.body.from));
+news.updateInfo({ name: null });
+// @ts-expect-error: the info has no such field.
+news.updateInfo({ nmae: "ann" });
+
+export function Lines() {
+  const { items } = useChannel(client, "news:all", { events: ["onLine"], onItem: ({ body }) => exactly<string>()(body.from) });
+  // @ts-expect-error: the body has no such field.
+  items.map(({ body }) => body.noSuchField);
+  // @ts-expect-error: the namespace has no such event.
+  useChannel(client, "news:all", { events: ["onLien"] });
+  for (const item of useChannel(client, "news:all").items) {
+    // @ts-expect-error: the body of the application's item has no such field.
+    if (item.from === undefined) void item.body.noSuchField;
+    // The body of a client's item is unchecked.
+    void item.body.anything;
+  }
+  return items.map(({ body }) => exactly<string>()(body.from));
+}
+
 export function Round() {
   useChannel(client, "news:all").channel?.on("onLine", ({ from }) => exactly<string>()(from));
   return exactly<number | undefined>()(useSynced(useSync(client, "Table.join", join), (state) => state.round));
