@@ -1,4 +1,4 @@
-// channels.test.js: handles of `subscribe` with a gate that the test plays, in mocked time.
+// channels.test.js: what the scripts do not have of `subscribe`, with a gate that the test plays, in mocked time.
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { subscribe } from "../channels.js";
@@ -78,54 +78,12 @@ async function live(options) {
   return opened;
 }
 
-test("the items of the answer come first, and pushes before it or for other channels are ignored", async () => {
-  const { pond, seen } = open({ last: 2, data: { pass: 1 } });
-  await item(line(2));
-  assert.deepEqual(await answer("subscribe", { position: at(2), items: [line(1), line(2)] }), { key: "pond", last: 2, data: { pass: 1 } });
-  await item({ ...line(3), channel: "chat:lake", body: "lake" });
-  for (const fields of [line(3), line(3), { position: at(3) }]) await item(fields);
-  assert.deepEqual([seen, pond.position, pond.status.state, await pending()], [[1, 2, 3], at(3), "live", []]);
-});
-
-const LOSSES = {
-  "a new session": () => reconnect("new"),
-  "a resumed session with a gap": () => reconnect("gap"),
-  "$session.gap": () => push("$session.gap", {}),
-  "a jump in numbers": () => item(line(4)),
-  "a later position without an item": () => item({ position: at(3) }),
-  "its own number with another time": () => item({ position: "2-5000" }),
-  "an earlier number": () => item(line(1, { position: "1-5000" })),
-  "the next number with an earlier time": () => item(line(3, { position: "3-7" })),
-  "$room.lost": () => push("$room.lost", POND),
-  "$room.ended with closed": () => push("$room.ended", { ...POND, reason: "closed" }),
-  "$room.left alone": () => push("$room.left", { ...POND, reason: "removed" }),
-};
-
-for (const [cause, happen] of Object.entries(LOSSES)) {
-  test(`after ${cause} the handle subscribes again with its position, once`, async () => {
-    const { pond, seen } = await live({ last: 5 });
-    await item(line(2));
-    await happen();
-    await item(line(4));
-    assert.equal(pond.status.state, "returning");
-    const ask = await answer("subscribe", { position: at(4), recovered: true, items: [line(3), line(4)] });
-    await item(line(5));
-    assert.deepEqual([ask, seen, pond.status.state, await pending()], [{ key: "pond", since: at(2), last: 5 }, [2, 3, 4, 5], "live", []]);
-  });
-}
-
 test("a resumed session and pushes about other channels cause no call", async () => {
   const { pond } = await live({ data: "lake" });
   await reconnect("resumed", () => assert.equal(pond.status.state, "returning"));
   for (const route of ["$room.lost", "$room.left"]) await push(route, { ...POND, room: "lake" });
   await push("$channel.removed", { channel: "chat:lake" });
   assert.deepEqual([pond.status.state, await pending()], ["live", []]);
-});
-
-test("`reset` comes before the last items, also for a first `since`", async () => {
-  const { pond, seen } = open({ since: "7-7", last: 2 });
-  await answer("subscribe", { position: at(2), recovered: false, items: [line(1), line(2)] });
-  assert.deepEqual([seen, pond.position], [["reset", 1, 2], at(2)]);
 });
 
 test("no item passes for an event of the handle, and none of a client for one of the application", async () => {
@@ -200,11 +158,6 @@ test("a handle right after a closed one stays subscribed, also if its `unsubscri
   assert.deepEqual(await reconnect("gap", () => [pond.close(), open()]), ["subscribe"]);
 });
 
-test("a handle that is closed without a connection unsubscribes when the session continues", async () => {
-  const { pond } = await live();
-  assert.deepEqual(await reconnect("resumed", () => pond.close()), ["unsubscribe"]);
-});
-
 test("the info is set after each subscription, and a refused one is not repeated", async () => {
   const { pond } = open();
   pond.setInfo({ mood: "calm" });
@@ -215,6 +168,18 @@ test("the info is set after each subscription, and a refused one is not repeated
   await reconnect("new");
   await answer("subscribe", { position: at(1), recovered: true, items: [] });
   assert.deepEqual([(await answer("set_info")).info, errors], [{ mood: "calm" }, [413]]);
+});
+
+test("`data` goes with each subscription, and a read fails when it has waited 10 seconds for one", async () => {
+  const { pond } = await live({ data: { pass: 1 } });
+  await push("$session.gap", {});
+  assert.deepEqual((await answer("subscribe", { code: 503 }, IS_ERROR)).data, { pass: 1 });
+  const failed = assert.rejects(pond.members(), { code: 409 });
+  time.tick(9_999);
+  await answer("subscribe", { code: 503 }, IS_ERROR);
+  time.tick(1);
+  await answer("members", { code: 409 }, IS_ERROR);
+  await failed;
 });
 
 test("presence needs no second subscription, and reports only real changes over a new session and a move", async () => {

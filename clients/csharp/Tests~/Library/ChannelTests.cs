@@ -1,4 +1,4 @@
-// The parts of channels that the scripts do not have: info, listeners by event, bytes and names.
+// The parts of channels that the scripts do not have: errors of the info, listeners by event, bytes and names.
 using System;
 using System.Collections.Generic;
 using System.Linq;

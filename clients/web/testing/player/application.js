@@ -79,6 +79,14 @@ export class Application {
         return reportValues(handle.presence(), report);
       case "send":
         return reportOutcome(handle.send(step.name, body), report);
+      case "pass":
+        return handle.pass(step.name, body);
+      case "set_info":
+        return handle.setInfo(body);
+      case "update_info":
+        return handle.updateInfo(body);
+      case "history":
+        return reportPage(handle.history({ after: step.after, limit: 10 }), report);
       case "inspect":
         return report({ event: "status", live: handle.status.state === "live", position: handle.position });
       case "release":
@@ -131,14 +139,31 @@ function reportValues(synced, report) {
 }
 
 /**
- * @param {ReturnType<typeof subscribe>} channel
+ * @param {import("../../channels.js").Channel} channel
  * @param {(seen: Step) => void} report
  */
 function reportItems(channel, report) {
   channel.onItem(({ position, event, body, from }) => report({ event: "item", position, name: event, body, from }));
   channel.on("reset", () => report({ event: "reset" }));
+  channel.onCut(() => report({ event: "cut" }));
+  channel.onErased(({ positions, all }) => report({ event: "erased", positions, all }));
+  /** @type {(body: unknown, item: import("../../channels.js").Item) => void} */
+  const reportPassing = (body, { event, from, isPassing }) => isPassing && report({ event: "passing", name: event, body, from });
+  channel.on("typing", reportPassing);
+  channel.onClient("typing", reportPassing);
   channel.watchStatus((status) => reportEnd(status, report));
   return channel;
+}
+
+/**
+ * @param {Promise<{ items: { position: string }[], next?: string, isCut?: boolean }>} call
+ * @param {(seen: Step) => void} report
+ */
+function reportPage(call, report) {
+  call.then(
+    ({ items, next, isCut = false }) => report({ event: "page", positions: items.map(({ position }) => position), next, cut: isCut }),
+    (error) => report(failureOf(error)),
+  );
 }
 
 /**

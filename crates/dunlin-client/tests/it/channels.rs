@@ -1,4 +1,4 @@
-//! When a subscription to a channel is repeated, what the program gets, and when it ends.
+//! What the scripts do not have of subscriptions: a slow reader, dropped handles, errors and bodies.
 
 use dunlin_client::{Client, Received, StayEnd, SubscribeOptions, Subscription, SubscriptionError};
 use serde_json::{Value, json};
@@ -18,10 +18,6 @@ fn answer(number: u64, items: &[u64], recovered: Option<bool>) -> Value {
     json!({ "position": at(number), "items": items, "recovered": recovered })
 }
 
-fn event(room: &str, reason: &str) -> Value {
-    json!({ "service": "$channel:chat", "room": room, "reason": reason })
-}
-
 /// Subscribes at position 0.
 async fn subscribe(gate: &mut Gate, client: &Client) -> Subscription {
     let pond = client.channel("chat:pond", SubscribeOptions::new());
@@ -36,41 +32,6 @@ async fn next(subscription: &mut Subscription) -> Option<u64> {
         Received::Item(item) => Some(item.json().unwrap()),
         Received::Reset => None,
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn each_sign_of_a_loss_causes_a_subscription_from_the_position() {
-    let (mut gate, client) = Gate::connect(|builder| builder).await;
-    let mut pond = subscribe(&mut gate, &client).await;
-    let signs = [
-        ("$channel.item", item(9)),
-        ("$channel.item", json!({ "channel": "chat:pond", "position": at(2) })),
-        ("$session.gap", json!({ "reason": "link" })),
-        ("$room.lost", event("pond", "")),
-        ("$room.ended", event("pond", "closed")),
-        ("$room.left", event("pond", "removed")),
-    ];
-    for (number, (route, body)) in (0..).zip(signs) {
-        gate.push(route, body).await;
-        assert_eq!(
-            gate.answer(answer(number + 1, &[number + 1], Some(true))).await.body["since"],
-            at(number)
-        );
-        assert_eq!(next(&mut pond).await, Some(number + 1));
-    }
-    gate.push("$room.lost", event("lake", "")).await;
-    assert!(gate.call().await.is_none());
-    gate.new_session().await;
-    gate.refuse(503, "again").await;
-    // The session may be in a channel that has started again, by another handle.
-    gate.push("$channel.item", item(7)).await;
-    assert_eq!(gate.answer(answer(20, &[20], Some(false))).await.body["since"], at(6));
-    gate.push("$channel.item", item(21)).await;
-    assert_eq!(
-        [next(&mut pond).await, next(&mut pond).await, next(&mut pond).await],
-        [None, Some(20), Some(21)]
-    );
-    assert_eq!(pond.position().unwrap().to_string(), at(21));
 }
 
 #[tokio::test(start_paused = true)]

@@ -41,6 +41,11 @@ fn client_passes_the_level_state() {
 }
 
 #[test]
+fn client_passes_the_level_channels() {
+    assert_passes("channels");
+}
+
+#[test]
 fn player_fails_each_wrong_script_at_its_last_step() {
     let file = read("wrong");
     for script in scripts(&file) {

@@ -87,6 +87,14 @@ namespace Dunlin.Tests
         {
             channel.Received += item => report("item", new() { ["position"] = item.Position, ["name"] = item.Event, ["body"] = item.Body, ["from"] = item.From });
             channel.Reset += () => report("reset");
+            channel.HistoryCut += () => report("cut");
+            channel.ItemsErased += erasure => report("erased", new() { ["positions"] = JsonArray.From(erasure.Positions, static at => at), ["all"] = erasure.IsAll });
+            void ReportPassing(ChannelItem item)
+            {
+                if (item.IsPassing) report("passing", new() { ["name"] = item.Event, ["body"] = item.Body, ["from"] = item.From });
+            }
+            channel.On("typing", ReportPassing);
+            channel.OnClient("typing", ReportPassing);
             ReportEnd(channel, report);
             return channel;
         }
@@ -123,6 +131,16 @@ namespace Dunlin.Tests
                     break;
                 case "send":
                     _ = ReportOutcomeAsync(((Channel)handle!).SendAsync(step["name"].AsString(), body), position => report("answer", new() { ["body"] = position }), report);
+                    break;
+                case "pass": _ = ((Channel)handle!).PassAsync(step["name"].AsString(), body); break;
+                case "set_info": ((Channel)handle!).SetInfo(step["body"]); break;
+                case "update_info": ((Channel)handle!).UpdateInfo(step["body"]); break;
+                case "history":
+                    var page = step["after"].Text is string after ? ((Channel)handle!).HistoryAfterAsync(after, 10) : ((Channel)handle!).HistoryAsync(null, 10);
+                    _ = ReportOutcomeAsync(page, read => report("page", new()
+                    {
+                        ["positions"] = JsonArray.From(read.Items, static item => item.Position), ["next"] = read.Next, ["cut"] = read.IsCut,
+                    }), report);
                     break;
                 case "check": _ = ReportOutcomeAsync(Client.CheckAsync(timeout), isAlive => report("checked", new() { ["alive"] = isAlive }), report); break;
                 case "inspect": report("status", new() { ["live"] = ((Membership)handle!).IsLive, ["position"] = (handle as Channel)?.Position }); break;

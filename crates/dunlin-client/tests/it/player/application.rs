@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use dunlin_client::{
-    Client, ClientBuilder, CloseReason, ConnectError, Members, Received, Reconnect, RequestError,
-    ServerError, State, StayEnd, SubscribeOptions, Subscription, SubscriptionError, Synced,
+    Client, ClientBuilder, CloseReason, ConnectError, Reconnect, RequestError, ServerError, State, StayEnd,
+    Synced,
 };
 use dunlin_wire::resume::ResumeOutcome;
 use serde::de::DeserializeOwned;
@@ -27,16 +27,16 @@ pub(super) struct Application {
 }
 
 /// A step of the application.
-struct Call {
-    step: Value,
-    reporter: Reporter,
+pub(super) struct Call {
+    pub(super) step: Value,
+    pub(super) reporter: Reporter,
     /// Later steps that name this one in `of`. It is closed by `release` and `cancel`.
-    later: mpsc::UnboundedReceiver<Self>,
+    pub(super) later: mpsc::UnboundedReceiver<Self>,
 }
 
 /// Reports the events of one call or handle.
 #[derive(Clone)]
-struct Reporter {
+pub(super) struct Reporter {
     log: Arc<Log>,
     name: Value,
 }
@@ -182,7 +182,11 @@ impl Call {
         }
     }
 
-    async fn follow<T: DeserializeOwned>(mut self, mut synced: Synced<T>, to_json: fn(T) -> Value) {
+    pub(super) async fn follow<T: DeserializeOwned>(
+        mut self,
+        mut synced: Synced<T>,
+        to_json: fn(T) -> Value,
+    ) {
         let mut is_open = true;
         loop {
             tokio::select! {
@@ -200,56 +204,15 @@ impl Call {
             }
         }
     }
-
-    async fn subscribe(mut self, client: &Client) {
-        let last = self.step["last"].as_u64().unwrap_or(0).try_into().unwrap();
-        let mut options = SubscribeOptions::new().last(last);
-        if let Some(position) = self.step["position"].as_str() {
-            options = options.since(position.parse().unwrap());
-        }
-        let (mut channel, mut is_open) = (client.channel(text(&self.step["channel"]), options), true);
-        loop {
-            tokio::select! {
-                received = channel.next(), if is_open => {
-                    is_open = received.is_ok();
-                    self.reporter.received(received);
-                }
-                call = self.later.recv() => match call {
-                    Some(call) => call.run_on(&channel).await,
-                    None => return,
-                },
-            }
-        }
-    }
-
-    async fn run_on(self, channel: &Subscription) {
-        match text(&self.step["app"]) {
-            "presence" => {
-                let to_json =
-                    |Members { members, count, .. }: Members| json!({ "members": members, "count": count });
-                tokio::spawn(self.follow(channel.presence(), to_json));
-            }
-            "send" => {
-                let sent = channel.send(text(&self.step["name"]), &self.step["body"]).await;
-                self.reporter.outcome("answer", sent.map(|position| json!(position)));
-            }
-            "inspect" => {
-                let status =
-                    json!({ "event": "status", "live": channel.is_live(), "position": channel.position() });
-                self.reporter.report(status);
-            }
-            _ => panic!("unknown action on a subscription: {}", self.step),
-        }
-    }
 }
 
 impl Reporter {
-    fn report(&self, mut event: Value) {
+    pub(super) fn report(&self, mut event: Value) {
         event["of"] = self.name.clone();
         self.log.add(event);
     }
 
-    fn outcome(&self, event: &str, outcome: Result<Value, RequestError>) {
+    pub(super) fn outcome(&self, event: &str, outcome: Result<Value, RequestError>) {
         self.report(match outcome {
             Ok(body) => json!({ "event": event, "body": body }),
             Err(RequestError::Server(ServerError { code, code_word, message, details, .. })) => {
@@ -263,22 +226,7 @@ impl Reporter {
         });
     }
 
-    fn received(&self, received: Result<Received, SubscriptionError>) {
-        match received {
-            Ok(Received::Item(item)) => self.report(json!({
-                "event": "item",
-                "position": item.position,
-                "name": item.event,
-                "body": item.json::<Value>().unwrap(),
-                "from": item.from,
-            })),
-            Ok(Received::Reset) => self.report(json!({ "event": "reset" })),
-            Err(SubscriptionError::Ended(end)) => self.end(end, None),
-            Err(error) => self.end(StayEnd::Refused, error.server()),
-        }
-    }
-
-    fn end(&self, end: StayEnd, error: Option<&ServerError>) {
+    pub(super) fn end(&self, end: StayEnd, error: Option<&ServerError>) {
         if !matches!(end, StayEnd::ClientClosed | StayEnd::Unsubscribed) {
             let (reason, code) = (format!("{end:?}").to_lowercase(), error.map(|error| error.code));
             self.report(json!({ "event": "ended", "reason": reason, "code": code }));

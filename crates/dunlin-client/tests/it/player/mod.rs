@@ -1,9 +1,10 @@
 //! Plays a client script (`docs/protocol/client-scripts.md`) on paused time.
 //!
-//! `server.rs` and `application.rs` act and observe, and `packets.rs` translates between steps and bytes. This file has the order of steps, the
+//! `server.rs`, `application.rs` and `channels.rs` act and observe, and `packets.rs` translates between steps and bytes. This file has the order of steps, the
 //! time, and the comparison.
 
 mod application;
+mod channels;
 mod packets;
 mod server;
 
