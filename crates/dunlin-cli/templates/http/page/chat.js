@@ -1,4 +1,4 @@
-// The chat page: joins a room, and shows the lines and the users of its channel. It reports each line that may be lost.
+// The chat page: joins a room, and shows the lines and the users of its channel. It reports each line that has failed.
 import { subscribe } from "./channels.js";
 import { connect } from "./dunlin.js";
 import { reloadWhenOutdated } from "./reload.js";
@@ -38,8 +38,13 @@ say.addEventListener("submit", (event) => {
   const sent = to
     ? client.request("Chat.whisper", { to, text: rest }).then(() => showLine(me, rest, { label: `to ${to}`, kind: "whisper" }))
     : client.request("Chat.say", text);
-  sent.catch((error) => show(element("li", `"${text}" may be lost: ${error.message}`, "failure")));
+  sent.catch((error) => show(element("li", `"${text}" ${isDefinite(error) ? "was not sent" : "may be lost"}: ${error.message}`, "failure")));
 });
+
+/** Whether a request was refused. After other errors, such as a timeout, it may have run. @param {{ code: number | string }} error */
+function isDefinite({ code }) {
+  return (code >= 400 && code < 500) || ["not_connected", "overflow", "too_long"].includes(code);
+}
 
 // A reloaded page returns to its room.
 const stored = JSON.parse(sessionStorage.getItem("chat"));
@@ -77,6 +82,9 @@ function read(name, since) {
   // A client may have sent any JSON as its text.
   channel.on("onLine", ({ from, text }, { position }) => typeof text === "string" && showLine(from, text, { position }));
   channel.on("reset", () => show(element("li", "Lines may be missing here.", "note")));
+  channel.onErased(({ positions, all }) => {
+    for (const row of lines.querySelectorAll("[data-position]")) if (all || positions.includes(row.dataset.position)) row.remove();
+  });
   channel.watchStatus(showState);
   channel.presence().subscribe((presence) => {
     count.textContent = presence?.count ?? "";
