@@ -180,8 +180,8 @@ pub use context::{
     UpgradeHeaders,
 };
 pub use dunlin_client::{
-    ChannelItem, ChannelPosition, ItemPage, Members, Received, StayEnd, SubscribeOptions, Subscription,
-    SubscriptionError, SyncError, Synced,
+    ChannelItem, ChannelPosition, Erasure, ItemPage, Members, Received, StayEnd, SubscribeOptions,
+    Subscription, SubscriptionError, SubscriptionEvent, SyncError, Synced,
 };
 #[cfg(feature = "cluster")]
 #[expect(deprecated, reason = "programs may use it here")]

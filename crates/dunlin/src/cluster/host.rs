@@ -201,7 +201,7 @@ impl ClusterHost {
         if self.links().is_some_and(|links| links.is_restarting(service)) {
             return Error::unavailable("the node that serves this route is restarting");
         }
-        Error::unknown_route()
+        Error::unknown_service(service)
     }
 
     pub(super) fn gates(&self) -> MutexGuard<'_, HashMap<NodeId, Arc<GateLink>>> {

@@ -119,7 +119,7 @@ impl Runner {
                 let uid = || client.and_then(|client| client.uid).map(|uid| printable(uid.as_bytes()));
                 known.map_or_else(|| (session.get(), uid()), |session| who(&session))
             });
-            return self.gate.answer(id, Err(Error::unknown_route()));
+            return self.gate.answer(id, Err(Error::unknown_client_route(route.as_bytes())));
         };
         let session = if is_of_node {
             Session::without_client(session, self.gate.app().clone())

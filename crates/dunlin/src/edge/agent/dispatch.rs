@@ -86,7 +86,8 @@ impl Agent {
         if let Some(session) = &self.session {
             ctx.app().call_log.unknown_route(route, || who(session));
         }
-        self.answer_error(reply_to, &Error::unknown_route(), ctx);
+        let name = if let RouteBytes::Name(name) = route { name } else { &[] };
+        self.answer_error(reply_to, &Error::unknown_client_route(name), ctx);
     }
 
     /// Starts a call to `entry`. If its handler is ready at once, the call is answered before this returns.
