@@ -9,6 +9,7 @@ use dunlin::{Admission, Admitted, Claims, HandshakeRequest, Session};
 use futures_util::future::BoxFuture;
 use jsonwebtoken::Validation;
 use jsonwebtoken::errors::ErrorKind;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::algorithm::Algorithm;
@@ -148,10 +149,13 @@ impl JwtAuth {
             }
             let mut validation = self.0.rules.validation.clone();
             validation.algorithms.clone_from(&key.algorithms);
-            match jsonwebtoken::decode::<Map<String, Value>>(token, &key.key, &validation) {
+            match jsonwebtoken::decode::<Box<RawValue>>(token, &key.key, &validation) {
                 Ok(token) => {
-                    self.0.rules.claims.iter().try_for_each(|claim| claim.check(&token.claims))?;
-                    return Ok(Claims::from(token.claims));
+                    // An issuer that truncates a name can leave half of a surrogate pair.
+                    let claims: Map<String, Value> = dunlin_wire::parse_json(token.claims.get().as_bytes())
+                        .map_err(|_| Refused::Invalid)?;
+                    self.0.rules.claims.iter().try_for_each(|claim| claim.check(&claims))?;
+                    return Ok(Claims::from(claims));
                 }
                 // Another key with this name may have signed the token.
                 Err(error) if *error.kind() == ErrorKind::InvalidSignature => refused = Refused::Invalid,

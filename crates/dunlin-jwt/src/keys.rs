@@ -201,6 +201,11 @@ fn json_keys(path: &Path, text: &str) -> Result<Vec<Key>, KeyError> {
         _ => return Err(unsuitable("JSON that is neither a key set with `keys` nor a key with `kty`")),
     };
     let jwks = jwks.ok_or_else(|| unsuitable("a malformed key set"))?;
+    if jwks.is_empty() {
+        return Err(unsuitable(
+            "an empty key set; an issuer that signs with a shared secret publishes no keys",
+        ));
+    }
     let (mut keys, mut fault) = (Vec::new(), None);
     for jwk in jwks {
         match jwk_key(jwk) {

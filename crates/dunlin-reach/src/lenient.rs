@@ -64,15 +64,19 @@ impl fmt::Display for ParseError {
 impl std::error::Error for ParseError {}
 
 /// Reads a document that is an [`object`]. A byte order mark is skipped, and an empty document is an object without fields.
+/// Half of a surrogate pair, which JavaScript leaves when it truncates a text, becomes U+FFFD.
 ///
 /// # Errors
 ///
 /// [`ParseError`] if the document is not JSON, or not a `T`.
 pub fn parse<T: DeserializeOwned>(document: &[u8]) -> Result<T, ParseError> {
+    #[derive(Deserialize)]
+    #[serde(bound = "T: Deserialize<'de>")]
+    struct Document<T>(#[serde(deserialize_with = "object")] T);
+
     let document = document.strip_prefix("\u{feff}".as_bytes()).unwrap_or(document);
     let document = if document.trim_ascii().is_empty() { b"{}" } else { document };
-    let mut json = serde_json::Deserializer::from_slice(document);
-    object(&mut json).and_then(|value| json.end().map(|()| value)).or_else(|_| parse_with_path(document))
+    dunlin_wire::parse_json(document).map(|Document(value)| value).or_else(|_| parse_with_path(document))
 }
 
 /// Reads a document again to find the field with the fault. That copies the name of each field, which valid documents do not need.

@@ -262,3 +262,14 @@ async fn a_token_needs_each_required_claim_with_one_of_its_values() {
         assert_eq!(refused, (!is_accepted).then_some(refusal), "{claims}");
     }
 }
+
+#[tokio::test]
+async fn half_an_emoji_in_a_claim_does_not_lock_its_user_out() {
+    let signer = Signer::ec("k1");
+    let folder = Folder::of(&signer);
+    let app = app(&folder.jwt().build().unwrap());
+    let claims = with("user", json!({ "name": "HALF" })).to_string().replace("HALF", r"a\ud83d");
+    let claims = serde_json::value::RawValue::from_string(claims).unwrap();
+    let token = jsonwebtoken::encode(&signer.header(), &claims, &signer.key).unwrap();
+    assert_eq!(connect(&app, json!({ "token": token })).await, Ok("ann".to_owned()));
+}

@@ -161,7 +161,7 @@ async fn a_failed_fetch_keeps_the_last_keys_and_logs_its_cause() {
         ("302 Found\r\nlocation: /other", "", "redirects are not followed"),
         ("200 OK", "<html>Under maintenance</html>", "found HTML"),
         ("200 OK", "Under maintenance", "not keys in JSON or PEM"),
-        ("200 OK", r#"{"keys":[]}"#, "has no key for signatures"),
+        ("200 OK", r#"{"keys":[]}"#, "found an empty key set"),
         ("200 OK", r#"{"issuer":"a","jwks_uri":"b"}"#, "use the URL in its field `jwks_uri`"),
         ("200 OK", &*format!("{keys}{long}"), "at most 1048576 bytes"),
         ("nonsense", "", "the request failed"),
