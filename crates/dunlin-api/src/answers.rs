@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dunlin::Error;
 use dunlin_channels::{Position, Published};
 use dunlin_reach::ListedSession;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::openapi::{ChannelItem, CommandResult};
@@ -22,10 +23,10 @@ pub(crate) struct Delivered {
     pub(crate) missing: Vec<String>,
 }
 
-/// The number of sessions that were changed.
+/// The number of sessions that were changed, or of items that were erased.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Changed {
-    /// Sessions.
+    /// Sessions; for `erase`, items.
     pub(crate) count: usize,
     /// Nodes that did not answer. The count is a lower bound then.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -68,9 +69,21 @@ pub(crate) struct UserPage {
 /// A position in a channel.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct ChannelPosition {
-    /// A client that subscribes with it as `since` gets all later items.
-    #[schemars(with = "String")]
-    pub(crate) position: Position,
+    /// A client that subscribes with it as `since` gets all later items. Empty for `publish` with `channels`.
+    pub(crate) position: String,
+    /// For `publish` with `channels`: the position in each channel that has taken the item.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) positions: Option<BTreeMap<String, String>>,
+    /// For `publish` with `channels`: the error of each other channel.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failed: Option<BTreeMap<String, Failure>>,
+}
+
+/// The result of a passing event.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub(crate) struct Passed {
+    /// The error of each of `channels` that has not taken the event.
+    pub(crate) failed: BTreeMap<String, Failure>,
 }
 
 /// A page of the items of a channel.
@@ -79,10 +92,14 @@ pub(crate) struct ItemPage {
     /// The items, oldest first; 256 KiB at most.
     #[schemars(with = "Vec<ChannelItem>")]
     pub(crate) items: Vec<Published>,
-    /// `before` of the page with older items, if there is one.
+    /// `before` of the page with older items, if there is one; with `after`, `after` of the next page. A page
+    /// without items can have it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub(crate) next: Option<Position>,
+    /// `true` on the oldest page if the channel had earlier items, which it no longer keeps.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) cut: bool,
 }
 
 /// A page of groups.
@@ -112,7 +129,7 @@ pub(crate) struct SessionPage {
 }
 
 /// The results of several commands.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Results {
     /// For each command its answer, or an object with `error`.
     #[schemars(with = "Vec<CommandResult>")]
@@ -137,4 +154,16 @@ pub(crate) struct Failure {
     /// Details for programs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) details: Option<serde_json::Value>,
+}
+
+impl From<Position> for ChannelPosition {
+    fn from(position: Position) -> Self {
+        Self { position: position.to_string(), positions: None, failed: None }
+    }
+}
+
+impl From<&Error> for Failure {
+    fn from(error: &Error) -> Self {
+        Self { code: error.code(), message: error.message().to_owned(), details: error.details().cloned() }
+    }
 }

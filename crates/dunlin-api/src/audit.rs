@@ -21,7 +21,7 @@ impl<'a> AuditLine<'a> {
         Some(Self { key, method: command.method(), subject: subject(command)?, status: ABANDONED, count: 0 })
     }
 
-    /// Writes the line, with the number of sessions that the command has reached or changed.
+    /// Writes the line, with the number of sessions or items that the command has reached or changed.
     pub(crate) fn finish(mut self, status: u16, count: usize) {
         (self.status, self.count) = (status, count);
     }
@@ -53,7 +53,11 @@ fn subject(command: &Command) -> Option<String> {
         Command::Push(Push { user, session, .. })
         | Command::Kick(Kick { user, session, .. })
         | Command::Set(Attributes { user, session, .. }) => client(user, session),
-        Command::Publish(publish) => format!("channel {}", publish.channel),
+        Command::Publish(publish) | Command::Pass(publish) => match publish.names() {
+            [channel] => format!("channel {channel}"),
+            channels => format!("{} channels", channels.len()),
+        },
+        Command::Erase(erase) => erase.subject(),
         Command::Leave(Membership { channel: Some(channel), user, session, .. }) => {
             format!("{} in channel {channel}", client(user, session))
         }

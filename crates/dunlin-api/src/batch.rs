@@ -47,7 +47,10 @@ pub(crate) fn waves(commands: Vec<Command>) -> Vec<Vec<Command>> {
 fn receivers(command: &Command) -> Option<(Kind, Vec<String>)> {
     let push = match command {
         Command::Push(push) => push,
-        Command::Publish(publish) => return Some((Kind::Channels, vec![publish.channel.clone()])),
+        // With `channels`, one command has as many calls at a time as a wave may have.
+        Command::Publish(publish) | Command::Pass(publish) if publish.channels.is_none() => {
+            return Some((Kind::Channels, vec![publish.channel.clone()]));
+        }
         _ => return None,
     };
     match push.selection().ok()? {

@@ -1,5 +1,7 @@
 //! The methods of the API, and what a request asks for.
 
+use std::slice;
+
 use dunlin::{Error, Result};
 use dunlin_reach::lenient;
 use schemars::JsonSchema;
@@ -7,12 +9,14 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::parameters::{
-    Attributes, Call, Groups, History, Kick, Members, Membership, Online, Position, Publish, Push, Sessions,
-    limited,
+    Attributes, Call, Erase, Groups, History, Kick, Members, Membership, Online, Position, Publish, Push,
+    Sessions, limited,
 };
 
 /// Users, sessions, commands and items of a list in one request.
 pub(crate) const ITEMS_MAX: usize = 1_000;
+/// Channels of a command that count as one command for the rate of a key.
+const CHANNELS_PER_COUNT: usize = 100;
 
 /// One command.
 #[derive(Debug, Clone, Serialize, JsonSchema)]
@@ -31,6 +35,8 @@ pub(crate) enum Command {
     Publish(Publish),
     History(History),
     Position(Position),
+    Pass(Publish),
+    Erase(Erase),
 }
 
 /// A command as typed languages write it: with a field for each method, of which all but one are missing or `null`.
@@ -50,6 +56,8 @@ struct CommandFields {
     publish: Option<Object<Publish>>,
     history: Option<Object<History>>,
     position: Option<Object<Position>>,
+    pass: Option<Object<Publish>>,
+    erase: Option<Object<Erase>>,
 }
 
 /// The parameters of a command in a batch.
@@ -92,6 +100,8 @@ impl Task {
             "publish" => Command::Publish(read(body)?),
             "history" => Command::History(read(body)?),
             "position" => Command::Position(read(body)?),
+            "pass" => Command::Pass(read(body)?),
+            "erase" => Command::Erase(read(body)?),
             "batch" => return Ok(Self::Batch(limited("commands", read::<Batch>(body)?.commands)?)),
             _ => return Err(Error::not_found("unknown method; see /v1/openapi.json")),
         };
@@ -100,9 +110,15 @@ impl Task {
 
     pub(crate) fn commands(&self) -> &[Command] {
         match self {
-            Self::One(command) => std::slice::from_ref(command),
+            Self::One(command) => slice::from_ref(command),
             Self::Batch(commands) => commands,
         }
+    }
+
+    /// The number of commands as which it counts for the rate of a key.
+    pub(crate) fn count(&self) -> usize {
+        let channels = self.commands().iter().map(|command| command.channels().unwrap_or_default().len());
+        channels.map(|len| len.div_ceil(CHANNELS_PER_COUNT).max(1)).sum()
     }
 
     /// The id in the body.
@@ -136,18 +152,21 @@ impl Command {
             Self::Publish(_) => "publish",
             Self::History(_) => "history",
             Self::Position(_) => "position",
+            Self::Pass(_) => "pass",
+            Self::Erase(_) => "erase",
         }
     }
 
-    /// The name of its channel. A command that has one concerns nothing else.
-    pub(crate) fn channel(&self) -> Option<&str> {
+    /// The names of its channels, if it concerns nothing else.
+    pub(crate) fn channels(&self) -> Option<&[String]> {
         match self {
-            Self::Publish(Publish { channel, .. })
-            | Self::History(History { channel, .. })
-            | Self::Position(Position { channel }) => Some(channel),
-            Self::Leave(Membership { channel, .. }) | Self::Members(Members { channel, .. }) => {
-                channel.as_deref()
+            Self::Publish(publish) | Self::Pass(publish) => Some(publish.names()),
+            Self::History(History { channel, .. }) | Self::Position(Position { channel }) => {
+                Some(slice::from_ref(channel))
             }
+            Self::Leave(Membership { channel, .. })
+            | Self::Members(Members { channel, .. })
+            | Self::Erase(Erase { channel, .. }) => channel.as_ref().map(slice::from_ref),
             _ => None,
         }
     }
@@ -159,6 +178,7 @@ impl Command {
             Self::Kick(kick) => kick.resolve_empty(),
             Self::Join(change) | Self::Leave(change) => change.resolve_empty(),
             Self::Sessions(sessions) => sessions.resolve_empty(),
+            Self::Publish(publish) | Self::Pass(publish) => publish.check()?,
             _ => {}
         }
         match &self {
@@ -173,6 +193,9 @@ impl Command {
                 if group.is_empty() == channel.is_none() =>
             {
                 Err("expected either `group` or `channel`")
+            }
+            Self::Pass(Publish { id: Some(_), .. } | Publish { author: Some(_), .. }) => {
+                Err("a passing event has no `id` or `author`, because no history keeps it")
             }
             _ => Ok(self),
         }
@@ -204,6 +227,8 @@ impl<'de> Deserialize<'de> for Command {
             fields.publish.map(|Object(publish)| Self::Publish(publish)),
             fields.history.map(|Object(history)| Self::History(history)),
             fields.position.map(|Object(position)| Self::Position(position)),
+            fields.pass.map(|Object(pass)| Self::Pass(pass)),
+            fields.erase.map(|Object(erase)| Self::Erase(erase)),
         ];
         let mut commands = commands.into_iter().flatten();
         match (commands.next(), commands.next()) {
@@ -229,6 +254,8 @@ mod tests {
             { "leave": { "group": "a", "channel": "", "user": 7 } },
             { "sessions": { "user": "" } },
             { "push": { "event": "e", "user": "" } },
+            { "publish": { "channel": "a:b", "channels": [], "event": "e", "author": "" } },
+            { "history": { "channel": "a:b", "after": null } },
         ] });
         let task = Task::parse("batch", commands.to_string().as_bytes()).unwrap();
         let sent = json!({ "Batch": [
@@ -239,6 +266,8 @@ mod tests {
             { "leave": { "group": "a", "user": "7" } },
             { "sessions": { "after": "18446744073709551615" } },
             { "push": { "event": "e", "body": null, "users": [] } },
+            { "publish": { "channel": "a:b", "event": "e", "body": null } },
+            { "history": { "channel": "a:b" } },
         ] });
         assert_eq!(json!(task), sent);
         assert_eq!(json!(serde_json::from_str::<Task>(&sent.to_string()).unwrap()), sent);

@@ -140,7 +140,7 @@ async fn authenticate(
 fn check(key: &Key, name: &str, headers: &HeaderMap, body: &[u8]) -> Result<(Option<String>, Task)> {
     let task = Task::parse(name, body)?;
     task.commands().iter().try_for_each(|command| key.check(command))?;
-    key.count(task.commands().len())?;
+    key.count(task.count())?;
     let header = headers.get(IDEMPOTENCY_KEY).filter(|id| !id.is_empty());
     let header = header.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
     if task.commands().iter().filter_map(Command::id).chain(header.as_deref()).any(|id| id.len() > ID_LEN_MAX)

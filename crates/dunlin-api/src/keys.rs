@@ -34,7 +34,8 @@ const KEY_LEN: usize = 32;
 pub const CALLS_PER_SECOND_MAX_DEFAULT: u32 = 1_000;
 
 /// Permissions that a key with `namespaces` can use.
-const CHANNEL_PERMISSIONS: [&str; 6] = ["*", "publish", "history", "position", "members", "leave"];
+const CHANNEL_PERMISSIONS: [&str; 8] =
+    ["*", "publish", "pass", "erase", "history", "position", "members", "leave"];
 /// The others, beside `call:` and a route.
 const OTHER_PERMISSIONS: [&str; 8] = ["push", "kick", "join", "set", "online", "groups", "sessions", "call"];
 
@@ -91,12 +92,12 @@ impl KeySection {
     fn check(&self) -> Result<(), &'static str> {
         if !self.may.iter().all(|may| is_permission(may)) {
             return Err(
-                "`may` allows push, kick, join, leave, set, online, members, groups, sessions, publish, history, position, call, call:ROUTE and *",
+                "`may` allows push, kick, join, leave, set, online, members, groups, sessions, publish, pass, erase, history, position, call, call:ROUTE and *",
             );
         }
         if self.namespaces.is_some() && !self.may.iter().all(|may| CHANNEL_PERMISSIONS.contains(&&**may)) {
             return Err(
-                "with `namespaces`, `may` allows only publish, history, position, members, leave and *",
+                "with `namespaces`, `may` allows only publish, pass, erase, history, position, members, leave and *",
             );
         }
         if self.namespaces.iter().flatten().any(|name| check_namespace(name).is_err()) {
@@ -134,8 +135,11 @@ impl Key {
     /// Checks whether the key allows a command.
     pub(crate) fn check(&self, command: &Command) -> CallResult<()> {
         if let Some(namespaces) = &self.namespaces {
-            let channel = command.channel().map(split_name).transpose()?;
-            if !channel.is_some_and(|(namespace, _)| namespaces.iter().any(|own| own == namespace)) {
+            // An invalid name reaches no channel, and gets its own error.
+            let is_foreign = |name: &String| {
+                split_name(name).is_ok_and(|(namespace, _)| !namespaces.iter().any(|own| own == namespace))
+            };
+            if command.channels().is_none_or(|names| names.iter().any(is_foreign)) {
                 let (name, list) = (&self.name, namespaces.join(", "));
                 return Err(Error::forbidden(format!(
                     "the key `{name}` is only for channels of the namespaces [{list}]"

@@ -5,7 +5,8 @@
 //! # Code map
 //!
 //! - `command.rs`: the methods, with `parameters.rs` and `answers.rs`, from which `openapi.rs` makes their description.
-//! - `run.rs`: carries out commands. `batch.rs`: which of them run at the same time. `repetitions.rs`: commands with an id act once.
+//! - `run.rs`: carries out commands. `batch.rs`: which of them run at the same time. `run/once.rs` and
+//!   `repetitions.rs`: commands with an id act once.
 //! - `audit.rs`: the record of each change. `keys.rs`: who may do what, and how often. `http.rs`: requests and responses, which
 //!   `meter.rs` counts.
 //!

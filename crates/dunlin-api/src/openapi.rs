@@ -10,19 +10,20 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 
 use crate::answers::{
-    Changed, ChannelPosition, Delivered, Failed, Failure, GroupPage, ItemPage, Presence, Results,
+    Changed, ChannelPosition, Delivered, Failed, Failure, GroupPage, ItemPage, Passed, Presence, Results,
     SessionPage, UserPage,
 };
 use crate::command::Batch;
 use crate::parameters::{
-    Attributes, Call, Groups, History, Kick, Members, Membership, Online, Position, Publish, Push, Sessions,
+    Attributes, Call, Erase, Groups, History, Kick, Members, Membership, Online, Position, Publish, Push,
+    Sessions,
 };
 
 /// Makes the schema of a type, or a reference to it.
 type MakeSchema = fn(&mut SchemaGenerator) -> Schema;
 
 /// Name, summary, parameters and answer of each method.
-const METHODS: [(&str, &str, MakeSchema, MakeSchema); 14] = [
+const METHODS: [(&str, &str, MakeSchema, MakeSchema); 16] = [
     ("push", "Send an event to clients", of::<Push>, of::<Delivered>),
     ("kick", "End sessions", of::<Kick>, of::<Changed>),
     ("join", "Add sessions to a group", of::<Membership>, of::<Changed>),
@@ -33,7 +34,9 @@ const METHODS: [(&str, &str, MakeSchema, MakeSchema); 14] = [
     ("groups", "List groups with their numbers of sessions", of::<Groups>, of::<GroupPage>),
     ("sessions", "List sessions", of::<Sessions>, of::<SessionPage>),
     ("call", "Call a route of a service", of::<Call>, any),
-    ("publish", "Add an item to a channel", of::<Publish>, of::<ChannelPosition>),
+    ("publish", "Add an item to channels", of::<Publish>, of::<ChannelPosition>),
+    ("pass", "Send an event to the present subscribers of channels", of::<Publish>, of::<Passed>),
+    ("erase", "Erase items of channels", of::<Erase>, of::<Changed>),
     ("history", "List the items of a channel", of::<History>, of::<ItemPage>),
     ("position", "Read the newest position of a channel", of::<Position>, of::<ChannelPosition>),
     ("batch", "Run commands one after another", of::<Batch>, of::<Results>),
@@ -70,7 +73,7 @@ impl JsonSchema for CommandResult {
     }
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let kinds: [MakeSchema; 10] = [
+        let kinds: [MakeSchema; 11] = [
             of::<Failed>,
             of::<Delivered>,
             of::<Changed>,
@@ -80,6 +83,7 @@ impl JsonSchema for CommandResult {
             of::<SessionPage>,
             of::<ChannelPosition>,
             of::<ItemPage>,
+            of::<Passed>,
             // The answer of `call`. With a schema for each type of JSON, the client for Java would not compile.
             any,
         ];

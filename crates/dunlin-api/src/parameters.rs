@@ -16,7 +16,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-pub(crate) use self::channels::{History, Position, Publish};
+pub(crate) use self::channels::{Erase, Erasure, History, Position, Publish, Range};
 pub(crate) use self::push::{PreparedPush, Push, Selection};
 use crate::command::ITEMS_MAX;
 use crate::openapi::OneOf;

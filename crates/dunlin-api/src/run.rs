@@ -1,17 +1,16 @@
 //! Carries out commands, on this node and through it on all others.
 
 mod channels;
+mod once;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use dunlin::service::{AppParts, BoxFuture, Call, Extract, FromApp, Needs};
 use dunlin::{CallOptions, Cluster, Error, Result, State};
 use dunlin_channels::Channels;
 use dunlin_files::chain;
 use dunlin_reach::{Clients, Reached};
 use futures_util::future::join_all;
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -37,17 +36,8 @@ pub(crate) struct Answer {
 /// The result of a command.
 struct Done {
     body: Box<RawValue>,
-    /// Sessions that it has reached or changed.
+    /// Sessions that it has reached or changed, or items that it has erased.
     count: usize,
-}
-
-/// A task that runs once, on its way to the node that keeps its answer.
-#[derive(Debug, Serialize, Deserialize)]
-struct Once {
-    /// Name of the key of the request. Ids of different keys are independent.
-    key: String,
-    id: String,
-    task: Task,
 }
 
 /// Carries out commands.
@@ -67,27 +57,6 @@ impl Runner {
             (None, task) => self.run_here(key, task).await,
             (Some(id), task) => Box::pin(self.run_once(key, id, task)).await,
         }
-    }
-
-    async fn run_once(&self, key: &str, id: &str, task: Task) -> Answer {
-        let options = CallOptions::default().key(format!("{key}/{id}"));
-        let once = Once { key: key.to_owned(), id: id.to_owned(), task };
-        let answer = async {
-            let body = self.cluster.call_raw(ROUTE, encode(&once)?, &options).await.map_err(unread)?;
-            serde_json::from_slice(&body).map_err(internal)
-        };
-        answer.await.unwrap_or_else(|error| Answer::failed(&error))
-    }
-
-    /// Handles a task that another node, or this one, has sent here because of its id.
-    pub(crate) async fn answer_node(&self, body: &[u8]) -> Result<Bytes> {
-        let Once { key, id, task } = serde_json::from_slice(body).map_err(internal)?;
-        let task_digest = digest(&SHA256, &encode(&task)?);
-        let runner = self.clone();
-        let name = key.clone();
-        let running = async move { runner.run_here(&name, task).await };
-        let answer = self.repetitions.once((key, id), task_digest.as_ref(), running).await;
-        encode(&answer).map(Bytes::from)
     }
 
     fn run_here<'a>(&'a self, key: &'a str, task: Task) -> BoxFuture<'a, Answer> {
@@ -177,6 +146,8 @@ impl Runner {
             }
             Command::Call(call) => self.call(call).await,
             Command::Publish(publish) => self.publish(publish).await,
+            Command::Pass(pass) => self.pass(pass).await,
+            Command::Erase(erase) => self.erase(&erase).await,
             Command::History(history) => self.history(history).await,
             Command::Position(position) => self.position(position).await,
         }
@@ -214,8 +185,7 @@ impl Answer {
     /// The response for an error. Codes that are no HTTP status are those of services, and become 400.
     pub(crate) fn failed(error: &Error) -> Self {
         let status = u16::try_from(error.code()).ok().filter(|code| (400..600).contains(code));
-        let (message, details) = (error.message().to_owned(), error.details().cloned());
-        Self { status: status.unwrap_or(400), body: raw(&Failure { code: error.code(), message, details }) }
+        Self { status: status.unwrap_or(400), body: raw(&Failure::from(error)) }
     }
 }
 
@@ -231,24 +201,6 @@ fn changed(Reached { answer: count, missing }: Reached<usize>) -> Done {
 
 fn raw(answer: &impl Serialize) -> Box<RawValue> {
     to_raw_value(answer).expect("answers are JSON objects with text keys")
-}
-
-fn encode(value: &impl Serialize) -> Result<Vec<u8>> {
-    serde_json::to_vec(value).map_err(internal)
-}
-
-/// Explains the failure of [`ROUTE`]. It answers with 500 only if it cannot read a task, because errors of commands are part of its answer.
-fn unread(error: Error) -> Error {
-    if error.code() != Error::INTERNAL {
-        return error;
-    }
-    Error::unavailable(
-        "the node that keeps the answer for this id cannot read the command; it may have an older version",
-    )
-}
-
-fn internal(error: serde_json::Error) -> Error {
-    Error::internal("internal error").with_cause(error)
 }
 
 impl FromApp for Runner {

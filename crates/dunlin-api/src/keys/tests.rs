@@ -38,6 +38,14 @@ async fn batch_is_counted_by_its_commands() {
 }
 
 #[test]
+fn each_hundred_channels_count_as_a_command() {
+    for (channels, count) in [(0, 1), (100, 1), (101, 2), (5_000, 50)] {
+        let body = serde_json::json!({ "event": "e", "channels": Vec::from_iter(0..channels) });
+        assert_eq!(Task::parse("publish", body.to_string().as_bytes()).unwrap().count(), count);
+    }
+}
+
+#[test]
 fn key_is_found_by_the_digest_that_sha256sum_prints() {
     let digest = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     let keys = |digest: &str| parse(&format!("[shop]\nmay = []\nsha256 = '{digest}'"));

@@ -47,6 +47,7 @@ fn call() -> Value {
         "session": of("string", "Id of the session; `0` for a call without a client."),
         "uid": nullable("string", "User ID, or `null` before the login."),
         "attributes": map(true, "The attributes of the session."),
+        "claims": map(true, "The claims of the session's login, if it has any, such as those of its token."),
         "address": nullable("string", "IP address of the client."),
         "headers": map(json!({ "type": "string" }), "The configured headers of a client that connects."),
         "body": { "description": "The payload. For `subscribe` an object with `channel`, its `key`, and the `data` of the client." },
@@ -77,7 +78,7 @@ fn reply() -> Value {
 
 fn push() -> Value {
     let fields = json!({
-        "event": of("string", "Name of the event. It is for the caller, or for one of `group`, `user`, `users`, `session` and `channel`."),
+        "event": of("string", "Name of the event. It is for the caller, or for one of `group`, `user`, `users`, `session`, `channel` and `channels`."),
         "body": { "description": "Payload of the event." },
         "body_base64": of("string", "Payload in place of `body`, if the serializer is not JSON."),
         "group": of("string", "All members of this group."),
@@ -86,7 +87,10 @@ fn push() -> Value {
         "session": of("string", "One session."),
         "except_caller": of("boolean", "With `true`, the session of the call does not get the event."),
         "channel": of("string", "The channel to which the event is published, without other receivers and `except_caller`."),
-        "id": of("string", "With `channel`: the event is not published while the history has an item with this id."),
+        "channels": list(json!({ "type": "string" }), "Several such channels."),
+        "id": of("string", "For channels: the event is not published while the history has an item with this id."),
+        "author": of("string", "For channels: the user whose content the item is, for `erase`."),
+        "passing": of("boolean", "For channels: with `true`, only present subscribers get the event, and no history keeps it."),
     });
     object(&["event"], fields)
 }

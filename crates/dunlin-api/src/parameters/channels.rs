@@ -7,15 +7,23 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::{limit, null, page_len, required};
+use super::{limit, name, null, page_len, required};
+use crate::openapi::OneOf;
 
-/// An item for a channel.
+/// Channels of one command. Their names and the answer have a few hundred kilobytes.
+const CHANNELS_MAX: usize = 10_000;
+
+/// An item or a passing event. Either `channel` or `channels` says where it goes.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Publish {
     /// Name of the channel, such as `chat:pond`.
-    #[serde(deserialize_with = "required")]
+    #[serde(default, deserialize_with = "name", skip_serializing_if = "String::is_empty")]
     pub(crate) channel: String,
+    /// Names of channels, 10,000 at most. A failure of one does not affect the others.
+    #[serde(default, deserialize_with = "lenient::optional_ids", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 10_000))]
+    pub(crate) channels: Option<Vec<String>>,
     /// Name of the event.
     #[serde(deserialize_with = "required")]
     event: String,
@@ -26,9 +34,38 @@ pub(crate) struct Publish {
     /// Bytes in place of `body`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     body_base64: Option<Base64>,
-    /// Id of the item. While the history of the channel has an item with this id, the command only returns its position.
+    /// Only for `publish`: id of the item. While the history of the channel has an item with this id, the
+    /// command only returns its position.
+    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<String>,
+    /// Only for `publish`: the user whose content the item is, for `erase`. Clients do not get it.
+    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    pub(crate) author: Option<String>,
+}
+
+/// Items to erase. Exactly one of `position`, `id`, `user` and `all` selects them.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(transform = OneOf(&["position", "id", "user", "all"]))]
+pub(crate) struct Erase {
+    /// Name of the channel. Required without `all_channels`.
+    #[serde(default, deserialize_with = "lenient::text", skip_serializing_if = "Option::is_none")]
+    pub(crate) channel: Option<String>,
+    /// With `true`, the items of `user` are erased in all channels.
+    #[serde(default, deserialize_with = "lenient::or_default", skip_serializing_if = "std::ops::Not::not")]
+    all_channels: bool,
+    /// The item at this position.
+    #[serde(default, deserialize_with = "lenient::text", skip_serializing_if = "Option::is_none")]
+    position: Option<String>,
+    /// The item that was published with this id.
     #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
     id: Option<String>,
+    /// The items that this user has sent, or that have the user as `author`.
+    #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
+    /// With `true`, the whole history of the channel.
+    #[serde(default, deserialize_with = "lenient::or_default", skip_serializing_if = "std::ops::Not::not")]
+    all: bool,
 }
 
 /// A page of the items of a channel.
@@ -41,6 +78,9 @@ pub(crate) struct History {
     /// Only items before this position, such as `next` of the previous page. Without it the page has the newest items.
     #[serde(default, deserialize_with = "lenient::text", skip_serializing_if = "Option::is_none")]
     before: Option<String>,
+    /// In place of `before`: the items that follow this position.
+    #[serde(default, deserialize_with = "lenient::text", skip_serializing_if = "Option::is_none")]
+    after: Option<String>,
     /// Length of the page. The default and the maximum are 1,000.
     #[serde(default, deserialize_with = "limit", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "usize", range(min = 1, max = 1000))]
@@ -56,24 +96,92 @@ pub(crate) struct Position {
     pub(crate) channel: String,
 }
 
+/// The place of a page in a history.
+pub(crate) enum Range {
+    /// Without a position, the newest items.
+    Before(Option<dunlin_channels::Position>),
+    After(dunlin_channels::Position),
+}
+
+/// What `erase` removes.
+pub(crate) enum Erasure<'a> {
+    InChannel(&'a str, dunlin_channels::Erase),
+    OfUser(&'a str),
+}
+
 impl Publish {
-    /// The name of the channel, and the item.
-    pub(crate) fn prepare(self) -> (String, Item) {
+    /// Checks that exactly one field names the channels. An empty list is unset beside `channel`, and names
+    /// no channel by itself.
+    pub(crate) fn check(&mut self) -> Result<(), &'static str> {
+        self.channels.take_if(|names| names.is_empty() && !self.channel.is_empty());
+        match &self.channels {
+            names if names.is_some() != self.channel.is_empty() => {
+                Err("expected either field `channel` or `channels`")
+            }
+            Some(names) if names.len() > CHANNELS_MAX => Err("field `channels`: the maximum is 10000 items"),
+            _ => Ok(()),
+        }
+    }
+
+    /// The names of its channels.
+    pub(crate) fn names(&self) -> &[String] {
+        self.channels.as_deref().unwrap_or_else(|| std::slice::from_ref(&self.channel))
+    }
+
+    /// `channel`, `channels`, and the item.
+    pub(crate) fn prepare(self) -> (String, Option<Vec<String>>, Item) {
         let bytes = lenient::body_base64(Some(&self.body), self.body_base64);
         let mut item =
             Item::new(self.event, bytes.map_or(Body::Json(self.body), |Base64(bytes)| Body::Bytes(bytes)));
-        item.id = self.id;
-        (self.channel, item)
+        (item.id, item.author) = (self.id, self.author);
+        (self.channel, self.channels, item)
+    }
+}
+
+impl Erase {
+    /// The selected items. A missing or empty field is an error, and never selects more.
+    pub(crate) fn erasure(&self) -> Result<Erasure<'_>> {
+        use dunlin_channels::Erase::{All, At, Id, User};
+
+        let what = match (position("position", self.position.as_deref())?, &self.id, &self.user, self.all) {
+            (Some(position), None, None, false) => At(position),
+            (None, Some(id), None, false) => Id(id.clone()),
+            (None, None, Some(uid), false) => User(uid.clone()),
+            (None, None, None, true) => All,
+            _ => return Err(Error::bad_request("expected one of `position`, `id`, `user` and `all`")),
+        };
+        match (&self.channel, self.all_channels, &self.user) {
+            (Some(channel), false, _) => Ok(Erasure::InChannel(channel, what)),
+            (None, true, Some(uid)) => Ok(Erasure::OfUser(uid)),
+            _ => Err(Error::bad_request("expected either `channel`, or `all_channels` with `user`")),
+        }
+    }
+
+    /// Describes the selected items for the audit log.
+    pub(crate) fn subject(&self) -> String {
+        let fields = [("position", &self.position), ("id", &self.id), ("user", &self.user)];
+        let named = fields.into_iter().find_map(|(name, value)| Some(format!("{name} {}", value.as_ref()?)));
+        match (self.erasure(), named.as_deref().unwrap_or("all items")) {
+            (Ok(Erasure::InChannel(channel, _)), items) => format!("{items} in channel {channel}"),
+            (Ok(Erasure::OfUser(_)), items) => format!("{items} in all channels"),
+            (Err(_), _) => "no items".to_owned(),
+        }
     }
 }
 
 impl History {
-    /// The position before which items are read, and their number.
-    pub(crate) fn range(&self) -> Result<(Option<dunlin_channels::Position>, usize)> {
-        let before = self.before.as_deref().map(str::parse).transpose();
-        Ok((
-            before.map_err(|error| Error::bad_request(format!("field `before`: {error}")))?,
-            page_len(self.limit)?,
-        ))
+    /// The place of the page, and its length.
+    pub(crate) fn range(&self) -> Result<(Range, usize)> {
+        let before = position("before", self.before.as_deref())?;
+        let range = match (before, position("after", self.after.as_deref())?) {
+            (before, None) => Range::Before(before),
+            (None, Some(after)) => Range::After(after),
+            (Some(_), Some(_)) => return Err(Error::bad_request("expected `before` or `after`, not both")),
+        };
+        Ok((range, page_len(self.limit)?))
     }
+}
+
+fn position(field: &str, text: Option<&str>) -> Result<Option<dunlin_channels::Position>> {
+    text.map(str::parse).transpose().map_err(|error| Error::bad_request(format!("field `{field}`: {error}")))
 }

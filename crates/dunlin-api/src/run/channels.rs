@@ -1,27 +1,62 @@
 //! Carries out the commands for channels, each on the node of its channel.
 
+use std::collections::BTreeMap;
+
 use dunlin::{Error, Result};
 use dunlin_channels::{HistoryPage, MembersPage};
 use dunlin_reach::Reached;
 
 use super::{Done, Runner, changed};
-use crate::answers::{ChannelPosition, ItemPage, UserPage};
-use crate::parameters::{History, Members, Membership, Position, Publish, page_len};
+use crate::answers::{ChannelPosition, Failure, ItemPage, Passed, UserPage};
+use crate::parameters::{Erase, Erasure, History, Members, Membership, Position, Publish, Range, page_len};
 
 impl Runner {
     pub(super) async fn publish(&self, publish: Publish) -> Result<Done> {
-        let (channel, item) = publish.prepare();
-        Ok(Done::new(&ChannelPosition { position: self.channels.publish_item(&channel, item).await? }, 0))
+        let (channel, channels, item) = publish.prepare();
+        let Some(channels) = channels else {
+            return Ok(Done::new(
+                &ChannelPosition::from(self.channels.publish_item(&channel, item).await?),
+                0,
+            ));
+        };
+        let names: Vec<&str> = channels.iter().map(String::as_str).collect();
+        let results = self.channels.publish_to_all(&names, item).await;
+        let taken = names.iter().zip(&results);
+        let taken = taken.filter_map(|(name, at)| Some(((*name).to_owned(), at.as_ref().ok()?.to_string())));
+        let (positions, failed) = (Some(taken.collect()), Some(failures(&names, &results)));
+        Ok(Done::new(&ChannelPosition { position: String::new(), positions, failed }, 0))
+    }
+
+    pub(super) async fn pass(&self, pass: Publish) -> Result<Done> {
+        let (channel, channels, item) = pass.prepare();
+        let Some(channels) = channels else {
+            return self.channels.pass_item(&channel, item).await.map(|()| Done::new(&Passed::default(), 0));
+        };
+        let names: Vec<&str> = channels.iter().map(String::as_str).collect();
+        let results = self.channels.pass_to_all(&names, item).await;
+        Ok(Done::new(&Passed { failed: failures(&names, &results) }, 0))
+    }
+
+    pub(super) async fn erase(&self, erase: &Erase) -> Result<Done> {
+        let count = match erase.erasure()? {
+            Erasure::InChannel(channel, what) => self.channels.erase(channel, what).await?,
+            Erasure::OfUser(uid) => self.channels.erase_user(uid).await?,
+        };
+        Ok(changed(Reached { answer: count, missing: Vec::new() }))
     }
 
     pub(super) async fn position(&self, Position { channel }: Position) -> Result<Done> {
-        Ok(Done::new(&ChannelPosition { position: self.channels.position(&channel).await? }, 0))
+        Ok(Done::new(&ChannelPosition::from(self.channels.position(&channel).await?), 0))
     }
 
     pub(super) async fn history(&self, history: History) -> Result<Done> {
-        let (before, limit) = history.range()?;
-        let HistoryPage { items, next, .. } = self.channels.history(&history.channel, before, limit).await?;
-        Ok(Done::new(&ItemPage { items, next }, 0))
+        let HistoryPage { items, next, is_cut, .. } = match history.range()? {
+            (Range::Before(before), limit) => self.channels.history(&history.channel, before, limit).await?,
+            (Range::After(after), limit) => {
+                self.channels.history_after(&history.channel, after, limit).await?
+            }
+        };
+        Ok(Done::new(&ItemPage { items, next, cut: is_cut }, 0))
     }
 
     pub(super) async fn channel_members(&self, channel: &str, list: &Members) -> Result<Done> {
@@ -43,4 +78,10 @@ impl Runner {
         };
         Ok(changed(Reached { answer: self.channels.remove(channel, user).await?, missing: Vec::new() }))
     }
+}
+
+/// The errors among the results of these channels.
+fn failures<T>(names: &[&str], results: &[Result<T>]) -> BTreeMap<String, Failure> {
+    let pairs = names.iter().zip(results);
+    pairs.filter_map(|(name, result)| Some(((*name).to_owned(), result.as_ref().err()?.into()))).collect()
 }

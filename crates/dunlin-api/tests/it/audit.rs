@@ -38,6 +38,9 @@ async fn each_change_has_a_line_even_if_its_caller_gives_up_and_requests_without
     rig.post(0, "publish", json!({ "channel": "chat:pond", "event": "e", "body": "secret" })).await;
     rig.post(0, "history", json!({ "channel": "chat:pond" })).await;
     rig.post(0, "leave", json!({ "channel": "chat:pond", "user": "ann" })).await;
+    rig.post(0, "pass", json!({ "channels": ["chat:a", "chat:b"], "event": "e", "body": "secret" })).await;
+    rig.post(0, "erase", json!({ "channel": "chat:pond", "all": true })).await;
+    rig.post(0, "erase", json!({ "user": "ann", "all_channels": true })).await;
     tokio::select! {
         answer = rig.post(0, "call", json!({ "route": "Shop.hang" })) => panic!("{answer:?}"),
         () = began.notified() => {}
@@ -54,6 +57,9 @@ async fn each_change_has_a_line_even_if_its_caller_gives_up_and_requests_without
         r#"method="kick" count=1 status=200 subject="user ann""#,
         r#"method="publish" count=0 status=200 subject="channel chat:pond""#,
         r#"method="leave" count=0 status=200 subject="user ann in channel chat:pond""#,
+        r#"method="pass" count=0 status=200 subject="2 channels""#,
+        r#"method="erase" count=0 status=200 subject="all items in channel chat:pond""#,
+        r#"method="erase" count=0 status=200 subject="user ann in all channels""#,
         r#"method="call" count=0 status=499 subject="route Shop.hang""#,
     ];
     let expected = expected.map(|fields| format!(" INFO dunlin::audit: server API key=\"root\" {fields}\n"));

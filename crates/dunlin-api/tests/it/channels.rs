@@ -46,8 +46,10 @@ async fn next_item(client: &LocalClient) -> Value {
     }
 }
 
+/// The bodies in a page, without the notices of erasures.
 fn bodies(page: &Value) -> Value {
-    page["items"].as_array().unwrap().iter().map(|item| item["body"].clone()).collect()
+    let items = page["items"].as_array().unwrap().iter().filter(|item| item["event"] != "$erased");
+    items.map(|item| item["body"].clone()).collect()
 }
 
 #[tokio::test]
@@ -171,6 +173,13 @@ async fn command_that_cannot_run_is_explained() {
         ("publish", json!({ "channel": pond, "event": "e", "id": "x".repeat(129) }), 400, "1 to 128 bytes"),
         ("publish", json!({ "channel": pond, "event": "e", "data": 1 }), 400, "unknown field `data`"),
         ("history", json!({ "channel": pond, "before": "7" }), 400, "field `before`: a position is"),
+        ("history", json!({ "channel": pond, "before": "1-1", "after": "1-1" }), 400, "not both"),
+        ("publish", json!({ "channel": "", "event": "e" }), 400, "either field `channel` or `channels`"),
+        ("publish", json!({ "channel": pond, "channels": [pond], "event": "e" }), 400, "either field"),
+        ("publish", json!({ "channels": Vec::from_iter(0..=10_000), "event": "e" }), 400, "maximum is 10000"),
+        ("pass", json!({ "channel": pond, "event": "e", "id": 7 }), 400, "no `id` or `author`"),
+        ("pass", json!({ "channel": "news:a", "event": "e" }), 404, "namespace `news`"),
+        ("erase", json!({ "channel": "news:a", "all": true }), 404, "namespace `news`"),
         ("history", json!({ "channel": pond, "limit": 1_001 }), 400, "field `limit`"),
         ("members", json!({ "channel": pond, "group": "a" }), 400, "either `group` or `channel`"),
         ("leave", json!({ "channel": pond, "session": 7 }), 400, "expected `user`"),
@@ -208,6 +217,8 @@ async fn key_with_namespaces_reaches_only_their_channels_and_only_by_its_permiss
     };
     for (method, mut body) in [
         ("publish", json!({ "event": "e", "body": "allowed" })),
+        ("pass", json!({ "event": "e" })),
+        ("erase", json!({ "id": "unknown" })),
         ("history", json!({})),
         ("position", json!({})),
         ("members", json!({})),
@@ -224,6 +235,9 @@ async fn key_with_namespaces_reaches_only_their_channels_and_only_by_its_permiss
         ["chat:pond", "chatter:a"].map(|name| json!({ "publish": { "channel": name, "event": "e" } }));
     for (method, body) in [
         ("batch", json!({ "commands": [own, other] })),
+        ("publish", json!({ "channels": ["chat:pond", "chatter:a"], "event": "e" })),
+        ("pass", json!({ "channels": ["chat:pond", "chatter:a"], "event": "e" })),
+        ("erase", json!({ "user": "ann", "all_channels": true })),
         ("push", json!({ "event": "e", "all": true })),
         ("call", json!({ "route": "Shop.twice", "body": 1 })),
         ("kick", json!({ "user": "ann" })),
@@ -233,4 +247,105 @@ async fn key_with_namespaces_reaches_only_their_channels_and_only_by_its_permiss
         assert_eq!(status(&all, method, &body).await, 403, "{method}");
     }
     assert_eq!(bodies(&on_pond(&rig, 0, "history", json!({})).await), json!(["allowed"]));
+}
+
+#[tokio::test]
+async fn one_command_reaches_5000_channels_and_names_each_that_has_failed() {
+    let rig = Rig::start(&GATES, app).await;
+    let ann = member(&rig, "two", "ann").await;
+    let others = ["chat:pond", "news:a", "pond", "chat:pond"].map(str::to_owned);
+    let names: Vec<String> = (1..5_000).map(|user| format!("chat:{user}")).chain(others.clone()).collect();
+    let (status, answer) = rig.post(0, "publish", json!({ "channels": names, "event": "kept" })).await;
+    assert_eq!(
+        (status, answer["positions"].as_object().unwrap().len()),
+        (200, 5_000),
+        "{}",
+        answer["failed"]
+    );
+    assert_eq!([&answer["failed"]["news:a"]["code"], &answer["failed"]["pond"]["code"]], [404, 400]);
+    assert_eq!(next_item(&ann).await["position"], answer["positions"]["chat:pond"]);
+
+    let passed = rig.post(0, "pass", json!({ "channels": others, "event": "typing" })).await.1;
+    assert_eq!(passed["failed"], answer["failed"]);
+    assert_eq!(on_pond(&rig, 2, "pass", json!({ "event": "idle" })).await, json!({ "failed": {} }));
+    assert_eq!([&next_item(&ann).await["event"], &next_item(&ann).await["event"]], ["typing", "idle"]);
+    assert_eq!(bodies(&on_pond(&rig, 1, "history", json!({})).await), json!([null]));
+    let nowhere = rig.post(0, "publish", json!({ "channels": [], "event": "e" })).await;
+    assert_eq!(nowhere, (200, json!({ "position": "", "positions": {}, "failed": {} })));
+}
+
+#[tokio::test]
+async fn history_is_read_forwards_and_says_when_it_is_cut() {
+    let rig = Rig::start(&["one"], app).await;
+    let mut positions = Vec::new();
+    for body in 0..12 {
+        assert_eq!(on_pond(&rig, 0, "history", json!({})).await["cut"] == true, body > 10, "{body}");
+        positions.push(on_pond(&rig, 0, "publish", json!({ "event": "e", "body": body })).await);
+    }
+    let first = on_pond(&rig, 0, "history", json!({ "after": positions[7]["position"], "limit": 3 })).await;
+    let second = on_pond(&rig, 0, "history", json!({ "after": first["next"] })).await;
+    assert_eq!(json!([bodies(&first), bodies(&second), second["next"]]), json!([[8, 9, 10], [11], null]));
+    let dropped = json!({ "channel": "chat:pond", "after": positions[0]["position"] });
+    assert_eq!(rig.post(0, "history", dropped).await.0, 409);
+}
+
+#[tokio::test]
+async fn erase_removes_what_its_fields_name_and_a_missing_or_empty_field_removes_nothing() {
+    let rig = Rig::start(&GATES, app).await;
+    let mut first = Value::Null;
+    for (body, author) in ["eve", "eve", "ann", "bob", "eve"].into_iter().enumerate().rev() {
+        let channels = ["chat:pond", "chat:lake"];
+        let item = json!({ "channels": channels, "event": "e", "body": body, "id": body, "author": author });
+        first = rig.post(0, "publish", item).await.1["positions"]["chat:pond"].clone();
+    }
+    for body in [
+        json!({ "channel": "chat:pond" }),
+        json!({ "channel": "chat:pond", "id": "", "position": null, "user": "", "all": false }),
+        json!({ "channel": "chat:pond", "id": 1, "all": true }),
+        json!({ "channel": "chat:pond", "position": "1" }),
+        json!({ "channel": "chat:pond", "user": "ann", "all_channels": true }),
+        json!({ "channel": "", "user": "ann" }),
+        json!({ "all": true, "all_channels": true }),
+        json!({ "user": "", "all_channels": true }),
+    ] {
+        assert_eq!(rig.post(0, "erase", body.clone()).await.0, 400, "{body}");
+    }
+    let left = async |channel: &str| bodies(&rig.post(2, "history", json!({ "channel": channel })).await.1);
+    for (body, count, pond, lake) in [
+        (
+            json!({ "channel": "chat:pond", "position": first }),
+            1,
+            json!([4, 3, 2, 1]),
+            json!([4, 3, 2, 1, 0]),
+        ),
+        (json!({ "channel": "chat:pond", "id": 1 }), 1, json!([4, 3, 2]), json!([4, 3, 2, 1, 0])),
+        (json!({ "channel": "chat:pond", "user": "ann" }), 1, json!([4, 3]), json!([4, 3, 2, 1, 0])),
+        (json!({ "all_channels": true, "user": "bob" }), 2, json!([4]), json!([4, 2, 1, 0])),
+        (json!({ "channel": "chat:lake", "all": true }), 4, json!([4]), json!([])),
+    ] {
+        assert_eq!(rig.post(1, "erase", body.clone()).await, (200, json!({ "count": count })), "{body}");
+        assert_eq!([left("chat:pond").await, left("chat:lake").await], [pond, lake], "{body}");
+    }
+}
+
+#[tokio::test]
+async fn repetition_does_not_bring_an_erased_item_back() {
+    let rig = Rig::start(&GATES, app).await;
+    let key = format!("Bearer {}", rig.key);
+    let read = json!({ "channel": "chat:pond" });
+    let publish = |body| json!({ "publish": { "channel": "chat:pond", "event": "e", "body": body } });
+    let batch = json!({ "commands": [publish("secret"), { "history": read }, publish("later")] });
+    let post = async |method: &str, body: &Value| {
+        rig.post_with(0, method, &[("authorization", &key), ("idempotency-key", method)], body.clone())
+            .await
+            .1
+    };
+    let first = post("batch", &batch).await;
+    assert_eq!(bodies(&first["results"][1]), json!(["secret"]));
+    assert_eq!(bodies(&post("history", &read).await), json!(["secret", "later"]));
+    on_pond(&rig, 1, "erase", json!({ "position": first["results"][0]["position"] })).await;
+    let again = post("batch", &batch).await;
+    assert_eq!([&again["results"][0], &again["results"][2]], [&first["results"][0], &first["results"][2]]);
+    assert_eq!(bodies(&again["results"][1]), json!(["later"]));
+    assert_eq!(bodies(&post("history", &read).await), json!(["later"]));
 }
