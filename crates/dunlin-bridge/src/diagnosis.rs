@@ -63,6 +63,14 @@ pub(crate) fn known_cause(response: &Response<Bytes>) -> Option<String> {
     }
 }
 
+/// Whether a response is the standard 404 of nginx, or that of Traefik and other routers in Go. They send it
+/// while an application is replaced.
+pub(crate) fn is_unrouted(response: &Response<Bytes>) -> bool {
+    let text = String::from_utf8_lossy(response.body());
+    response.status() == StatusCode::NOT_FOUND
+        && (text.contains("<center>nginx") || text.trim() == "404 page not found")
+}
+
 /// Advice for a URL with a final slash that the application does not have.
 pub(crate) fn slash_advice(url: &Url, status: StatusCode) -> Option<&'static str> {
     let is_unknown = matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);

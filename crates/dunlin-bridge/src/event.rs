@@ -48,9 +48,18 @@ pub(crate) struct Event {
     /// The channel to which it is published, in place of all other receivers.
     #[serde(default)]
     channel: Field,
-    /// ID of the item in that channel.
+    /// Further such channels.
+    #[serde(default, deserialize_with = "lenient::optional_ids")]
+    channels: Option<Vec<String>>,
+    /// ID of the item in each channel.
     #[serde(default)]
     id: Field,
+    /// The user whose content the item is.
+    #[serde(default)]
+    author: Field,
+    /// Only the present subscribers get it, and no history keeps it.
+    #[serde(default, deserialize_with = "lenient::or_default")]
+    passing: bool,
 }
 
 /// A field with one name or ID, as it is written.
@@ -102,24 +111,29 @@ pub(crate) enum EventError {
 impl Event {
     /// Checks that the fields fit each other.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
-        match self.channel.is_named() {
+        match self.is_for_channels() {
             true if self.names_clients() || self.except_caller => Err(
                 "with `channel` it is for all subscribers, and can have no other receiver or `except_caller`",
             ),
+            true if self.passing && (self.id.is_named() || self.author.is_named()) => {
+                Err("a passing event has no `id` or `author`, because no history keeps it")
+            }
             false if self.id.is_named() => Err("`id` needs a `channel`"),
+            false if self.has_fields_of_item() => Err("`author` and `passing` need a `channel`"),
             _ => Ok(()),
         }
     }
 
     /// Keeps the event from the caller if its receiver is empty, as opposed to unset.
     pub(crate) fn resolve_empty(&mut self, meaning: EmptyValues) {
-        if self.names_clients() || self.channel.is_named() {
+        if self.names_clients() || self.is_for_channels() {
             return;
         }
         let texts = [&self.group, &self.user, &self.session, &self.channel];
         let empty = texts.iter().filter(|text| ***text == Field::Empty).count();
-        let written = texts.into_iter().chain([&self.id]).filter(|text| **text != Field::Missing).count();
-        let has_empty_list = self.users.is_some();
+        let written = texts.into_iter().chain([&self.id, &self.author]);
+        let written = written.filter(|text| **text != Field::Missing).count();
+        let has_empty_list = self.users.is_some() || self.channels.is_some();
         self.except_caller |= match meaning {
             EmptyValues::Auto if written == 0 => has_empty_list,
             EmptyValues::Auto if self.channel == Field::Empty => written == 1,
@@ -128,6 +142,16 @@ impl Event {
             EmptyValues::Literal => empty > 0 || has_empty_list,
             EmptyValues::Unset => false,
         };
+    }
+
+    /// Beside a field that only items have, an empty list of channels is not an unset field.
+    fn is_for_channels(&self) -> bool {
+        self.channel.is_named()
+            || self.channels.as_ref().is_some_and(|names| !names.is_empty() || self.has_fields_of_item())
+    }
+
+    const fn has_fields_of_item(&self) -> bool {
+        self.id.is_named() || self.author.is_named() || self.passing
     }
 
     fn names_clients(&self) -> bool {
@@ -140,7 +164,7 @@ impl Event {
     ///
     /// # Errors
     ///
-    /// That of the first event that its channel did not take. Later events are not sent.
+    /// That of the first event that one of its channels did not take. Later events are not sent.
     pub(crate) async fn send_all(
         events: Vec<Self>,
         caller: &Session,
@@ -162,16 +186,18 @@ impl Event {
     }
 
     async fn send(self, caller: &Session) -> Result<(), EventError> {
-        let Self { name, body, body_base64, group, user, users, session, except_caller, channel, id } = self;
-        let [group, user, session, channel] = [group, user, session, channel].map(Field::into_name);
+        let is_for_channels = self.is_for_channels();
+        let Self { name, body, body_base64, group, user, users, session, except_caller, .. } = self;
+        let [group, user, session] = [group, user, session].map(Field::into_name);
         let body_base64 = lenient::body_base64(body.as_deref(), body_base64);
         let body = body.unwrap_or_else(|| RawValue::NULL.to_owned());
-        if let Some(channel) = channel {
+        if is_for_channels {
             let mut item =
                 Item::new(name, body_base64.map_or(Body::Json(body), |Base64(bytes)| Body::Bytes(bytes)));
-            item.id = id.into_name();
-            let channels: Channels = caller.extract().map_err(EventError::Channel)?;
-            return channels.publish_item(&channel, item).await.map(drop).map_err(EventError::Channel);
+            (item.id, item.author) = (self.id.into_name(), self.author.into_name());
+            let names: BTreeSet<String> =
+                self.channels.into_iter().flatten().chain(self.channel.into_name()).collect();
+            return publish(caller, &names, item, self.passing).await.map_err(EventError::Channel);
         }
         if name.len() > ROUTE_LEN_MAX {
             return Err(EventError::Name);
@@ -209,6 +235,22 @@ impl Event {
             push(Recipients::Group(group), &except);
         }
         Ok(())
+    }
+}
+
+/// Gives an item to all channels, also if one of them fails. Returns the first error.
+async fn publish(
+    caller: &Session,
+    names: &BTreeSet<String>,
+    item: Item,
+    is_passing: bool,
+) -> Result<(), Error> {
+    let channels: Channels = caller.extract()?;
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    if is_passing {
+        channels.pass_to_all(&names, item).await.into_iter().collect()
+    } else {
+        channels.publish_to_all(&names, item).await.into_iter().try_for_each(|position| position.map(drop))
     }
 }
 

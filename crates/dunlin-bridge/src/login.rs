@@ -37,7 +37,7 @@ impl HttpLogin {
         let (url, body) = (self.0.url(), envelope.encode()?);
         let request = Request { route: ROUTE, kind, url, session, call: None, body, is_idempotent: false };
         match self.0.call(request).await? {
-            Some(Payload::Json(json)) => serde_json::from_str(json.get()).map_err(internal),
+            Some(Payload::Json(json)) => dunlin_wire::parse_json(json.get().as_bytes()).map_err(internal),
             // Handshakes are JSON, whatever the serializer of services.
             Some(Payload::Bytes(_)) | None => Ok(Value::Null),
         }

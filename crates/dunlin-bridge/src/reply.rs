@@ -294,6 +294,9 @@ mod tests {
             (r#"{"push":[{"event":"a","to":"ann"}]}"#, "field `push[0].to`"),
             (r#"{"info":{"name":"Ann"}}"#, "unknown field `info`"),
             (r#"{"push":[{"event":"a"},{"event":"b","id":7}]}"#, "field `push[1]`: `id` needs a `channel`"),
+            (r#"{"push":[{"event":"a","passing":true}]}"#, "`passing` need a `channel`"),
+            (r#"{"push":[{"event":"a","channel":"a:b","passing":true,"id":7}]}"#, "a passing event has no"),
+            (r#"{"push":[{"event":"a","channels":["a:b"],"user":7}]}"#, "field `push[0]`: with `channel`"),
             (r#"{"push":[{"event":"a","channel":"a:b","user":7}]}"#, "field `push[0]`: with `channel`"),
             (
                 r#"{"push":[{"event":"a","channel":"a:b","except_caller":true}]}"#,

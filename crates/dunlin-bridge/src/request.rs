@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use dunlin::service::traceparent;
-use dunlin::{Error, Result, Session, UpgradeHeaders};
+use dunlin::{Claims, Error, Result, Session, UpgradeHeaders};
 use dunlin_http::RequestBody;
 use dunlin_reach::Base64;
 use http::header::{ACCEPT, CONTENT_TYPE};
@@ -60,6 +60,8 @@ pub(crate) struct Envelope<'a> {
     uid: Option<Arc<str>>,
     #[serde(serialize_with = "attributes")]
     attributes: &'a Session,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    claims: Option<Claims>,
     address: Option<IpAddr>,
     /// Headers of the client's upgrade, only for logins with [`HttpService::login_headers`](crate::HttpService::login_headers).
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -90,6 +92,7 @@ impl<'a> Envelope<'a> {
             session: session.id().get(),
             uid: session.uid(),
             attributes: session,
+            claims: session.get(),
             address: session.remote_addr().map(|addr| addr.ip()),
             headers: None,
             body,

@@ -4,10 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use dunlin::Error;
-use http::Response;
 use http::header::RETRY_AFTER;
+use http::{Response, StatusCode};
 
-use crate::diagnosis::{beginning, explain, known_cause, one_line, slash_advice};
+use crate::diagnosis::{beginning, explain, is_unrouted, known_cause, one_line, slash_advice};
 use crate::endpoint::Failure;
 use crate::refusal::{self, with_detail};
 use crate::reply::Reply;
@@ -26,7 +26,7 @@ pub(crate) enum Outcome {
     Rejected {
         error: Error,
         reason: String,
-        /// Whether the response shows that the setup is the cause.
+        /// Whether the response suggests that the setup is the cause.
         is_misconfigured: bool,
     },
     /// There is no connection. The call was not handled.
@@ -66,7 +66,11 @@ impl Outcome {
         let (status, text) = (response.status(), url.hidden_in(response.body()));
         let text = text.trim_start_matches('\u{feff}').trim();
         let timed = |error| with_retry_after(error, retry_after(response));
-        match serde_json::from_str(text) {
+        // A client gives up after a refused login or subscription, so a missing route must not go unnoticed.
+        let is_final = matches!(kind, Kind::Login | Kind::Subscribe);
+        let may_lack_route =
+            is_final && matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
+        match dunlin_wire::parse_json(text.as_bytes()) {
             // Some routers answer in JSON.
             Ok(body) if kind == Kind::Login && slash_advice(url, status).is_some() => Self::Rejected {
                 error: timed(refusal::of_json(status, &body)),
@@ -75,9 +79,12 @@ impl Outcome {
             },
             Ok(body) => Self::Refused(timed(refusal::of_json(status, &body))),
             Err(_) => Self::Rejected {
-                error: timed(refusal::of_text(status, text)),
+                error: timed(match is_final && is_unrouted(response) {
+                    true => unavailable(),
+                    false => refusal::of_text(status, text),
+                }),
                 reason: explain(url, response),
-                is_misconfigured: known_cause(response).is_some(),
+                is_misconfigured: may_lack_route || known_cause(response).is_some(),
             },
         }
     }
@@ -182,6 +189,17 @@ mod tests {
             let Outcome::Faulty { reason } = outcome(200, headers, body) else { panic!("{body}") };
             assert!(reason.contains(expected), "{reason}");
             assert_eq!(reason.contains("belongs into"), expected.contains("belongs into"), "{reason}");
+        }
+    }
+
+    #[test]
+    fn half_an_emoji_is_replaced_in_every_field_of_a_reply_and_in_a_refusal() {
+        let reply =
+            r#"{"uid":"X","set":{"X":"X"},"join":["X"],"push":[{"event":"X","user":"X"}],"kick":"X"}"#;
+        let read = |status, body: &str, half| format!("{:?}", outcome(status, &[], &body.replace('X', half)));
+        for (status, body, kind) in [(200, reply, "Reply("), (403, r#"{"message":"X"}"#, "Refused(")] {
+            let found = read(status, body, r"a\ud83d");
+            assert!(found.starts_with(kind) && found == read(status, body, r"a\ufffd"), "{found}");
         }
     }
 

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use dunlin::{App, CallError, ClientConfig, ConnectError, LocalClient, TestCluster};
+use dunlin::{
+    Admitted, App, CallError, Claims, ClientConfig, ConnectError, HandshakeRequest, LocalClient, Session,
+    TestCluster,
+};
 use dunlin_bridge::{CHANNEL_EVENTS, HttpServices as _, Webhook, Webhooks as _};
-use dunlin_channels::{ChannelRules, ITEM_LEN_MAX, WithChannels as _};
+use dunlin_channels::{ChannelRules, Channels, ITEM_LEN_MAX, WithChannels as _};
 use serde_json::{Value, json};
 
 use crate::rig::{Log, Received, WebApp, code, hold_clock};
@@ -54,12 +57,12 @@ async fn push(client: &LocalClient, push: Value) -> Result<Value, CallError> {
     client.request("Chat.say", json!({ "push": push, "body": "ok" })).await
 }
 
-/// The next item, without its position.
+/// The next item or passing event, without its position.
 async fn next_item(client: &LocalClient) -> Value {
     loop {
         let push = client.next_push().await.unwrap();
         let mut item: Value = serde_json::from_slice(&push.body).unwrap();
-        if push.route == "$channel.item" && item.get("event").is_some() {
+        if matches!(&*push.route, "$channel.item" | "$channel.event") && item.get("event").is_some() {
             item.as_object_mut().unwrap().remove("position");
             return item;
         }
@@ -125,7 +128,7 @@ async fn every_response_but_a_clear_permission_refuses_the_subscription() {
         (200, r#"{"kick":"banned"}"#, 503),
         (200, r#"{"hidden":"yes"}"#, 503),
         (200, "<html>log in</html>", 503),
-        (200, &*long_info, 413),
+        (200, &*long_info, 503),
         (302, "", 503),
         (403, r#"{"detail":"not your pond"}"#, 403),
         (500, "{}", 503),
@@ -169,6 +172,7 @@ async fn items_of_replies_reach_subscribers_of_all_gates_in_order_and_an_id_once
     let go = json!({
         "event": "go", "channel": "chat:pond", "body": [1], "body_base64": "", "id": "",
         "group": "", "user": "", "users": null, "session": "", "except_caller": false,
+        "channels": null, "author": "", "passing": false,
     });
     let fastapi = json!({
         "event": "bytes", "channel": "chat:pond", "body": null, "body_base64": "AQI=", "id": null, "users": [],
@@ -224,6 +228,75 @@ async fn reply_to_a_login_publishes_and_a_failure_refuses_the_client() {
     assert!(matches!(refused, ConnectError::Refused { code: 404, .. }), "{refused}");
     let client = gate.connect_with(publishing("chat:pond")).await.unwrap();
     assert_eq!(events_of(&subscribe(&client, 200, "{}").await.unwrap()), json!(["onArrived"]));
+}
+
+#[tokio::test]
+async fn entry_names_many_channels_an_author_or_passes_and_an_empty_list_reaches_no_client() {
+    let app = application().await;
+    let gate = gate(&app);
+    let (ann, bob) = (gate.connect().await.unwrap(), gate.connect().await.unwrap());
+    subscribe(&ann, 200, "{}").await.unwrap();
+    let both = ["chat:lake", "chat:pond"];
+    let entries = json!([
+        { "event": "nowhere", "channels": [] },
+        { "event": "nowhere", "channels": [], "user": null, "author": "bob" },
+        { "event": "line", "channels": both, "channel": "chat:pond", "author": "bob" },
+        { "event": "typing", "channels": both, "passing": true },
+        { "event": "partly", "channels": ["a:unknown", "chat:pond"] },
+    ]);
+    assert_eq!(code(&push(&bob, entries).await.unwrap_err()), 404);
+    assert!(bob.try_push().is_none());
+    for expected in ["line", "typing", "partly"] {
+        assert_eq!(next_item(&ann).await["event"], expected);
+    }
+    assert_eq!(events_of(&subscribe(&bob, 200, "{}").await.unwrap()), json!(["line", "partly"]));
+    let channels: Channels = gate.local().await.unwrap().extract().unwrap();
+    assert_eq!(channels.erase_user("bob").await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn application_gets_the_claims_of_a_session_that_has_some() {
+    let app = application().await;
+    let gate = gate(&app).validate(async |session: Session, handshake: HandshakeRequest| {
+        if let Value::Object(claims) = handshake.user {
+            session.set(Claims::from(claims));
+        }
+        Ok(Admitted::new())
+    });
+    for user in [json!({ "org_id": 7 }), json!("guest")] {
+        let config = ClientConfig { user: user.clone(), ..ClientConfig::default() };
+        let client = gate.connect_with(config).await.unwrap();
+        subscribe(&client, 200, "{}").await.unwrap();
+        push(&client, json!([])).await.unwrap();
+        for Received { call, .. } in app.received().iter().rev().take(2) {
+            assert_eq!(call.get("claims"), Some(&user).filter(|user| user.is_object()));
+        }
+    }
+}
+
+#[tokio::test]
+async fn half_an_emoji_in_a_name_does_not_lock_its_user_out() {
+    let app = application().await;
+    let gate = gate(&app);
+    let ann = log_in(gate.connect().await.unwrap(), "ann").await;
+    subscribe(&ann, 200, r#"{"info":{"name":"a\ud83d"}}"#).await.unwrap();
+    assert_eq!(ask(&ann, "members", json!({})).await.unwrap()["members"]["ann"]["name"], "a\u{fffd}");
+}
+
+#[tokio::test]
+async fn missing_route_is_logged_and_that_of_a_proxy_does_not_end_the_subscription() {
+    for (text, expected, lines) in [
+        ("<h1>404 Not Found</h1><hr><center>nginx/1.22.1</center>", 503, 1),
+        ("404 page not found\n", 503, 1),
+        ("<h1>No Room matches the given query.</h1>", 404, 1),
+        (r#"{"message":"no such room"}"#, 404, 0),
+    ] {
+        let (app, log) = (application().await, Log::begin());
+        let gate = gate(&app);
+        subscribe(&gate.connect().await.unwrap(), 200, "{}").await.unwrap();
+        assert_eq!(code(&subscribe(&gate.connect().await.unwrap(), 404, text).await.unwrap_err()), expected);
+        assert_eq!(log.lines("refused a call; check the setup").len(), lines, "{text}");
+    }
 }
 
 /// Types and data of the events about channels.
