@@ -196,6 +196,33 @@ async function checkChannels(browser) {
     await page.locator("#channels").getByText("no open channel").waitFor();
     await page.context().close();
   });
+  await claim("a failing channel is shown with its cause, and its items and users are text, read only on request", async () => {
+    const markup = "<img src=x><b>&amp;";
+    const withFailure = (state) => {
+      state.nodes[1].look.channel_failures = [{ channel: `chat:${markup}`, cause: markup, age_s: 3 }];
+      const metrics = ["chat", "chatter"].map((name) => ({ name: "dunlin_rooms", value: 1, labels: { node: "n1", service: `$channel:${name}` } }));
+      return { ...state, metrics: [...state.metrics, ...metrics] };
+    };
+    const page = await openChanged(browser, {}, withFailure);
+    assert((await text(page, "failing")).includes(`${markup}\tn2`), await text(page, "failing"));
+    const states = await page.locator("#namespaces .state").allInnerTexts();
+    assert(states.join() === "channels fail,ok", states.join());
+    const asked = [];
+    await page.route("**/api/channels/*", (route) => {
+      const query = new URL(route.request().url()).searchParams;
+      asked.push(query.get("name"));
+      const items = [{ position: "2-1798223400123456", event: markup, from: markup, body: markup }];
+      return route.fulfill({ json: query.has("before") ? { items: [], cut: true } : { items, next: "2-1", members: { [markup]: markup }, count: 1 } });
+    });
+    await page.locator("#failing button").click();
+    await page.locator("#items").getByText(`"${markup}"`).waitFor();
+    await page.locator("#users").getByText(`"${markup}"`).waitFor();
+    assert((await page.locator("table :is(img, b)").count()) === 0, "a text has become markup");
+    await page.locator("#items-next").click();
+    await page.getByText("Earlier items are no longer kept").waitFor();
+    assert(asked.length === 3 && asked.every((name) => name === `chat:${markup}`), asked.join());
+    await page.context().close();
+  });
 }
 
 /** @param {import("playwright-core").Page} page */

@@ -1,11 +1,12 @@
 // The cluster page: follows the state, draws it, and sends the actions of its buttons.
 
+import { showContent } from "./content.js";
 import { cut, Figures, short, span, time } from "./figures.js";
 import { act, follow, Locked, read, unlock } from "./feed.js";
 import { draw } from "./graph.js";
 import {
-  applications, certificates, channels, conditionOfLogins, conditionOfRooms, events, expiry, groups, leases, links, logins, namespaceOf, namespaces,
-  nodes, roomKeys, rooms, routes, sessions,
+  applications, certificates, channelFailures, channels, conditionOfLogins, conditionOfRooms, events, expiry, failing, groups, leases, links, logins,
+  namespaceOf, namespaces, nodes, roomKeys, rooms, routes, sessions,
 } from "./tables.js";
 import { make, update } from "./update.js";
 
@@ -38,6 +39,7 @@ function show(state) {
   groups($("groups"), state);
   leases($("leases"), state);
   applications($("http"), now, before);
+  failing($("failing"), state);
   namespaces($("namespaces"), state, now, before);
   $("channels").closest(".card").hidden = $("namespaces").closest(".card").hidden;
   // A search reads all channels of all nodes, so it is not repeated with each state.
@@ -117,6 +119,8 @@ function tiles(state, now, before) {
   optional("users logged in", "dunlin_directory_entries", ({ node }) => conditionOfLogins(node, now, before));
   const ofRooms = (labels) => conditionOfRooms(labels, state, now, before);
   optional("channels", "dunlin_rooms", ofRooms, ({ service }) => namespaceOf(service));
+  const failed = new Set(channelFailures(state.nodes).map(({ channel }) => channel));
+  if (failed.size) figures.push(["failing channels", failed.size, true, null]);
   optional("rooms", "dunlin_rooms", ofRooms, ({ service }) => !namespaceOf(service));
   const stores = now.of("dunlin_channel_store_up");
   if (stores.length) figures.push(["reach the database", ...part(stores.filter(({ value }) => value).length, stores.length), "dunlin_channel_store_up"]);
@@ -182,6 +186,13 @@ async function findChannels() {
 $("channel-search").addEventListener("submit", (event) => {
   event.preventDefault();
   findChannels();
+});
+
+$("read-named").addEventListener("click", () => showContent($("channel").value.trim()));
+
+document.addEventListener("click", (event) => {
+  const channel = event.target.closest("button[data-read]")?.dataset.read;
+  if (channel) showContent(channel);
 });
 
 let isFindingRooms = false;

@@ -4,7 +4,7 @@ import { short, span, time } from "./figures.js";
 import { make, name, update } from "./update.js";
 
 /** Fills a table. A head is a text, or a text and the metric that its column shows. */
-function fill(table, heads, rows, empty) {
+export function fill(table, heads, rows, empty) {
   const head = (text) => {
     const [words, metric = null] = [text].flat();
     return make("th", { scope: "col", title: metric, class: metric ? "number" : null }, words);
@@ -27,6 +27,9 @@ export const namespaceOf = (service) => /^\$channel:([^.]*)/.exec(service)?.[1];
 
 const button = (words, action, about) =>
   make("button", { type: "button", "data-key": action, "data-action": action, "data-about": JSON.stringify(about) }, words);
+
+/** A button that shows the content of a channel. @param {string} channel */
+const readButton = (channel) => make("span", { class: "row" }, make("button", { type: "button", "data-read": channel }, "Read"));
 
 export function nodes(table, state, now, before) {
   const heads = [
@@ -174,7 +177,27 @@ function onlyFails(now, before, metric, of, failure) {
   return count(failure) > 0 && !count("ok");
 }
 
-/** Whether new rooms of a service can be opened on a node. */
+/**
+ * The channels that have failed lately on any node.
+ * @param {{name: string, look: {channel_failures?: {channel: string, cause: string, age_s: number}[]} | null}[]} nodes
+ */
+export const channelFailures = (nodes) => nodes.flatMap(({ name: node, look }) => (look?.channel_failures ?? []).map((failure) => ({ node, ...failure })));
+
+/**
+ * Those channels with the causes.
+ * @param {HTMLTableElement} table
+ * @param {{nodes: Parameters<typeof channelFailures>[0]}} state
+ */
+export function failing(table, { nodes }) {
+  const rows = channelFailures(nodes).sort((a, b) => a.channel.localeCompare(b.channel)).map(({ channel, cause, node, age_s: age }) => ({
+    attributes: { "data-key": `${channel}\n${node}`, "data-channel": channel },
+    cells: [make("span", { class: "strong state", "data-state": "failed" }, name(channel)), cause, name(node), `${span(age)} ago`, readButton(channel)],
+  }));
+  table.closest(".card").hidden = !rows.length;
+  fill(table, ["channel", "cause", "node", "failed", ""], rows, "no failures");
+}
+
+/** Whether new rooms of a service can be opened on a node, and whether the channels of a namespace work. */
 export function conditionOfRooms({ service, node }, { nodes }, now, before) {
   if (onlyFails(now, before, "dunlin_rooms_opened_total", { service, node }, "error")) {
     return { state: "failed", words: "cannot be opened", title: "the service refuses each new room; the log of the node has the errors" };
@@ -186,6 +209,8 @@ export function conditionOfRooms({ service, node }, { nodes }, now, before) {
   const { state = "up", faults = [] } = nodes.find(({ name }) => name === node) ?? {};
   const fault = faults.find((fault) => (fault.kind === "links" ? fault.is_own : fault.services.includes(service)));
   if (fault) return { state: "failed", words: fault.is_own ? "unfit" : "store fails", title: fault.reason };
+  const failure = channelFailures(nodes).find(({ channel }) => channel.split(":")[0] === namespaceOf(service));
+  if (failure) return { state: "failed", words: "channels fail", title: `${failure.channel} on ${failure.node}: ${failure.cause}` };
   return { state, words: state === "up" ? "ok" : state, title: state === "up" ? null : "new rooms are opened on other nodes" };
 }
 
@@ -240,9 +265,9 @@ export function namespaces(table, state, now, before) {
 export function channels(table, found) {
   const rows = found.map(({ channel, node, subscriptions, age_s: age }) => ({
     attributes: { "data-key": `${channel}\n${node}`, "data-channel": channel },
-    cells: [make("span", { class: "strong name", title: channel }, channel), name(node), short(subscriptions), span(age)],
+    cells: [make("span", { class: "strong name", title: channel }, channel), name(node), short(subscriptions), span(age), readButton(channel)],
   }));
-  fill(table, ["channel", "node", "subscriptions", "age"], rows, "no open channel has a matching name");
+  fill(table, ["channel", "node", "subscriptions", "age", ""], rows, "no open channel has a matching name");
 }
 
 /** The rooms of each service, by node. */

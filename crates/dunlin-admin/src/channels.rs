@@ -1,4 +1,5 @@
 //! Finds open channels on all nodes by a part of their name. Lists of rooms do not have them, so each process reads its own.
+//! Also lists the failing channels of a node for its report.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Json;
 use dunlin::Node;
-use dunlin_channels::SERVICE_PREFIX;
+use dunlin_channels::{ChannelFailure, Channels, SERVICE_PREFIX};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -35,6 +36,22 @@ pub(crate) struct ChannelLine {
     node: String,
     subscriptions: usize,
     age_s: u64,
+}
+
+/// A channel that has failed on a node lately.
+#[derive(Debug, Serialize)]
+pub(crate) struct FailureLine {
+    channel: String,
+    cause: String,
+    age_s: u64,
+}
+
+/// The failing channels of a node.
+pub(crate) fn failures(node: &Node) -> Vec<FailureLine> {
+    let line =
+        |ChannelFailure { channel, cause, age, .. }| FailureLine { channel, cause, age_s: age.as_secs() };
+    let failures = node.extract::<Channels>().map(|channels| channels.failures());
+    failures.unwrap_or_default().into_iter().map(line).collect()
 }
 
 /// Returns the channel with exactly this name first, and then the matching ones with the most subscriptions.

@@ -20,7 +20,7 @@ use crate::access::{Refused, admit};
 use crate::limits::{BODY_LEN_MAX, ECHO_TIMEOUT, LOOK_INTERVAL};
 use crate::reports::ProcessReport;
 use crate::state::ClusterState;
-use crate::{PortState, actions, certificates, channels, page, process, rooms, sessions, state};
+use crate::{PortState, actions, certificates, channels, content, page, process, rooms, sessions, state};
 
 /// All routes. Health checks need no token, since they reveal only whether the node is ready.
 pub(crate) fn router(shared: Arc<PortState>) -> Router {
@@ -32,6 +32,8 @@ pub(crate) fn router(shared: Arc<PortState>) -> Router {
         .route("/admin/api/sessions", get(sessions::list))
         .route("/admin/api/rooms", get(rooms::list))
         .route("/admin/api/channels", get(channels::list))
+        .route("/admin/api/channels/items", get(content::items))
+        .route("/admin/api/channels/users", get(content::users))
         .route("/admin/api/do/{action}", post(actions::act))
         .layer(middleware::from_fn_with_state(shared.clone(), guard));
     Router::new()

@@ -20,6 +20,7 @@
 //! - Requests: `http.rs` has the routes, `access.rs` decides who may use them. `actions.rs` has the actions of the page in `page/`.
 //! - State: `watcher.rs` observes the nodes and records events (`changes.rs`, `events.rs`). `state.rs`, `sessions.rs`, `rooms.rs`, `channels.rs`, `voters.rs`
 //!   and `unreached.rs` collect what the page shows, with the reports of other nodes (`reports.rs`, `others.rs`). `polls.rs` tells a slow node from a dead one.
+//!   `content.rs` reads the items and users of a channel.
 //! - Metrics: `metrics.rs`, `links.rs`, `process.rs` and `certificates.rs` measure, `families.rs` and `samples.rs` write and parse the text format,
 //!   `origin.rs` adds the node to those that lack it, `striped.rs` keeps those that each call changes.
 //! - `probe.rs` is the client side of the health check.
@@ -32,6 +33,7 @@ mod certificates;
 mod changes;
 mod channels;
 mod commit;
+mod content;
 mod descriptions;
 mod error;
 mod events;

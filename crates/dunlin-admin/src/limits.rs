@@ -47,6 +47,9 @@ pub(crate) const SESSIONS_MAX: usize = 50;
 /// Maximum number of rooms of one service, and of channels, in a result.
 pub(crate) const ROOMS_MAX: usize = 50;
 
+/// Maximum number of items of a channel in a result.
+pub(crate) const ITEMS_MAX: usize = 50;
+
 /// Number of the largest groups of a node that are shown and measured.
 pub(crate) const GROUPS_MAX: usize = 50;
 

@@ -8,10 +8,11 @@ use axum::response::{IntoResponse, Response};
 pub const UPDATE_SCRIPT: &str = include_str!("../page/update.js");
 
 /// Name after `/admin/`, type and content of each file.
-const FILES: [(&str, &str, &str); 8] = [
+const FILES: [(&str, &str, &str); 9] = [
     ("", "text/html; charset=utf-8", include_str!("../page/index.html")),
     ("admin.css", "text/css; charset=utf-8", include_str!("../page/admin.css")),
     ("admin.js", "text/javascript; charset=utf-8", include_str!("../page/admin.js")),
+    ("content.js", "text/javascript; charset=utf-8", include_str!("../page/content.js")),
     ("feed.js", "text/javascript; charset=utf-8", include_str!("../page/feed.js")),
     ("graph.js", "text/javascript; charset=utf-8", include_str!("../page/graph.js")),
     ("tables.js", "text/javascript; charset=utf-8", include_str!("../page/tables.js")),

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::certificates::{Certificate, certificates};
+use crate::channels::{FailureLine, failures};
 use crate::events::NumberedEvent;
 use crate::limits::{GROUPS_MAX, LEASED_KEYS_MAX, OTHER_TIMEOUT};
 use crate::reports::{ProcessReport, Reports};
@@ -104,6 +105,8 @@ pub(crate) struct NodeStatus {
     routes: Vec<Value>,
     groups: Vec<GroupStatus>,
     certificates: Vec<Certificate>,
+    /// Reports of 0.1.0 lack the field.
+    channel_failures: Vec<FailureLine>,
 }
 
 #[derive(Debug, Serialize)]
@@ -302,6 +305,7 @@ fn node_status(shared: &PortState, name: &str, node: &Node) -> NodeStatus {
             .map(|group| GroupStatus { name: group.name().to_owned(), members: group.count() })
             .collect(),
         certificates: certificates(shared, node),
+        channel_failures: failures(node),
     }
 }
 

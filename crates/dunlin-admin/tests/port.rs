@@ -12,7 +12,7 @@ use dunlin::{
     App, ClusterConfig, Groups, Node, Raw, Session, TestCluster, Timing, TlsFiles, UsedCertificate,
 };
 use dunlin_admin::{Admin, AdminConfig, AdminError, ProbeError, Token};
-use dunlin_channels::{ChannelRules, WithChannels as _};
+use dunlin_channels::{Body, ChannelRules, Channels, Item, WithChannels as _};
 use dunlin_client::Client;
 use dunlin_http::{RequestBody, Transport};
 use dunlin_registry::store::{Answered, KeyRange, Operation, RangeAnswer};
@@ -569,6 +569,44 @@ async fn channels_are_found_with_their_node_and_an_exact_name_comes_before_large
         }
     };
     tokio::time::timeout(PATIENCE, finding).await.unwrap();
+}
+
+#[tokio::test]
+async fn failure_items_and_users_of_a_channel_on_another_node_are_shown_only_with_the_token() {
+    let config = || loopback().token(Token::new(TOKEN).unwrap());
+    let (mut port, other) = (Port::new(config()).await, Port::new(config()).await);
+    let registry = MemoryRegistry::new();
+    let mut config = ClusterConfig::new("feeds", "127.0.0.1:0").registry(registry.clone());
+    config.labels.insert(dunlin_admin::LABEL.to_owned(), other.admin.url());
+    let rules = ChannelRules::allow(async |session: Session, key: String, _| match &*key {
+        "broken" => Err(dunlin::Error::internal("the table of members is missing")),
+        _ => Ok(session.bind("ann").await.map(|_| dunlin_channels::Grant::new())?),
+    });
+    let app = App::new().channels("news", rules.history(100, PATIENCE * 100).presence());
+    let feeds = Arc::new(app.cluster(config).listen("127.0.0.1:0").start().await.unwrap());
+    other.admin.watch("feeds", &feeds);
+    let asking = clustered("asking", "127.0.0.1:0", &registry, false).await;
+    port.admin.watch("asking", &asking);
+    let ann = client(&feeds).await;
+    ann.request::<_, Value>("$channel:news.subscribe", &json!({ "key": "a" })).await.unwrap();
+    ann.request::<_, Value>("$channel:news.subscribe", &json!({ "key": "broken" })).await.unwrap_err();
+    for number in 0..51 {
+        let item = Item::new("e", Body::Json(serde_json::value::to_raw_value(&number).unwrap()));
+        feeds.extract::<Channels>().unwrap().publish_item("news:a", item).await.unwrap();
+    }
+    let [items, users] = ["items", "users"].map(|part| format!("/admin/api/channels/{part}?name=news:a"));
+    assert_eq!([port.get(&items).await.0, port.get(&users).await.0], [401; 2]);
+
+    port.token = Some(TOKEN);
+    let failure = |state: &Value| state["nodes"][1]["look"]["channel_failures"][0].clone();
+    let failure = failure(&port.until(|state| failure(state)["channel"] == "news:broken").await);
+    assert!(failure["cause"].as_str().unwrap().contains("the table of members is missing"), "{failure}");
+    let read = async |path: &str| serde_json::from_str::<Value>(&port.get(path).await.1).unwrap();
+    let newest = read(&items).await;
+    let older = read(&format!("{items}&before={}", newest["next"].as_str().unwrap())).await;
+    assert_eq!([&newest["items"][49]["body"], &older["items"][0]["body"]], [50, 0]);
+    assert_eq!(read(&users).await["members"], json!({ "ann": {} }));
+    assert_eq!(port.get("/admin/api/channels/items?name=olds:a").await.0, 404);
 }
 
 #[tokio::test]
