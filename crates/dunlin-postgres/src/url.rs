@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use dunlin_files::trimmed;
 use percent_encoding::percent_decode_str;
 
 use crate::error::UrlError;
@@ -47,16 +48,13 @@ pub(crate) struct Values(BTreeMap<String, Vec<u8>>);
 
 impl Values {
     pub(crate) fn parse(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
-        let (text, mut values) = (text.trim(), Self::default());
+        let (text, mut values) = (without_variable(text.trim()), Self::default());
         match text.split_once("://") {
             _ if text.is_empty() => return Err(UrlError::Syntax("it is empty")),
             Some(_) if text.contains('\n') => return Err(UrlError::Syntax("it has more than one line")),
             // SQLAlchemy names its driver after a plus.
             Some((scheme, rest)) if matches!(scheme.split('+').next(), Some("postgres" | "postgresql")) => {
                 values.read_url(rest);
-            }
-            Some((start, _)) if start.contains("URL=") => {
-                return Err(UrlError::Syntax("remove the name of the variable before it"));
             }
             _ => values.read_pairs(text)?,
         }
@@ -163,6 +161,16 @@ fn split_login(rest: &str) -> (&str, &str) {
     let mut parts =
         rest.rmatch_indices('@').filter_map(|(index, _)| rest.get(..index).zip(rest.get(index + 1..)));
     parts.find(|(login, _)| !has_parameter(login)).unwrap_or(("", rest))
+}
+
+/// The value in a line of a `.env` file, such as `DATABASE_URL="…"`; any other text as it is. The names of
+/// libpq are in lower case.
+fn without_variable(text: &str) -> &str {
+    let is_name = |name: &str| name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'));
+    match text.strip_prefix("export ").unwrap_or(text).split_once('=') {
+        Some((name, value)) if is_name(name.trim_end()) && name.contains("URL") => trimmed(value),
+        _ => text,
+    }
 }
 
 /// Splits `HOST:PORT` or `[ADDRESS]:PORT`. The port may be empty.

@@ -24,6 +24,8 @@ fn urls_of_providers_and_frameworks_are_accepted() {
     use {Check::*, SslMode::*};
     for (url, expected, mode, check) in [
         ("postgres://u:p@db/app\r\n", "db:5432/app", Prefer, Nothing),
+        ("DATABASE_URL=\"postgres://u:p@db/app?sslmode=require\"\n", "db:5432/app", Require, Nothing),
+        ("export POSTGRES_URL_2=postgres://u:p@db/app", "db:5432/app", Prefer, Nothing),
         ("postgresql://u:p@db/app?sslmode=require&channel_binding=require", "db:5432/app", Require, Nothing),
         ("postgres://u.ref:p@db:6543/app?pgbouncer=true&supa=base-pooler.x&", "db:6543/app", Prefer, Nothing),
         ("postgresql+psycopg://u:p@[::1]/app?sslmode=disable", "[::1]:5432/app", Disable, Nothing),
@@ -102,7 +104,7 @@ fn a_password_may_have_special_characters_and_is_never_shown() {
 fn an_error_names_the_mistake() {
     for (url, mistake) in [
         (" \n", "it is empty"),
-        ("DATABASE_URL=\"postgres://db/app\"", "remove the name of the variable before it"),
+        ("DATABASE_URL=\"postgres://db/app\"\nSECRET=a", "it has more than one line"),
         ("# production\npostgres://db/app", "it has more than one line"),
         ("postgres://u:p@a/app\npostgres://u:p@b/app", "it has more than one line"),
         ("host='db", "a quote is not closed"),
