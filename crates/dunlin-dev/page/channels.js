@@ -57,7 +57,7 @@ async function run(action) {
   if (action === "history") return callAs(selectedClients().slice(0, 1), call({ limit: 20 }));
   const body = readJson(form.body);
   if (body === undefined) return [];
-  if (action === "send") return callAs(selectedClients(), call({ event, body }));
+  if (action === "send" || action === "pass") return callAs(selectedClients(), call({ event, body }));
   return act("publish", { channel, event, body: JSON.stringify(body) }).then(() => [], failure);
 }
 

@@ -34,7 +34,7 @@ impl Subscriptions {
         let is_recovered = answer["recovered"].as_bool();
         if self.0.len() < CHANNELS_MAX || self.0.contains_key(&channel) {
             let subscription = self.0.entry(channel).or_default();
-            subscription.is_live = true;
+            subscription.is_live = answer["more"] != true;
             if is_recovered != Some(true) {
                 subscription.items.clear();
             }
@@ -81,6 +81,12 @@ impl Subscription {
         let (Some(position), Some(event)) = (item["position"].as_str(), item["event"].as_str()) else {
             return;
         };
+        if event == "$erased" && item["from"].is_null() {
+            let (is_all, positions) = (item["body"]["all"] == true, item["body"]["positions"].as_array());
+            let is_listed =
+                |known: &Item| positions.into_iter().flatten().any(|erased| *erased == known.position);
+            self.items.retain(|known| !is_all && !is_listed(known));
+        }
         if self.items.iter().any(|known| known.position == position) {
             return;
         }
@@ -89,5 +95,25 @@ impl Subscription {
         }
         let body = cut(&item.get("body_base64").unwrap_or(&item["body"]).to_string());
         self.items.push_back(Item { position: position.to_owned(), event: cut(event), body });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn notice_of_the_application_removes_the_erased_items() {
+        let item = |position, event, body| json!({ "position": position, "event": event, "body": body });
+        let mut forged = item("3-3", "$erased", json!({ "all": true }));
+        forged["from"] = "eve".into();
+        let notice = item("4-4", "$erased", json!({ "positions": ["1-1"] }));
+        let mut subscription = Subscription::default();
+        for item in [item("1-1", "onLine", json!(1)), item("2-2", "onLine", json!(2)), forged, notice] {
+            subscription.add(&item);
+        }
+        assert!(subscription.items.iter().map(|item| &item.position).eq(["2-2", "3-3", "4-4"]));
     }
 }

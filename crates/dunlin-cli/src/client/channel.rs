@@ -1,4 +1,4 @@
-//! `dunlin client URL subscribe …`: a line for each item of a channel, for each reset, and for each change of presence.
+//! `dunlin client URL subscribe …`: a line for each item, passing event and notice of a channel, and for each change of presence.
 //!
 //! Other clients choose the events and bodies of their items, so none of these can end its line or look like another field.
 
@@ -6,7 +6,9 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dunlin_client::{Client, Members, Received, State, SubscribeOptions, Subscription};
+use dunlin_client::{
+    ChannelItem, Client, Erasure, Members, State, SubscribeOptions, Subscription, SubscriptionEvent,
+};
 use dunlin_node::cli::OutputClosed;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -33,10 +35,11 @@ pub(super) async fn run(
     let (mut states, mut count) = (client.watch_state(), 0);
     while args.count.is_none_or(|wanted| count < wanted) {
         let line = tokio::select! {
-            received = channel.next() => match received {
-                Ok(received) => {
-                    count += u64::from(received != Received::Reset);
-                    format_received(&received, target.json)
+            event = channel.next_event() => match event {
+                Ok(event) => {
+                    count += u64::from(matches!(event, SubscriptionEvent::Item(_)));
+                    let Some(line) = format_event(&event, target.json) else { continue };
+                    line
                 }
                 Err(error) => return Ok(Err(Failure::subscription(&error, client))),
             },
@@ -71,19 +74,41 @@ async fn subscribe(client: &Client, args: &Subscribe, time: Duration) -> Result<
     Ok(channel)
 }
 
-fn format_received(received: &Received, is_json: bool) -> String {
-    let item = match received {
-        Received::Item(item) => item,
-        Received::Reset if is_json => return json!({ "reset": true }).to_string(),
-        Received::Reset => return "reset: items are missing".to_owned(),
+fn format_event(event: &SubscriptionEvent, is_json: bool) -> Option<String> {
+    let (json, text) = match event {
+        SubscriptionEvent::Item(item) => {
+            let (mut json, text) = format_item(item);
+            json["position"] = json!(item.position);
+            (json, format!("{} {text}", item.position))
+        }
+        SubscriptionEvent::Passing(event) => {
+            let (json, text) = format_item(event);
+            (json!({ "passing": json }), format!("passing {text}"))
+        }
+        SubscriptionEvent::Reset => (json!({ "reset": true }), "reset: items are missing".to_owned()),
+        SubscriptionEvent::Cut => (json!({ "cut": true }), "cut: the history lacks earlier items".to_owned()),
+        SubscriptionEvent::Erased(Erasure { position, positions, is_all, .. }) => {
+            let json = json!({ "erased": { "position": position, "positions": positions, "all": is_all } });
+            let listed: Vec<_> = positions.iter().map(ToString::to_string).collect();
+            (
+                json,
+                format!(
+                    "erased: {}",
+                    if *is_all { "all earlier items".to_owned() } else { listed.join(" ") }
+                ),
+            )
+        }
+        _ => return None,
     };
-    let (position, body) = (item.position, as_value(&item.body));
-    if is_json {
-        return json!({ "position": position, "event": item.event, "body": body, "from": item.from })
-            .to_string();
-    }
+    Some(if is_json { json.to_string() } else { text })
+}
+
+/// An item without its position, as JSON and as text.
+fn format_item(item: &ChannelItem) -> (Value, String) {
+    let body = as_value(&item.body);
     let from = item.from.as_deref().map(|from| format!(" from {}", word(from))).unwrap_or_default();
-    format!("{position} {}{from} {body}", word(&item.event))
+    let text = format!("{}{from} {body}", word(&item.event));
+    (json!({ "event": item.event, "body": body, "from": item.from }), text)
 }
 
 fn format_presence(members: &Members, is_json: bool) -> String {

@@ -274,6 +274,25 @@ async fn subscribe_prints_each_item_of_another_client_as_one_harmless_line() {
 }
 
 #[tokio::test]
+async fn subscribe_prints_erasures_and_a_cut_history() {
+    let (node, url) = chat().await;
+    let channels = node.extract::<Channels>().unwrap();
+    let client = Client::connect(&url).await.unwrap();
+    let pond = client.channel("chat:pond", SubscribeOptions::new());
+    for number in 0..12 {
+        pond.send("onLine", &number).await.unwrap();
+    }
+    let (_, out) = once(&args(&url, &["subscribe", "chat:pond", "--last", "20", "--count", "1"])).await;
+    assert!(out.starts_with("cut: the history lacks earlier items\n3-"), "{out}");
+    let since = channels.position("chat:pond").await.unwrap().to_string();
+    channels.erase("chat:pond", dunlin_channels::Erase::All).await.unwrap();
+    pond.send("onLine", "after").await.unwrap();
+    let (_, out) = once(&args(&url, &["subscribe", "chat:pond", "--since", &since, "--count", "1"])).await;
+    assert!(out.starts_with("erased: all earlier items\n14-"), "{out}");
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn subscribe_reports_why_it_was_refused() {
     let (node, url) = chat().await;
     for (flags, exit_code, text) in [
