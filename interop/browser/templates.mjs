@@ -349,7 +349,7 @@ await claim("the chat reports lost lines, and joins again after a restart", asyn
   await restart(chat, async () => {
     await shows(dan, "#connection", "reconnecting");
     await say(dan, "too early");
-    await shows(dan, "#lines .failure", '"too early" was not sent');
+    await shows(dan, "#lines .failure", '"too early" may be lost');
   });
   await shows(dan, "#lines .note", "Lines may be missing here");
   await shows(dan, "#connection", "connected");
