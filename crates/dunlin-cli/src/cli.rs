@@ -11,6 +11,7 @@ use crate::cluster::{
     BackupArgs, BalanceArgs, DrainArgs, KvArgs, LeaderArgs, MembersArgs, NodesArgs, RestoreArgs, RoomsArgs,
 };
 use crate::docs::{CompletionsArgs, ManArgs};
+use crate::erase::EraseArgs;
 use crate::key::KeyArgs;
 use crate::new::NewArgs;
 use crate::secret::SecretArgs;
@@ -66,6 +67,8 @@ pub(crate) enum Tool {
     Demo(DemoArgs),
     /// Let a node finish its work, and stop it
     Drain(DrainArgs),
+    /// Erase items of channels: one, a history, or those of a user
+    Erase(EraseArgs),
     /// Create a key for a program that uses the server API
     Key(KeyArgs),
     /// Read, set, delete and watch keys of the registry

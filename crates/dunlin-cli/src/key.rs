@@ -16,8 +16,8 @@ use dunlin_node::cli::OutputClosed;
                                             may publish to the channels chat:*, and nothing else
   KEY=$(dunlin key ops --may '*')           may do everything
 
-Permissions: push, kick, join, leave, set, online, members, groups, sessions, publish, history,
-position, call, call:ROUTE, *
+Permissions: push, kick, join, leave, set, online, members, groups, sessions, publish, pass, erase,
+history, position, call, call:ROUTE, *
 
 A node reads the file by `api.keys_file`, again when it changes. It contains only the hash of the
 key. To revoke a key, delete its table there.")]

@@ -2,6 +2,7 @@
 //!
 //! `cli.rs` has all commands. Each tool is a module: `client/` and `bench/` connect to a server (`target.rs`), `cluster/` asks the registry, `certs/` and `token.rs` are for development, `new/`
 //! creates projects, `source.rs` gives them dunlin's source, `store.rs` sets up PostgreSQL, `docs.rs` writes completions and manual pages.
+//! `erase.rs` uses the server API.
 //!
 //! A server of your own needs only `dunlin-node`.
 
@@ -11,6 +12,7 @@ mod cli;
 mod client;
 mod cluster;
 mod docs;
+mod erase;
 mod key;
 mod new;
 mod secret;
@@ -71,6 +73,7 @@ fn run_tool(tool: Tool) -> anyhow::Result<ExitCode> {
         Tool::Completions(args) => docs::completions(&args, out)?,
         Tool::Demo(args) => block_on(dunlin_demo::run(&args, is_styled(&stdout())))?,
         Tool::Drain(args) => return ask(Query::Drain(args)),
+        Tool::Erase(args) => block_on(erase::run(&args, out))?,
         Tool::Key(args) => key::run(&args, out)?,
         Tool::Kv(args) => return ask(Query::Kv(args)),
         Tool::Leader(args) => return ask(Query::Leader(args)),

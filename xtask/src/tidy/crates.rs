@@ -72,7 +72,7 @@ const ARROWS: [Arrows; 41] = [
     ),
     Arrows::of("dunlin-store-suite", &["dunlin", "dunlin-channels"], &[]),
     Arrows::of("dunlin-port", &["dunlin", "dunlin-files", "dunlin-net"], &[]),
-    Arrows::of("dunlin-reach", &["dunlin", "dunlin-net"], &[]),
+    Arrows::of("dunlin-reach", &["dunlin", "dunlin-net", "dunlin-wire"], &[]),
     Arrows::of(
         "dunlin-api",
         &["dunlin", "dunlin-channels", "dunlin-files", "dunlin-net", "dunlin-port", "dunlin-reach"],
@@ -156,6 +156,7 @@ const ARROWS: [Arrows; 41] = [
             "dunlin-demo",
             "dunlin-etcd",
             "dunlin-files",
+            "dunlin-http",
             "dunlin-jwt",
             "dunlin-net",
             "dunlin-node",
@@ -166,7 +167,7 @@ const ARROWS: [Arrows; 41] = [
         // Its tests have all features.
         &["dunlin-cli"],
     ),
-    Arrows::of("dunlin-jwt", &["dunlin", "dunlin-files", "dunlin-http", "dunlin-net"], &[]),
+    Arrows::of("dunlin-jwt", &["dunlin", "dunlin-files", "dunlin-http", "dunlin-net", "dunlin-wire"], &[]),
     Arrows::of(
         "dunlin-bench",
         &[

@@ -225,6 +225,40 @@ async fn run_with_every_kind_of_secret_shows_none() {
     }
 }
 
+#[test]
+fn erase_removes_an_item_those_of_a_user_or_a_history_and_needs_one_of_them_named() {
+    let node =
+        Node::start(&Application::start(), &["channels.chat.allow=anyone", "channels.chat.history=10"]);
+    let began = Instant::now();
+    while !node.text("log").contains("serving") {
+        assert!(began.elapsed() < Duration::from_secs(30), "{}", node.text("log"));
+        thread::sleep(Duration::from_millis(10));
+    }
+    let key =
+        node.text("key").split_whitespace().find(|word| word.starts_with("dunlin_key_")).unwrap().to_owned();
+    for (id, author) in ["ann", "bob", "bob", "bob"].into_iter().enumerate() {
+        let item = json!({ "channels": ["chat:a", "chat:b"], "event": "e", "id": id, "author": author });
+        node.http(2, "POST /v1/publish", &[("authorization", &format!("Bearer {key}"))], &item.to_string());
+    }
+    let (api, key) = (format!("http://127.0.0.1:{}", node.ports[2]), &*key);
+    for (words, key, code, text) in [
+        ("chat:a", key, 2, "required"),
+        ("--user ann", key, 2, "required"),
+        ("--all --all-channels", key, 2, "cannot be used with"),
+        ("chat:a --id=", key, 1, "expected one of"),
+        ("chat:a --all", "wrong", 1, "missing or unknown key (code 401)"),
+        ("chat:a --id 1", key, 0, "erased items: 1"),
+        ("--user ann --all-channels --json", key, 0, r#"{"count":2}"#),
+        ("chat:b --all", key, 0, "erased items: 3"),
+    ] {
+        let words: Vec<&str> =
+            ["erase", "--api", &api, "--key", key].into_iter().chain(words.split(' ')).collect();
+        let (found, output) = dunlin(&words);
+        assert!(found == Some(code) && output.contains(text), "{words:?}: {output}");
+    }
+    node.stop();
+}
+
 #[tokio::test]
 async fn trace_of_a_call_goes_on_in_the_application() {
     let application = Application::start();

@@ -1,11 +1,11 @@
-// dunlin for a web application in Express: verifies calls, sends replies, and pushes. Copy it into any project.
+// dunlin for a web application in Express: verifies calls, sends replies, pushes and publishes. Copy it into any project.
 import { readFileSync } from "node:fs";
 import express from "express";
 import { Webhook } from "standardwebhooks";
 
 /**
  * A call of a client. Only `body` is the client's own input.
- * @typedef {{ route: string, session: string, uid: string | null, attributes: Record<string, any>, body: any }} Call
+ * @typedef {{ route: string, session: string, uid: string | null, attributes: Record<string, any>, claims?: Record<string, any>, body: any }} Call
  */
 
 /**
@@ -71,18 +71,44 @@ export function method(handle) {
   ];
 }
 
+/** Runs any method of the server API that the key permits. @param {string} name @param {object} parameters @returns {Promise<any>} */
+export async function command(name, parameters) {
+  const response = await fetch(`${process.env.DUNLIN_API || "http://127.0.0.1:7080"}/v1/${name}`, {
+    method: "POST",
+    headers: { authorization: `Bearer ${setting("DUNLIN_KEY", "dunlin.key")}`, "content-type": "application/json" },
+    body: JSON.stringify(parameters),
+    signal: AbortSignal.timeout(15_000),
+  });
+  if (!response.ok) throw new Error(`${name} failed: ${await response.text()}`);
+  return response.json();
+}
+
 /**
  * Sends an event at any time.
  * @param {string} event @param {unknown} body @param {{ user: string } | { group: string } | { session: string }} to
  * @returns {Promise<number>} the number of receivers
  */
-export async function push(event, body, to) {
-  const response = await fetch(`${process.env.DUNLIN_API || "http://127.0.0.1:7080"}/v1/push`, {
-    method: "POST",
-    headers: { authorization: `Bearer ${setting("DUNLIN_KEY", "dunlin.key")}`, "content-type": "application/json" },
-    body: JSON.stringify({ event, body, ...to }),
-    signal: AbortSignal.timeout(3000),
-  });
-  if (!response.ok) throw new Error(`cannot push ${event}: ${await response.text()}`);
-  return /** @type {{ queued: number }} */ (await response.json()).queued;
-}
+export const push = async (event, body, to) => (await command("push", { event, body, ...to })).queued;
+
+/**
+ * Adds an item to a channel. With an `id` it is safe to repeat; `erase` finds it by `id` and `author`.
+ * @param {string} channel @param {string} event @param {unknown} body @param {{ id?: string, author?: string }} [options]
+ * @returns {Promise<string>} its position
+ */
+export const publish = async (channel, event, body, options) => (await command("publish", { channel, event, body, ...options })).position;
+
+/** Sends an event that no history keeps. @param {string} channel @param {string} event @param {unknown} body @returns {Promise<unknown>} */
+export const pass = (channel, event, body) => command("pass", { channel, event, body });
+
+/** The newest position. Read it before your own data, and give it to the page as `since`. @param {string} channel @returns {Promise<string>} */
+export const position = async (channel) => (await command("position", { channel })).position;
+
+/** Ends the subscriptions of a user, and returns their number. @param {string} channel @param {string} user @returns {Promise<number>} */
+export const leave = async (channel, user) => (await command("leave", { channel, user })).count;
+
+/**
+ * Erases items.
+ * @param {{ channel: string } & ({ id: string } | { position: string } | { user: string } | { all: true }) | { user: string, all_channels: true }} items
+ * @returns {Promise<number>} their number
+ */
+export const erase = async (items) => (await command("erase", items)).count;

@@ -1,4 +1,4 @@
-"""dunlin for a web application: verifies calls, describes replies, and pushes. Copy it into any project."""
+"""dunlin for a web application: verifies calls, describes replies, pushes and publishes. Copy it into any project."""
 
 import json
 import os
@@ -66,11 +66,44 @@ def verify(content: bytes, headers: Iterable[tuple[str, str]]) -> Call | None:
     return None
 
 
-def push(event: str, body: object, **to: str) -> int:
-    """Sends an event to a `user`, `group` or `session` at any time. Returns the number of receivers."""
+def command(name: str, **parameters: object) -> dict[str, Any]:
+    """Runs any method of the server API that the key permits."""
     api = os.environ.get("DUNLIN_API", "http://127.0.0.1:7080")
     key = _setting("DUNLIN_KEY", "dunlin.key")
     headers = {"authorization": f"Bearer {key}", "content-type": "application/json"}
-    content = json.dumps({"event": event, "body": body, **to}).encode()
-    with urlopen(Request(f"{api}/v1/push", content, headers), timeout=3) as response:
-        return int(json.load(response)["queued"])
+    request = Request(f"{api}/v1/{name}", json.dumps(parameters).encode(), headers)
+    with urlopen(request, timeout=15) as response:
+        return dict(json.load(response))
+
+
+def push(event: str, body: object, **to: str) -> int:
+    """Sends an event to a `user`, `group` or `session` at any time. Returns the number of receivers."""
+    return int(command("push", event=event, body=body, **to)["queued"])
+
+
+def publish(channel: str, event: str, body: object, **options: str) -> str:
+    """Adds an item to a channel, optionally with `id` and `author`. Returns its position."""
+    return str(command("publish", channel=channel, event=event, body=body, **options)["position"])
+
+
+def pass_event(channel: str, event: str, body: object) -> None:
+    """Sends an event that no history keeps."""
+    command("pass", channel=channel, event=event, body=body)
+
+
+def position(channel: str) -> str:
+    """The newest position. Read it before your own data, and give it to the page as `since`."""
+    return str(command("position", channel=channel)["position"])
+
+
+def leave(channel: str, user: str) -> int:
+    """Ends the subscriptions of a user, and returns their number."""
+    return int(command("leave", channel=channel, user=user)["count"])
+
+
+def erase(**items: str | bool) -> int:
+    """Erases items of a `channel` by `id`, `position`, `user` or `all=True`, and returns their number.
+
+    With `all_channels=True` in place of `channel`, it erases all items of a `user`.
+    """
+    return int(command("erase", **items)["count"])

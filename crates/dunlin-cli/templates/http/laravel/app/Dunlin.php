@@ -8,7 +8,7 @@ use RuntimeException;
 use Symfony\Component\HttpFoundation\Response;
 
 /**
- * dunlin for a web application: a middleware that verifies calls, and pushes. Copy it into any project.
+ * dunlin for a web application: a middleware that verifies calls, and methods that push and publish. Copy it into any project.
  *
  * A controller replies with an array of `uid`, `logout`, `set`, `leave`, `join`, `push`, `body` and `kick`, and refuses with `abort` or `validate`.
  */
@@ -42,19 +42,55 @@ final class Dunlin
         return array_map($sign, $found[1]);
     }
 
-    /** Sends an event at any time; `$to` has a `user`, `group` or `session`. Returns the number of receivers. */
-    public static function push(string $event, mixed $body, array $to): int
+    /** Runs any method of the server API that the key permits. */
+    public static function command(string $name, array $parameters): array
     {
         $request = stream_context_create(['http' => [
             'method' => 'POST',
             'header' => ['authorization: Bearer '.self::setting('DUNLIN_KEY', 'dunlin.key'), 'content-type: application/json'],
-            'content' => json_encode(['event' => $event, 'body' => $body, ...$to], JSON_THROW_ON_ERROR),
-            'timeout' => 3,
+            'content' => json_encode($parameters, JSON_THROW_ON_ERROR),
+            'timeout' => 15,
         ]]);
         // Laravel turns the warning of a failed request into an exception.
-        $answer = file_get_contents((env('DUNLIN_API') ?: 'http://127.0.0.1:7080').'/v1/push', context: $request);
+        $answer = file_get_contents((env('DUNLIN_API') ?: 'http://127.0.0.1:7080')."/v1/$name", context: $request);
 
-        return json_decode($answer, flags: JSON_THROW_ON_ERROR)->queued;
+        return json_decode($answer, true, flags: JSON_THROW_ON_ERROR);
+    }
+
+    /** Sends an event at any time; `$to` has a `user`, `group` or `session`. Returns the number of receivers. */
+    public static function push(string $event, mixed $body, array $to): int
+    {
+        return self::command('push', [...compact('event', 'body'), ...$to])['queued'];
+    }
+
+    /** Adds an item to a channel; `$options` can have `id` and `author`. Returns its position. */
+    public static function publish(string $channel, string $event, mixed $body, array $options = []): string
+    {
+        return self::command('publish', [...compact('channel', 'event', 'body'), ...$options])['position'];
+    }
+
+    /** Sends an event that no history keeps. */
+    public static function pass(string $channel, string $event, mixed $body): void
+    {
+        self::command('pass', compact('channel', 'event', 'body'));
+    }
+
+    /** The newest position. Read it before your own data, and give it to the page as `since`. */
+    public static function position(string $channel): string
+    {
+        return self::command('position', compact('channel'))['position'];
+    }
+
+    /** Ends the subscriptions of a user, and returns their number. */
+    public static function leave(string $channel, string $user): int
+    {
+        return self::command('leave', compact('channel', 'user'))['count'];
+    }
+
+    /** Erases items of a `channel` by `id`, `position`, `user` or `all`, or those of a `user` with `all_channels`. Returns their number. */
+    public static function erase(array $items): int
+    {
+        return self::command('erase', $items)['count'];
     }
 
     /** The value of a variable, or else the text of a file of the project, in UTF-8 or UTF-16. */

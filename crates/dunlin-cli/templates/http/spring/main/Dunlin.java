@@ -30,7 +30,7 @@ import org.springframework.web.server.ResponseStatusException;
 import org.springframework.web.servlet.mvc.method.annotation.RequestBodyAdviceAdapter;
 
 /**
- * dunlin for a web application: verifies each request body of the type {@link Call}, and pushes. Copy it into any project.
+ * dunlin for a web application: verifies each request body of the type {@link Call}, pushes and publishes. Copy it into any project.
  *
  * <p>A controller replies with an object or a map of uid, logout, set, leave, join, push, body and kick.
  */
@@ -41,8 +41,6 @@ class Dunlin extends RequestBodyAdviceAdapter {
 
     /** A body that was read already. */
     private record Verified(InputStream getBody, HttpHeaders getHeaders) implements HttpInputMessage {}
-
-    private record Pushed(int queued) {}
 
     /** One secret a line, and two during a rotation. Comments, quotes and `DUNLIN_SECRET=` are ignored. */
     private static final Pattern SECRET = Pattern.compile("(?m)^[^#\\n]*(whsec_[A-Za-z0-9+/]+)");
@@ -59,17 +57,47 @@ class Dunlin extends RequestBodyAdviceAdapter {
         }
         var requests = new SimpleClientHttpRequestFactory();
         requests.setConnectTimeout(Duration.ofSeconds(3));
-        requests.setReadTimeout(Duration.ofSeconds(3));
+        requests.setReadTimeout(Duration.ofSeconds(15));
         String url = System.getenv().getOrDefault("DUNLIN_API", "http://127.0.0.1:7080");
         api = RestClient.builder().requestFactory(requests).baseUrl(url).build();
     }
 
+    /** Runs any method of the server API that the key permits, with the parameters of both maps. */
+    Map<?, ?> command(String name, Map<String, ?> parameters, Map<String, ?> further) throws IOException {
+        Map<String, Object> command = new HashMap<>(further);
+        command.putAll(parameters);
+        var request = api.post().uri("/v1/" + name).header("authorization", "Bearer " + setting("DUNLIN_KEY", "dunlin.key"));
+        return request.contentType(MediaType.APPLICATION_JSON).body(command).retrieve().body(Map.class);
+    }
+
     /** Sends an event at any time; `to` has a user, group or session. Returns the number of receivers. */
     int push(String event, Object body, Map<String, String> to) throws IOException {
-        Map<String, Object> command = new HashMap<>(to);
-        command.putAll(Map.of("event", event, "body", body));
-        var request = api.post().uri("/v1/push").header("authorization", "Bearer " + setting("DUNLIN_KEY", "dunlin.key"));
-        return request.contentType(MediaType.APPLICATION_JSON).body(command).retrieve().body(Pushed.class).queued();
+        return (Integer) command("push", Map.of("event", event, "body", body), to).get("queued");
+    }
+
+    /** Adds an item to a channel; `options` can have an id and an author. Returns its position. */
+    String publish(String channel, String event, Object body, Map<String, String> options) throws IOException {
+        return (String) command("publish", Map.of("channel", channel, "event", event, "body", body), options).get("position");
+    }
+
+    /** Sends an event that no history keeps. */
+    void pass(String channel, String event, Object body) throws IOException {
+        command("pass", Map.of("channel", channel, "event", event, "body", body), Map.of());
+    }
+
+    /** The newest position. Read it before your own data, and give it to the page as `since`. */
+    String position(String channel) throws IOException {
+        return (String) command("position", Map.of("channel", channel), Map.of()).get("position");
+    }
+
+    /** Ends the subscriptions of a user, and returns their number. */
+    int leave(String channel, String user) throws IOException {
+        return (Integer) command("leave", Map.of("channel", channel, "user", user), Map.of()).get("count");
+    }
+
+    /** Erases items of a channel by id, position, user or all, or those of a user with all_channels. Returns their number. */
+    int erase(Map<String, ?> items) throws IOException {
+        return (Integer) command("erase", items, Map.of()).get("count");
     }
 
     @Override

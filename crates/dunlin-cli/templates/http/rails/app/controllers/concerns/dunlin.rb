@@ -1,6 +1,6 @@
 require "net/http"
 
-# dunlin for a web application: verifies the calls of a controller that includes it, sends replies, and pushes. Copy it into any project.
+# dunlin for a web application: verifies the calls of a controller that includes it, sends replies, pushes and publishes. Copy it into any project.
 module Dunlin
   extend ActiveSupport::Concern
 
@@ -23,17 +23,35 @@ module Dunlin
     SECRETS.map { |secret| "v1,#{[OpenSSL::HMAC.digest("SHA256", secret.unpack1("m"), "#{id}.#{time}.#{content}")].pack("m0")}" }
   end
 
-  # Sends an event to a `user:`, `group:` or `session:` at any time. Returns the number of receivers.
-  def self.push(event, body, **to)
-    url = URI("#{ENV.fetch("DUNLIN_API", "http://127.0.0.1:7080")}/v1/push")
+  # Runs any method of the server API that the key permits.
+  def self.command(name, **parameters)
+    url = URI("#{ENV.fetch("DUNLIN_API", "http://127.0.0.1:7080")}/v1/#{name}")
     headers = { "authorization" => "Bearer #{setting("DUNLIN_KEY", "dunlin.key")}", "content-type" => "application/json" }
-    response = Net::HTTP.start(url.host, url.port, use_ssl: url.scheme == "https", open_timeout: 3, read_timeout: 3) do |http|
-      http.post(url.path, { event: event, body: body, **to }.to_json, headers)
+    response = Net::HTTP.start(url.host, url.port, use_ssl: url.scheme == "https", open_timeout: 3, read_timeout: 15) do |http|
+      http.post(url.path, parameters.to_json, headers)
     end
-    raise "cannot push #{event}: #{response.body}" unless response.is_a?(Net::HTTPOK)
+    raise "#{name} failed: #{response.body}" unless response.is_a?(Net::HTTPOK)
 
-    JSON.parse(response.body).fetch("queued")
+    JSON.parse(response.body)
   end
+
+  # Sends an event to a `user:`, `group:` or `session:` at any time. Returns the number of receivers.
+  def self.push(event, body, **to) = command("push", event:, body:, **to).fetch("queued")
+
+  # Adds an item to a channel, optionally with `id:` and `author:`. Returns its position.
+  def self.publish(channel, event, body, **options) = command("publish", channel:, event:, body:, **options).fetch("position")
+
+  # Sends an event that no history keeps.
+  def self.pass(channel, event, body) = command("pass", channel:, event:, body:)
+
+  # The newest position. Read it before your own data, and give it to the page as `since`.
+  def self.position(channel) = command("position", channel:).fetch("position")
+
+  # Ends the subscriptions of a user, and returns their number.
+  def self.leave(channel, user) = command("leave", channel:, user:).fetch("count")
+
+  # Erases items of a `channel:` by `id:`, `position:`, `user:` or `all: true`, or those of a `user:` with `all_channels: true`. Returns their number.
+  def self.erase(**items) = command("erase", **items).fetch("count")
 
   private
 

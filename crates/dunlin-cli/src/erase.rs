@@ -1,0 +1,124 @@
+//! `dunlin erase`: erases items of channels. It uses the server API, which checks the key and writes the
+//! audit log.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use clap::{ArgGroup, Args};
+use dunlin_files::read_text;
+use dunlin_http::{RequestBody, Transport};
+use dunlin_net::masked_url;
+use dunlin_node::cli::{OutputClosed, escaped, nonzero_duration, path, text};
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+/// Longest answer that is read. That of a node has one number or one error.
+const ANSWER_LEN_MAX: usize = 64 << 10;
+
+/// Flags of `erase`.
+#[derive(Clone, Args)]
+#[command(group = ArgGroup::new("items").required(true))]
+#[command(after_help = "Examples:
+  export DUNLIN_KEY=$(dunlin key privacy --may erase)
+  dunlin erase chat:pond --id line-77       one item
+  dunlin erase chat:pond --all              the whole history
+  dunlin erase --user ann --all-channels    all items of a user
+
+An erasure cannot be undone. After a failure it is safe to repeat the command.")]
+pub(crate) struct EraseArgs {
+    /// Name of the channel, such as chat:pond
+    #[arg(required_unless_present = "all_channels")]
+    channel: Option<String>,
+
+    /// Erase the item at this position
+    #[arg(long, group = "items")]
+    position: Option<String>,
+
+    /// Erase the item that was published with this ID
+    #[arg(long, group = "items")]
+    id: Option<String>,
+
+    /// Erase the items that this user has sent or is the author of
+    #[arg(long, group = "items", value_name = "UID")]
+    user: Option<String>,
+
+    /// Erase the whole history of the channel
+    #[arg(long, group = "items")]
+    all: bool,
+
+    /// With --user: in all channels
+    #[arg(long, conflicts_with_all = ["channel", "position", "id", "all"])]
+    all_channels: bool,
+
+    /// URL of the server API of any node
+    #[arg(long, value_name = "URL", env = "DUNLIN_API", hide_env_values = true, value_parser = text)]
+    #[arg(default_value = "http://127.0.0.1:7080")]
+    api: String,
+
+    /// Key with the permission `erase`
+    #[arg(long, env = "DUNLIN_KEY", hide_env_values = true, value_parser = text)]
+    key: String,
+
+    /// PEM file with an additional trusted authority, for https
+    #[arg(long, value_name = "FILE", value_parser = path())]
+    tls_authority: Option<PathBuf>,
+
+    /// Time limit for the answer
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = nonzero_duration)]
+    timeout: Duration,
+
+    /// Print the answer as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Shows no key.
+impl std::fmt::Debug for EraseArgs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("EraseArgs").field("channel", &self.channel).finish_non_exhaustive()
+    }
+}
+
+/// Erases the items, and prints their number.
+pub(crate) async fn run(args: &EraseArgs, out: &mut impl Write) -> Result<()> {
+    let answered = timeout(args.timeout, request(args)).await;
+    let answered = answered.unwrap_or_else(|_| Err(anyhow!("no answer within {:?}", args.timeout)));
+    let (status, answer) =
+        answered.with_context(|| format!("cannot use the server API at {}", masked_url(&args.api)))?;
+    let written = match (answer["count"].as_u64().filter(|_| status.is_success()), answer["message"].as_str())
+    {
+        (Some(_), _) if args.json => writeln!(out, "{answer}"),
+        (Some(count), _) => writeln!(out, "erased items: {count}"),
+        (None, Some(message)) => {
+            bail!("cannot erase: {} (code {})", escaped(format_args!("{message}")), status.as_u16())
+        }
+        (None, None) => bail!("the answer with the status {status} is not that of a server API; check --api"),
+    };
+    written.context(OutputClosed)
+}
+
+/// The status and the body of the answer; `null` for a body that is not JSON.
+async fn request(args: &EraseArgs) -> Result<(StatusCode, Value)> {
+    let EraseArgs { channel, position, id, user, all, all_channels, .. } = args;
+    let body = json!({
+        "channel": channel, "all_channels": all_channels, "position": position, "id": id, "user": user, "all": all,
+    });
+    let request = Request::post(format!("{}/v1/erase", args.api.trim_end_matches('/')))
+        .header(AUTHORIZATION, format!("Bearer {}", args.key))
+        .header(CONTENT_TYPE, "application/json")
+        .body(RequestBody::from(body.to_string()))
+        .context("invalid --api or --key")?;
+    let mut transport = Transport::builder();
+    if let Some(path) = &args.tls_authority {
+        transport =
+            transport.add_authorities(read_text(path)?.as_bytes()).context("invalid --tls-authority")?;
+    }
+    let (head, body) = transport.build().round_trip(request).await?.into_parts();
+    let body = Limited::new(body, ANSWER_LEN_MAX).collect().await.map_err(|error| anyhow!(error))?;
+    Ok((head.status, serde_json::from_slice(&body.to_bytes()).unwrap_or_default()))
+}
