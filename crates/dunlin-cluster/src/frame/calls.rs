@@ -211,6 +211,9 @@ pub struct Altered {
     /// Begin of the session's login, as in [`Client::login_since_us`]. 0: unchanged.
     #[prost(uint64, tag = "8")]
     pub login_since_us: u64,
+    /// Whether the client has renewed its login, so that permissions have to be checked again.
+    #[prost(bool, tag = "9")]
+    pub is_renewed: bool,
 }
 
 /// Attributes of a session that are shared between nodes.

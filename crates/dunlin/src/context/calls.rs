@@ -225,6 +225,20 @@ impl Cluster {
         false
     }
 
+    /// IDs of the other nodes that have a service. Only for `dunlin-channels`.
+    #[doc(hidden)]
+    #[must_use]
+    #[cfg_attr(not(feature = "cluster"), expect(unused_variables, reason = "there is no other node"))]
+    pub fn other_nodes_with(&self, service: &str) -> Vec<u64> {
+        #[cfg(feature = "cluster")]
+        if let Some(app) = self.0.upgrade()
+            && let Some(cluster) = app.cluster.get()
+        {
+            return cluster.others_with(service);
+        }
+        Vec::new()
+    }
+
     pub(crate) fn app(&self) -> Result<Arc<AppContext>> {
         self.0.upgrade().ok_or_else(|| Error::unavailable("the node has stopped"))
     }

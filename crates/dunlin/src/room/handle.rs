@@ -1,10 +1,11 @@
 //! [`Room`]: the handle to one room, for its handlers and its task. `handle/moving.rs`: a room that moves to another node. `handle/listing.rs`: its entry
 //! in lists. `handle/places.rs`: the places of users. `handle/scheduled.rs`: its scheduled calls. `handle/strict.rs`: when a strict room may run.
-//! `handle/syncing.rs`: what waits for the next round of its synchronized state.
+//! `handle/syncing.rs`: what waits for the next round of its synchronized state. `handle/saving.rs`: for a save.
 
 mod listing;
 mod moving;
 mod places;
+mod saving;
 mod scheduled;
 mod strict;
 mod syncing;
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 
 use self::listing::Listing;
 use self::moving::Moving;
+use self::saving::SaveWaiter;
 pub(crate) use self::scheduled::DueCall;
 use self::syncing::Inbox;
 use super::event::{RoomEnded, RoomLeft};
@@ -75,6 +77,7 @@ struct Locked {
     /// Set while the room moves, or has moved.
     moving: Option<Box<Moving>>,
     listing: Listing,
+    save_waiters: Vec<SaveWaiter>,
 }
 
 impl Room {
@@ -101,6 +104,7 @@ impl Room {
                 on_opened,
                 moving: None,
                 listing: Listing::new(options.is_listed),
+                save_waiters: Vec::new(),
             }),
             changes: Notify::new(),
             over: Notify::new(),

@@ -1,4 +1,5 @@
-//! The effect of a logout on the rooms of a session. Only channels have one; other rooms keep their members.
+//! The effect of a logout, or of another change of the login, on the rooms of a session. Only channels have
+//! one; other rooms keep their members.
 //!
 //! Each node applies it when it gets the logout. The gate does not wait for the node of a room, which may be
 //! paused or cut off: it notifies the client itself, and drops the room's later items.
@@ -6,6 +7,7 @@
 use std::sync::Arc;
 
 use super::handle::{Room, with_session_rooms};
+use super::session_rooms::SessionRooms;
 use super::state::Left;
 use super::stay::{RemoteRoom, Stay};
 use super::{channel_pushes, refusal};
@@ -19,10 +21,32 @@ pub(super) enum OnLogout {
     Stay,
     Leave,
     /// It stays, and this task runs.
-    Run(fn(Room, Session) -> BoxFuture<'static, ()>),
+    Run(MemberTask),
+}
+
+pub(super) type MemberTask = fn(Room, Session) -> BoxFuture<'static, ()>;
+
+/// The task for a member whose login is renewed.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OnRenewal {
+    pub(super) task: MemberTask,
+    /// Whether it also runs when claims or shared values change.
+    pub(super) follows_values: bool,
 }
 
 impl Session {
+    /// Notifies the rooms of this node that the login was renewed, or else that its values have changed.
+    pub(crate) fn report_login_change(&self, is_renewal: bool) {
+        let task_of = |stay: &Stay| {
+            let Stay::Here(room) = stay else { return None };
+            let OnRenewal { task, follows_values } = room.table().options.on_renewal?;
+            (is_renewal || follows_values).then(|| (room.clone(), task))
+        };
+        let tasks = self
+            .read_scratch(|rooms: &SessionRooms<Stay>| rooms.all().filter_map(task_of).collect::<Vec<_>>());
+        tasks.into_iter().flatten().for_each(|(room, task)| room.spawn_for(self, task));
+    }
+
     /// Ends what rooms have granted to the user who has just logged out.
     pub(crate) fn log_out_of_rooms(&self) {
         self.revoke_subscribing();
@@ -72,12 +96,14 @@ impl Room {
                 channel_pushes::push_removed(session, self.service(), self.key());
                 self.leave(session, Left::Removed);
             }
-            OnLogout::Run(task) => {
-                if let Ok(started) = self.table().started() {
-                    // It is refused only when the node has stopped.
-                    started.parts.tasks.spawn(task(self.clone(), session.clone())).ok();
-                }
-            }
+            OnLogout::Run(task) => self.spawn_for(session, task),
+        }
+    }
+
+    fn spawn_for(&self, session: &Session, task: MemberTask) {
+        if let Ok(started) = self.table().started() {
+            // It is refused only when the node has stopped.
+            started.parts.tasks.spawn(task(self.clone(), session.clone())).ok();
         }
     }
 }

@@ -15,7 +15,7 @@
 //! - `store/checks.rs`: whether the stores answer.
 //! - `store.rs`: the interface of stores. `store/files.rs`: a store in files. `store/storage.rs`: the store as rooms use it, with time limits.
 //!   `store/saves.rs`: the state machine that decides when a room is saved.
-//! - `logout.rs`: members whose user logs out. `channel_pushes.rs`: what a gate needs of channels for that.
+//! - `logout.rs`: members whose login changes. `channel_pushes.rs`: what a gate needs of channels for that.
 //! - `sync.rs`: state that members see and keep up to date.
 //! - `mount.rs`: adds a service to the application. `rooms.rs`: calls from other services. `stopping.rs`: reports of lost rooms.
 //!

@@ -14,7 +14,7 @@ use super::codec::{Codec, EarlierRoom, Migrate, Version};
 use super::handle::Room;
 use super::limits::EXPIRE_EVERY;
 use super::lobby::seats;
-use super::logout::OnLogout;
+use super::logout::{OnLogout, OnRenewal};
 use super::packed::PackedRoom;
 use super::state::Left;
 use super::store::holds::keep_holding;
@@ -191,6 +191,19 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     #[must_use]
     pub fn on_logout(mut self, task: fn(Room, Session) -> BoxFuture<'static, ()>) -> Self {
         self.options.on_logout = OnLogout::Run(task);
+        self
+    }
+
+    /// Runs a task on the room's node when a member renews its login; with `follows_values` also when its
+    /// claims or shared values change. Only for `dunlin-channels`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_renewal(
+        mut self,
+        task: fn(Room, Session) -> BoxFuture<'static, ()>,
+        follows_values: bool,
+    ) -> Self {
+        self.options.on_renewal = Some(OnRenewal { task, follows_values });
         self
     }
 

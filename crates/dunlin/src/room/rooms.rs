@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 
 use super::lobby::RoomList;
 use crate::context::{CallOptions, Cluster};
-use crate::error::Result;
-use crate::service::{AppParts, Call, Extract, FromApp};
+use crate::error::{Error, Result};
+use crate::service::{AppParts, BoxFuture, Call, Extract, FromApp};
 
 /// The rooms of the application, to be called from other services. Handlers, hooks and ticks take it as an
 /// argument.
@@ -112,6 +112,21 @@ impl Rooms {
         body: &(impl Serialize + ?Sized),
     ) -> Result<T> {
         self.0.call(route, body).await
+    }
+}
+
+impl Cluster {
+    /// The keys of the rooms of a service that this node's store has. Only for `dunlin-channels`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored_room_keys<'a>(&'a self, service: &'a str) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
+            let Some(storage) = self.app()?.own_routes()?.parts().rooms.storage.clone() else {
+                return Ok(Vec::new());
+            };
+            let keys = storage.keys(service).await;
+            keys.map_err(|error| Error::unavailable("cannot list the stored rooms").with_cause(error))
+        })
     }
 }
 

@@ -137,6 +137,17 @@ pub trait RoomStore: Send + Sync + 'static {
         std::future::ready(Ok(()))
     }
 
+    /// The keys of all stored rooms of a service, in any order. Only erasing a user's items from channels in
+    /// this store needs it. By default it fails.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`].
+    fn room_keys(&self, service: &str) -> impl Future<Output = Result<Vec<String>, RoomStoreError>> + Send {
+        let _ = service;
+        std::future::ready(Err(RoomStoreError::failed("the store does not implement `room_keys`")))
+    }
+
     /// A text that changes when the store may have lost saves, as in a failover to a replica that was behind. Open rooms then save their values
     /// again. A node calls this once a second for each service with such rooms. `None`, the default: the store loses no save.
     ///
@@ -248,6 +259,7 @@ pub(super) trait AnyStore: Send + Sync {
     fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>>;
     fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool>;
     fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()>;
+    fn keys<'a>(&'a self, service: &'a str) -> StoreFuture<'a, Vec<String>>;
     fn origin(&self) -> StoreFuture<'_, Option<String>>;
     fn hold<'a>(&'a self, room: &'a Room, holder: &'a RoomHolder) -> StoreFuture<'a, Hold>;
     fn release<'a>(&'a self, room: &'a Room, holder: &'a RoomHolder) -> StoreFuture<'a, ()>;
@@ -284,6 +296,10 @@ impl<T: RoomStore> AnyStore for T {
 
     fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()> {
         Box::pin(RoomStore::expire(self, service, before))
+    }
+
+    fn keys<'a>(&'a self, service: &'a str) -> StoreFuture<'a, Vec<String>> {
+        Box::pin(self.room_keys(service))
     }
 
     fn origin(&self) -> StoreFuture<'_, Option<String>> {

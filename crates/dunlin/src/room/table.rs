@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use super::handle::Room;
 use super::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, ROOMS_MAX_DEFAULT, SYNC_EVERY_DEFAULT};
-use super::logout::OnLogout;
+use super::logout::{OnLogout, OnRenewal};
 use super::meter::RoomMeter;
 use super::refusal;
 use super::state::EndReason;
@@ -39,6 +39,7 @@ pub(super) struct Options {
     /// Whether a session may take the place of an earlier one of its user.
     pub(super) replaces_sessions: bool,
     pub(super) on_logout: OnLogout,
+    pub(super) on_renewal: Option<OnRenewal>,
     /// Whether a session may be in several rooms.
     pub(super) has_many: bool,
     /// Whether a new room is in lists.
@@ -70,6 +71,7 @@ impl Options {
         rooms_per_minute_max: None,
         replaces_sessions: true,
         on_logout: OnLogout::Stay,
+        on_renewal: None,
         has_many: false,
         is_listed: true,
         is_strict: false,

@@ -4,6 +4,7 @@ use std::any::{Any, TypeId};
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
 use super::{Session, SessionChange};
@@ -32,6 +33,13 @@ impl Claims {
 
     pub(super) fn decode(encoded: &[u8]) -> Option<Self> {
         serde_json::from_slice::<Map<String, Value>>(encoded).ok().map(Self::from)
+    }
+}
+
+/// As a JSON object.
+impl Serialize for Claims {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.serialize(serializer)
     }
 }
 

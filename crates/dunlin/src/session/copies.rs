@@ -219,6 +219,11 @@ impl Session {
     pub(crate) fn update_copy(&self, peer: &Peer) {
         self.send_logout(self.state().get_or_insert_default(), peer);
         self.send_absence(peer);
+        let has_renewed = self.state().as_ref().is_some_and(|state| state.has_renewed);
+        if has_renewed {
+            // It is repeated on the next link.
+            peer.send(altered(self, SessionChange::Renewed)).ok();
+        }
     }
 
     /// Sends the current user to a node that may have missed a logout. It would take the whole state without
@@ -293,6 +298,9 @@ impl Session {
             self.set_detached(is_detached);
         }
         self.take_login(login_of(&change.login_token, &change.login_class, change.login_since_us));
+        if change.attributes.is_some() || change.claims.is_some() {
+            self.report_login_change(change.is_renewed);
+        }
     }
 
     /// Sends a change of another node on to the gate that has the session now.
@@ -324,6 +332,7 @@ impl Session {
         }
         self.set_claims(&client.claims);
         self.take_login(login_of(&client.login_token, &client.login_class, client.login_since_us));
+        self.report_login_change(false);
     }
 
     /// Applies a logout that this copy has missed during a move of the session.

@@ -38,9 +38,11 @@ pub(crate) fn altered(session: &Session, change: SessionChange<'_>) -> Altered {
         SessionChange::SharedValues => {
             Altered { attributes: Some(session.encoded_shared_values()), ..Altered::default() }
         }
-        SessionChange::Claims => {
-            Altered { claims: Some(Claims::encode(session.get().as_ref())), ..Altered::default() }
-        }
+        SessionChange::Claims | SessionChange::Renewed => Altered {
+            claims: Some(Claims::encode(session.get().as_ref())),
+            is_renewed: matches!(change, SessionChange::Renewed),
+            ..Altered::default()
+        },
         SessionChange::Detached(is_detached) => {
             Altered { is_detached: Some(is_detached), ..Altered::default() }
         }

@@ -117,6 +117,8 @@ pub(super) struct State {
     pub(super) bound_at: Option<Instant>,
     /// A user has logged out, which a copy on another node may have missed.
     pub(super) has_logged_out: bool,
+    /// The login was renewed, which a copy may have missed too.
+    pub(super) has_renewed: bool,
     /// Set with [`App::logins`](crate::App::logins). Boxed, because most applications do not use it.
     pub(super) login: Option<Box<SessionLogin>>,
     /// The client object and its connection. Set with [`App::logins`](crate::App::logins).
@@ -330,6 +332,11 @@ impl Session {
         self.with_value(|state| &mut state.scratch, make, work)
     }
 
+    /// Reads a value of [`with_scratch`](Self::with_scratch), if the session has one.
+    pub(crate) fn read_scratch<T: Any, R>(&self, read: impl FnOnce(&T) -> R) -> Option<R> {
+        self.state().as_ref()?.scratch.get().map(read)
+    }
+
     /// Removes and returns a value of [`with_scratch`](Self::with_scratch).
     pub(crate) fn take_scratch<T: Any>(&self) -> Option<T> {
         self.state().as_mut()?.scratch.remove()
@@ -466,6 +473,9 @@ impl Session {
             }
             Home::Gate(gate) => gate.change(self, change),
             Home::NoClient(_) => {}
+        }
+        if matches!(change, SessionChange::SharedValues | SessionChange::Claims | SessionChange::Renewed) {
+            self.report_login_change(matches!(change, SessionChange::Renewed));
         }
     }
 

@@ -97,6 +97,8 @@ pub(crate) enum SessionChange<'a> {
     SharedValues,
     /// The [`Claims`](super::Claims) of the login have changed.
     Claims,
+    /// The validators have admitted the client again, with a renewed login.
+    Renewed,
     /// The client has lost its connection (`true`), or is back.
     Detached(bool),
 }

@@ -74,6 +74,12 @@ impl ClusterHost {
         join_all(peers.iter().map(|peer| call_peer(peer, call))).await
     }
 
+    /// IDs of the nodes that [`call_others`](Self::call_others) would call.
+    pub(crate) fn others_with(&self, service: &str) -> Vec<u64> {
+        let Some(links) = self.links() else { return Vec::new() };
+        links.peers_with(service).iter().map(|peer| peer.node_id().0).collect()
+    }
+
     /// All nodes that serve a route.
     fn targets(&self, app: &AppContext, route: &str) -> Vec<Target> {
         let here = app.serves(route).then_some(Target::Here);

@@ -199,8 +199,9 @@ impl Actor {
         let saver = self.saver.as_mut()?;
         saver.take_result();
         saver.follow_epoch();
+        let is_awaited = self.instance.room.is_save_awaited();
         // A task with a clone of the room may have scheduled a call.
-        if self.has_begun && self.instance.room.take_schedule_change() {
+        if self.has_begun && self.instance.room.take_schedule_change() || is_awaited {
             saver.saves.handle_change();
         }
         if saver.saves.is_refused() {
@@ -208,7 +209,7 @@ impl Actor {
             return None;
         }
         let now = Instant::now();
-        let due = saver.saves.due(is_urgent, now)?;
+        let due = saver.saves.due(is_urgent || is_awaited, now)?;
         if due > now {
             return Some(due);
         }
@@ -216,7 +217,7 @@ impl Actor {
         if !self.instance.room.is_used() || self.instance.room.is_ending() {
             return None;
         }
-        let value = self.pack_for_store();
+        let (value, waiters) = (self.pack_for_store(), self.instance.room.take_save_waiters());
         let saver = self.saver.as_mut()?;
         let Some(value) = value else {
             saver.saves.skip(now);
@@ -236,6 +237,9 @@ impl Actor {
             };
             // The room may have ended meanwhile.
             sender.send(saved).ok();
+            for waiter in waiters {
+                waiter.send(saved == Saved::Ok).ok();
+            }
             room.wake();
         };
         // If the task is refused, the node is stopping, and the room with it.

@@ -278,6 +278,10 @@ impl RoomStore for FileStore {
         Ok(())
     }
 
+    async fn room_keys(&self, service: &str) -> Result<Vec<String>, RoomStoreError> {
+        Ok(self.list(Some(service), None).await?.into_iter().map(|(_, key)| key).collect())
+    }
+
     fn is_shared(&self) -> bool {
         false
     }

@@ -85,6 +85,11 @@ impl Storage {
         self.limited(LOAD_TIME, self.store.contains(service, key)).await
     }
 
+    /// The keys of the stored rooms of a service.
+    pub(in crate::room) async fn keys(&self, service: &str) -> Result<Vec<String>, RoomStoreError> {
+        self.limited(SAVE_TIME, self.store.keys(service)).await
+    }
+
     /// Checks that the store answers within `time`, or the time limit of a load.
     #[cfg(feature = "cluster")]
     pub(in crate::room) async fn check(&self, service: &str, time: Duration) -> Result<(), RoomStoreError> {

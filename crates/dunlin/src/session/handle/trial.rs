@@ -191,8 +191,14 @@ impl Trial {
             session.expires_at(time)?;
         }
         values.remove::<UpgradeHeaders>();
+        let earlier_claims = session.get::<Claims>();
         self.apply_values(values);
         self.apply_shared(&shared);
+        // A client that returns with the same login must not cause checks: all clients do so in a deployment.
+        if matches!(self.occasion, Occasion::Renewal) || session.get() != earlier_claims {
+            session.state().get_or_insert_default().has_renewed = true;
+            session.announce(SessionChange::Renewed);
+        }
         for (group, is_member) in groups {
             // The session may be a member already, or the group closed.
             if is_member { group.add(session) } else { group.remove(session) }.ok();
