@@ -1,45 +1,49 @@
-//! The room of one channel: its routes, hooks and parts. `channel/items.rs`: how it gets and pushes items. `channel/presence.rs`: how it shows
-//! its members. `channel/packed.rs`: what moves and is saved. `channel/rechecks.rs`: a channel that may
-//! have missed a removal.
+//! The room of one channel: its routes, hooks and parts. In `channel/`: `subscribing.rs` admits members,
+//! `items.rs` gets and pushes items, `erasing.rs` erases them, `presence.rs` shows the members, and `packed.rs`
+//! is what moves and is saved. `rechecks.rs` and `renewals.rs` check permissions again.
 //!
 //! Invariants: only the room's turn adds items, so a subscriber gets each one either in its answer or as a push; the sessions with a subscription
 //! are the members of the room.
 
+mod erasing;
 mod items;
 mod packed;
 mod presence;
 mod rechecks;
+mod renewals;
+mod subscribing;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use dunlin::service::Reply;
 use dunlin::{
-    Cluster, Deferred, Error, Json, Left, Msg, Result, Room, Route, Session, State, Timers, Users, service,
+    Cluster, Deferred, Json, Left, Msg, Result, Room, Route, Session, State, Timers, Users, service,
 };
 use serde_json::value::RawValue;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use self::presence::may_return;
 pub(crate) use self::presence::report_logout;
 use self::rechecks::Rechecks;
+pub(crate) use self::renewals::report_renewal;
+use self::renewals::{Granted, Rounds};
+use self::subscribing::Permit;
 use crate::channels::{Channels, MembersPage};
 use crate::history::History;
 use crate::host::{Namespace, Namespaces};
-use crate::info::Info;
-use crate::item::{Body, Item};
-use crate::limits::{CATCH_UP_PAGES_MAX, DOUBT_CHECK, KEPT_DATA_LEN_MAX, KEY_LEN_MAX, POSITION_DELAY};
-use crate::members::{Members, Subscription};
-use crate::name::check_label;
+use crate::limits::{DOUBT_CHECK, POSITION_DELAY};
+use crate::members::Members;
 use crate::open::{SharedHistory, lock};
 use crate::payloads::{
-    Append, At, ItemPush, Key, Logout, Outdate, Publish, ReadHistory, ReadMembers, Remove, Removed, SendItem,
-    SetInfo, Subscribe, with_items,
+    Append, At, EraseItems, Key, OfMember, Outdate, Publish, Push, ReadHistory, ReadMembers, Remove, Removed,
+    SendItem, SetInfo, Subscribe, Unsubscribe,
 };
 use crate::position::Position;
 use crate::refusal;
 use crate::removal::Removal;
-use crate::rules::Basis;
+use crate::store::Erased;
 
 #[derive(Default)]
 pub(crate) struct Channel {
@@ -59,6 +63,9 @@ pub(crate) struct Channel {
     checked_at: Option<Instant>,
     /// Set while items wait for a check of the members.
     rechecks: Option<Box<Rechecks>>,
+    rounds: Rounds,
+    /// Set while it stays without items and members.
+    quiet: Option<OwnedSemaphorePermit>,
 }
 
 /// A channel's name and namespace on this node.
@@ -67,28 +74,6 @@ struct Place {
     name: Arc<str>,
     namespace: Arc<Namespace>,
     cluster: Cluster,
-}
-
-/// The result of a permission check.
-struct Permit {
-    subscription: Subscription,
-    info: Option<Info>,
-    /// When the check began.
-    began: Instant,
-}
-
-impl Permit {
-    /// Fails if the permission may have ended since its check began.
-    fn check(&self, place: &Place, session: &Session) -> Result<()> {
-        let Some(uid) = self.subscription.uid.as_deref() else { return Ok(()) };
-        if session.uid().as_deref() != Some(uid) {
-            return Err(refusal::again("the user logged out while the permission was checked"));
-        }
-        if place.namespace.host.removals.has_since(&Removal::new(&place.name, uid), self.began) {
-            return Err(refusal::again("the user was removed while the permission was checked"));
-        }
-        Ok(())
-    }
 }
 
 #[service(room, many, unlisted, serializer = Json)]
@@ -115,7 +100,9 @@ impl Channel {
         let is_due = self.position_due.is_some() && self.members.session_count() > 0;
         self.position_due = is_due.then_some(now + POSITION_DELAY);
         self.place = Some(Place { name, namespace, cluster });
-        self.keep_items(&room);
+        if has_begun {
+            self.keep_position(&room);
+        }
         self.settle(&room)
     }
 
@@ -126,28 +113,7 @@ impl Channel {
         State(namespaces): State<Namespaces>,
         Msg(ask): Msg<Subscribe>,
     ) -> Result<Permit> {
-        check_label("key of a channel", &ask.key, KEY_LEN_MAX)?;
-        let (namespace, began) = (namespaces.of_service(&route)?, Instant::now());
-        let user = session.uid();
-        let keeps_data = namespace.rules.basis == Basis::Application && !ask.data.is_null();
-        let data = keeps_data.then(|| ask.data.to_string().into_boxed_str());
-        let data = data.filter(|data| data.len() <= KEPT_DATA_LEN_MAX);
-        let grant = (namespace.rules.check)(session.clone(), ask.key, ask.data).await;
-        let grant = grant.map_err(|error| {
-            namespace.count_subscription("refused");
-            // Clients give up after 500, but a check that has failed has decided nothing.
-            if error.code() == Error::INTERNAL {
-                refusal::again("the permission could not be checked").with_cause(error)
-            } else {
-                error
-            }
-        })?;
-        // The check may log a guest in.
-        let uid = user.or_else(|| session.uid()).map(|uid| Box::from(&*uid));
-        let is_listed = namespace.rules.has_presence && uid.is_some() && !grant.is_hidden;
-        let info = grant.info.as_ref().filter(|_| is_listed).map(Info::new).transpose()?;
-        let may_send = grant.may_send.unwrap_or(namespace.rules.may_send);
-        Ok(Permit { subscription: Subscription { uid, is_listed, may_send, data }, info, began })
+        Box::pin(Permit::ask(namespaces.of_service(&route)?, &session, ask)).await
     }
 
     /// Subscribes to a channel. The answer has its position, and the items after `since` or the `last` ones.
@@ -159,37 +125,15 @@ impl Channel {
         Msg(ask): Msg<Subscribe>,
         permit: Permit,
     ) -> Result<Reply> {
-        self.load().await?;
-        if let Some(since) = ask.since {
-            self.reach(&room, since, CATCH_UP_PAGES_MAX).await?;
-        }
-        permit.check(self.place()?, &session)?;
-        let (answer, result) = self.current(|history| {
-            let missed = ask.since.map(|since| history.count_after(since));
-            let (recovered, result) = match missed {
-                None => ("", "new"),
-                Some(Some(_)) => ("\"recovered\":true,", "recovered"),
-                Some(None) => ("\"recovered\":false,", "reset"),
-            };
-            let (entries, _) = history.newest_below(u64::MAX, missed.flatten().or(ask.last).unwrap_or(0));
-            (with_items(&format!("\"position\":\"{}\",{recovered}", history.last()), entries), result)
-        })?;
-        // A member that has left during this call would keep its subscription.
-        if self.members.subscription(session.id()).is_some() && !room.contains(&session) {
-            return Err(refusal::again("the earlier subscription is ending"));
-        }
-        self.place()?.namespace.count_subscription(result);
-        self.checked_at = match self.members.session_count() {
-            0 => Some(permit.began),
-            _ => self.checked_at.min(Some(permit.began)),
-        };
-        self.members.handle_subscribe(session.id(), permit.subscription, permit.info);
-        self.settle(&room).map(|()| answer)
+        Box::pin(self.admit(&room, &session, ask, permit)).await
     }
 
     /// Ends the subscription.
     #[request(to = key)]
-    async fn unsubscribe(&mut self, room: Room, session: Session, Msg(_ask): Msg<Key>) -> Result<()> {
+    async fn unsubscribe(&mut self, room: Room, session: Session, Msg(ask): Msg<Unsubscribe>) -> Result<()> {
+        if ask.linger {
+            self.members.handle_closed_page(session.id());
+        }
         if room.remove(&session) { Ok(()) } else { Err(refusal::not_subscribed()) }
     }
 
@@ -202,7 +146,7 @@ impl Channel {
             self.settle(&room)?;
         }
         self.check_presence()?;
-        self.members.handle_info(session.id(), ask.info)
+        self.members.handle_info(session.id(), &ask.info)
     }
 
     /// Publishes an item of the user.
@@ -214,15 +158,7 @@ impl Channel {
         channels: Channels,
         Msg(ask): Msg<SendItem>,
     ) -> Result<Deferred<At>> {
-        let subscription = self.subscription(&session)?;
-        if !subscription.may_send {
-            return Err(Error::forbidden("this subscription may not send"));
-        }
-        // Without a user, members could not tell the item from one of the application.
-        let from = subscription.uid.as_deref().filter(|uid| session.uid().as_deref() == Some(uid));
-        let from = from.ok_or_else(refusal::no_user)?.to_owned();
-        let body = Body::Json(ask.body.unwrap_or_else(|| RawValue::NULL.to_owned()));
-        let item = Item { from: Some(from), ..Item::new(ask.event, body) };
+        let item = self.item_of(&session, ask, false)?;
         if !self.is_in_doubt() {
             return self.publish_item(&room, item);
         }
@@ -230,6 +166,26 @@ impl Channel {
         Ok(Deferred::new(async move {
             recheck.run().await?;
             Ok(At { position: channels.publish_item(&name, item).await? })
+        }))
+    }
+
+    /// Sends a passing event of the user.
+    #[request(to = key, deferred)]
+    async fn pass(
+        &mut self,
+        room: Room,
+        session: Session,
+        channels: Channels,
+        Msg(ask): Msg<SendItem>,
+    ) -> Result<Deferred<()>> {
+        let item = self.item_of(&session, ask, self.place()?.namespace.rules.may_pass)?;
+        if !self.is_in_doubt() {
+            return self.pass_item(&room, item).map(Deferred::ready);
+        }
+        let (recheck, name) = (self.recheck(&room, session)?, self.place()?.name.clone());
+        Ok(Deferred::new(async move {
+            recheck.run().await?;
+            channels.pass_item(&name, item).await
         }))
     }
 
@@ -262,15 +218,31 @@ impl Channel {
         self.publish_item(&room, ask.item)
     }
 
+    #[request(internal, to = key)]
+    async fn pass_on(&mut self, room: Room, Msg(ask): Msg<Publish>) -> Result<()> {
+        self.pass_item(&room, ask.item)
+    }
+
+    #[request(internal, enter = key, deferred)]
+    async fn erase(&mut self, room: Room, Msg(ask): Msg<EraseItems>) -> Result<Deferred<Erased>> {
+        Box::pin(self.erase_items(&room, &ask.what)).await
+    }
+
     #[request(internal, enter = key)]
     async fn position(&mut self, room: Room, Msg(_ask): Msg<Key>) -> Result<At> {
         self.load().await?;
         self.read_page(&room).await?;
+        self.keep_position(&room);
         Ok(At { position: lock(&self.history).last() })
     }
 
     #[request(internal, enter = key, deferred)]
     async fn read_history(&mut self, Msg(ask): Msg<ReadHistory>) -> Result<Deferred<Reply>> {
+        self.history_page(ask).map(Deferred::new)
+    }
+
+    #[request(internal, enter = key, deferred)]
+    async fn read_after(&mut self, Msg(ask): Msg<ReadHistory>) -> Result<Deferred<Reply>> {
         self.history_page(ask).map(Deferred::new)
     }
 
@@ -301,12 +273,33 @@ impl Channel {
 
     /// Keeps a member of a channel for anyone as a guest, unless its user has logged in again.
     #[request(internal, to = key)]
-    async fn log_out(&mut self, room: Room, users: Users, Msg(ask): Msg<Logout>) -> Result<()> {
+    async fn log_out(&mut self, room: Room, users: Users, Msg(ask): Msg<OfMember>) -> Result<()> {
         let uid = self.members.subscription(ask.session).and_then(|of| of.uid.as_deref());
         if uid.is_some_and(|uid| users.sessions(uid).iter().all(|session| session.id() != ask.session)) {
             self.members.handle_logout(ask.session);
         }
         self.settle(&room)
+    }
+
+    /// What a member was permitted.
+    #[request(internal, to = key)]
+    async fn granted(&mut self, Msg(ask): Msg<OfMember>) -> Result<Option<Granted>> {
+        Ok(self.members.subscription(ask.session).map(Granted::of))
+    }
+
+    /// Ends a subscription that has failed a check on the channel's previous node.
+    #[request(internal, to = key)]
+    async fn expel(&mut self, room: Room, Msg(ask): Msg<OfMember>) -> Result<bool> {
+        Ok(room.members().iter().any(|member| member.id() == ask.session && room.remove(member)))
+    }
+
+    /// Ends the channel, so that the next one reads the items from the store. Its clients recover.
+    #[request(internal, to = key)]
+    async fn reload(&mut self, room: Room, Msg(_ask): Msg<Key>) -> Result<()> {
+        if self.place()?.namespace.store.is_some() {
+            room.end();
+        }
+        Ok(())
     }
 
     /// Takes an item that a node has just added to the store.
@@ -331,15 +324,20 @@ impl Channel {
         self.members.handle_time(Some(now));
         if self.position_due.take_if(|due| *due <= now).is_some() {
             let json = format!("{{\"position\":\"{}\"}}", lock(&self.history).last());
-            room.broadcast(&ItemPush { channel: &self.place()?.name, json: &json })?;
+            Push::Item(json).broadcast(&room, &self.place()?.name);
         }
+        self.start_due_round(&room);
         self.settle(&room)
     }
 
     #[left]
     async fn left(&mut self, room: Room, session: Session, why: Left) -> Result<()> {
         let leaves_at = Instant::now() + self.place()?.namespace.rules.linger;
-        self.members.handle_left(session.id(), may_return(&session, why).then_some(leaves_at));
+        let lingers = self.members.subscription(session.id()).is_some_and(|of| of.lingers);
+        self.members.handle_left(session.id(), (lingers || may_return(&session, why)).then_some(leaves_at));
+        if self.members.session_count() == 0 {
+            self.keep_position(&room);
+        }
         self.settle(&room)
     }
 

@@ -6,13 +6,17 @@ use std::sync::Arc;
 
 use dunlin::service::{AppParts, Call, Extract, FromApp};
 use dunlin::{CallOptions, Cluster, Event, Result, Room};
-use serde::de::DeserializeOwned;
+use futures_util::{StreamExt as _, stream};
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::channel::Channel;
-use crate::host::{Namespace, Namespaces, call, call_if_open, limited};
+use crate::erasure::{self, Erase};
+use crate::failures::ChannelFailure;
+use crate::host::{Namespace, Namespaces, call, call_if_open};
 use crate::item::{Item, Published};
+use crate::limits::PUBLISHES_MAX;
 use crate::name::split_name;
 use crate::payloads::{At, Key, Publish, ReadHistory, ReadMembers};
 use crate::position::Position;
@@ -37,9 +41,12 @@ pub struct Channels {
 pub struct HistoryPage {
     /// At most 1,000, and 256 KiB.
     pub items: Vec<Published>,
-    /// The argument `before` for the page of older items, if there is one.
+    /// The argument `before` or `after` for the next page, if there may be one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<Position>,
+    /// Whether this is the oldest page, and the channel had earlier items.
+    #[serde(rename = "cut", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cut: bool,
 }
 
 /// Users that presence lists, in the order of their IDs.
@@ -95,16 +102,74 @@ impl Channels {
         Ok(position)
     }
 
+    /// Publishes an item to each of these channels, and returns the results in their order.
+    pub async fn publish_to_all(&self, channels: &[&str], item: Item) -> Vec<Result<Position>> {
+        let publish = |index: usize| self.publish_item(channels[index], item.clone());
+        stream::iter(0..channels.len()).map(publish).buffered(PUBLISHES_MAX).collect().await
+    }
+
+    /// Sends a passing event: the current subscribers get it in order with the items, and no history keeps it.
+    ///
+    /// # Errors
+    ///
+    /// Those of all methods; code 413 for more than 64 KiB.
+    pub async fn pass<E: Event + Sync>(&self, channel: &str, event: &E) -> Result<()> {
+        self.pass_item(channel, Item::of(event)?).await
+    }
+
+    /// Sends a passing event that is known only at run time. Its ID and its author have no effect.
+    ///
+    /// # Errors
+    ///
+    /// As of [`pass`](Self::pass).
+    pub async fn pass_item(&self, channel: &str, item: Item) -> Result<()> {
+        let (namespace, key) = split_name(channel)?;
+        item.check()?;
+        let pass = Publish { key: key.to_owned(), item };
+        Box::pin(call_if_open::<IgnoredAny>(&self.cluster, namespace, "pass_on", &pass)).await.map(drop)
+    }
+
+    /// Sends a passing event to each of these channels, and returns the results in their order.
+    pub async fn pass_to_all(&self, channels: &[&str], item: Item) -> Vec<Result<()>> {
+        let pass =
+            |index: usize| self.pass_item(channels.get(index).copied().unwrap_or_default(), item.clone());
+        stream::iter(0..channels.len()).map(pass).buffered(PUBLISHES_MAX).collect().await
+    }
+
+    /// Erases items, and returns their number. Neither the channel nor its store has them afterwards, and its
+    /// subscribers get a notice. Positions stay valid.
+    ///
+    /// # Errors
+    ///
+    /// Those of all methods. After 503 or 504 a part may be erased: repeat the call.
+    pub async fn erase(&self, channel: &str, what: Erase) -> Result<usize> {
+        Box::pin(erasure::erase(&self.cluster, channel, what)).await
+    }
+
+    /// [`erase`](Self::erase) with [`Erase::User`], in all channels of all nodes and stores.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 if a node with channels, the registry or a store cannot be reached for 6 s. A part may be
+    /// erased then: repeat the call.
+    pub async fn erase_user(&self, uid: &str) -> Result<usize> {
+        Box::pin(erasure::erase_user(&self.cluster, self.namespaces.as_deref(), uid)).await
+    }
+
     /// The newest position. Read it before your own data, and give it to the client as `since`: then nothing falls between the two. Unless the
-    /// namespace is stored, the position of a channel without members and items lasts for 30 s.
+    /// namespace is stored, it lasts for the age of its history without a member or an item, and for 30 s without a history.
     ///
     /// # Errors
     ///
     /// Those of all methods.
     pub async fn position(&self, channel: &str) -> Result<Position> {
         let (namespace, key) = split_name(channel)?;
-        if let Some((_, store)) = self.stored(namespace) {
-            return Ok(limited(store.read_before(channel, u64::MAX, 0)).await?.before);
+        if let Some((namespace, store)) = self.stored(namespace) {
+            return Ok(namespace
+                .host
+                .limited(channel, store.read_before(channel, u64::MAX, 0))
+                .await?
+                .before);
         }
         let At { position } = self.call(namespace, "position", &Key { key: key.to_owned() }).await?;
         Ok(position)
@@ -121,13 +186,33 @@ impl Channels {
         before: Option<Position>,
         limit: usize,
     ) -> Result<HistoryPage> {
+        self.read_history(channel, (before, None), limit).await
+    }
+
+    /// Up to `limit` items after a position. The notices of erasures are among them, with the event `$erased`.
+    ///
+    /// # Errors
+    ///
+    /// Those of all methods; code 409 with the reason `unknown_position` if items after it are missing.
+    pub async fn history_after(&self, channel: &str, after: Position, limit: usize) -> Result<HistoryPage> {
+        self.read_history(channel, (None, Some(after)), limit).await
+    }
+
+    async fn read_history(
+        &self,
+        channel: &str,
+        (before, after): (Option<Position>, Option<Position>),
+        limit: usize,
+    ) -> Result<HistoryPage> {
         let (namespace, key) = split_name(channel)?;
-        let read = ReadHistory { key: key.to_owned(), before, limit: Some(limit) };
+        let read = ReadHistory { key: key.to_owned(), before, after, limit: Some(limit) };
         match self.stored(namespace) {
             Some((namespace, store)) => {
-                serde_json::from_slice(namespace.read_history(store, &read).await?.body())
+                serde_json::from_slice(Box::pin(namespace.read_history(store, &read)).await?.body())
                     .map_err(refusal::internal)
             }
+            // A node of an earlier version would ignore `after`, and lacks this route.
+            None if after.is_some() => self.call(namespace, "read_after", &read).await,
             None => self.call(namespace, "read_history", &read).await,
         }
     }
@@ -157,6 +242,17 @@ impl Channels {
     /// The nodes that were reached have removed the user then; repeat the call for the others.
     pub async fn remove(&self, channel: &str, uid: &str) -> Result<usize> {
         Box::pin(Removal::new(channel, uid).run(&self.cluster, self.namespaces.as_deref())).await
+    }
+
+    /// The channels for which the store or the check of a permission has failed on this node in the last
+    /// minute. The latest failure comes first; there are at most 100.
+    #[must_use]
+    pub fn failures(&self) -> Vec<ChannelFailure> {
+        self.namespaces
+            .as_deref()
+            .and_then(Namespaces::host)
+            .map(|host| host.failures.list())
+            .unwrap_or_default()
     }
 
     /// A namespace of this node.

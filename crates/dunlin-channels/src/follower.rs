@@ -1,5 +1,5 @@
 //! Polls the store for new items, and lets the channels of this node read those that they lack. It also
-//! deletes expired items, and notifies the members of stalled channels.
+//! deletes expired items, keeps open channels in the store, and notifies the members of stalled channels.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 
 use crate::host::{Host, Namespaces, call, cause_of, limited};
-use crate::limits::{CATCH_UP_TIME, CATCH_UPS_MAX, POSITIONS_MAX};
+use crate::limits::{CATCH_UP_TIME, CATCH_UPS_MAX, KEEP_AGE, POSITIONS_MAX};
+use crate::name::SERVICE_PREFIX;
 use crate::open::lock;
 use crate::payloads::Key;
 use crate::refusal;
@@ -24,17 +25,19 @@ pub(crate) struct Follower {
     /// Whether any open channel may lack items, because the comparison of their positions has failed.
     is_in_doubt: AtomicBool,
     failures: LogLimit<60>,
+    strays: LogLimit<60>,
 }
 
 #[service(name = "$channels")]
 impl Follower {
     pub(crate) fn new(host: Arc<Host>, store: Arc<dyn HistoryStore>) -> Self {
-        Self { host, store, is_in_doubt: AtomicBool::new(false), failures: LogLimit::default() }
+        let (failures, strays) = (LogLimit::default(), LogLimit::default());
+        Self { host, store, is_in_doubt: AtomicBool::new(false), failures, strays }
     }
 
     #[every("50ms")]
     async fn poll(&self, cluster: Cluster, State(namespaces): State<Namespaces>) {
-        let (began, behind) = (Instant::now(), self.behind(&namespaces).await);
+        let (began, behind) = (Instant::now(), self.behind(&cluster, &namespaces).await);
         let was_down = lock(&self.host.stalls).handle_poll(began, behind.as_ref().err().map(cause_of));
         metrics::histogram!("dunlin_store_seconds", "kind" => "history_store").record(began.elapsed());
         metrics::gauge!("dunlin_channel_store_up").set(f64::from(u8::from(behind.is_ok())));
@@ -98,16 +101,46 @@ impl Follower {
             }
         }
     }
+
+    #[every("10m")]
+    async fn keep(&self, State(namespaces): State<Namespaces>) {
+        let (open, old_us) = (&self.host.open, self.host.before_us(KEEP_AGE));
+        let mut names = open.names(|name| namespaces.is_stored(name));
+        names.retain(|name| open.find(name, |history| history.last().time_us < old_us).is_some());
+        for names in names.chunks(POSITIONS_MAX) {
+            let names: Vec<&str> = names.iter().map(|name| &**name).collect();
+            // Ten days remain for further attempts.
+            limited(self.store.keep(&names)).await.ok();
+        }
+    }
 }
 
 impl Follower {
+    /// Reports a channel with new items that is not stored here, unless another node may store it.
+    fn report_stray(&self, cluster: &Cluster, namespaces: &Namespaces, channel: &str) {
+        const CAUSE: &str =
+            "the database has items for a namespace that is unknown or not `stored`; no client gets them";
+        let (namespace, _) = channel.split_once(':').unwrap_or_default();
+        if namespaces.0.contains_key(namespace)
+            || cluster.other_nodes_with(&[SERVICE_PREFIX, namespace].concat()).is_empty()
+        {
+            self.host.failures.add(channel, CAUSE.to_owned());
+            if let Some(left_out) = self.strays.admit() {
+                tracing::warn!(channel, left_out, "{CAUSE}");
+            }
+        }
+    }
+
     /// Polls the store, and returns the open channels that may lack items.
-    async fn behind(&self, namespaces: &Namespaces) -> dunlin::Result<Vec<Arc<str>>> {
+    async fn behind(&self, cluster: &Cluster, namespaces: &Namespaces) -> dunlin::Result<Vec<Arc<str>>> {
         let open = &self.host.open;
         let is_stored = |name: &str| namespaces.is_stored(name);
         if let Changes::Known(channels) = limited(self.store.poll()).await?
             && !self.is_in_doubt.load(Ordering::Relaxed)
         {
+            if let Some((stray, _)) = channels.iter().find(|(name, _)| !is_stored(name)) {
+                self.report_stray(cluster, namespaces, stray);
+            }
             let stored = channels.iter().filter(|(name, _)| is_stored(name));
             let lacking =
                 |(name, newest): &(String, _)| open.find(name, |history| !history.has_passed(*newest));

@@ -1,54 +1,48 @@
 //! The newest items of one channel, and the position before them. It knows no clock: times are arguments.
 //!
-//! Invariants: numbers follow each other without holes, and times grow; items leave only at the old end. The serialized form is in the files of
-//! stored channels, so it stays readable.
+//! Invariants: numbers follow each other without holes, and times grow; items leave only at the old end; the
+//! items that a notice names are erased. The serialized form is in the files of stored channels, so it stays
+//! readable.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
+use crate::entry::{Entry, Notice};
+use crate::erasure::Erase;
 use crate::item::Published;
-use crate::limits::PAGE_LEN_MAX;
+use crate::limits::ERASED_COUNT_MAX;
 use crate::position::Position;
 
-/// Memory of an entry beside its texts.
-const ENTRY_OVERHEAD: usize = size_of::<Entry>() + 32;
-
-/// An item as a channel keeps it.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Entry {
-    pub(crate) position: Position,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    id: Option<Box<str>>,
-    /// The JSON object that clients get.
-    pub(crate) json: Box<str>,
-}
-
-impl Entry {
-    pub(crate) fn new(published: &Published) -> Self {
-        // With the names of the fields, the position, and a usual event.
-        let mut json = Vec::with_capacity(published.item.body.as_bytes().len() + 80);
-        serde_json::to_writer(&mut json, published).expect("an item has only texts and valid JSON");
-        let json = String::from_utf8(json).expect("JSON is UTF-8").into();
-        Self { position: published.position, id: published.item.id.as_deref().map(Box::from), json }
-    }
-
-    fn memory(&self) -> usize {
-        ENTRY_OVERHEAD + self.json.len() + self.id.as_deref().map_or(0, str::len)
-    }
+/// How much a history keeps.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Capacity {
+    pub(crate) count: usize,
+    /// Length of the items as JSON.
+    pub(crate) len: usize,
 }
 
 /// The default is the history of a channel that has not read its store yet.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 pub(crate) struct History {
     before: Position,
     #[serde(rename = "items")]
     entries: VecDeque<Entry>,
-    /// Sum of the lengths of the entries as JSON, and of their memory. [`recount`](Self::recount) restores them.
+    /// Sum of the lengths of the entries as JSON, and of their memory. [`restore`](Self::restore) sets them.
     #[serde(skip)]
     len: usize,
     #[serde(skip)]
     memory: usize,
+    /// The positions of the entries with an ID.
+    #[serde(skip)]
+    by_id: HashMap<Box<str>, Position>,
+}
+
+/// The newest part of a [`History`], in its serialized form.
+#[derive(Serialize)]
+pub(crate) struct Packed<'a> {
+    before: Position,
+    items: Vec<&'a Entry>,
 }
 
 impl History {
@@ -57,10 +51,25 @@ impl History {
         Self { before, ..Self::default() }
     }
 
-    /// To be called after deserializing.
-    pub(crate) fn recount(&mut self) {
-        self.len = self.entries.iter().map(|entry| entry.json.len()).sum();
-        self.memory = self.entries.iter().map(Entry::memory).sum();
+    /// The history of items that follow a position without a hole.
+    pub(crate) fn of(before: Position, items: &[Published], capacity: Capacity) -> Self {
+        let mut history = Self::after(before);
+        items.iter().for_each(|item| history.push(Entry::new(item), capacity));
+        history
+    }
+
+    /// The newest entries that take at most this length when they are serialized.
+    pub(crate) fn packed(&self, mut len_max: usize) -> Packed<'_> {
+        let mut fits =
+            |entry: &&Entry| len_max.checked_sub(entry.packed_len()).map(|rest| len_max = rest).is_some();
+        let start = self.entries.len() - self.entries.iter().rev().take_while(|entry| fits(entry)).count();
+        Packed { before: self.position_before(start), items: self.entries.range(start..).collect() }
+    }
+
+    /// To be called after deserializing. It also applies the notices that an earlier version has only kept.
+    pub(crate) fn restore(&mut self) {
+        let packed = std::mem::replace(self, Self::after(self.before));
+        packed.entries.into_iter().for_each(|entry| self.add(entry));
     }
 
     pub(crate) fn has_begun(&self) -> bool {
@@ -75,20 +84,86 @@ impl History {
         self.memory
     }
 
-    pub(crate) fn last(&self) -> Position {
-        self.entries.back().map_or(self.before, |entry| entry.position)
+    /// Oldest first.
+    pub(crate) const fn entries(&self) -> &VecDeque<Entry> {
+        &self.entries
     }
 
-    /// Adds the next item, and drops the oldest ones beyond the limits.
-    pub(crate) fn push(&mut self, entry: Entry, count_max: usize) {
+    /// The position before the entry with this index, which may be the one behind the last.
+    pub(crate) fn position_before(&self, index: usize) -> Position {
+        index.checked_sub(1).map_or(self.before, |index| self.entries[index].position)
+    }
+
+    pub(crate) fn last(&self) -> Position {
+        self.position_before(self.entries.len())
+    }
+
+    /// Adds the next item, and drops the oldest ones beyond the capacity.
+    pub(crate) fn push(&mut self, entry: Entry, capacity: Capacity) {
         assert_eq!(entry.position.number, self.last().number + 1, "a history has no holes");
-        if count_max == 0 && self.entries.is_empty() {
+        if capacity.count == 0 && self.entries.is_empty() {
             self.before = entry.position;
             return;
         }
+        self.add(entry);
+        self.drop_while(|history, _| history.entries.len() > capacity.count || history.len > capacity.len);
+    }
+
+    fn add(&mut self, entry: Entry) {
+        if let Some(Notice { positions, all }) = entry.notice() {
+            let start = if all { self.uncleared_start() } else { self.entries.len() };
+            let named = positions.into_iter().filter_map(|position| self.index_of(position));
+            for index in named.chain(start..self.entries.len()).collect::<Vec<_>>() {
+                self.erase_entry(index);
+            }
+        }
+        self.by_id.extend(entry.id.clone().map(|id| (id, entry.position)));
         (self.len, self.memory) = (self.len + entry.json.len(), self.memory + entry.memory());
         self.entries.push_back(entry);
-        self.drop_while(|history, _| history.entries.len() > count_max || history.len > PAGE_LEN_MAX);
+    }
+
+    fn erase_entry(&mut self, index: usize) {
+        let entry = &mut self.entries[index];
+        if entry.has_content() {
+            (self.len, self.memory) = (self.len - entry.json.len(), self.memory - entry.memory());
+            entry.erase();
+            (self.len, self.memory) = (self.len + entry.json.len(), self.memory + entry.memory());
+        }
+    }
+
+    /// Index of the first entry after the last erasure of all items.
+    fn uncleared_start(&self) -> usize {
+        let cleared = self.entries.iter().rposition(|entry| entry.notice().is_some_and(|notice| notice.all));
+        cleared.map_or(0, |index| index + 1)
+    }
+
+    /// The notice that would erase these items, or the first part of them, and their number. Without a notice
+    /// there is nothing to do.
+    pub(crate) fn notice_for(&self, what: &Erase) -> Option<(Notice, usize)> {
+        let with_content = |position: Option<Position>| {
+            position.filter(|at| self.index_of(*at).is_some_and(|index| self.entries[index].has_content()))
+        };
+        let positions: Vec<_> = match what {
+            Erase::All => {
+                let uncleared = self.entries.range(self.uncleared_start()..);
+                let is_done = self.last().number == 0 || (uncleared.len() == 0 && !self.is_empty());
+                let count = uncleared.filter(|entry| entry.has_content()).count();
+                return (!is_done).then(|| (Notice { all: true, ..Notice::default() }, count));
+            }
+            // Clients may still show an item that has left the history.
+            Erase::At(position) if (1..=self.before.number).contains(&position.number) => {
+                return Some((Notice { positions: vec![*position], all: false }, 0));
+            }
+            Erase::At(position) => with_content(Some(*position)).into_iter().collect(),
+            Erase::Id(id) => with_content(self.position_of(id)).into_iter().collect(),
+            Erase::User(uid) => {
+                let is_by = Entry::is_by(uid);
+                let entries = self.entries.iter().filter(|entry| is_by(entry) && entry.has_content());
+                entries.map(|entry| entry.position).take(ERASED_COUNT_MAX).collect()
+            }
+        };
+        let count = positions.len();
+        (count > 0).then_some((Notice { positions, all: false }, count))
     }
 
     /// Drops the items from before this time.
@@ -107,19 +182,23 @@ impl History {
         {
             (self.len, self.memory) = (self.len - oldest.json.len(), self.memory - oldest.memory());
             self.before = oldest.position;
+            oldest.id.and_then(|id| self.by_id.remove(&id));
         }
         if self.entries.len() <= self.entries.capacity() / 4 {
             self.entries.shrink_to(2 * self.entries.len());
+            self.by_id.shrink_to(2 * self.by_id.len());
         }
     }
 
     /// Number of items after exactly this position; `None` if it is not known.
     pub(crate) fn count_after(&self, position: Position) -> Option<usize> {
         let passed = usize::try_from(position.number.checked_sub(self.before.number)?).ok()?;
-        let known = passed
-            .checked_sub(1)
-            .map_or(Some(self.before), |index| Some(self.entries.get(index)?.position))?;
-        (known == position).then(|| self.entries.len() - passed)
+        let later = self.entries.len().checked_sub(passed)?;
+        (self.position_before(passed) == position).then_some(later)
+    }
+
+    fn index_of(&self, position: Position) -> Option<usize> {
+        (self.entries.len() - self.count_after(position)?).checked_sub(1)
     }
 
     /// Whether a position is known, or older than all that are. Any other one means that a store has items which this history lacks.
@@ -129,18 +208,7 @@ impl History {
     }
 
     pub(crate) fn position_of(&self, id: &str) -> Option<Position> {
-        self.entries.iter().rfind(|entry| entry.id.as_deref() == Some(id)).map(|entry| entry.position)
-    }
-
-    /// The newest items with numbers below `number`, oldest first; and whether there are older ones.
-    pub(crate) fn newest_below(
-        &self,
-        number: u64,
-        count_max: usize,
-    ) -> (impl Iterator<Item = &Entry> + Clone, bool) {
-        let end = self.entries.partition_point(|entry| entry.position.number < number);
-        let start = end.saturating_sub(count_max);
-        (self.entries.range(start..end), start > 0)
+        self.by_id.get(id).copied()
     }
 }
 

@@ -1,35 +1,38 @@
 //! What the channels of one node share: the namespaces with their rules, the store, the hooks and the clock.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dunlin::service::BoxFuture;
-use dunlin::{CallOptions, Cluster, Result, Room};
+use dunlin::{CallOptions, Cluster, Error, Result, Room, Session, SessionId};
 use dunlin_files::chain;
 use metrics::{Counter, counter};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::channel::Channel;
 use crate::event::ChannelEvent;
-use crate::history::Entry;
-use crate::item::{Item, Published};
+use crate::failures::Failures;
+use crate::history::Capacity;
 use crate::limits::{
-    APPEND_TIMEOUT, DOUBT_CHECK, IDLE, OUTDATE_ATTEMPTS_MAX, PAGE_LEN_MAX, RECHECKS_MAX, STORE_TIMEOUT,
+    DOUBT_CHECK, HISTORY_LEN_MAX, IDLE, OUTDATE_ATTEMPTS_MAX, PAGE_LEN_MAX, QUIET_CHANNELS_MAX, RECHECKS_MAX,
+    STORE_TIMEOUT,
 };
 use crate::name::{self, SERVICE_PREFIX};
 use crate::open::{OpenChannels, lock};
-use crate::payloads::{Append, Outdate, ReadHistory, history_page};
+use crate::patterns::claim;
+use crate::payloads::Outdate;
 use crate::position::Position;
 use crate::refusal;
 use crate::removal::RecentRemovals;
-use crate::rules::ChannelRules;
+use crate::rules::{ChannelRules, Grant};
 use crate::stalls::Stalls;
-use crate::store::{Appended, HistoryStore, StoreFuture};
+use crate::store::{ChannelLocked, HistoryStore, StoreFuture};
 
 pub(crate) type Hook = Box<dyn Fn(&str, ChannelEvent<'_>) + Send + Sync>;
 
@@ -41,6 +44,11 @@ impl Namespaces {
     pub(crate) fn of_service(&self, service: &str) -> Result<&Arc<Namespace>> {
         let name = service.trim_start_matches(SERVICE_PREFIX).split('.').next().unwrap_or_default();
         self.0.get(name).ok_or_else(|| refusal::no_namespace(name))
+    }
+
+    /// What they share. An application with this state has at least one.
+    pub(crate) fn host(&self) -> Option<&Host> {
+        self.0.values().next().map(|namespace| &*namespace.host)
     }
 
     /// Whether the items of a channel are in the store.
@@ -58,6 +66,9 @@ pub(crate) struct Host {
     pub(crate) stalls: Mutex<Stalls>,
     /// Turns of the permissions that are checked again.
     pub(crate) rechecks: Semaphore,
+    /// The subscriptions that wait for such a turn after a renewal.
+    pub(crate) renewed: Mutex<HashSet<(SessionId, String)>>,
+    pub(crate) failures: Failures,
     hooks: Vec<Hook>,
     /// The start of the node by both clocks.
     started: (Instant, SystemTime),
@@ -70,6 +81,8 @@ impl Host {
             removals: RecentRemovals::default(),
             stalls: Mutex::default(),
             rechecks: Semaphore::new(RECHECKS_MAX),
+            renewed: Mutex::default(),
+            failures: Failures::default(),
             hooks,
             started: (Instant::now(), SystemTime::now()),
         }
@@ -90,6 +103,16 @@ impl Host {
         room.try_with(|channel| work(channel, &room))
     }
 
+    /// [`limited`] for a call that is about one channel, whose failure operators see.
+    pub(crate) async fn limited<T>(&self, channel: &str, call: StoreFuture<'_, T>) -> Result<T> {
+        limited(call).await.inspect_err(|error| self.failures.add(channel, chain(error)))
+    }
+
+    /// The Unix time this long ago.
+    pub(crate) fn before_us(&self, age: Duration) -> u64 {
+        self.now_us().saturating_sub(microseconds(age))
+    }
+
     /// Unix time. It advances with tokio's clock at least, which tests can pause.
     pub(crate) fn now_us(&self) -> u64 {
         let now = SystemTime::now().max(self.started.1 + self.started.0.elapsed());
@@ -108,6 +131,8 @@ pub(crate) struct Namespace {
     /// Set if the items are in a database.
     pub(crate) store: Option<Arc<dyn HistoryStore>>,
     pub(crate) items: Counter,
+    /// Places of the empty channels that stay without members.
+    pub(crate) quiet: Arc<Semaphore>,
 }
 
 impl Namespace {
@@ -118,7 +143,32 @@ impl Namespace {
         store: Option<Arc<dyn HistoryStore>>,
     ) -> Self {
         let items = counter!("dunlin_channel_items_total", "namespace" => name.clone());
-        Self { store: store.filter(|_| rules.is_stored), name, rules, host, items }
+        let quiet = Arc::new(Semaphore::new(QUIET_CHANNELS_MAX.min(rules.channels_max / 2)));
+        Self { store: store.filter(|_| rules.is_stored), name, rules, host, items, quiet }
+    }
+
+    pub(crate) fn channel(&self, key: &str) -> String {
+        [&self.name, key].join(":")
+    }
+
+    /// What a channel keeps in memory.
+    pub(crate) const fn capacity(&self) -> Capacity {
+        let len = if self.store.is_some() { PAGE_LEN_MAX } else { HISTORY_LEN_MAX };
+        Capacity { count: self.rules.history_count, len }
+    }
+
+    /// Decides whether a session may subscribe.
+    pub(crate) async fn check(&self, session: &Session, key: &str, data: Value) -> Result<Grant> {
+        if let Some(patterns) = &self.rules.patterns {
+            patterns.check(session, &self.channel(key))?;
+        }
+        let mut grant = (self.rules.check)(session.clone(), key.to_owned(), data).await?;
+        if grant.info.is_none() && !self.rules.info_claims.is_empty() {
+            // A claim that the login lacks is `null`, so that the client cannot set it.
+            let field = |name: &String| (name.clone(), claim(session, name).unwrap_or_default());
+            grant.info = Some(self.rules.info_claims.iter().map(field).collect::<Map<_, _>>().into());
+        }
+        Ok(grant)
     }
 
     /// Whether its channels are saved in the store of rooms.
@@ -133,7 +183,7 @@ impl Namespace {
 
     /// Items from before this time have expired.
     pub(crate) fn expiry_us(&self) -> u64 {
-        self.host.now_us().saturating_sub(microseconds(self.rules.history_age))
+        self.host.before_us(self.rules.history_age)
     }
 
     pub(crate) fn count_subscription(&self, result: &'static str) {
@@ -152,31 +202,6 @@ impl Namespace {
         })
     }
 
-    /// Adds an item to the store, and gives it to its channel if that is open.
-    pub(crate) async fn append(
-        &self,
-        store: &dyn HistoryStore,
-        cluster: &Cluster,
-        key: &str,
-        item: Item,
-    ) -> Result<Position> {
-        let name = format!("{}:{key}", self.name);
-        let Appended { position, previous } = limited(store.append(&name, &item)).await?;
-        let item = Published { position, item };
-        if let Some(previous) = previous
-            && !matches!(
-                self.host.try_with(&name, |channel, room| channel.add_next(room, previous, &item)),
-                Some(Ok(true))
-            )
-        {
-            let append = Append { key: key.to_owned(), previous, item };
-            let options = CallOptions::default().timeout(APPEND_TIMEOUT);
-            // After a failure the next poll brings the item.
-            call::<IgnoredAny>(cluster, &self.name, "append", &append, &options).await.ok();
-        }
-        Ok(position)
-    }
-
     /// Notifies the channel that has superseded one of this node.
     pub(crate) async fn outdate(&self, cluster: &Cluster, outdate: &Outdate) {
         for _ in 0..OUTDATE_ATTEMPTS_MAX {
@@ -185,31 +210,6 @@ impl Namespace {
                 _ => return,
             }
         }
-    }
-
-    /// Reads the answer of the route `history` from the store.
-    pub(crate) async fn read_history(
-        &self,
-        store: &dyn HistoryStore,
-        read: &ReadHistory,
-    ) -> Result<dunlin::service::Reply> {
-        let (number, count_max) = read.range();
-        let page =
-            limited(store.read_before(&format!("{}:{}", self.name, read.key), number, count_max)).await?;
-        let (expiry_us, mut len) = (self.expiry_us(), 0);
-        let current =
-            page.items.iter().rev().take_while(|item| item.position.time_us >= expiry_us).map(Entry::new);
-        let mut entries = Vec::new();
-        for entry in current {
-            len += entry.json.len();
-            if len > PAGE_LEN_MAX && !entries.is_empty() {
-                break;
-            }
-            entries.push(entry);
-        }
-        // The position of the newest item that is not in the answer.
-        let older = page.items.iter().rev().nth(entries.len()).map_or(page.before, |item| item.position);
-        Ok(history_page(entries.iter().rev(), older.number > 0 && older.time_us >= expiry_us))
     }
 }
 
@@ -220,12 +220,12 @@ pub(crate) async fn limited<T>(call: StoreFuture<'_, T>) -> Result<T> {
         .unwrap_or_else(|_| Err(format!("no answer within {STORE_TIMEOUT:?}").into()));
     result.map_err(|cause| {
         counter!("dunlin_channel_store_errors_total").increment(1);
-        refusal::no_store(cause)
+        if cause.is::<ChannelLocked>() { refusal::locked(cause) } else { refusal::no_store(cause) }
     })
 }
 
 /// The cause of an error of [`limited`].
-pub(crate) fn cause_of(error: &dunlin::Error) -> String {
+pub(crate) fn cause_of(error: &Error) -> String {
     std::error::Error::source(error).map_or_else(|| error.to_string(), chain)
 }
 
@@ -240,8 +240,9 @@ pub(crate) async fn call<T: DeserializeOwned>(
     let body = serde_json::to_vec(payload).map_err(refusal::internal)?;
     match cluster.call_raw(&name::route(namespace, method), body, options).await {
         Ok(answer) => serde_json::from_slice(&answer).map_err(refusal::internal),
-        Err(error) if error.code() == dunlin::Error::NOT_FOUND && !refusal::is(&error, "no_room") => {
-            Err(refusal::no_namespace(namespace))
+        Err(error) if error.code() == Error::NOT_FOUND && !refusal::is(&error, "no_room") => {
+            let is_elsewhere = !cluster.other_nodes_with(&[SERVICE_PREFIX, namespace].concat()).is_empty();
+            Err(if is_elsewhere { refusal::earlier_version() } else { refusal::no_namespace(namespace) })
         }
         Err(error) => Err(error),
     }

@@ -32,10 +32,22 @@ impl Info {
         Ok(Self(text.into()))
     }
 
-    /// A client's own value with the fields that the application has granted, which the client cannot change.
-    pub(crate) fn merged(own: Value, granted: Option<&Self>) -> Result<Self> {
+    /// What members see of a user: the objects of its clients, of which later ones win, with the fields that
+    /// the application has granted. A client cannot change those.
+    pub(crate) fn merged<'a>(own: impl Iterator<Item = &'a Self>, granted: Option<&Self>) -> Result<Self> {
+        let mut merged = None;
+        for info in own {
+            merged = Some(match (merged, info.value()?) {
+                (Some(Value::Object(mut fields)), Value::Object(later)) => {
+                    fields.extend(later);
+                    fields.into()
+                }
+                (_, later) => later,
+            });
+        }
+        let Some(own) = merged else { return Ok(granted.cloned().unwrap_or_else(Self::empty)) };
         let Some(granted) = granted else { return Self::new(&own) };
-        match (own, serde_json::from_str(&granted.0).map_err(refusal::internal)?) {
+        match (own, granted.value()?) {
             (Value::Object(mut own), Value::Object(granted)) => {
                 own.extend(granted);
                 Self::new(&own.into())
@@ -44,6 +56,10 @@ impl Info {
                 "the application has set the info; a client can only add fields to an object",
             )),
         }
+    }
+
+    fn value(&self) -> Result<Value> {
+        serde_json::from_str(&self.0).map_err(refusal::internal)
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -11,10 +11,13 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use crate::limits::{ITEM_LEN_MAX, LABEL_LEN_MAX};
+use crate::limits::{AUTHOR_LEN_MAX, ITEM_LEN_MAX, LABEL_LEN_MAX};
 use crate::name::check_label;
 use crate::position::Position;
 use crate::refusal;
+
+/// Event of an erased item, and of the notice of an erasure.
+pub(crate) const ERASED: &str = "$erased";
 
 /// What is published to a channel.
 #[derive(Debug, Clone)]
@@ -28,6 +31,9 @@ pub struct Item {
     pub id: Option<String>,
     /// The user whose client has sent it; `None` for an item of the application.
     pub from: Option<String>,
+    /// The user on whose behalf the application publishes it, for [`Erase::User`](crate::Erase::User). Clients
+    /// do not get it. It has no effect on an item with `from`.
+    pub author: Option<String>,
 }
 
 /// The payload of an [`Item`].
@@ -51,7 +57,7 @@ pub struct Published {
 impl Item {
     /// An item without an ID.
     pub fn new(event: impl Into<String>, body: Body) -> Self {
-        Self { event: event.into(), body, id: None, from: None }
+        Self { event: event.into(), body, id: None, from: None, author: None }
     }
 
     /// An event as an item: JSON with every serializer, or the bytes of a protobuf event.
@@ -77,7 +83,15 @@ impl Item {
         self
     }
 
+    /// Sets the [`author`](field@Self::author), so that the item is erased with the other items of this user.
+    #[must_use]
+    pub fn author(mut self, uid: impl Into<String>) -> Self {
+        self.author = Some(uid.into());
+        self
+    }
+
     pub(crate) fn check(&self) -> Result<()> {
+        self.author.iter().try_for_each(|uid| check_label("author of an item", uid, AUTHOR_LEN_MAX))?;
         check_label("event of an item", &self.event, LABEL_LEN_MAX)?;
         self.id.iter().try_for_each(|id| check_label("ID of an item", id, LABEL_LEN_MAX))?;
         match self.body.as_bytes().len() {
@@ -91,8 +105,17 @@ impl Item {
             Body::Json(json) => (Some(Cow::Borrowed(&**json)), None),
             Body::Bytes(bytes) => (None, Some(STANDARD.encode(bytes))),
         };
-        let (id, from) = (self.id.as_deref().map(Cow::from), self.from.as_deref().map(Cow::from));
-        Fields { position: None, event: Cow::from(&*self.event), body, body_base64, id, from }
+        let [id, author, from] =
+            [&self.id, &self.author, &self.from].map(|text| text.as_deref().map(Cow::from));
+        Fields { position: None, event: Cow::from(&*self.event), body, body_base64, id, author, from }
+    }
+}
+
+impl Published {
+    /// What remains of an erased item: the event `$erased` with the body `null`.
+    #[must_use]
+    pub fn erased(position: Position) -> Self {
+        Self { position, item: Item::new(ERASED, Body::Json(RawValue::NULL.to_owned())) }
     }
 }
 
@@ -107,7 +130,7 @@ impl Body {
     }
 }
 
-/// An item in JSON. `flatten` cannot pass JSON text on.
+/// An item in JSON. `flatten` cannot pass JSON text on. `entry.rs` relies on the order of the fields.
 #[derive(Serialize, Deserialize)]
 struct Fields<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -119,6 +142,8 @@ struct Fields<'a> {
     body_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<Cow<'a, str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    author: Option<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     from: Option<Cow<'a, str>>,
 }
@@ -134,6 +159,7 @@ impl Fields<'_> {
             body,
             id: self.id.map(Cow::into),
             from: self.from.map(Cow::into),
+            author: self.author.map(Cow::into),
         })
     }
 }
@@ -152,7 +178,8 @@ impl<'de> Deserialize<'de> for Item {
 
 impl Serialize for Published {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Fields { position: Some(self.position), id: None, ..self.item.fields() }.serialize(serializer)
+        Fields { position: Some(self.position), id: None, author: None, ..self.item.fields() }
+            .serialize(serializer)
     }
 }
 

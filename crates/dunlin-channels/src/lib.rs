@@ -19,11 +19,12 @@
 //! The channel `chat:pond` is the room `pond` of the service `$channel:chat`, and presence is its synchronized state. This crate uses only the
 //! public interface of `dunlin`. The guide is `docs/channels.md` in the repository, the protocol `docs/protocol/channels.md`.
 //!
-//! - For programs: `rules.rs`, `setup.rs`, `channels.rs`, `event.rs`; their values are in `item.rs`, `position.rs` and `name.rs`.
-//! - State machines without IO or clock: `history.rs`, `members.rs`, `info.rs`. `limits.rs` has all limits.
+//! - For programs: `rules.rs` with `patterns.rs`, `setup.rs`, `channels.rs`, `event.rs`; their values are in `item.rs`, `position.rs` and `name.rs`.
+//! - State machines without IO or clock: `history.rs` with `entry.rs`, `pages.rs`, `members.rs`, `info.rs`. `limits.rs` has all limits.
 //! - `channel.rs`: the room. `payloads.rs`: its calls and pushes. `host.rs`: what the channels of a node share. `open.rs`: their histories.
-//! - `removal.rs`: removes a user from a channel on all nodes.
-//! - `store.rs`: the interface of a database. `follower.rs`: brings its items to the channels of this node.
+//! - `removal.rs`: removes a user from a channel on all nodes. `erasure.rs`: erases items. `failures.rs`: for operators.
+//! - `store.rs`: the interface of a database. `stored.rs`: its use. `follower.rs`: brings its items to the channels of this node.
+//!   `orders.rs`: carries out what other programs ask for there.
 
 /// The guide, whose example is compiled as a test.
 #[cfg(doctest)]
@@ -37,7 +38,10 @@ mod types_guide {}
 
 mod channel;
 mod channels;
+mod entry;
+mod erasure;
 mod event;
+mod failures;
 mod follower;
 mod history;
 mod host;
@@ -47,6 +51,9 @@ mod limits;
 mod members;
 mod name;
 mod open;
+mod orders;
+mod pages;
+mod patterns;
 mod payloads;
 mod position;
 mod refusal;
@@ -55,15 +62,21 @@ mod rules;
 mod setup;
 mod stalls;
 mod store;
+mod stored;
 
 pub use self::channels::{Channels, HistoryPage, MembersPage};
+pub use self::erasure::Erase;
 pub use self::event::ChannelEvent;
+pub use self::failures::ChannelFailure;
 pub use self::item::{Body, Item, Published};
 pub use self::limits::{
     ITEM_LEN_MAX, KEY_LEN_MAX, LABEL_LEN_MAX, PAGE_COUNT_MAX, PAGE_LEN_MAX, STORE_TIMEOUT,
 };
 pub use self::name::{NamespaceError, SERVICE_PREFIX, check_namespace, split_name};
+pub use self::patterns::PatternError;
 pub use self::position::{Position, PositionError};
 pub use self::rules::{ChannelRules, Grant};
 pub use self::setup::WithChannels;
-pub use self::store::{Appended, Changes, HistoryStore, StoreError, StoreFuture, StoredPage};
+pub use self::store::{
+    Appended, Changes, ChannelLocked, Erased, HistoryStore, Order, StoreError, StoreFuture, StoredPage,
+};

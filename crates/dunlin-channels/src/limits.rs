@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Maximum length of an item's body in bytes: four fit in a history.
+/// Maximum length of an item's body in bytes: four fit in a page.
 pub const ITEM_LEN_MAX: usize = 64 << 10;
 /// Maximum length of an item's event and of its ID, in bytes.
 pub const LABEL_LEN_MAX: usize = 128;
@@ -10,19 +10,29 @@ pub const LABEL_LEN_MAX: usize = 128;
 pub const KEY_LEN_MAX: usize = 128;
 /// Maximum number of items or users in one page.
 pub const PAGE_COUNT_MAX: usize = 1_000;
-/// Maximum length of a page, and of the history that a channel keeps in memory: a quarter of a default send queue.
+/// Maximum length of a page, and of the items that a channel caches of its store: a quarter of a default send queue.
 pub const PAGE_LEN_MAX: usize = 256 << 10;
 /// Time limit on a call of the store, so that callers get their 503 within 3 s.
 pub const STORE_TIMEOUT: Duration = Duration::from_millis(2_500);
 
+/// Length of the items of a channel without a database, as JSON. With their escapes they fit in a packed room.
+pub(crate) const HISTORY_LEN_MAX: usize = 5 << 19;
+/// Length of a channel that moves or is saved: that of all rooms, less a reserve for the room's own fields.
+pub(crate) const PACKED_LEN_MAX: usize = (4 << 20) - (64 << 10);
+/// Part of it that a subscription takes, without its user's info.
+pub(crate) const PACKED_MEMBER_LEN: usize = 256;
 /// Length of a namespace, which is a label of metrics.
 pub(crate) const NAMESPACE_LEN_MAX: usize = 32;
+/// Length of an item's author, as of a user with a login.
+pub(crate) const AUTHOR_LEN_MAX: usize = 256;
 /// Entries of a page for which a client names no limit.
 pub(crate) const PAGE_COUNT_DEFAULT: usize = 100;
 /// Length of a user's information as JSON.
 pub(crate) const INFO_LEN_MAX: usize = 1_024;
 /// Its levels: half of what synchronized state allows.
 pub(crate) const INFO_DEPTH_MAX: usize = 32;
+/// Subscriptions of one user whose own information is merged. Each change reads them all.
+pub(crate) const OWN_INFOS_MAX: usize = 16;
 /// Users above which the part `members` is empty, because each client would get each change.
 pub(crate) const LISTED_USERS_MAX: usize = 1_000;
 /// The same for the length of their IDs and information. A snapshot has at most 512 KiB, and a number can grow from four bytes to nine in it.
@@ -90,3 +100,22 @@ pub(crate) const RECHECKS_MAX: usize = 16;
 pub(crate) const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Length of a client's `data` that is kept for it: enough for a token.
 pub(crate) const KEPT_DATA_LEN_MAX: usize = 4 << 10;
+/// Empty channels without members that a namespace keeps on a node, so that their positions stay valid. A
+/// stop moves that many in about 4 s.
+pub(crate) const QUIET_CHANNELS_MAX: usize = 50_000;
+/// Items that one notice of an erasure names, so that it stays below the length of an item.
+pub(crate) const ERASED_COUNT_MAX: usize = 1_000;
+/// Channels in which a node erases at the same time.
+pub(crate) const ERASURES_MAX: usize = 4;
+/// Channels to which one call publishes at the same time: a batch of the store.
+pub(crate) const PUBLISHES_MAX: usize = 256;
+/// Time after which a node takes no further orders in one tick.
+pub(crate) const ORDERS_TIME: Duration = Duration::from_secs(2);
+/// Age of its last item from which an open channel asks the store to keep it. A store forgets after 30 days.
+pub(crate) const KEEP_AGE: Duration = Duration::from_secs(20 * 24 * 60 * 60);
+/// Time for which the start of a channel that did not exist is valid: no later item can be forgotten by then.
+pub(crate) const START_AGE_MAX: Duration = Duration::from_secs(29 * 24 * 60 * 60);
+/// Time for which a node reports a failure of a channel.
+pub(crate) const FAILURE_TIME: Duration = Duration::from_secs(60);
+/// Number of channels whose failures it reports.
+pub(crate) const FAILURES_MAX: usize = 100;

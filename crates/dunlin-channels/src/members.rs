@@ -1,6 +1,7 @@
 //! The subscriptions of one channel, and the users that presence lists. It knows neither sessions nor clocks: both are arguments.
 //!
-//! Invariants: a user is listed while it has a listed session, and until its time to linger has passed; its joins and leaves alternate.
+//! Invariants: a user is listed while it has a listed session, and until its time to linger has passed; its joins and leaves alternate;
+//! the info of a client ends with its subscription, or when its user has lingered.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::Bound;
@@ -11,7 +12,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::info::Info;
-use crate::limits::{LISTED_LEN_MAX, LISTED_USERS_MAX};
+use crate::limits::{LISTED_LEN_MAX, LISTED_USERS_MAX, OWN_INFOS_MAX, PACKED_MEMBER_LEN};
 use crate::refusal;
 
 /// What a session was permitted when it subscribed.
@@ -24,6 +25,9 @@ pub(crate) struct Subscription {
     /// The client's `data` as JSON, for another check. It does not move, so that large channels can.
     #[serde(skip)]
     pub(crate) data: Option<Box<str>>,
+    /// Whether its page has closed, and may be back in a moment.
+    #[serde(skip)]
+    pub(crate) lingers: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,6 +36,9 @@ struct User {
     sessions: u32,
     /// The info from the last permission check.
     granted: Option<Info>,
+    /// The infos of its clients, the latest last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    own: Vec<(SessionId, Info)>,
     /// The granted fields with those of its clients, as members see them.
     info: Info,
     /// Set while it has no session.
@@ -81,15 +88,18 @@ impl Members {
         if let Some(uid) = new.uid.as_deref().filter(|_| new.is_listed) {
             self.add_session(uid, granted);
         }
+        let is_same = |old: &Subscription| new.is_listed && old.uid == new.uid;
+        // A session that subscribes again keeps its info.
+        let ended = self.subscriptions.get(&session).filter(|old| !is_same(old)).map(|_| session);
         if let Some(old) = self.subscriptions.insert(session, new) {
-            self.remove_session(old, None);
+            self.remove_session(ended, old, None);
         }
     }
 
     /// Ends a subscription. If it was the last one of its user, the user leaves at `leaves_at`, or at once. These times must not decrease.
     pub(crate) fn handle_left(&mut self, session: SessionId, leaves_at: Option<Instant>) {
         let Some(old) = self.subscriptions.remove(&session) else { return };
-        self.remove_session(old, leaves_at);
+        self.remove_session(Some(session), old, leaves_at);
         if self.subscriptions.len() <= self.subscriptions.capacity() / 8 {
             self.subscriptions.shrink_to_fit();
         }
@@ -103,21 +113,38 @@ impl Members {
         let Some(subscription) = self.subscriptions.get_mut(&session) else { return };
         let anonymous = Subscription { may_send: subscription.may_send, ..Subscription::default() };
         let old = std::mem::replace(subscription, anonymous);
-        self.remove_session(old, None);
+        self.remove_session(Some(session), old, None);
     }
 
-    /// Changes the information of the session's user, if it is listed.
-    pub(crate) fn handle_info(&mut self, session: SessionId, own: Value) -> Result<()> {
+    /// Notes that the user of a subscription lingers when that ends.
+    pub(crate) fn handle_closed_page(&mut self, session: SessionId) {
+        self.subscriptions.entry(session).and_modify(|subscription| subscription.lingers = true);
+    }
+
+    /// Replaces the information of the session, if its user is listed.
+    pub(crate) fn handle_info(&mut self, session: SessionId, own: &Value) -> Result<()> {
         let subscription = self.subscriptions.get(&session).ok_or_else(refusal::not_subscribed)?;
-        let uid = subscription.uid.as_deref().filter(|_| subscription.is_listed);
-        let Some(user) = uid.and_then(|uid| self.users.get_mut(uid)) else {
-            return Info::new(&own).map(drop);
-        };
-        let info = Info::merged(own, user.granted.as_ref())?;
+        let own = Info::new(own)?;
+        let Some(uid) = subscription.uid.clone().filter(|_| subscription.is_listed) else { return Ok(()) };
+        let user = self.users.get_mut(&uid).expect("the user of a listed session is listed");
+        Info::merged([&own].into_iter(), user.granted.as_ref())?;
+        user.own.retain(|(other, _)| *other != session);
+        user.own.drain(..user.own.len().saturating_sub(OWN_INFOS_MAX - 1));
+        user.own.push((session, own));
+        self.merge_info(&uid);
+        Ok(())
+    }
+
+    /// Updates what members see of a user. Of infos that are too long together, the earliest are left out.
+    fn merge_info(&mut self, uid: &str) {
+        let Some(user) = self.users.get_mut(uid) else { return };
+        let merged =
+            |skipped| Info::merged(user.own.iter().skip(skipped).map(|(_, own)| own), user.granted.as_ref());
+        let info =
+            (0..=user.own.len()).find_map(|skipped| merged(skipped).ok()).expect("a granted info is valid");
         self.len = self.len + info.len() - user.info.len();
         self.version += u64::from(user.info != info);
         user.info = info;
-        Ok(())
     }
 
     /// Lets the users leave whose time to linger has passed; without a time, all that linger.
@@ -142,32 +169,48 @@ impl Members {
     }
 
     fn add_session(&mut self, uid: &str, granted: Option<Info>) {
-        let info = granted.clone().unwrap_or_else(Info::empty);
         let Some(user) = self.users.get_mut(uid) else {
+            let info = granted.clone().unwrap_or_else(Info::empty);
             (self.len, self.version) = (self.len + uid.len() + info.len(), self.version + 1);
             self.changes.push(Change::Joined(uid.into(), info.clone()));
-            self.users.insert(uid.into(), Box::new(User { sessions: 1, granted, info, leaves_at: None }));
+            let user = User { sessions: 1, granted, own: Vec::new(), info, leaves_at: None };
+            self.users.insert(uid.into(), Box::new(user));
             return;
         };
+        let has_lingered = user.sessions == 0;
         (user.sessions, user.leaves_at) = (user.sessions + 1, None);
-        // Otherwise the fields stay that its clients have added.
-        if user.granted != granted {
-            (self.len, self.version) = (self.len + info.len() - user.info.len(), self.version + 1);
-            (user.granted, user.info) = (granted, info);
+        if has_lingered {
+            user.own.clear();
+        }
+        if has_lingered || user.granted != granted {
+            user.granted = granted;
+            self.merge_info(uid);
         }
     }
 
-    fn remove_session(&mut self, old: Subscription, leaves_at: Option<Instant>) {
+    /// `ended`: the session whose info ends.
+    fn remove_session(&mut self, ended: Option<SessionId>, old: Subscription, leaves_at: Option<Instant>) {
         let Some(uid) = old.uid.filter(|_| old.is_listed) else { return };
         let user = self.users.get_mut(&uid).expect("the user of a listed session is listed");
         user.sessions -= 1;
         match leaves_at {
+            // A user who lingers keeps its info, so that a client which returns with it causes no change.
             Some(at) if user.sessions == 0 => {
                 user.leaves_at = leaves_at;
                 self.lingering.push_back((at, uid));
             }
-            _ => self.drop_lingering(&uid),
+            _ if user.sessions == 0 => self.drop_lingering(&uid),
+            _ => {
+                if user.own.extract_if(.., |(session, _)| Some(*session) == ended).count() > 0 {
+                    self.merge_info(&uid);
+                }
+            }
         }
+    }
+
+    /// About the length of the serialized form, in which an info is there up to three times, and escaped.
+    pub(crate) fn packed_len(&self) -> usize {
+        self.subscriptions.len() * PACKED_MEMBER_LEN + 4 * self.len
     }
 
     pub(crate) fn change_count(&self) -> usize {

@@ -43,7 +43,7 @@ impl OpenChannels {
 
     pub(crate) fn insert(&self, name: &Arc<str>, history: &SharedHistory, room: &Room) {
         lock(&self.by_name).insert(name.clone(), (history.clone(), room.clone()));
-        self.change(history, History::recount);
+        self.change(history, History::restore);
     }
 
     pub(crate) fn remove(&self, name: &str, history: &SharedHistory) {
@@ -108,6 +108,11 @@ impl OpenChannels {
     /// The room of a channel, if it is open.
     pub(crate) fn room(&self, name: &str) -> Option<Room> {
         lock(&self.by_name).get(name).map(|(_, room)| room.clone())
+    }
+
+    /// The history of a channel, if it is open.
+    pub(crate) fn history(&self, name: &str) -> Option<SharedHistory> {
+        lock(&self.by_name).get(name).map(|(history, _)| history.clone())
     }
 
     /// The names of the open channels for which `is_meant` returns `true`.

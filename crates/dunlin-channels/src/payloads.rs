@@ -1,13 +1,12 @@
 //! The payloads of a channel's routes, and its pushes. All are JSON with every serializer.
 
 use dunlin::serializer::{SerializeError, SerializerKind};
-use dunlin::service::Reply;
-use dunlin::{Event, SessionId};
+use dunlin::{Event, Room, Session, SessionId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::history::Entry;
+use crate::erasure::Erase;
 use crate::item::{Item, Published};
 use crate::limits::{PAGE_COUNT_DEFAULT, PAGE_COUNT_MAX};
 use crate::position::Position;
@@ -25,6 +24,27 @@ pub(crate) struct Subscribe {
     pub(crate) last: Option<usize>,
     #[serde(default)]
     pub(crate) data: Value,
+    /// Whether the client subscribes again after an answer with `more`.
+    #[serde(default)]
+    pub(crate) pages: bool,
+    /// Whether `since` stands for item 0, whatever its time.
+    #[serde(skip)]
+    pub(crate) is_since_start: bool,
+}
+
+impl Subscribe {
+    /// Number of the item before the `last` ones.
+    pub(crate) fn last_after(&self, newest: Position) -> u64 {
+        newest.number.saturating_sub(self.last.unwrap_or(0) as u64)
+    }
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Unsubscribe {
+    pub(crate) key: String,
+    /// Whether presence keeps the user as after a lost connection.
+    #[serde(default)]
+    pub(crate) linger: bool,
 }
 
 #[derive(Deserialize)]
@@ -45,6 +65,8 @@ pub(crate) struct ReadHistory {
     pub(crate) key: String,
     pub(crate) before: Option<Position>,
     pub(crate) limit: Option<usize>,
+    #[serde(default)]
+    pub(crate) after: Option<Position>,
 }
 
 impl ReadHistory {
@@ -83,9 +105,15 @@ pub(crate) struct Remove {
     pub(crate) uid: String,
 }
 
-/// The user of a member has logged out.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Logout {
+pub(crate) struct EraseItems {
+    pub(crate) key: String,
+    pub(crate) what: Erase,
+}
+
+/// The payload of routes that are about one member.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct OfMember {
     pub(crate) key: String,
     pub(crate) session: SessionId,
 }
@@ -103,33 +131,54 @@ pub(crate) struct At {
     pub(crate) position: Position,
 }
 
-/// An answer with `items`, behind the fields in `head`. Items are JSON already, and are only copied.
-pub(crate) fn with_items<'a>(head: &str, entries: impl Iterator<Item = &'a Entry> + Clone) -> Reply {
-    let len: usize = entries.clone().map(|entry| entry.json.len() + 1).sum();
-    let mut text = String::with_capacity(head.len() + len + 12);
-    text.extend(["{", head, "\"items\":["]);
-    for (index, entry) in entries.enumerate() {
-        text.extend([if index == 0 { "" } else { "," }, &entry.json]);
+/// A push of a channel, as an object with the fields beside `channel`. A member that misses one with an item
+/// notices that by the next position.
+#[derive(Clone, Copy)]
+pub(crate) enum Push<J> {
+    /// An item, or only a position.
+    Item(J),
+    /// A passing event, with the position of the newest item.
+    Passing(J),
+}
+
+impl<J: AsRef<str>> Push<J> {
+    pub(crate) fn boxed(&self) -> Push<Box<str>> {
+        match self {
+            Self::Item(json) => Push::Item(json.as_ref().into()),
+            Self::Passing(json) => Push::Passing(json.as_ref().into()),
+        }
     }
-    text.push_str("]}");
-    Reply::text(text)
+
+    pub(crate) fn len(&self) -> usize {
+        let (Self::Item(json) | Self::Passing(json)) = self;
+        json.as_ref().len()
+    }
+
+    pub(crate) fn broadcast(&self, room: &Room, channel: &str) {
+        match self {
+            Self::Item(json) => room.broadcast(&Named::<false> { channel, json: json.as_ref() }),
+            Self::Passing(json) => room.broadcast(&Named::<true> { channel, json: json.as_ref() }),
+        }
+        .ok();
+    }
+
+    pub(crate) fn send(&self, session: &Session, channel: &str) {
+        match self {
+            Self::Item(json) => session.push(&Named::<false> { channel, json: json.as_ref() }),
+            Self::Passing(json) => session.push(&Named::<true> { channel, json: json.as_ref() }),
+        }
+        .ok();
+    }
 }
 
-/// The answer of the route `history`.
-pub(crate) fn history_page<'a>(entries: impl Iterator<Item = &'a Entry> + Clone, has_older: bool) -> Reply {
-    let next = entries.clone().next().filter(|_| has_older);
-    with_items(&next.map(|first| format!("\"next\":\"{}\",", first.position)).unwrap_or_default(), entries)
+/// A [`Push`] with the name of its channel.
+struct Named<'a, const IS_PASSING: bool> {
+    channel: &'a str,
+    json: &'a str,
 }
 
-/// The push with an item, or with only a position.
-pub(crate) struct ItemPush<'a> {
-    pub(crate) channel: &'a str,
-    /// An object with the other fields.
-    pub(crate) json: &'a str,
-}
-
-impl Event for ItemPush<'_> {
-    const ROUTE: &'static str = "$channel.item";
+impl<const IS_PASSING: bool> Event for Named<'_, IS_PASSING> {
+    const ROUTE: &'static str = if IS_PASSING { "$channel.event" } else { "$channel.item" };
 
     fn encode(&self, _: &SerializerKind, out: &mut Vec<u8>) -> Result<(), SerializeError> {
         out.reserve(self.channel.len() + self.json.len() + 16);

@@ -50,13 +50,26 @@ pub(crate) fn no_store(cause: impl Into<StoreError>) -> Error {
     refused(Error::UNAVAILABLE, "the store of channels is not available", "no_store").with_cause(cause)
 }
 
+pub(crate) fn locked(cause: StoreError) -> Error {
+    refused(Error::UNAVAILABLE, "a transaction in the database keeps the channel locked", "no_store")
+        .with_cause(cause)
+}
+
+pub(crate) fn unknown_position() -> Error {
+    refused(Error::CONFLICT, "the channel does not have the items after this position", "unknown_position")
+}
+
+pub(crate) fn earlier_version() -> Error {
+    again("a node of an earlier version has the channel; repeat the call after the upgrade")
+}
+
 /// The call has a chance when it is repeated.
 pub(crate) fn again(message: &'static str) -> Error {
     refused(Error::UNAVAILABLE, message, "again")
 }
 
-pub(crate) fn unconfirmed(cause: &str) -> Error {
-    refused(Error::UNAVAILABLE, format!("cannot confirm the removal, because {cause}; repeat it"), "again")
+pub(crate) fn unconfirmed(what: &str, cause: &str) -> Error {
+    refused(Error::UNAVAILABLE, format!("cannot confirm the {what}, because {cause}; repeat it"), "again")
 }
 
 pub(crate) fn internal(cause: impl Into<StoreError>) -> Error {

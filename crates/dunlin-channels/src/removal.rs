@@ -68,7 +68,8 @@ impl Removal {
                         count += serde_json::from_slice::<usize>(&answer).map_err(refusal::internal)?;
                     }
                     Err(error) => {
-                        failure = Some(refusal::unconfirmed("a node does not answer").with_cause(error));
+                        failure =
+                            Some(refusal::unconfirmed("removal", "a node does not answer").with_cause(error));
                     }
                 }
             }
@@ -76,7 +77,8 @@ impl Removal {
             count += self.call_channel(cluster).await?;
             if cluster.may_have_been_absent(began) {
                 // Its list of the other nodes may be outdated.
-                failure = Some(refusal::unconfirmed("this node has lost contact with the registry"));
+                failure =
+                    Some(refusal::unconfirmed("removal", "this node has lost contact with the registry"));
             }
             match failure {
                 None => return Ok(count),

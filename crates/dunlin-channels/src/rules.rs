@@ -12,6 +12,7 @@ use crate::limits::{
     CHANNELS_MAX_DEFAULT, HISTORY_AGE_DEFAULT, LINGER_DEFAULT, LINGER_MAX, MEMBERS_MAX_DEFAULT,
     SUBSCRIPTIONS_MAX_DEFAULT,
 };
+use crate::patterns::{PatternError, Patterns};
 use crate::refusal;
 
 type Check = Arc<dyn Fn(Session, String, Value) -> BoxFuture<'static, Result<Grant>> + Send + Sync>;
@@ -22,6 +23,8 @@ pub(crate) enum Basis {
     Nothing,
     /// The session's user.
     User,
+    /// The values of the session's login.
+    Patterns,
     /// A decision of the application, which can revoke it.
     Application,
 }
@@ -32,12 +35,16 @@ pub(crate) enum Basis {
 pub struct ChannelRules {
     pub(crate) check: Check,
     pub(crate) basis: Basis,
+    pub(crate) patterns: Option<Arc<Patterns>>,
+    pub(crate) recheck_every: Option<Duration>,
+    pub(crate) info_claims: Vec<String>,
     pub(crate) history_count: usize,
     pub(crate) history_age: Duration,
     pub(crate) has_presence: bool,
     pub(crate) linger: Duration,
     pub(crate) is_stored: bool,
     pub(crate) may_send: bool,
+    pub(crate) may_pass: bool,
     pub(crate) members_max: usize,
     pub(crate) channels_max: usize,
     pub(crate) subscriptions_max: usize,
@@ -56,8 +63,8 @@ pub struct Grant {
 
 impl ChannelRules {
     /// `check` decides each subscription, on the channel's node. It gets the session, the key of the channel and the client's `data`. Its error is
-    /// the client's answer. It delays no other client. A node that may have missed a
-    /// [removal](crate::Channels::remove) runs it again for its subscribers.
+    /// the client's answer. It delays no other client. It runs again when a subscriber renews its login, and on a node that may have
+    /// missed a [removal](crate::Channels::remove).
     ///
     /// ```
     /// use dunlin::{Error, Result, Session};
@@ -83,12 +90,16 @@ impl ChannelRules {
         Self {
             check: Arc::new(move |session, key, data| Box::pin(check(session, key, data))),
             basis: Basis::Application,
+            patterns: None,
+            recheck_every: None,
+            info_claims: Vec::new(),
             history_count: 0,
             history_age: HISTORY_AGE_DEFAULT,
             has_presence: false,
             linger: LINGER_DEFAULT,
             is_stored: false,
             may_send: false,
+            may_pass: false,
             members_max: MEMBERS_MAX_DEFAULT,
             channels_max: CHANNELS_MAX_DEFAULT,
             subscriptions_max: SUBSCRIPTIONS_MAX_DEFAULT,
@@ -120,7 +131,41 @@ impl ChannelRules {
         Self { basis: Basis::User, ..rules }
     }
 
-    /// Keeps the newest `count` items of a channel for recovery, 256 KiB at most, until they have this age. Default: none.
+    /// A client may subscribe to the channels whose names match a pattern with the values of its login.
+    ///
+    /// `{uid}`, `{claims.NAME}` and `{attributes.NAME}` stand for the user, a [claim](dunlin::Claims) and a
+    /// [shared value](Session::share); a list stands for each of its entries. `*` at the end matches the rest of
+    /// the name. A subscription ends when the values no longer match.
+    ///
+    /// ```
+    /// use dunlin_channels::ChannelRules;
+    ///
+    /// let rules = ChannelRules::matching(&["org:{claims.org_id}", "org:{claims.org_id}/*", "{claims.channels}"])?;
+    /// # Ok::<(), dunlin_channels::PatternError>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`PatternError`], also for a pattern without a value.
+    pub fn matching(patterns: &[&str]) -> Result<Self, PatternError> {
+        let patterns = Some(Arc::new(Patterns::parse(patterns)?));
+        Ok(Self { basis: Basis::Patterns, patterns, ..Self::anyone() })
+    }
+
+    /// Also checks the permission of each subscriber again in this interval, of at least a second.
+    pub fn recheck_every(mut self, interval: Duration) -> Self {
+        self.recheck_every = Some(interval.max(Duration::from_secs(1)));
+        self
+    }
+
+    /// Presence shows these claims of a user's login, unless its [`Grant`] has an info.
+    pub fn info_claims(mut self, names: &[&str]) -> Self {
+        self.info_claims = names.iter().map(|name| (*name).to_owned()).collect();
+        self
+    }
+
+    /// Keeps the newest `count` items of a channel for recovery, 2.5 MiB at most, until they have this age. A
+    /// [store of histories](crate::WithChannels::history_store) keeps all items until then. Default: none.
     pub const fn history(mut self, count: usize, age: Duration) -> Self {
         (self.history_count, self.history_age) = (count, age);
         self
@@ -148,6 +193,12 @@ impl ChannelRules {
     /// Lets users publish with the route `send`, unless their [`Grant`] says otherwise.
     pub const fn may_send(mut self) -> Self {
         self.may_send = true;
+        self
+    }
+
+    /// Lets all users send passing events with the route `pass`. Those who may send can do so anyway.
+    pub const fn may_pass(mut self) -> Self {
+        self.may_pass = true;
         self
     }
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use dunlin::service::RoomMount;
 use dunlin::{App, Extension, RouteOptions};
 
-use crate::channel::{Channel, report_logout};
+use crate::channel::{Channel, report_logout, report_renewal};
+use crate::erasure;
 use crate::event::ChannelEvent;
 use crate::follower::Follower;
 use crate::host::{Hook, Host, Namespace, Namespaces};
@@ -16,6 +17,7 @@ use crate::limits::{
 };
 use crate::name::{SERVICE_PREFIX, check_namespace};
 use crate::open::OpenChannels;
+use crate::orders::Orders;
 use crate::removal;
 use crate::rules::{Basis, ChannelRules};
 use crate::store::HistoryStore;
@@ -86,7 +88,11 @@ impl Extension for Setup {
         if let Some(store) = namespaces.values().find_map(|namespace| namespace.store.clone()) {
             app = app.service(Follower::new(host, store));
         }
+        if let Some(store) = self.store {
+            app = app.service(Orders::new(store));
+        }
         let app = app.route_with(removal::ROUTE, RouteOptions::default().internal(), removal::answer);
+        let app = app.route_with(erasure::ROUTE, RouteOptions::default().internal(), erasure::answer);
         Ok(app.state(Namespaces(namespaces)))
     }
 }
@@ -103,8 +109,13 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
         .mailbox(MAILBOX_LEN)
         .idle(namespace.idle())
         .sync_every(PRESENCE_EVERY);
-    let rooms =
-        if rules.basis == Basis::Nothing { rooms.on_logout(report_logout) } else { rooms.leaves_at_logout() };
+    let rooms = match rules.basis {
+        Basis::Nothing => rooms.on_logout(report_logout),
+        Basis::User => rooms.leaves_at_logout(),
+        Basis::Patterns => rooms.leaves_at_logout().on_renewal(report_renewal, true),
+        // Its check may set values itself.
+        Basis::Application => rooms.leaves_at_logout().on_renewal(report_renewal, false),
+    };
     let checked = namespace.clone();
     let rooms = match namespace.store {
         Some(_) => rooms.checks_history_store(move || checked.clone().check_store()),

@@ -1,10 +1,13 @@
 //! [`HistoryStore`]: a database that numbers and keeps the items of channels for all nodes.
 
 use std::error::Error;
+use std::future::ready;
 use std::time::Duration;
 
 use dunlin::service::BoxFuture;
+use serde::{Deserialize, Serialize};
 
+use crate::erasure::Erase;
 use crate::item::{Item, Published};
 use crate::position::Position;
 
@@ -46,11 +49,73 @@ pub trait HistoryStore: Send + Sync + 'static {
     /// missing here. By default all are missing.
     fn positions<'a>(&'a self, channels: &'a [&'a str]) -> StoreFuture<'a, Vec<(String, Position)>> {
         let _ = channels;
-        Box::pin(std::future::ready(Ok(Vec::new())))
+        Box::pin(ready(Ok(Vec::new())))
     }
 
     /// Deletes items of a namespace that are older than `age`, but keeps the position before the remaining ones. Each node calls it every 10 s.
     fn expire<'a>(&'a self, namespace: &'a str, age: Duration) -> StoreFuture<'a, ()>;
+
+    /// Notes that these channels are open, for a store that forgets channels 30 days after their last item. A
+    /// node calls it every 10 minutes for those that have been quiet for 20 days.
+    fn keep<'a>(&'a self, channels: &'a [&'a str]) -> StoreFuture<'a, ()> {
+        let _ = channels;
+        Box::pin(ready(Ok(())))
+    }
+
+    /// Erases up to 1,000 items, which read as [`Published::erased`] with their ID from then on. In the same
+    /// transaction it adds the notice that `docs/protocol/channels.md` describes. By default it fails.
+    fn erase<'a>(&'a self, channel: &'a str, what: &'a Erase) -> StoreFuture<'a, Erased> {
+        let _ = (channel, what);
+        Box::pin(ready(Err("the store does not implement `erase`".into())))
+    }
+
+    /// The names of up to 1,000 channels with items that [`Erase::User`] would erase. By default it fails.
+    fn channels_of<'a>(&'a self, uid: &'a str) -> StoreFuture<'a, Vec<String>> {
+        let _ = uid;
+        Box::pin(ready(Err("the store does not implement `channels_of`".into())))
+    }
+
+    /// Some of the orders that other programs have left, each with its number. An order is returned again
+    /// after some seconds, to any node, until it is [ended](Self::end_order). A node calls this every 500 ms.
+    fn take_orders(&self) -> StoreFuture<'_, Vec<(u64, Order)>> {
+        Box::pin(ready(Ok(Vec::new())))
+    }
+
+    /// Deletes an order that was carried out.
+    fn end_order(&self, number: u64) -> StoreFuture<'_, ()> {
+        let _ = number;
+        Box::pin(ready(Ok(())))
+    }
+}
+
+/// The [`StoreError`] of a call that has waited in vain for another writer of its channel.
+#[derive(Debug, Clone, Copy, Default, thiserror::Error)]
+#[error("another transaction keeps the channel locked")]
+#[non_exhaustive]
+pub struct ChannelLocked;
+
+/// The result of [`HistoryStore::erase`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Erased {
+    /// Number of erased items.
+    pub count: usize,
+    /// Whether the call has to be repeated for further ones.
+    pub has_more: bool,
+    /// Newest position of the channel afterwards; `None` if the store does not have the channel.
+    pub newest: Option<Position>,
+}
+
+/// Work that a program with access to the store asks of the nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Order {
+    /// [`Channels::remove`](crate::Channels::remove), with the channel and the user.
+    Remove(String, String),
+    /// [`Channels::erase_user`](crate::Channels::erase_user).
+    EraseUser(String),
+    /// Items of this channel were changed by hand, so it has to read them again.
+    Reload(String),
 }
 
 /// The result of [`HistoryStore::append`].

@@ -5,20 +5,23 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
-use dunlin_channels::{Appended, Item};
+use dunlin_channels::{Appended, ChannelLocked, Item, StoreError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::timeout;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use crate::error::Failure;
-use crate::history::{Columns, position};
+use crate::history::Columns;
 use crate::limits::{
     BATCH_COUNT_MAX, BATCH_LEN_MAX, CALL_TIME, LANE_LEN, LANES, LOCK_WAIT_MS, LOCK_WAITS_MAX,
 };
 use crate::pool::{Pool, pause};
+use crate::rows::position;
 
-const APPEND: &str = "SELECT number, time_us, previous_us FROM dunlin.append($6, $1, $2, $3, $4, $5, $7)";
+const APPEND: &str = "SELECT number, time_us, previous_us FROM dunlin.append($7, $1, $2, $3, $4, $5, $8, $6)";
 
 #[derive(Clone)]
 pub(crate) struct Batches([mpsc::Sender<Append>; LANES]);
@@ -27,7 +30,7 @@ struct Append {
     channel: String,
     item: Item,
     /// How often its channel was locked.
-    retries: u32,
+    retries: Arc<AtomicU32>,
     answer: oneshot::Sender<Result<Appended, Failure>>,
 }
 
@@ -52,13 +55,21 @@ impl Batches {
         }))
     }
 
-    /// Adds an item. It waits without a time limit while the channel is locked; once the future is dropped, the item is not sent any more.
-    pub(crate) async fn append(&self, channel: &str, item: &Item) -> Result<Appended, Failure> {
+    /// Adds an item, within the time of a call. Once the future is dropped, the item is not sent any more.
+    pub(crate) async fn append(&self, channel: &str, item: &Item) -> Result<Appended, StoreError> {
         let [.., hash] = BuildHasherDefault::<DefaultHasher>::default().hash_one(channel).to_be_bytes();
-        let (answer, result) = oneshot::channel();
-        let append = Append { channel: channel.to_owned(), item: item.clone(), retries: 0, answer };
-        self.0[usize::from(hash) % LANES].send(append).await.map_err(|_| Failure::Ended)?;
-        result.await.map_err(|_| Failure::Ended)?
+        let ((answer, result), retries) = (oneshot::channel(), Arc::<AtomicU32>::default());
+        let append =
+            Append { channel: channel.to_owned(), item: item.clone(), retries: retries.clone(), answer };
+        let appending = async {
+            self.0[usize::from(hash) % LANES].send(append).await.map_err(|_| Failure::Ended)?;
+            result.await.map_err(|_| Failure::Ended)?
+        };
+        match timeout(CALL_TIME, appending).await {
+            Ok(result) => Ok(result?),
+            Err(_) if retries.load(Ordering::Relaxed) > 0 => Err(ChannelLocked::default().into()),
+            Err(_) => Err(Failure::Late.into()),
+        }
     }
 }
 
@@ -88,11 +99,14 @@ impl Lane {
         if let Ok(_turn) = self.lock_waits.try_acquire() {
             appends = self.send(appends, LOCK_WAIT_MS).await;
         }
-        let Some(retries) = appends.iter().map(|append| append.retries).min() else { return };
+        let Some(retries) = appends.iter().map(|append| append.retries.fetch_add(1, Ordering::Relaxed)).min()
+        else {
+            return;
+        };
         pause(retries).await;
         for append in appends {
             // The lane runs as long as this task.
-            self.queue.send(Append { retries: append.retries + 1, ..append }).await.ok();
+            self.queue.send(append).await.ok();
         }
     }
 

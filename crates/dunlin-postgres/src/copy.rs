@@ -16,15 +16,15 @@ const ADD_ROOM: &str =
     "INSERT INTO dunlin.rooms (service, key, token, number, value) VALUES ($1, $2, $3, 0, $4)
     ON CONFLICT DO NOTHING RETURNING true";
 
-/// `$8` has the time of the position before the items, and then theirs. A channel that has never had an item is replaced.
+/// `$9` has the time of the position before the items, and then theirs. A channel that has never had an item is replaced.
 const ADD_CHANNEL: &str = "WITH channel AS (
-    INSERT INTO dunlin.channels AS c (name, last, time_us) VALUES ($6, $7 + cardinality($1), $8[cardinality($8)])
+    INSERT INTO dunlin.channels AS c (name, last, time_us) VALUES ($7, $8 + cardinality($1), $9[cardinality($9)])
     ON CONFLICT (name) DO UPDATE SET last = excluded.last, time_us = excluded.time_us WHERE c.last = 0 AND excluded.last > 0
     RETURNING name
 ), items AS (
-    INSERT INTO dunlin.items (channel, number, time_us, previous_us, event, body, is_json, uid, id)
-    SELECT name, $7 + n, $8[n + 1], $8[n], event, body, is_json, uid, id
-    FROM channel, unnest($1, $2, $3, $4, $5) WITH ORDINALITY AS i (event, body, is_json, uid, id, n)
+    INSERT INTO dunlin.items (channel, number, time_us, previous_us, event, body, is_json, uid, id, author)
+    SELECT name, $8 + n, $9[n + 1], $9[n], event, body, is_json, uid, id, author
+    FROM channel, unnest($1, $2, $3, $4, $5, $6) WITH ORDINALITY AS i (event, body, is_json, uid, id, author, n)
 ) SELECT true FROM channel";
 
 /// The result of [`Postgres::copy_from`].
@@ -78,6 +78,7 @@ struct SavedHistory {
 #[derive(Deserialize)]
 struct SavedItem {
     id: Option<String>,
+    author: Option<String>,
     json: String,
 }
 
@@ -128,10 +129,10 @@ impl Postgres {
         let saved: SavedRoom = serde_json::from_slice(value).map_err(RoomStoreError::failed)?;
         let SavedHistory { before, items: saved } = saved.value.history;
         let (mut items, mut times) = (Vec::new(), vec![bigint(before.time_us)]);
-        for SavedItem { id, json } in saved {
+        for SavedItem { id, author, json } in saved {
             let Published { position, mut item } =
                 serde_json::from_str(&json).map_err(RoomStoreError::failed)?;
-            item.id = id;
+            (item.id, item.author) = (id, author);
             items.push(item);
             times.push(bigint(position.time_us));
         }

@@ -53,8 +53,8 @@ pub(crate) enum Failure {
     Lookup { server: Arc<str>, source: Arc<io::Error> },
     #[error("the database {server} has not answered within {time:?}")]
     Timeout { server: Arc<str>, time: Duration },
-    #[error("the database has not answered in time, or another transaction keeps the channel locked")]
-    Locked,
+    #[error("the database has not taken the item in time")]
+    Late,
     #[error("a statement of the store has failed")]
     Statement(#[source] Arc<tokio_postgres::Error>),
     #[error(
@@ -109,7 +109,7 @@ impl Failure {
                     || source.code().is_some_and(|code| is_of_class(code, &["08", "25", "40", "53", "55", "57"]))
             }
             Self::Migration(cause) => cause.is_retryable(),
-            Self::Lookup { .. } | Self::Timeout { .. } | Self::Locked => true,
+            Self::Lookup { .. } | Self::Timeout { .. } | Self::Late => true,
             Self::Schema { .. } | Self::Invalid(_) | Self::Ended => false,
         }
     }

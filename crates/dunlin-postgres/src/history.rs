@@ -1,34 +1,52 @@
-//! [`HistoryStore`] by the functions of the schema, which `migrations/1.sql` explains. Read next: `batches.rs`.
+//! [`HistoryStore`] by the functions of the schema, which `migrations/1.sql` and `4.sql` explain. Read next:
+//! `rows.rs` and `batches.rs`.
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use dunlin_channels::{
-    Appended, Body, Changes, HistoryStore, Item, PAGE_COUNT_MAX, PAGE_LEN_MAX, Position, Published,
-    StoreFuture, StoredPage,
+    Appended, Body, Changes, ChannelLocked, Erase, Erased, HistoryStore, Item, Order, PAGE_COUNT_MAX,
+    PAGE_LEN_MAX, Position, Published, StoreFuture, StoredPage,
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
 use crate::error::Failure;
-use crate::limits::{AGE_MIN, CALL_TIME, CHANGES_MAX, DELETE_COUNT_MAX, EXPIRE_TIME};
+use crate::limits::{
+    AGE_MIN, CALL_TIME, CHANGES_MAX, DELETE_COUNT_MAX, DRAIN_COUNT_MAX, DRAIN_TIME_MS, ERASE_WAIT_MS,
+    EXPIRE_TIME, ORDERS_MAX,
+};
 use crate::pool::{Parameters, bigint, lock, pause};
+use crate::rows::{Rows, position};
 use crate::store::Postgres;
 
 const READ_BEFORE: &str = "SELECT number, time_us, previous_us, is_json, event, body, uid, id FROM dunlin.read_before($1, $2, $3, $4)";
 const READ_AFTER: &str = "SELECT number, time_us, previous_us, is_json, event, body, uid, id FROM dunlin.read_after($1, $2, $3, $4)";
 const CREATE: &str = "SELECT dunlin.lock_channel($1, 0)";
-const CHANGES: &str = "SELECT mark, names, numbers, times FROM dunlin.changes($1, $2)";
+const CHANGES: &str = "SELECT mark, names, numbers, times, (SELECT min(number) FROM dunlin.queue) IS NOT NULL
+    FROM dunlin.changes($1, $2)";
+const DRAIN: &str = "SELECT FROM dunlin.drain($1, $2)";
 const POSITIONS: &str = "SELECT name, last, time_us FROM dunlin.channels WHERE name = ANY ($1)";
 const EXPIRE: &str = "SELECT dunlin.expire($1, $2, $3)";
+const KEEP: &str = "UPDATE dunlin.channels SET kept_us = dunlin.microseconds(now()) WHERE name IN (
+    SELECT name FROM dunlin.channels WHERE name = ANY ($1) AND kept_us < dunlin.microseconds(now() - interval '1 day')
+    FOR NO KEY UPDATE SKIP LOCKED)";
+const ERASE: &str = "SELECT erased, has_more, last, time_us FROM dunlin.erase_now($1, $2, $3, $4)";
+const CHANNELS_OF: &str =
+    "(SELECT DISTINCT channel FROM dunlin.items WHERE coalesce(uid, author) = $1 LIMIT $2)
+    UNION SELECT channel FROM dunlin.queue WHERE author = $1 LIMIT $2";
+/// Orders of a later version are left to its nodes. A removal takes up to 6 s.
+const TAKE_ORDERS: &str =
+    "UPDATE dunlin.orders SET due = now() + interval '10 seconds' WHERE number = ANY (ARRAY(
+    SELECT number FROM dunlin.orders WHERE due <= now() AND kind IN ('remove', 'erase_user', 'reload')
+    ORDER BY number LIMIT $1 FOR UPDATE SKIP LOCKED
+)) RETURNING number, kind, coalesce(channel, ''), coalesce(uid, '')";
+const END_ORDER: &str = "DELETE FROM dunlin.orders WHERE number = $1";
 
 impl HistoryStore for Postgres {
     fn append<'a>(&'a self, channel: &'a str, item: &'a Item) -> StoreFuture<'a, Appended> {
-        Box::pin(async move {
-            let appended = timeout(CALL_TIME, self.batches.append(channel, item)).await;
-            Ok(appended.map_err(|_| Failure::Locked)??)
-        })
+        Box::pin(self.batches.append(channel, item))
     }
 
     fn read_before<'a>(
@@ -40,8 +58,8 @@ impl HistoryStore for Postgres {
         Box::pin(async move {
             let (until, mut retry) = (Instant::now() + CALL_TIME, 0);
             while Instant::now() < until {
-                if let Some(page) = self.read(READ_BEFORE, channel, number, count_max).await? {
-                    return Ok(page);
+                if let Some(rows) = self.read(READ_BEFORE, channel, number, count_max).await? {
+                    return Ok(rows.last_page(number, count_max.min(PAGE_COUNT_MAX)));
                 }
                 // If an open transaction has created the channel, the time of its item 0 is not known before that ends.
                 if !self
@@ -54,7 +72,7 @@ impl HistoryStore for Postgres {
                     retry += 1;
                 }
             }
-            Err(Failure::Locked.into())
+            Err(ChannelLocked::default().into())
         })
     }
 
@@ -64,8 +82,16 @@ impl HistoryStore for Postgres {
         position: Position,
     ) -> StoreFuture<'a, Option<Vec<Published>>> {
         Box::pin(async move {
-            let page = self.read(READ_AFTER, channel, position.number, PAGE_COUNT_MAX).await?;
-            Ok(page.filter(|page| page.before == position).map(|page| page.items))
+            let Some(rows) = self.read(READ_AFTER, channel, position.number, PAGE_COUNT_MAX).await? else {
+                return Ok(None);
+            };
+            let mut page = rows.first_page();
+            if let Ok(missing @ 1..) = usize::try_from(page.before.number.saturating_sub(position.number)) {
+                // They have expired, unless an older row shows that they were deleted by hand.
+                let count = missing.min(PAGE_COUNT_MAX);
+                page = self.read_before(channel, position.number + count as u64 + 1, count).await?;
+            }
+            Ok((page.before == position).then_some(page.items))
         })
     }
 
@@ -73,10 +99,16 @@ impl HistoryStore for Postgres {
         Box::pin(async move {
             // A call that fails or is dropped leaves no mark: a crash of the server can lose commits that were not durable yet.
             let previous = lock(&self.mark).take();
-            let row = self
-                .pool
-                .query_one(CALL_TIME, CHANGES, &[(&previous, Type::TEXT), (&CHANGES_MAX, Type::INT8)])
-                .await?;
+            let changes = async || {
+                let parameters: &Parameters<'_> = &[(&previous, Type::TEXT), (&CHANGES_MAX, Type::INT8)];
+                self.query_row(CHANGES, parameters).await
+            };
+            let mut row = changes().await?;
+            if row.try_get(4)? {
+                let limits: &Parameters<'_> = &[(&DRAIN_COUNT_MAX, Type::INT8), (&DRAIN_TIME_MS, Type::INT4)];
+                self.pool.query_committed(DRAIN, limits).await?;
+                row = changes().await?;
+            }
             let names: Option<Vec<String>> = row.try_get(1)?;
             let (numbers, times): (Option<Vec<i64>>, Option<Vec<i64>>) = (row.try_get(2)?, row.try_get(3)?);
             *lock(&self.mark) = row.try_get(0)?;
@@ -108,43 +140,103 @@ impl HistoryStore for Postgres {
             }
         })
     }
+
+    fn keep<'a>(&'a self, channels: &'a [&'a str]) -> StoreFuture<'a, ()> {
+        Box::pin(async move {
+            Ok(self.pool.query(CALL_TIME, KEEP, &[(&channels, Type::TEXT_ARRAY)]).await.map(drop)?)
+        })
+    }
+
+    fn erase<'a>(&'a self, channel: &'a str, what: &'a Erase) -> StoreFuture<'a, Erased> {
+        Box::pin(async move {
+            let (kind, target) = match what {
+                Erase::All => ("all", String::new()),
+                Erase::At(position) => ("at", position.to_string()),
+                // Neither can an item have such an ID, nor the database read it.
+                Erase::Id(id) if id.contains('\0') => return Ok(Erased::default()),
+                Erase::Id(id) => ("id", id.clone()),
+                Erase::User(uid) => ("user", uid.clone()),
+                other => return Err(format!("this version of the store cannot erase {other:?}").into()),
+            };
+            let target = target.as_bytes();
+            let parameters: &Parameters<'_> = &[
+                (&channel, Type::TEXT),
+                (&kind, Type::TEXT),
+                (&target, Type::BYTEA),
+                (&ERASE_WAIT_MS, Type::INT4),
+            ];
+            let row = match self.query_row(ERASE, parameters).await {
+                Err(failure) if failure.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
+                    return Err(ChannelLocked::default().into());
+                }
+                row => row?,
+            };
+            let mut erased = Erased::default();
+            (erased.count, erased.has_more) = (row.try_get::<_, i64>(0)?.try_into()?, row.try_get(1)?);
+            erased.newest = Some(position(row.try_get(2)?, row.try_get(3)?));
+            Ok(erased)
+        })
+    }
+
+    fn channels_of<'a>(&'a self, uid: &'a str) -> StoreFuture<'a, Vec<String>> {
+        Box::pin(async move {
+            let (uid, count_max) = (uid.as_bytes(), bigint(PAGE_COUNT_MAX));
+            let rows = self
+                .pool
+                .query_committed(CHANNELS_OF, &[(&uid, Type::BYTEA), (&count_max, Type::INT8)])
+                .await?;
+            rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+        })
+    }
+
+    fn take_orders(&self) -> StoreFuture<'_, Vec<(u64, Order)>> {
+        Box::pin(async move {
+            let rows = self.pool.query_committed(TAKE_ORDERS, &[(&ORDERS_MAX, Type::INT8)]).await?;
+            let read = |row: &Row| {
+                let order = match row.try_get(1)? {
+                    "remove" => Order::Remove(row.try_get(2)?, row.try_get(3)?),
+                    "erase_user" => Order::EraseUser(row.try_get(3)?),
+                    _ => Order::Reload(row.try_get(2)?),
+                };
+                Ok((row.try_get::<_, i64>(0)?.unsigned_abs(), order))
+            };
+            rows.iter().map(read).collect()
+        })
+    }
+
+    fn end_order(&self, number: u64) -> StoreFuture<'_, ()> {
+        Box::pin(async move {
+            Ok(self.pool.query_committed(END_ORDER, &[(&bigint(number), Type::INT8)]).await.map(drop)?)
+        })
+    }
 }
 
 impl Postgres {
-    /// Reads a page. `None`: the channel does not exist.
+    /// Runs a statement that reads the queue, and returns one row.
+    async fn query_row(&self, statement: &str, parameters: &Parameters<'_>) -> Result<Row, Failure> {
+        self.pool
+            .query_committed(statement, parameters)
+            .await?
+            .pop()
+            .ok_or(Failure::Invalid("number of rows"))
+    }
+
+    /// `None`: the channel does not exist.
     async fn read(
         &self,
         statement: &str,
         channel: &str,
         number: u64,
         count_max: usize,
-    ) -> Result<Option<StoredPage>, Failure> {
+    ) -> Result<Option<Rows>, Failure> {
         let parameters: &Parameters<'_> = &[
             (&channel, Type::TEXT),
             (&bigint(number), Type::INT8),
             (&bigint(count_max.min(PAGE_COUNT_MAX)), Type::INT8),
             (&bigint(PAGE_LEN_MAX), Type::INT8),
         ];
-        let rows = self.pool.query(CALL_TIME, statement, parameters).await?;
-        let (Some(first), Some((_, items))) = (rows.first(), rows.split_last()) else { return Ok(None) };
-        let before = position(first.try_get::<_, i64>(0)?.saturating_sub(1), first.try_get(2)?);
-        Ok(Some(StoredPage { before, items: items.iter().map(published).collect::<Result<_, _>>()? }))
+        Rows::read(&self.pool.query(CALL_TIME, statement, parameters).await?)
     }
-}
-
-pub(crate) const fn position(number: i64, time_us: i64) -> Position {
-    Position { number: number.unsigned_abs(), time_us: time_us.unsigned_abs() }
-}
-
-fn published(row: &Row) -> Result<Published, Failure> {
-    let bytes: &[u8] = row.try_get(5)?;
-    // A row that was edited by hand must not stop its channel.
-    let json = row.try_get::<_, bool>(3)?.then(|| serde_json::from_slice(bytes).ok()).flatten();
-    let body = json.map_or_else(|| Body::Bytes(Bytes::copy_from_slice(bytes)), Body::Json);
-    let mut item = Item::new(row.try_get::<_, &str>(4)?, body);
-    item.from = row.try_get::<_, Option<&[u8]>>(6)?.map(|uid| String::from_utf8_lossy(uid).into_owned());
-    item.id = row.try_get(7)?;
-    Ok(Published { position: position(row.try_get(0)?, row.try_get(1)?), item })
 }
 
 /// Items as one array for each of their columns.
@@ -155,6 +247,7 @@ pub(crate) struct Columns<'a> {
     are_json: Vec<bool>,
     uids: Vec<Option<&'a [u8]>>,
     ids: Vec<Option<&'a str>>,
+    authors: Vec<Option<&'a [u8]>>,
 }
 
 impl<'a> Columns<'a> {
@@ -166,11 +259,12 @@ impl<'a> Columns<'a> {
             columns.are_json.push(matches!(item.body, Body::Json(_)));
             columns.uids.push(item.from.as_deref().map(str::as_bytes));
             columns.ids.push(item.id.as_deref());
+            columns.authors.push(item.author.as_deref().map(str::as_bytes));
         }
         columns
     }
 
-    /// The columns as `$1` to `$5`, and then other parameters.
+    /// The columns as `$1` to `$6`, and then other parameters.
     pub(crate) fn and<'b>(&'b self, others: &Parameters<'b>) -> Box<Parameters<'b>> {
         let columns: &Parameters<'b> = &[
             (&self.events, Type::TEXT_ARRAY),
@@ -178,6 +272,7 @@ impl<'a> Columns<'a> {
             (&self.are_json, Type::BOOL_ARRAY),
             (&self.uids, Type::BYTEA_ARRAY),
             (&self.ids, Type::TEXT_ARRAY),
+            (&self.authors, Type::BYTEA_ARRAY),
         ];
         [columns, others].concat().into()
     }

@@ -17,7 +17,8 @@
 //! The manual is `docs/operating/postgres.md` in the repository.
 //!
 //! - `store.rs`: the value that programs use. `schema.rs` applies `migrations/`, which have the tables and the functions.
-//! - `rooms.rs`, `history.rs`: the two interfaces of a store. `batches.rs`: items that share a transaction. `copy.rs`: from a directory.
+//! - `rooms.rs`, `history.rs`: the two interfaces of a store. `rows.rs`: pages of items. `batches.rs`: items that share a transaction.
+//!   `copy.rs`: from a directory.
 //! - `registry.rs`: the log of a registry.
 //! - `pool.rs`: connections. `dialer.rs`, `tls.rs`: how they are made. `config.rs`, `url.rs`, `settings.rs`: from what. `limits.rs`, `error.rs`.
 //!
@@ -35,6 +36,7 @@ mod pool;
 #[cfg(feature = "registry")]
 mod registry;
 mod rooms;
+mod rows;
 mod schema;
 mod settings;
 mod store;

@@ -54,3 +54,12 @@ pub(crate) const FORGET_EVERY: Duration = Duration::from_secs(30 * 60);
 pub(crate) const START_TIME: Duration = Duration::from_secs(3);
 /// Pause between its later attempts.
 pub(crate) const PREPARE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Rows of the queue that one statement takes: a page, which is what a channel reads between two polls.
+pub(crate) const DRAIN_COUNT_MAX: i64 = 1_000;
+/// Time after which it takes no further row, because their channels stay locked until it commits.
+pub(crate) const DRAIN_TIME_MS: i32 = 200;
+/// How long each attempt to erase waits for the lock of its channel: all attempts fit in a call.
+pub(crate) const ERASE_WAIT_MS: i32 = 50;
+/// Orders that a node carries out at the same time.
+pub(crate) const ORDERS_MAX: i64 = 64;

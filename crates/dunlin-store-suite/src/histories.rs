@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dunlin_channels::{
-    Appended, Body, Changes, HistoryStore, ITEM_LEN_MAX, Item, PAGE_COUNT_MAX, PAGE_LEN_MAX, Position,
+    Appended, Body, Changes, Erase, HistoryStore, ITEM_LEN_MAX, Item, PAGE_COUNT_MAX, PAGE_LEN_MAX, Position,
     Published, StoredPage,
 };
 use futures_util::{StreamExt as _, stream};
@@ -30,6 +30,47 @@ pub async fn check_histories(one: &impl HistoryStore, other: &impl HistoryStore)
     polls(one, other, &name("polls")).await;
     one.expire(&namespace, Duration::from_secs(3_600)).await.expect("expiry succeeds");
     assert_eq!(before(other, &name("polls"), u64::MAX, 9).await.items.len(), 2, "young items do not expire");
+}
+
+/// Checks a store that implements [`HistoryStore::erase`] and `channels_of`.
+///
+/// # Panics
+///
+/// When a claim is false, or the store fails.
+pub async fn check_erasure(store: &impl HistoryStore) {
+    let (channel, uid) = (&format!("{}:pond", new_name()), new_name());
+    let sent = Item::new("$erased", json("4").body);
+    let mut items = [json("1"), json("2").id("two"), json("3").author(&uid), sent, json("5")];
+    items[3].from = Some(uid.clone());
+    let mut at = Vec::new();
+    for item in &items {
+        at.push(append(store, channel, item).await.position);
+    }
+    let channels_of = async || store.channels_of(&uid).await.expect("`channels_of` succeeds");
+    assert_eq!(channels_of().await, [&**channel], "a user has the channels of its items");
+    let erasures = [
+        (Erase::At(at[0]), 1, format!(r#"{{"positions":["{}"]}}"#, at[0])),
+        (Erase::Id("two".into()), 1, format!(r#"{{"positions":["{}"]}}"#, at[1])),
+        (Erase::User(uid.clone()), 2, format!(r#"{{"positions":["{}","{}"]}}"#, at[2], at[3])),
+        (Erase::All, 1, r#"{"all":true}"#.to_owned()),
+    ];
+    let content = |of: &Published| {
+        let body = String::from_utf8_lossy(of.item.body.as_bytes()).replace(' ', "");
+        (of.position, of.item.event.clone(), body, of.item.from.clone())
+    };
+    for (what, count, notice) in erasures {
+        let erased = store.erase(channel, &what).await.expect("an erasure succeeds");
+        let again = store.erase(channel, &what).await.expect("an erasure can be repeated");
+        assert_eq!((erased.count, again.count, erased.has_more), (count, 0, false), "the items of {what:?}");
+        let newest = before(store, channel, u64::MAX, 1).await.items;
+        let expected = erased.newest.map(|position| (position, "$erased".to_owned(), notice, None));
+        assert_eq!(newest.first().map(content), expected, "one notice follows {what:?}");
+    }
+    let left: Vec<_> = before(store, channel, 6, 5).await.items.iter().map(content).collect();
+    let erased: Vec<_> = at.iter().map(|position| content(&Published::erased(*position))).collect();
+    assert_eq!(left, erased, "only the positions of erased items remain");
+    assert_eq!(append(store, channel, &items[1]).await.position, at[1], "and their IDs");
+    assert!(channels_of().await.is_empty(), "an erased item has no user");
 }
 
 async fn positions(one: &dyn HistoryStore, other: &dyn HistoryStore, channel: &str) {

@@ -16,7 +16,7 @@ mod histories;
 mod holds;
 mod rooms;
 
-pub use self::histories::check_histories;
+pub use self::histories::{check_erasure, check_histories};
 pub use self::holds::check_holds;
 pub use self::rooms::{check_expiry, check_late_saves, check_rooms};
 

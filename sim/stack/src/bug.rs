@@ -53,6 +53,8 @@ pub enum Bug {
     PollMissesItems,
     /// The store returns items without their sender.
     SenderNotStored,
+    /// An erasure is answered, and erases nothing.
+    ErasureSkipped,
     /// A logout is answered, and the session keeps its user.
     LogoutSkipped,
     /// A service without state waits for the slow room.
@@ -106,6 +108,7 @@ impl Bug {
             Self::ItemsNotStored => "is not in the store",
             Self::PollMissesItems => "of a channel at",
             Self::SenderNotStored => "has the sender",
+            Self::ErasureSkipped => "after their erasure",
             Self::LogoutSkipped => "after the logout",
             Self::EchoWaitsForMill => "does not use the broken part",
             Self::SlownessStays => "after the trouble",

@@ -213,15 +213,7 @@ impl Checker {
                 self.totals.appends += 1;
                 self.channel.handle_append(*line, *position)
             }
-            Observation::Kiosk(AtKiosk::Secret(owner)) => {
-                ensure!(*owner == LOGGED_IN, "the kiosk has received an item of a user after the logout");
-                Ok(())
-            }
-            Observation::Kiosk(AtKiosk::LoggedOut { has_history }) => {
-                self.totals.logouts += 1;
-                ensure!(!has_history, "the kiosk has read the history of a user after the logout");
-                Ok(())
-            }
+            Observation::Kiosk(seen) => self.handle_kiosk(*seen),
             // All clients close at the end.
             Observation::Presence { .. } if matches!(self.phase, Phase::Away | Phase::Return) => Ok(()),
             Observation::Presence { user, is_listed } => {
@@ -239,6 +231,27 @@ impl Checker {
                 Ok(())
             }
         }
+    }
+
+    fn handle_kiosk(&mut self, seen: AtKiosk) -> Result<(), String> {
+        match seen {
+            AtKiosk::Secret(owner) => {
+                ensure!(owner == LOGGED_IN, "the kiosk has received an item of a user after the logout");
+            }
+            AtKiosk::LoggedOut { has_history } => {
+                self.totals.logouts += 1;
+                ensure!(!has_history, "the kiosk has read the history of a user after the logout");
+            }
+            AtKiosk::DiaryRead { is_in_order } => {
+                ensure!(is_in_order, "the kiosk has read a diary out of order")
+            }
+            AtKiosk::DiaryReset => ensure!(!self.is_deployment(), "a diary has a reset in a deployment"),
+            // A node that is outside of the registry at that moment misses an erasure.
+            AtKiosk::DiaryErased { left } => {
+                ensure!(left == 0 || !self.is_deployment(), "a diary has {left} items after their erasure");
+            }
+        }
+        Ok(())
     }
 
     fn is_deployment(&self) -> bool {

@@ -19,7 +19,7 @@ use crate::balancer::{Balancer, Uplink};
 use crate::observation::{AtKiosk, Observation};
 use crate::plan::ms;
 use crate::player::Phase;
-use crate::trace;
+use crate::{diary, trace};
 
 /// Has users from the start of the faults until all have recovered.
 pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Receiver<Phase>) {
@@ -61,6 +61,9 @@ async fn serve(client: &Client, rng: &mut Rng) {
             {
                 subscriber = Some((uid.clone(), session(client)));
                 call(client, "Desk.post", &letter(&uid, LOGGED_IN)).await;
+                if number % 3 == 0 {
+                    diary::run(client, &uid).await;
+                }
             }
         }
         sleep(ms(rng, 0..3_000)).await;

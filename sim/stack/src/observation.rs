@@ -78,7 +78,18 @@ pub(crate) enum AtKiosk {
     /// As [`Seen::Secret`].
     Secret(char),
     /// After the answer of a logout, the client has tried to read the history of the earlier user.
-    LoggedOut { has_history: bool },
+    LoggedOut {
+        has_history: bool,
+    },
+    /// The client has got the items of its diary, or its passing event and notices.
+    DiaryRead {
+        is_in_order: bool,
+    },
+    DiaryReset,
+    /// After the erasure of the user's items, the history of the diary has this many.
+    DiaryErased {
+        left: usize,
+    },
 }
 
 /// An observation of a client.

@@ -5,19 +5,20 @@
 use std::future::ready;
 
 use dunlin::service::{BoxFuture, Reply};
-use dunlin::{Deferred, Result, Room};
+use dunlin::{Deferred, Error, Result, Room, Session};
+use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use super::{Channel, Place};
-use crate::history::{Entry, History};
-use crate::host::limited;
-use crate::item::{Item, Published};
-use crate::limits::{PAGE_COUNT_MAX, POSITION_DELAY, STORE_PAUSE};
+use crate::entry::Entry;
+use crate::history::History;
+use crate::item::{Body, Item, Published};
+use crate::limits::{KEEP_AGE, PAGE_COUNT_MAX, POSITION_DELAY, STORE_PAUSE};
 use crate::open::lock;
-use crate::payloads::{At, ItemPush, ReadHistory, history_page};
+use crate::payloads::{At, Push, ReadHistory, SendItem};
 use crate::position::Position;
-use crate::refusal;
 use crate::store::StoreFuture;
+use crate::{pages, refusal};
 
 impl Channel {
     /// Runs `work` on the history without its expired items.
@@ -29,14 +30,44 @@ impl Channel {
         }))
     }
 
-    /// Lets a channel without members stay until its items have expired, unless a store has them.
-    pub(super) fn keep_items(&self, room: &Room) {
-        if let Some(Place { namespace, .. }) = &self.place
-            && !namespace.rules.is_stored
-            && !lock(&self.history).is_empty()
-        {
-            room.set_idle(namespace.idle().max(namespace.rules.history_age));
+    /// Lets a channel without members stay for the age of its history, unless a store has that. Clients can
+    /// open many empty channels, so their number is limited.
+    pub(super) fn keep_position(&mut self, room: &Room) {
+        let Some(Place { namespace, .. }) = &self.place else { return };
+        if namespace.rules.is_stored || namespace.rules.history_count == 0 {
+            return;
         }
+        let (is_empty, place) = (lock(&self.history).is_empty(), self.quiet.take());
+        if is_empty && self.members.session_count() == 0 {
+            self.quiet = place.or_else(|| namespace.quiet.clone().try_acquire_owned().ok());
+        }
+        let stays = !is_empty || self.quiet.is_some();
+        room.set_idle(if stays {
+            namespace.idle().max(namespace.rules.history_age)
+        } else {
+            namespace.idle()
+        });
+    }
+
+    /// What a member sends. `is_open`: it needs no permission for that.
+    pub(super) fn item_of(&self, session: &Session, ask: SendItem, is_open: bool) -> Result<Item> {
+        let subscription = self.subscription(session)?;
+        if !subscription.may_send && !is_open {
+            return Err(Error::forbidden("this subscription may not send"));
+        }
+        // Without a user, members could not tell the item from one of the application.
+        let from = subscription.uid.as_deref().filter(|uid| session.uid().as_deref() == Some(uid));
+        let from = from.ok_or_else(refusal::no_user)?.to_owned();
+        let body = Body::Json(ask.body.unwrap_or_else(|| RawValue::NULL.to_owned()));
+        Ok(Item { from: Some(from), ..Item::new(ask.event, body) })
+    }
+
+    /// Pushes a passing event.
+    pub(super) fn pass_item(&mut self, room: &Room, item: Item) -> Result<()> {
+        item.check()?;
+        let position = lock(&self.history).last();
+        self.push(room, Push::Passing(&Entry::new(&Published { position, item }).json))?;
+        self.settle(room)
     }
 
     pub(super) fn publish_item(&mut self, room: &Room, item: Item) -> Result<Deferred<At>> {
@@ -77,36 +108,33 @@ impl Channel {
     /// Adds the next item to the history, and pushes it.
     pub(super) fn add(&mut self, room: &Room, item: &Published) -> Result<()> {
         let entry = Entry::new(item);
-        let is_held = self.hold(&entry.json);
-        let Place { name, namespace, .. } = self.place()?;
-        if !is_held {
-            // A member that does not get it notices that by the next position.
-            room.broadcast(&ItemPush { channel: name, json: &entry.json }).ok();
+        if self.rechecks.is_some() && !entry.has_content() {
+            self.drop_held();
         }
+        self.push(room, Push::Item(&entry.json))?;
+        let namespace = &self.place()?.namespace;
         namespace.items.increment(1);
         let was_empty = namespace.host.open.change(&self.history, |history| {
             let was_empty = history.is_empty();
-            history.push(entry, namespace.rules.history_count);
+            history.push(entry, namespace.capacity());
             was_empty
         });
         if was_empty {
-            self.keep_items(room);
+            self.keep_position(room);
         }
         self.position_due = (self.members.session_count() > 0).then(|| Instant::now() + POSITION_DELAY);
         self.settle(room)
     }
 
     pub(super) fn history_page(&self, ask: ReadHistory) -> Result<BoxFuture<'static, Result<Reply>>> {
+        if ask.before.is_some() && ask.after.is_some() {
+            return Err(Error::bad_request("expected `before` or `after`, but not both"));
+        }
         let namespace = self.place()?.namespace.clone();
         if let Some(store) = namespace.store.clone() {
             return Ok(Box::pin(async move { namespace.read_history(&*store, &ask).await }));
         }
-        let (number, count_max) = ask.range();
-        let page = self.current(|history| {
-            let (entries, has_older) = history.newest_below(number, count_max);
-            history_page(entries, has_older)
-        });
-        Ok(Box::pin(ready(page)))
+        Ok(Box::pin(ready(self.current(|history| pages::history(history, &ask, false))?)))
     }
 
     /// Reads the newest items from the store, unless that was done. The channel has no members before. Fails
@@ -119,13 +147,14 @@ impl Channel {
         let Some(store) = namespace.store.as_ref().filter(|_| !lock(&self.history).has_begun()) else {
             return Ok(());
         };
-        let count_max = namespace.rules.history_count;
-        let page = self.read(store.read_before(&name, u64::MAX, count_max.min(PAGE_COUNT_MAX))).await?;
-        check_order(page.before, &page.items)?;
-        self.current(|history| {
-            *history = History::after(page.before);
-            page.items.iter().for_each(|item| history.push(Entry::new(item), count_max));
-        })
+        let capacity = namespace.capacity();
+        let page = self.read(store.read_before(&name, u64::MAX, capacity.count.min(PAGE_COUNT_MAX))).await?;
+        namespace.check_order(&name, page.before, &page.items)?;
+        let loaded = History::of(page.before, &page.items, capacity);
+        if loaded.last().time_us < namespace.host.before_us(KEEP_AGE) {
+            self.read(store.keep(&[&name])).await?;
+        }
+        self.current(|history| *history = loaded)
     }
 
     /// Reads from the store until the channel has passed a position, or has all items.
@@ -152,7 +181,7 @@ impl Channel {
             room.end();
             return Err(refusal::again("the store of the channel has changed"));
         };
-        check_order(last, &items)?;
+        namespace.check_order(&name, last, &items)?;
         items.iter().try_for_each(|item| self.add(room, item))?;
         Ok(!items.is_empty())
     }
@@ -161,13 +190,8 @@ impl Channel {
         if self.read_failed_at.is_some_and(|at| at.elapsed() < STORE_PAUSE) {
             return Err(refusal::no_store("the last read of this channel has failed"));
         }
-        limited(call).await.inspect_err(|_| self.read_failed_at = Some(Instant::now()))
+        let Place { name, namespace, .. } = self.place()?;
+        let result = namespace.host.limited(name, call).await;
+        result.inspect_err(|_| self.read_failed_at = Some(Instant::now()))
     }
-}
-
-/// Other programs can write to the store.
-fn check_order(before: Position, items: &[Published]) -> Result<()> {
-    let has_no_hole =
-        items.iter().zip(before.number + 1..).all(|(item, number)| item.position.number == number);
-    if has_no_hole { Ok(()) } else { Err(refusal::no_store(format!("the items after {before} have a hole"))) }
 }

@@ -1,12 +1,15 @@
 //! A channel on its way to another node, or in a store of rooms. Later versions have to read this form.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::Instant;
 
 use super::Channel;
+use super::renewals::Rounds;
 use crate::history::History;
+use crate::limits::{PACKED_LEN_MAX, PAGE_LEN_MAX};
 use crate::members::Members;
 use crate::open::lock;
 
@@ -21,6 +24,9 @@ struct Packed<H, M> {
     /// Whether the next node has to check the permissions of the members again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_in_doubt: bool,
+    /// Time until the permissions of the members of a channel that moves are checked in any case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    round_wait: Option<Duration>,
 }
 
 impl Serialize for Channel {
@@ -29,18 +35,25 @@ impl Serialize for Channel {
         let (members, is_quiet) =
             ((!is_saved).then_some(&self.members), !is_saved && self.position_due.is_none());
         let is_in_doubt = !is_saved && self.is_in_doubt();
-        Packed { history: &*lock(&self.history), members, is_quiet, is_in_doubt }.serialize(serializer)
+        let round_wait = self.rounds.wait().filter(|_| !is_saved);
+        // A long history gives way to the members, so that the channel can move at all.
+        let len_max =
+            PACKED_LEN_MAX.saturating_sub(members.map_or(0, Members::packed_len)).max(2 * PAGE_LEN_MAX);
+        let history = lock(&self.history);
+        Packed { history: history.packed(len_max), members, is_quiet, is_in_doubt, round_wait }
+            .serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Channel {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let Packed::<History, Members> { history, members, is_quiet, is_in_doubt } =
+        let Packed::<History, Members> { history, members, is_quiet, is_in_doubt, round_wait } =
             Packed::deserialize(deserializer)?;
         let mut channel = Self::default();
         (channel.history, channel.members) = (Arc::new(Mutex::new(history)), members.unwrap_or_default());
         channel.position_due = (!is_quiet).then(Instant::now);
         channel.checked_at = (!is_in_doubt).then(Instant::now);
+        channel.rounds = Rounds::resume(round_wait);
         Ok(channel)
     }
 }

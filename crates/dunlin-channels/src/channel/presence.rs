@@ -11,7 +11,7 @@ use crate::event::ChannelEvent;
 use crate::host::call_if_open;
 use crate::limits::{DOUBT_CHECK, HELD_CHANGES_MAX, PAGE_COUNT_MAX, PAGE_LEN_MAX};
 use crate::members::{Change, Subscription};
-use crate::payloads::Logout;
+use crate::payloads::OfMember;
 use crate::{name, refusal};
 
 impl Channel {
@@ -69,8 +69,8 @@ impl Channel {
     pub(super) fn settle(&mut self, room: &Room) -> Result<()> {
         let report_due = (!self.report_changes(room)?).then(|| Instant::now() + DOUBT_CHECK);
         let recheck_due = self.advance_rechecks(room)?;
-        let due =
-            [self.members.due(), self.position_due, report_due, recheck_due].into_iter().flatten().min();
+        let due = [self.members.due(), self.position_due, report_due, recheck_due, self.next_round()];
+        let due = due.into_iter().flatten().min();
         if let Some(due) = due.filter(|due| self.alarm_at.is_none_or(|at| *due < at)) {
             let route = name::route(&self.place()?.namespace.name, "alarm");
             // It fails only if many alarms are scheduled, each of which settles again.
@@ -86,7 +86,7 @@ pub(crate) fn report_logout(room: Room, session: Session) -> BoxFuture<'static, 
     Box::pin(async move {
         let Ok(cluster) = session.extract::<Cluster>() else { return };
         let namespace = room.service().trim_start_matches(name::SERVICE_PREFIX);
-        let logout = Logout { key: room.key().to_owned(), session: session.id() };
+        let logout = OfMember { key: room.key().to_owned(), session: session.id() };
         if let Err(error) = call_if_open::<IgnoredAny>(&cluster, namespace, "log_out", &logout).await {
             tracing::debug!(namespace, %error, "cannot take a user who has logged out from a channel's presence");
         }

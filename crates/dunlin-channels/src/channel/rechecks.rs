@@ -7,23 +7,22 @@
 //!
 //! Invariant: in doubt, a member gets an item only after a check that began after the item was added.
 
-use std::panic::AssertUnwindSafe;
-
 use dunlin::{Result, Room, Session};
-use futures_util::{FutureExt as _, StreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
+use super::renewals::Granted;
 use super::{Channel, Place};
-use crate::limits::{DOUBT_CHECK, PAGE_LEN_MAX, RECHECK_TIMEOUT, RECHECKS_MAX};
-use crate::payloads::ItemPush;
+use crate::limits::{DOUBT_CHECK, PAGE_LEN_MAX, RECHECKS_MAX};
+use crate::payloads::Push;
 use crate::refusal;
 use crate::rules::Basis;
 
 /// The items that wait, and the round before theirs.
 #[derive(Default)]
 pub(super) struct Rechecks {
-    held: Vec<Box<str>>,
+    held: Vec<Push<Box<str>>>,
     held_len: usize,
     /// With the time at which it began.
     round: Option<(Instant, JoinHandle<()>)>,
@@ -34,7 +33,7 @@ pub(super) struct Recheck {
     place: Place,
     room: Room,
     session: Session,
-    data: Option<Box<str>>,
+    granted: Granted,
     checked_at: Option<Instant>,
 }
 
@@ -51,18 +50,24 @@ impl Channel {
             && self.place.as_ref().is_some_and(|place| place.may_have_missed_removal(self.checked_at))
     }
 
-    /// Keeps an item for the next round, if it must not be pushed now. Returns whether that is so.
-    pub(super) fn hold(&mut self, json: &str) -> bool {
+    /// Pushes to all members, or keeps the push for the next round.
+    pub(super) fn push(&mut self, room: &Room, push: Push<&str>) -> Result<()> {
         if self.rechecks.is_none() && !self.is_in_doubt() {
-            return false;
+            push.broadcast(room, &self.place()?.name);
+            return Ok(());
         }
         let rechecks = self.rechecks.get_or_insert_default();
-        rechecks.held_len += json.len();
+        rechecks.held_len += push.len();
         // Members notice the further ones by the next position, and subscribe again.
         if rechecks.held_len <= PAGE_LEN_MAX {
-            rechecks.held.push(json.into());
+            rechecks.held.push(push.boxed());
         }
-        true
+        Ok(())
+    }
+
+    /// Drops the pushes that wait, because some may be erased. Members recover the others.
+    pub(super) fn drop_held(&mut self) {
+        self.rechecks.iter_mut().for_each(|rechecks| rechecks.held.clear());
     }
 
     /// Starts the next round, or pushes the held items if the doubt has ended. Returns when it is due again.
@@ -78,9 +83,8 @@ impl Channel {
         let held = std::mem::take(&mut rechecks.held);
         self.rechecks = None;
         if held.is_empty() || !self.is_in_doubt() {
-            for json in &held {
-                room.broadcast(&ItemPush { channel: &self.place()?.name, json }).ok();
-            }
+            let name = &self.place()?.name;
+            held.iter().for_each(|push| push.broadcast(room, name));
             return Ok(None);
         }
         let members = room.members().into_iter().filter_map(|member| self.recheck(room, member).ok());
@@ -91,37 +95,32 @@ impl Channel {
 
     /// Fails if the session is not a member.
     pub(super) fn recheck(&self, room: &Room, session: Session) -> Result<Recheck> {
-        let (place, data) = (self.place()?.clone(), self.subscription(&session)?.data.clone());
-        Ok(Recheck { place, room: room.clone(), session, data, checked_at: self.checked_at })
+        let (place, granted) = (self.place()?.clone(), Granted::of(self.subscription(&session)?));
+        Ok(Recheck { place, room: room.clone(), session, granted, checked_at: self.checked_at })
     }
 }
 
-async fn run_round(members: Vec<Recheck>, items: Vec<Box<str>>) {
+async fn run_round(members: Vec<Recheck>, items: Vec<Push<Box<str>>>) {
     let items = &items;
     let serve = |member: Recheck| async move {
         if member.run().await.is_ok() && member.room.contains(&member.session) {
-            for json in items {
-                // A member that does not get it notices that by the next position.
-                member.session.push(&ItemPush { channel: &member.place.name, json }).ok();
-            }
+            items.iter().for_each(|push| push.send(&member.session, &member.place.name));
         }
     };
     stream::iter(members).for_each_concurrent(RECHECKS_MAX, serve).await;
 }
 
 impl Recheck {
-    /// Succeeds at once without a doubt. A member that does not pass leaves the room, whatever the cause: its
-    /// client subscribes again, and that call decides.
+    /// Succeeds at once without a doubt.
     pub(super) async fn run(&self) -> Result<()> {
-        let Self { place, room, session, data, checked_at } = self;
-        if !place.may_have_missed_removal(*checked_at) {
-            return Ok(());
-        }
+        if self.place.may_have_missed_removal(self.checked_at) { self.run_now().await } else { Ok(()) }
+    }
+
+    /// A member that does not pass leaves the room.
+    pub(super) async fn run_now(&self) -> Result<()> {
+        let Self { place, room, session, granted, .. } = self;
         let _turn = place.namespace.host.rechecks.acquire().await;
-        let data = data.as_deref().and_then(|data| serde_json::from_str(data).ok()).unwrap_or_default();
-        let check =
-            async { (place.namespace.rules.check)(session.clone(), room.key().to_owned(), data).await };
-        if let Ok(Ok(Ok(_))) = timeout(RECHECK_TIMEOUT, AssertUnwindSafe(check).catch_unwind()).await {
+        if Box::pin(granted.holds(&place.namespace, session, room.key())).await {
             return Ok(());
         }
         room.remove(session);

@@ -40,7 +40,7 @@ fn users_are_those_with_a_session_or_lingering_and_their_changes_alternate() {
                     ended = sessions.remove(&number);
                 }
                 4 => assert_eq!(
-                    members.handle_info(session, json!({"at": rng.u16(..)})).is_ok(),
+                    members.handle_info(session, &json!({"at": rng.u16(..)})).is_ok(),
                     sessions.contains_key(&number)
                 ),
                 _ => now += Duration::from_secs(rng.u64(0..8)),

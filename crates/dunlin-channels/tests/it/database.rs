@@ -17,7 +17,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::cluster::three;
-use crate::support::{Events, HOUR, Line, Member, bodies, channels, chat, pause, publish};
+use crate::support::{Events, HOUR, Line, Member, bodies, bodies_of, channels, chat, pause, publish};
 
 /// The items of each channel, with item 0.
 #[derive(Default)]
@@ -155,6 +155,48 @@ async fn items_of_nodes_clients_and_other_programs_arrive_once_in_the_order_of_t
     // The page of an application has a position that no poll has brought yet.
     let since = store.lock().publish(8);
     assert_eq!(Member::connect(&nodes[0], "", false).await.recover(since).await, (true, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_gets_the_items_that_only_the_store_has_page_by_page() {
+    for is_open in [false, true] {
+        let store = Store::default();
+        let node = store.app().local().await.unwrap();
+        let first = store.lock().publish(1);
+        (2..=20).for_each(|number| _ = store.lock().publish(number));
+        let ann = if is_open {
+            Member::subscribed(&node, "").await
+        } else {
+            Member::connect(&node, "", false).await
+        };
+        let unknown = Position { time_us: 1, ..first };
+        let cases =
+            [(Some(first), 0, 2, ""), (None, 15, 6, ""), (None, 99, 1, ""), (Some(unknown), 9, 12, "reset")];
+        for (since, last, from, flags) in cases {
+            let (items, found) = ann.read_pages(since, last).await;
+            assert_eq!(
+                (bodies_of(&items), found.join(" ")),
+                (json!(Vec::from_iter(from..=20)), flags.into())
+            );
+        }
+        let page = channels(&node).history_after("chat:pond", first, 1).await.unwrap();
+        assert_eq!((page.items.len(), page.next.map(|next| next.number)), (1, Some(2)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn items_that_no_client_can_get_are_reported_with_their_channel() {
+    let store = Store::default();
+    let node = store.app().local().await.unwrap();
+    let _ann = Member::subscribed(&node, "").await;
+    store.lock().has_holes = true;
+    (1..=2).for_each(|number| _ = store.lock().publish(number));
+    store.lock().items("caht:pond");
+    pause(1.0).await;
+    let failures = channels(&node).failures();
+    for (name, cause) in [("chat:pond", "have a hole"), ("caht:pond", "unknown or not `stored`")] {
+        assert!(failures.iter().any(|of| of.channel == name && of.cause.contains(cause)), "{failures:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -83,6 +83,7 @@ async fn items_past_a_limit_are_refused_and_change_nothing() {
         assert_eq!(channels.publish(name, &Line(1)).await.unwrap_err().code(), code, "{name}");
     }
     let page = channels.history("chat:pond", None, 100).await.unwrap();
+    assert_eq!(page.next, Some(page.items[0].position));
     assert_eq!(page.items.iter().map(|item| item.position.number).collect::<Vec<_>>(), [3, 4, 5]);
 }
 

@@ -20,11 +20,12 @@ async fn as_asked(_: Session, _: String, data: Value) -> Result<Grant> {
 /// Asserts that a client can read and change nothing of `chat:pond`.
 pub(crate) async fn assert_is_outside(member: &mut Member) {
     assert_eq!(member.items().await, [0; 0]);
-    for method in ["history", "members", "set_info", "send", "unsubscribe", "$sync"] {
+    for method in ["history", "members", "set_info", "send", "pass", "unsubscribe", "$sync"] {
         let payload = json!({"room": "pond", "info": {}, "event": "onLine"});
         assert_eq!(member.call(method, payload).await, Err(409), "{method}");
     }
-    for method in ["publish", "read_history", "read_members", "position", "append", "remove", "log_out"] {
+    let internal = "publish read_history read_after read_members position append remove log_out erase pass_on granted expel reload";
+    for method in internal.split(' ') {
         assert_eq!(member.call(method, json!({})).await, Err(404), "{method}");
     }
 }

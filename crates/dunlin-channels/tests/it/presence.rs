@@ -20,7 +20,7 @@ async fn two_devices_are_one_member_and_hidden_or_anonymous_sessions_are_not_lis
     let (guest, spy) = (Member::connect(&node, "", false).await, Member::connect(&node, "eve", false).await);
     spy.call("subscribe", json!({"data": "hide"})).await.unwrap();
     let presence = guest.presence();
-    phone.call("set_info", json!({"info": {"name": "bob", "is_typing": true}})).await.unwrap();
+    laptop.call("set_info", json!({"info": {"name": "bob", "is_typing": true}})).await.unwrap();
     phone.call("unsubscribe", json!({})).await.unwrap();
     pause(1.0).await;
     assert_eq!(
@@ -35,6 +35,31 @@ async fn two_devices_are_one_member_and_hidden_or_anonymous_sessions_are_not_lis
     spy.cut();
     pause(0.1).await;
     assert_eq!(events.take(), ["Occupied chat:pond", "+ann", "-ann", "Empty chat:pond"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn info_ends_with_the_subscription_that_has_set_it() {
+    let node = chat(ChannelRules::allow(named).presence()).local().await.unwrap();
+    let shown = async || {
+        pause(0.1).await;
+        json!(channels(&node).members("chat:pond", None).await.unwrap().members)["ann"].take()
+    };
+    let (phone, laptop) = (Member::subscribed(&node, "ann").await, Member::subscribed(&node, "ann").await);
+    phone.call("set_info", json!({"info": {"status": "away", "old": 1}})).await.unwrap();
+    phone.call("set_info", json!({"info": {"status": "away"}})).await.unwrap();
+    laptop.call("set_info", json!({"info": {"typing": true, "status": "here"}})).await.unwrap();
+    laptop.call("subscribe", json!({})).await.unwrap();
+    assert_eq!(shown().await, json!({"name": "ann", "status": "here", "typing": true}));
+    laptop.cut();
+    assert_eq!(shown().await, json!({"name": "ann", "status": "away"}));
+    // A page that closes lingers with its info, and the next page begins without it.
+    phone.call("unsubscribe", json!({"linger": true})).await.unwrap();
+    assert_eq!(shown().await, json!({"name": "ann", "status": "away"}));
+    phone.call("subscribe", json!({})).await.unwrap();
+    assert_eq!(shown().await, json!({"name": "ann"}));
+    phone.call("unsubscribe", json!({"linger": true})).await.unwrap();
+    pause(10.0).await;
+    assert_eq!(shown().await, Value::Null);
 }
 
 #[tokio::test(start_paused = true)]

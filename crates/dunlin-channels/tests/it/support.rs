@@ -49,6 +49,11 @@ pub(crate) fn bodies(answer: &Value) -> Vec<u64> {
     answer["items"].as_array().unwrap().iter().map(|item| item["body"].as_u64().unwrap()).collect()
 }
 
+/// The bodies of these items.
+pub(crate) fn bodies_of(items: &[Value]) -> Value {
+    items.iter().map(|item| item["body"].clone()).collect()
+}
+
 /// The events of channels as texts.
 #[derive(Clone, Default)]
 pub(crate) struct Events(Arc<Mutex<Vec<String>>>);
@@ -146,15 +151,41 @@ impl Member {
         (answer["recovered"].as_bool().unwrap(), bodies(&answer))
     }
 
+    /// Subscribes page by page. Returns all items, and the flags `recovered: false` and `cut` in their order.
+    pub(crate) async fn read_pages(&self, since: Option<Position>, last: usize) -> (Vec<Value>, Vec<&str>) {
+        let (mut since, mut items, mut flags) = (json!(since), Vec::new(), Vec::new());
+        for _ in 0..100 {
+            let mut answer =
+                self.call("subscribe", json!({"since": since, "last": last, "pages": true})).await.unwrap();
+            flags.extend([
+                (answer["recovered"] == false).then_some("reset"),
+                answer.get("cut").map(|_| "cut"),
+            ]);
+            items.append(answer["items"].as_array_mut().unwrap());
+            if answer.get("more").is_none() {
+                return (items, flags.into_iter().flatten().collect());
+            }
+            since = answer["position"].take();
+        }
+        panic!("the pages do not end");
+    }
+
     pub(crate) fn presence(&self) -> Synced<Value> {
         self.client.sync_room("$channel:chat.subscribe", &json!({"key": "pond"}), "pond")
     }
 
-    /// The pushes of a route since the last call, after a moment in which they arrive. Those of other routes are dropped.
-    pub(crate) async fn pushed(&mut self, route: &str) -> Vec<Value> {
+    /// The pushes since the last call with their routes, after a moment in which they arrive.
+    pub(crate) async fn all_pushed(&mut self) -> Vec<(String, Value)> {
         pause(0.2).await;
-        let pushes = std::iter::from_fn(|| self.pushes.try_recv()).filter(|push| *push.route == *route);
-        pushes.map(|push| serde_json::from_slice(&push.payload).unwrap_or_default()).collect()
+        let pushes = std::iter::from_fn(|| self.pushes.try_recv());
+        pushes
+            .map(|push| (push.route.to_string(), serde_json::from_slice(&push.payload).unwrap_or_default()))
+            .collect()
+    }
+
+    /// Those of one route. The others are dropped.
+    pub(crate) async fn pushed(&mut self, route: &str) -> Vec<Value> {
+        self.all_pushed().await.into_iter().filter(|(of, _)| of == route).map(|(_, push)| push).collect()
     }
 
     /// The bodies of the items that were pushed since the last call.

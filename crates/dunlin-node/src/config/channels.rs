@@ -8,29 +8,44 @@ use anyhow::Context as _;
 use dunlin::App;
 use dunlin_channels::{ChannelRules, WithChannels as _, check_namespace};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
 
 use super::check::Problem;
 #[cfg(feature = "http-services")]
 use super::endpoint::endpoint;
 use super::endpoint::{http_timeout, requests_max, waiting_max};
+use super::lists::list;
 use super::sections::{Config, TlsSection};
 use super::units::Time;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
+/// More of the shortest items do not fit in the memory of a channel.
+const HISTORY_COUNT_MAX: usize = 50_000;
+const CENTURY: Duration = Duration::from_secs(36_525 * 24 * 60 * 60);
 
 /// A namespace of channels.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ChannelSection {
-    /// Who may subscribe to the channels `NAME:KEY`. Required. `application` asks `url`; `owner` is the user whose ID is the key.
+    /// Who may subscribe to the channels `NAME:KEY`. Required. `application` asks `url`; `owner` is the user whose ID is the key; `matching` uses `patterns`.
     pub allow: Allow,
-    /// Number of items that a channel keeps for clients that have missed them; 256 KiB at most.
+    /// Names of the channels that a login permits with `allow = "matching"`, such as `org:{claims.org_id}/*` or `{claims.channels}`.
+    #[serde(default, deserialize_with = "list")]
+    pub patterns: Vec<String>,
+    /// Interval in which all permissions are checked again, at least 1s. Unless set, only a renewed login is.
+    #[serde(default)]
+    pub recheck_every: Option<Time>,
+    /// Claims that presence shows of a user, unless the application's reply has an `info`.
+    #[serde(default, deserialize_with = "list")]
+    pub info_claims: Vec<String>,
+    /// Number of items that a channel keeps in memory for clients that have missed them; 2.5 MiB at most.
     #[serde(default)]
     pub history: usize,
-    /// Age at which items expire, also in the store.
-    #[serde(default = "history_age")]
+    /// Age at which items expire, also in the store. With `stored`, `none` keeps them for a century.
+    #[serde(default = "history_age", deserialize_with = "age")]
     pub history_age: Time,
     /// Whether items are kept in `[store]`.
     #[serde(default)]
@@ -44,6 +59,9 @@ pub struct ChannelSection {
     /// Whether users may publish, unless the application's reply says otherwise.
     #[serde(default)]
     pub may_send: bool,
+    /// Whether all users may send passing events, which no history keeps.
+    #[serde(default)]
+    pub may_pass: bool,
     /// Maximum number of sessions in a channel. 100,000 unless set.
     #[serde(default)]
     pub members_max: Option<usize>,
@@ -98,6 +116,15 @@ pub enum Allow {
     Users,
     /// The user whose ID is the key of the channel.
     Owner,
+    /// Clients whose login permits the name of the channel.
+    Matching,
+}
+
+fn age<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Time, D::Error> {
+    match Value::deserialize(deserializer)? {
+        none if none == "none" => Ok(Time(CENTURY)),
+        time => Time::deserialize(time).map_err(D::Error::custom),
+    }
 }
 
 const fn history_age() -> Time {
@@ -110,7 +137,7 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
     for (name, section) in &config.channels {
         let invalid_name = check_namespace(name).err().map(|error| error.to_string());
         problems.extend(invalid_name.map(|message| Problem::error("channels", message)));
-        for mut problem in section.problems(config) {
+        for mut problem in section.problems(config).into_iter().chain(section.pattern_problem(name)) {
             problem.message = format!("{name}: {}", problem.message);
             problems.push(problem);
         }
@@ -144,6 +171,14 @@ impl ChannelSection {
                 "`url` would not be asked; write allow = \"application\", or remove it",
             ),
             (
+                (self.allow == Allow::Matching) == self.patterns.is_empty(),
+                "allow = \"matching\" and `patterns` need each other, such as patterns = [\"{claims.channels}\"]",
+            ),
+            (
+                self.recheck_every.is_some_and(|time| time.0.as_secs() == 0),
+                "recheck_every must be at least 1s",
+            ),
+            (
                 asks && self.timeout.0 >= config.clients.request_timeout.0,
                 "timeout must be shorter than clients.request_timeout",
             ),
@@ -161,8 +196,20 @@ impl ChannelSection {
         let warnings = [
             (self.linger.is_some() && !self.presence, "linger has no effect without presence = true"),
             (
+                !self.info_claims.is_empty() && !self.presence,
+                "info_claims has no effect without presence = true",
+            ),
+            (
                 self.stored && self.history == 0,
-                "clients recover no items without `history`, such as history = 100",
+                "the channels keep no items in memory without `history`, such as history = 100",
+            ),
+            (
+                self.history > HISTORY_COUNT_MAX,
+                "a channel keeps 2.5 MiB in memory, which is less than `history` asks for; PostgreSQL keeps all items",
+            ),
+            (
+                self.history_age.0 >= CENTURY && !self.stored,
+                "channels in memory never end with history_age = \"none\"; add stored = true",
             ),
         ];
         let errors = errors.into_iter().filter(|(is_so, _)| *is_so);
@@ -175,17 +222,31 @@ impl ChannelSection {
         problems.chain(warnings.map(|(_, message)| Problem::warning("channels", message))).collect()
     }
 
+    fn pattern_problem(&self, name: &str) -> Option<Problem> {
+        let is_foreign =
+            |pattern: &&String| !pattern.starts_with('{') && !pattern.starts_with(&format!("{name}:"));
+        let foreign = self.patterns.iter().find(is_foreign);
+        let foreign = foreign
+            .map(|pattern| format!("the pattern {pattern:?} has to begin with `{name}:` or with a value"));
+        let invalid = ChannelRules::matching(&texts(&self.patterns)).err().map(|error| error.to_string());
+        invalid.or(foreign).map(|message| Problem::error("channels", message))
+    }
+
     fn rules(&self, name: &str) -> anyhow::Result<ChannelRules> {
         let rules = match self.allow {
             Allow::Application => self.application(name)?,
             Allow::Anyone => ChannelRules::anyone(),
             Allow::Users => ChannelRules::users(),
             Allow::Owner => ChannelRules::owner(),
+            Allow::Matching => ChannelRules::matching(&texts(&self.patterns))?,
         };
-        let mut rules = rules.history(self.history, self.history_age.0);
+        let mut rules =
+            rules.history(self.history, self.history_age.0).info_claims(&texts(&self.info_claims));
         rules = if self.stored { rules.stored() } else { rules };
         rules = if self.presence { rules.presence() } else { rules };
         rules = if self.may_send { rules.may_send() } else { rules };
+        rules = if self.may_pass { rules.may_pass() } else { rules };
+        rules = self.recheck_every.iter().fold(rules, |rules, every| rules.recheck_every(every.0));
         rules = self.linger.iter().fold(rules, |rules, linger| rules.linger(linger.0));
         rules = self.members_max.into_iter().fold(rules, ChannelRules::members_max);
         rules = self.channels_max.into_iter().fold(rules, ChannelRules::channels_max);
@@ -209,6 +270,10 @@ impl ChannelSection {
     }
 }
 
+fn texts(list: &[String]) -> Vec<&str> {
+    list.iter().map(String::as_str).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use crate::config::{Severity, from_text, problems};
@@ -228,8 +293,20 @@ mod tests {
             ("presence = true, linger = '61m'", Severity::Error, "linger must be at most 1h"),
             ("subscriptions_max = 0", Severity::Error, "members_max, channels_max and"),
             ("linger = '5s'", Severity::Warning, "linger has no effect"),
+            ("history = 100000000", Severity::Warning, "a channel keeps 2.5 MiB"),
+            ("history_age = 'none'", Severity::Warning, "channels in memory never end"),
+            ("recheck_every = '10ms'", Severity::Error, "recheck_every must be"),
+            ("patterns = '{uid}'", Severity::Error, "allow = \"matching\" and `patterns`"),
+            ("allow = 'matching'", Severity::Error, "allow = \"matching\" and `patterns`"),
+            (
+                "allow = 'matching', patterns = 'org:{uid}'",
+                Severity::Error,
+                "the pattern \"org:{uid}\" has to",
+            ),
+            ("allow = 'matching', patterns = 'chat:{org}'", Severity::Error, "invalid pattern"),
         ] {
-            let found = check(&format!("channels.chat = {{ allow = 'users', {settings} }}"));
+            let allow = if settings.starts_with("allow") { "" } else { "allow = 'users'," };
+            let found = check(&format!("channels.chat = {{ {allow} {settings} }}"));
             let start = format!("`channels`: chat: {text}");
             assert!(
                 found.len() == 1 && found[0].0 == severity && found[0].1.starts_with(&start),

@@ -1,9 +1,9 @@
-//! Logins and logouts by a handler, and a private channel for each of their users.
+//! Logins and logouts by a handler, and two private channels for each of their users.
 
 use std::time::Duration;
 
 use dunlin::{App, Event, Msg, Result, Session, service};
-use dunlin_channels::{ChannelRules, Channels, WithChannels as _};
+use dunlin_channels::{ChannelRules, Channels, Item, Position, WithChannels as _};
 use serde::{Deserialize, Serialize};
 
 use crate::bug::Bug;
@@ -15,6 +15,9 @@ pub(crate) struct Letter {
     pub(crate) to: String,
     pub(crate) text: String,
 }
+
+/// Items of a diary. They are too long for one answer.
+pub(crate) const PAGES: usize = 5;
 
 struct Desk;
 
@@ -36,8 +39,35 @@ impl Desk {
     async fn post(&self, channels: Channels, Msg(letter): Msg<Letter>) -> Result<()> {
         channels.publish(&format!("inbox:{}", letter.to), &letter).await.map(drop)
     }
+
+    /// Fills the diary of a user, and returns the position before that.
+    #[request]
+    async fn write(&self, channels: Channels, Msg(uid): Msg<String>) -> Result<Position> {
+        let (name, page) = (format!("diary:{uid}"), Letter { to: uid.clone(), text: "x".repeat(60_000) });
+        let start = channels.position(&name).await?;
+        for _ in 0..PAGES {
+            channels.publish_item(&name, Item::of(&page)?.author(&uid)).await?;
+        }
+        Ok(start)
+    }
+
+    /// Announces the erasure of the user's items, and returns how many are left after it.
+    #[request]
+    async fn burn(&self, channels: Channels, Msg(uid): Msg<String>) -> Result<usize> {
+        let name = format!("diary:{uid}");
+        channels.pass(&name, &Letter { to: uid.clone(), text: String::new() }).await?;
+        if !Bug::ErasureSkipped.is_planted() {
+            channels.erase_user(&uid).await?;
+        }
+        Ok(channels.history(&name, None, PAGES).await?.items.len())
+    }
 }
 
 pub(super) fn add_to(app: App) -> App {
+    let diaries = ChannelRules::matching(&["diary:{uid}"]).expect("a valid pattern");
+    let app = app.channels(
+        "diary",
+        diaries.history(99, Duration::from_secs(30)).recheck_every(Duration::from_secs(1)),
+    );
     app.channels("inbox", ChannelRules::owner().history(2, Duration::from_secs(30))).service(Desk)
 }

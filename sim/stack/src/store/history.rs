@@ -123,6 +123,11 @@ impl HistoryStore for Histories {
         })
     }
 
+    /// No user whose items are erased has one in a stored channel.
+    fn channels_of<'a>(&'a self, _: &'a str) -> StoreFuture<'a, Vec<String>> {
+        Box::pin(self.read(|_| Vec::new()))
+    }
+
     /// No item of a run is old enough.
     fn expire<'a>(&'a self, _: &'a str, _: Duration) -> StoreFuture<'a, ()> {
         Box::pin(self.read(|_| ()))

@@ -3,11 +3,13 @@
 mod clusters;
 mod connections;
 mod copy;
+mod erasure;
 mod faults;
 mod functions;
 mod holds;
 mod hosted;
 mod like_psql;
+mod queue;
 mod registry;
 mod schema;
 mod server;

@@ -1,7 +1,7 @@
 //! Migrations, and data of earlier versions.
 
 use dunlin::{RoomStore as _, RoomToken};
-use dunlin_channels::{HistoryStore as _, Position};
+use dunlin_channels::{Erase, HistoryStore as _, Position};
 use dunlin_files::chain;
 use dunlin_postgres::{Postgres, migrations_sql};
 use dunlin_registry::RegistryExt as _;
@@ -96,6 +96,33 @@ async fn a_database_of_schema_1_can_be_opened_and_written() {
     assert_eq!(store.append("chat:pond", &line(1).id("first")).await.unwrap().position, items[0].position);
     let Position { number, .. } = store.append("chat:pond", &line(3)).await.unwrap().position;
     assert_eq!(number, 3);
+    assert_eq!(store.channels_of("ann").await.unwrap(), ["chat:pond"]);
+    assert_eq!(store.erase("chat:pond", &Erase::User("ann".into())).await.unwrap().count, 1);
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn roles_with_the_grants_of_schema_1_work_on_and_a_publisher_cannot_erase() {
+    let server = Server::new(Way::Direct);
+    server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-1.sql")));
+    server.sql(&format!(
+        "CREATE ROLE node LOGIN PASSWORD 'hunter2'; CREATE ROLE web LOGIN; {}{}",
+        grants("node"),
+        grants("web")
+    ));
+    drop(server.store().await);
+    let (store, web) =
+        (Postgres::new(&server.url().replace("dunlin:", "node:")).unwrap(), server.connect("web").await);
+    web.batch_execute(
+        "SELECT dunlin.enqueue('chat:new', 'e', to_jsonb(1), 7), dunlin.publish('chat:b', 'e', '1', 7)",
+    )
+    .await
+    .unwrap();
+    assert!(web.batch_execute("SELECT dunlin.erase_history('chat:pond')").await.is_err());
+    store.poll().await.unwrap();
+    assert_eq!(store.append("chat:new", &line(2)).await.unwrap().position.number, 2);
+    assert_eq!(store.erase("chat:new", &Erase::All).await.unwrap().count, 2);
+    assert_eq!(store.take_orders().await.unwrap(), []);
 }
 
 #[tokio::test]

@@ -58,6 +58,24 @@ pub(crate) async fn subscribe(
     client.request("$channel:chat.subscribe", json!({"key": key, "since": since})).await
 }
 
+/// Subscribes to `chat:pond` page by page. Returns whether there was a reset, and the bodies since then.
+pub(crate) async fn read_pages(client: &LocalClient, since: Option<Position>, last: usize) -> (bool, Value) {
+    let (mut since, mut is_reset, mut bodies) = (json!(since), false, Vec::new());
+    loop {
+        let ask = json!({"key": "pond", "since": since, "last": last, "pages": true});
+        let mut answer: Value =
+            eventually(async || client.request("$channel:chat.subscribe", &ask).await).await;
+        if answer["recovered"] == false {
+            (is_reset, bodies) = (true, Vec::new());
+        }
+        bodies.extend(answer["items"].as_array().unwrap().iter().map(|item| item["body"].clone()));
+        if answer.get("more").is_none() {
+            return (is_reset, bodies.into());
+        }
+        since = answer["position"].take();
+    }
+}
+
 /// `recovered` and the bodies of an answer.
 pub(crate) fn recovery(answer: &Value) -> (bool, Vec<u64>) {
     let bodies = answer["items"].as_array().unwrap().iter().map(|item| item["body"].as_u64().unwrap());

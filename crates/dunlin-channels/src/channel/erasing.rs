@@ -1,0 +1,43 @@
+//! How a channel erases items. The notice is an item like any other, and the history applies it.
+
+use dunlin::{Deferred, Result, Room};
+
+use super::{Channel, Place};
+use crate::erasure::Erase;
+use crate::limits::{CATCH_UP_PAGES_MAX, ERASED_COUNT_MAX};
+use crate::refusal;
+use crate::store::Erased;
+
+impl Channel {
+    /// Erases the first part of these items. The answer waits until neither memory nor store has them.
+    pub(super) async fn erase_items(&mut self, room: &Room, what: &Erase) -> Result<Deferred<Erased>> {
+        let Place { name, namespace, .. } = self.place()?.clone();
+        if let Some(store) = &namespace.store {
+            let erased = namespace.host.limited(&name, store.erase(&name, what)).await?;
+            if let Some(newest) = erased.newest {
+                self.reach(room, newest, CATCH_UP_PAGES_MAX).await?;
+            }
+            return Ok(Deferred::ready(erased));
+        }
+        let mut erased = Erased::default();
+        if let Some((notice, count)) = self.current(|history| history.notice_for(what))? {
+            self.publish_here(room, notice.item())?;
+            (erased.count, erased.has_more) = (count, notice.positions.len() == ERASED_COUNT_MAX);
+        }
+        if room.may_be_superseded() {
+            return Err(refusal::unconfirmed(
+                "erasure",
+                "the channel's node has lost contact with the registry",
+            ));
+        }
+        let saving = (namespace.is_saved() && !erased.has_more).then(|| room.save());
+        Ok(Deferred::new(async move {
+            if let Some(saving) = saving
+                && !saving.await
+            {
+                return Err(refusal::unconfirmed("erasure", "the channel cannot be saved"));
+            }
+            Ok(erased)
+        }))
+    }
+}

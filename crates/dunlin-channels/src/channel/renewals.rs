@@ -1,0 +1,132 @@
+//! Checks a permission again when its login is renewed, and all of a channel in *rounds* if its rules say so.
+//!
+//! A member that does not get the same grant leaves the room, whatever the cause. Its client subscribes
+//! again, and that call decides.
+
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use dunlin::service::BoxFuture;
+use dunlin::{Cluster, Result, Room, Session, State};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
+
+use super::Channel;
+use crate::host::{Namespace, Namespaces, call_if_open};
+use crate::limits::{RECHECK_TIMEOUT, RECHECKS_MAX};
+use crate::members::Subscription;
+use crate::open::lock;
+use crate::payloads::OfMember;
+
+/// What another check of a subscription needs.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Granted {
+    /// The client's `data` as JSON.
+    data: Option<Box<str>>,
+    may_send: bool,
+    is_listed: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Rounds {
+    due: Option<Instant>,
+    last: Option<JoinHandle<()>>,
+}
+
+impl Granted {
+    pub(super) fn of(subscription: &Subscription) -> Self {
+        Self {
+            data: subscription.data.clone(),
+            may_send: subscription.may_send,
+            is_listed: subscription.is_listed,
+        }
+    }
+
+    /// Runs the check of the namespace. The caller has a turn of `Host::rechecks`.
+    pub(super) async fn holds(&self, namespace: &Namespace, session: &Session, key: &str) -> bool {
+        let data = self.data.as_deref().and_then(|data| serde_json::from_str(data).ok()).unwrap_or_default();
+        let check = AssertUnwindSafe(namespace.check(session, key, data)).catch_unwind();
+        let Ok(Ok(Ok(grant))) = timeout(RECHECK_TIMEOUT, check).await else { return false };
+        grant.may_send.unwrap_or(namespace.rules.may_send) == self.may_send
+            && !(grant.is_hidden && self.is_listed)
+    }
+}
+
+impl Rounds {
+    /// For a channel that has moved, whose next round was due after this time.
+    pub(super) fn resume(wait: Option<Duration>) -> Self {
+        Self { due: wait.and_then(|wait| Instant::now().checked_add(wait)), last: None }
+    }
+
+    /// The argument of [`resume`](Self::resume). The next node repeats a round that has not ended.
+    pub(super) fn wait(&self) -> Option<Duration> {
+        let wait = self.due?.saturating_duration_since(Instant::now());
+        Some(if self.is_running() { Duration::ZERO } else { wait })
+    }
+
+    fn is_running(&self) -> bool {
+        self.last.as_ref().is_some_and(|round| !round.is_finished())
+    }
+}
+
+impl Channel {
+    /// When the next round is due.
+    pub(super) fn next_round(&mut self) -> Option<Instant> {
+        let every = self.place.as_ref().and_then(|place| place.namespace.rules.recheck_every);
+        let every = every.filter(|_| self.members.session_count() > 0);
+        self.rounds.due =
+            every.and_then(|every| self.rounds.due.or_else(|| Instant::now().checked_add(every)));
+        self.rounds.due
+    }
+
+    pub(super) fn start_due_round(&mut self, room: &Room) {
+        if self.rounds.due.take_if(|due| *due <= Instant::now()).is_none() || self.rounds.is_running() {
+            return;
+        }
+        let members: Vec<_> =
+            room.members().into_iter().filter_map(|member| self.recheck(room, member).ok()).collect();
+        let round = stream::iter(members)
+            .for_each_concurrent(RECHECKS_MAX, async |member| drop(member.run_now().await));
+        self.rounds.last = Some(tokio::spawn(round));
+    }
+}
+
+/// Checks a member whose login was renewed or has changed. It follows a move of the channel.
+pub(crate) fn report_renewal(room: Room, session: Session) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        if let Err(error) = check_renewed(&room, &session).await {
+            tracing::debug!(service = &**room.service(), %error, "cannot check the permission of a renewed login");
+            room.remove(&session);
+        }
+    })
+}
+
+async fn check_renewed(room: &Room, session: &Session) -> Result<()> {
+    let (cluster, State(namespaces)) =
+        (session.extract::<Cluster>()?, session.extract::<State<Namespaces>>()?);
+    let namespace = namespaces.of_service(room.service())?;
+    let (host, name) = (&namespace.host, namespace.channel(room.key()));
+    let member = OfMember { key: room.key().to_owned(), session: session.id() };
+    let holds = if let Some(patterns) = &namespace.rules.patterns {
+        patterns.check(session, &name).is_ok()
+    } else {
+        // A check that has not begun stands for later renewals too, so a client cannot pile them up.
+        let waiting = (session.id(), name);
+        if !lock(&host.renewed).insert(waiting.clone()) {
+            return Ok(());
+        }
+        let _turn = host.rechecks.acquire().await;
+        lock(&host.renewed).remove(&waiting);
+        match call_if_open::<Option<Granted>>(&cluster, &namespace.name, "granted", &member).await? {
+            Some(granted) => granted.holds(namespace, session, room.key()).await,
+            None => true,
+        }
+    };
+    if !holds && !room.remove(session) {
+        call_if_open::<IgnoredAny>(&cluster, &namespace.name, "expel", &member).await?;
+    }
+    Ok(())
+}

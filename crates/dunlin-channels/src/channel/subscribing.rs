@@ -1,0 +1,137 @@
+//! How a session becomes a member. What may be slow runs before the channel's turn, and yields a [`Permit`]:
+//! the check of the permission, and the read of items that only the store has.
+
+use dunlin::service::Reply;
+use dunlin::{Claims, Error, Result, Room, Session};
+use dunlin_files::chain;
+use tokio::time::Instant;
+
+use super::{Channel, Place, report_renewal};
+use crate::history::History;
+use crate::host::Namespace;
+use crate::info::Info;
+use crate::limits::{CATCH_UP_PAGES_MAX, KEPT_DATA_LEN_MAX, KEY_LEN_MAX};
+use crate::members::Subscription;
+use crate::name::check_label;
+use crate::open::lock;
+use crate::pages::{self, Older};
+use crate::payloads::Subscribe;
+use crate::refusal;
+use crate::removal::Removal;
+use crate::rules::Basis;
+
+/// The result of a permission check.
+pub(super) struct Permit {
+    subscription: Subscription,
+    info: Option<Info>,
+    /// When the check began, and the claims at that time.
+    began: Instant,
+    claims: Option<Claims>,
+    /// The result of the read of older items, if the channel was known to lack some.
+    window: Option<Option<History>>,
+}
+
+impl Permit {
+    pub(super) async fn ask(namespace: &Namespace, session: &Session, mut ask: Subscribe) -> Result<Self> {
+        check_label("key of a channel", &ask.key, KEY_LEN_MAX)?;
+        let (rules, name) = (&namespace.rules, namespace.channel(&ask.key));
+        let (user, claims, began) = (session.uid(), session.get(), Instant::now());
+        let keeps_data = rules.basis == Basis::Application && !ask.data.is_null();
+        let data = keeps_data.then(|| ask.data.to_string().into_boxed_str());
+        let data = data.filter(|data| data.len() <= KEPT_DATA_LEN_MAX);
+        // Clients give up after 500, but a check that has failed has decided nothing.
+        let undecided =
+            |error: Error| refusal::again("the permission could not be checked").with_cause(error);
+        let refused = |error: Error| {
+            namespace.count_subscription("refused");
+            if error.code() >= Error::INTERNAL {
+                namespace.host.failures.add(&name, chain(&error));
+            }
+            if error.code() == Error::INTERNAL { undecided(error) } else { error }
+        };
+        let grant = namespace.check(session, &ask.key, ask.data.take()).await.map_err(refused)?;
+        // The check may log a guest in.
+        let uid = user.or_else(|| session.uid()).map(|uid| Box::from(&*uid));
+        let is_listed = rules.has_presence && uid.is_some() && !grant.is_hidden;
+        let info = grant.info.as_ref().filter(|_| is_listed).map(Info::new).transpose();
+        let info =
+            info.map_err(|error| refused(Error::internal("the granted info is invalid").with_cause(error)))?;
+        let may_send = grant.may_send.unwrap_or(rules.may_send);
+        let subscription = Subscription { uid, is_listed, may_send, data, lingers: false };
+
+        let mut window = None;
+        let history = namespace.store.as_ref().and_then(|_| namespace.host.open.history(&name));
+        if let Some(older) = history.and_then(|history| older(namespace, &lock(&history), &mut ask)) {
+            window = Some(namespace.read_older(&ask, older).await?);
+        }
+        Ok(Self { subscription, info, began, claims, window })
+    }
+
+    /// Fails if the permission may have ended since its check began.
+    fn check(&self, place: &Place, session: &Session) -> Result<()> {
+        if let Some(patterns) = &place.namespace.rules.patterns {
+            patterns.check(session, &place.name)?;
+        }
+        let Some(uid) = self.subscription.uid.as_deref() else { return Ok(()) };
+        if session.uid().as_deref() != Some(uid) {
+            return Err(refusal::again("the user logged out while the permission was checked"));
+        }
+        if place.namespace.host.removals.has_since(&Removal::new(&place.name, uid), self.began) {
+            return Err(refusal::again("the user was removed while the permission was checked"));
+        }
+        Ok(())
+    }
+}
+
+/// The items that the answer needs from the store. It completes `ask`, too.
+fn older(namespace: &Namespace, history: &History, ask: &mut Subscribe) -> Option<Older> {
+    namespace.store.as_ref()?;
+    ask.is_since_start = ask.since.is_some_and(|since| namespace.is_start(since));
+    Older::of(history, ask, namespace.expiry_us())
+}
+
+impl Channel {
+    /// Adds the subscription, and returns the answer to the client.
+    pub(super) async fn admit(
+        &mut self,
+        room: &Room,
+        session: &Session,
+        mut ask: Subscribe,
+        mut permit: Permit,
+    ) -> Result<Reply> {
+        self.load().await?;
+        if let Some(since) = ask.since {
+            self.reach(room, since, CATCH_UP_PAGES_MAX).await?;
+        }
+        let namespace = self.place()?.namespace.clone();
+        let window =
+            match (self.current(|history| older(&namespace, history, &mut ask))?, permit.window.take()) {
+                (None, _) => None,
+                (Some(_), Some(window)) => window,
+                // The channel has just been loaded.
+                (Some(older), None) => Box::pin(namespace.read_older(&ask, older)).await?,
+            };
+        permit.check(self.place()?, session)?;
+        let (answer, result) = self.current(|history| {
+            pages::subscription(window.as_ref().unwrap_or(history), history.last(), &ask)
+        })?;
+        // A member that has left during this call would keep its subscription.
+        if self.members.subscription(session.id()).is_some() && !room.contains(session) {
+            return Err(refusal::again("the earlier subscription is ending"));
+        }
+        result.into_iter().for_each(|result| namespace.count_subscription(result));
+        self.checked_at = match self.members.session_count() {
+            0 => Some(permit.began),
+            _ => self.checked_at.min(Some(permit.began)),
+        };
+        if namespace.rules.basis == Basis::Application
+            && permit.claims.is_some_and(|claims| Some(claims) != session.get())
+        {
+            // The renewal has not found this channel among the rooms of the session.
+            tokio::spawn(report_renewal(room.clone(), session.clone()));
+        }
+        self.members.handle_subscribe(session.id(), permit.subscription, permit.info);
+        self.quiet = None;
+        self.settle(room).map(|()| answer)
+    }
+}

@@ -1,0 +1,105 @@
+//! [`Entry`]: an item as a channel keeps it, which is the JSON that clients get.
+//!
+//! An erased item keeps its entry, so that positions stay valid. Clients learn of the erasure from a later
+//! item, the [`Notice`]. Both have the event `$erased`, so nodes of all versions can store and move them.
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::to_raw_value;
+
+use crate::item::{Body, ERASED, Item, Published};
+use crate::position::Position;
+
+/// Memory of an entry beside its texts.
+const ENTRY_OVERHEAD: usize = size_of::<Entry>() + 32;
+/// Length of a serialized entry beside its texts.
+const PACKED_OVERHEAD: usize = 80;
+
+/// The serialized form is in the files of stored channels, so it stays readable.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) position: Position,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<Box<str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    author: Option<Box<str>>,
+    /// The JSON object that clients get.
+    pub(crate) json: Box<str>,
+}
+
+/// The body of the item that reports an erasure.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Notice {
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) positions: Vec<Position>,
+    /// Whether all earlier items are erased.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) all: bool,
+}
+
+impl Notice {
+    pub(crate) fn item(&self) -> Item {
+        Item::new(ERASED, Body::Json(to_raw_value(self).expect("a notice has only texts")))
+    }
+}
+
+impl Entry {
+    pub(crate) fn new(published: &Published) -> Self {
+        let Item { body, id, author, from, .. } = &published.item;
+        // With the names of the fields, the position, and a usual event.
+        let mut json = Vec::with_capacity(body.as_bytes().len() + 80);
+        serde_json::to_writer(&mut json, published).expect("an item has only texts and valid JSON");
+        Self {
+            position: published.position,
+            id: id.as_deref().map(Box::from),
+            author: author.as_deref().filter(|_| from.is_none()).map(Box::from),
+            json: String::from_utf8(json).expect("JSON is UTF-8").into(),
+        }
+    }
+
+    /// Drops all but the position and the ID, by which a repeated publish does not bring the item back.
+    pub(crate) fn erase(&mut self) {
+        *self = Self { id: self.id.take(), ..Self::new(&Published::erased(self.position)) };
+    }
+
+    /// The history has the ID twice.
+    pub(crate) fn memory(&self) -> usize {
+        let len = |text: &Option<Box<str>>| text.as_deref().map_or(0, str::len);
+        let id = self.id.as_deref().map_or(0, |id| 2 * id.len() + 32);
+        ENTRY_OVERHEAD + self.json.len() + id + len(&self.author)
+    }
+
+    /// An upper bound of its serialized length.
+    pub(crate) fn packed_len(&self) -> usize {
+        let texts = [Some(&self.json), self.id.as_ref(), self.author.as_ref()].into_iter().flatten();
+        let escaped = |byte: u8| if matches!(byte, b'"' | b'\\' | ..b' ') { 2 } else { 1 };
+        PACKED_OVERHEAD + texts.flat_map(|text| text.bytes()).map(escaped).sum::<usize>()
+    }
+
+    /// Whether it is neither erased nor a notice.
+    pub(crate) fn has_content(&self) -> bool {
+        self.erasure_body().is_none()
+    }
+
+    pub(crate) fn is_erased(&self) -> bool {
+        self.erasure_body() == Some("null")
+    }
+
+    pub(crate) fn notice(&self) -> Option<Notice> {
+        serde_json::from_str(self.erasure_body().filter(|body| *body != "null")?).ok()
+    }
+
+    /// The test whether a user has sent an entry, or is its author.
+    pub(crate) fn is_by(uid: &str) -> impl Fn(&Self) -> bool {
+        // `from` is the last field, and no body can end like this: its quotes would be escaped.
+        let end = format!(",\"from\":{}}}", serde_json::Value::from(uid));
+        move |entry| entry.author.as_deref() == Some(uid) || entry.json.ends_with(&end)
+    }
+
+    /// The body, if the event is `$erased`. An item of a client ends with the text `from`, and does not
+    /// count.
+    fn erasure_body(&self) -> Option<&str> {
+        let (_position, rest) = self.json.split_once(',')?;
+        let body = rest.strip_prefix("\"event\":\"$erased\",\"body\":")?.strip_suffix('}')?;
+        Some(body).filter(|body| !body.ends_with('"'))
+    }
+}

@@ -1,0 +1,167 @@
+//! Erases items: those of one channel on its node, and those of a user on all nodes.
+//!
+//! Read next: `channel/erasing.rs`, the part of the channel.
+
+use std::collections::BTreeSet;
+
+use dunlin::{CallOptions, Cluster, Error, Raw, Result, State};
+use futures_util::future::join;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use crate::entry::Entry;
+use crate::history::History;
+use crate::host::{Namespaces, call, limited};
+use crate::limits::{CONFIRM_PAUSE, CONFIRM_TIME, ERASURES_MAX};
+use crate::name::{SERVICE_PREFIX, split_name};
+use crate::payloads::EraseItems;
+use crate::position::Position;
+use crate::refusal;
+use crate::store::{Erased, HistoryStore};
+
+/// Route of [`answer`], on each node with channels.
+pub(crate) const ROUTE: &str = "$erasures.apply";
+const SERVICE: &str = "$erasures";
+
+/// Which items of a channel are erased.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Erase {
+    /// The item at this position.
+    At(Position),
+    /// The item with this [ID](field@crate::Item::id).
+    Id(String),
+    /// The items that this user has sent, or is the [author](field@crate::Item::author) of.
+    User(String),
+    /// The whole history.
+    All,
+}
+
+/// The erasure of a user's items on one node.
+#[derive(Serialize, Deserialize)]
+struct OfUser {
+    uid: String,
+    /// Whether the node also searches its database.
+    searches_store: bool,
+}
+
+/// Returns the number of erased items.
+pub(crate) async fn erase(cluster: &Cluster, channel: &str, what: Erase) -> Result<usize> {
+    let (namespace, key) = split_name(channel)?;
+    let (ask, mut count) = (EraseItems { key: key.to_owned(), what }, 0);
+    loop {
+        let erased: Erased = call(cluster, namespace, "erase", &ask, &CallOptions::default()).await?;
+        count += erased.count;
+        if !erased.has_more {
+            return Ok(count);
+        }
+    }
+}
+
+/// Returns the number of erased items. `own` are the namespaces of this node.
+pub(crate) async fn erase_user(cluster: &Cluster, own: Option<&Namespaces>, uid: &str) -> Result<usize> {
+    if uid.is_empty() {
+        return Err(Error::bad_request("the user whose items are erased may not be empty"));
+    }
+    // A channel that moves during the first round can be on neither node when that searches.
+    let mut rounds = if cluster.other_nodes_with(SERVICE).is_empty() { 1 } else { 2 };
+    let (deadline, mut count) = (Instant::now() + CONFIRM_TIME, 0);
+    loop {
+        match run_round(cluster, own, uid, &mut count).await {
+            Ok(()) if rounds == 1 => return Ok(count),
+            Ok(()) => rounds -= 1,
+            Err(error) if Instant::now() >= deadline => return Err(error),
+            Err(_) => {}
+        }
+        sleep(CONFIRM_PAUSE).await;
+    }
+}
+
+/// Lets each node search its channels once, and adds the number of erased items to `count`.
+async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count: &mut usize) -> Result<()> {
+    let unconfirmed = |cause| refusal::unconfirmed("erasure", cause);
+    let (began, options) = (Instant::now(), CallOptions::default());
+    let there = OfUser { uid: uid.to_owned(), searches_store: own.and_then(store_of).is_none() };
+    let others =
+        cluster.call_others_raw(ROUTE, serde_json::to_vec(&there).map_err(refusal::internal)?, &options);
+    let here = OfUser { uid: uid.to_owned(), searches_store: true };
+    let (others, here) = join(others, here.apply(cluster, own)).await;
+    let (mut answered, mut result) = (BTreeSet::new(), here.map(|erased| *count += erased));
+    for node in others? {
+        answered.insert(node.node);
+        match node.answer {
+            Ok(answer) => *count += serde_json::from_slice::<usize>(&answer).map_err(refusal::internal)?,
+            Err(error) => result = Err(unconfirmed("a node has failed or does not answer").with_cause(error)),
+        }
+    }
+    let in_memory = own.iter().flat_map(|own| own.0.values()).filter(|namespace| namespace.store.is_none());
+    let mut hosts = in_memory.flat_map(|of| cluster.other_nodes_with(&[SERVICE_PREFIX, &of.name].concat()));
+    if hosts.any(|node| !answered.contains(&node)) {
+        return Err(unconfirmed("a node is new, or has an earlier version"));
+    }
+    if cluster.may_have_been_absent(began) {
+        return Err(unconfirmed("this node has lost contact with the registry"));
+    }
+    result
+}
+
+/// The database of the stored namespaces.
+fn store_of(own: &Namespaces) -> Option<&dyn HistoryStore> {
+    own.0.values().find_map(|namespace| namespace.store.as_deref())
+}
+
+impl OfUser {
+    async fn apply(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
+        let Some((own, host)) = own.zip(own.and_then(Namespaces::host)) else { return Ok(0) };
+        let is_by = Entry::is_by(&self.uid);
+        let has_items = |history: &History| history.entries().iter().any(&is_by);
+        let open = host.open.names(|name| !own.is_stored(name));
+        let mut names: Vec<_> = open
+            .iter()
+            .filter_map(|name| host.open.find(name, has_items))
+            .map(|name| name.to_string())
+            .collect();
+        for namespace in own.0.values().filter(|namespace| namespace.is_saved()) {
+            // A file can have items that the open channel has dropped, so each one is saved again.
+            let keys = cluster.stored_room_keys(&[SERVICE_PREFIX, &namespace.name].concat()).await?;
+            names.extend(keys.iter().map(|key| namespace.channel(key)));
+        }
+        let mut count = self.erase_in(cluster, None, names).await?;
+        while let Some(store) = store_of(own).filter(|_| self.searches_store) {
+            let names = limited(store.channels_of(&self.uid)).await?;
+            if names.is_empty() {
+                break;
+            }
+            count += self.erase_in(cluster, Some((own, store)), names).await?;
+        }
+        Ok(count)
+    }
+
+    /// `found_in`: the store that has named the channels.
+    async fn erase_in(
+        &self,
+        cluster: &Cluster,
+        found_in: Option<(&Namespaces, &dyn HistoryStore)>,
+        names: Vec<String>,
+    ) -> Result<usize> {
+        let erase_one = move |name: String| async move {
+            let what = Erase::User(self.uid.clone());
+            match found_in.filter(|(own, _)| !own.is_stored(&name)) {
+                // Items of a namespace that is no longer stored, or not here. The next search finds further
+                // ones.
+                Some((_, store)) => Ok(limited(store.erase(&name, &what)).await?.count),
+                None => erase(cluster, &name, what).await,
+            }
+        };
+        let counts = stream::iter(names).map(erase_one).buffer_unordered(ERASURES_MAX);
+        counts.try_fold(0, |sum, count| std::future::ready(Ok(sum + count))).await
+    }
+}
+
+/// Applies the erasure of another node. Payload and answer are JSON with every serializer.
+pub(crate) async fn answer(cluster: Cluster, State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
+    let erasure: OfUser = serde_json::from_slice(&body).map_err(refusal::internal)?;
+    Ok(Raw(erasure.apply(&cluster, Some(&own)).await?.to_string().into()))
+}

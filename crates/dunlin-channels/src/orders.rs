@@ -1,0 +1,88 @@
+//! Carries out the orders that other programs leave in the store, such as by `dunlin.remove` in SQL.
+//!
+//! Invariant: an order ends only when it has succeeded, or never can.
+
+use std::sync::Arc;
+
+use dunlin::{Cluster, Error, Result, service};
+use dunlin_files::chain;
+use dunlin_net::LogLimit;
+use futures_util::future::join_all;
+use serde::de::IgnoredAny;
+use tokio::time::Instant;
+
+use crate::channels::Channels;
+use crate::host::{call_if_open, limited};
+use crate::limits::ORDERS_TIME;
+use crate::name::split_name;
+use crate::payloads::Key;
+use crate::store::{HistoryStore, Order};
+
+pub(crate) struct Orders {
+    store: Arc<dyn HistoryStore>,
+    failures: LogLimit,
+}
+
+#[service(name = "$orders")]
+impl Orders {
+    pub(crate) fn new(store: Arc<dyn HistoryStore>) -> Self {
+        Self { store, failures: LogLimit::default() }
+    }
+
+    #[every("500ms")]
+    async fn poll(&self, cluster: Cluster, channels: Channels) {
+        let until = Instant::now() + ORDERS_TIME;
+        // Other parts report a store that fails.
+        while let Ok(orders) = limited(self.store.take_orders()).await
+            && !orders.is_empty()
+        {
+            join_all(orders.into_iter().map(|(number, order)| self.run(&cluster, &channels, number, order)))
+                .await;
+            if Instant::now() >= until {
+                return;
+            }
+        }
+    }
+}
+
+impl Orders {
+    async fn run(&self, cluster: &Cluster, channels: &Channels, number: u64, order: Order) {
+        let result = carry_out(cluster, channels, &order).await;
+        let is_final = |error: &Error| matches!(error.code(), Error::BAD_REQUEST | Error::NOT_FOUND);
+        let has_ended = result.as_ref().err().is_none_or(is_final);
+        if let Err(error) = result
+            && let Some(left_out) = self.failures.admit()
+        {
+            let (error, is_retried) = (chain(&error), !has_ended);
+            tracing::warn!(
+                ?order,
+                error,
+                is_retried,
+                left_out,
+                "cannot carry out an order from the database"
+            );
+        }
+        if has_ended {
+            // After a failure the order comes again.
+            limited(self.store.end_order(number)).await.ok();
+        }
+    }
+}
+
+async fn carry_out(cluster: &Cluster, channels: &Channels, order: &Order) -> Result<()> {
+    match order {
+        Order::Remove(channel, uid) => {
+            let count = channels.remove(channel, uid).await?;
+            tracing::info!(target: "dunlin::audit", channel, uid, count, "removal by the database");
+        }
+        Order::EraseUser(uid) => {
+            let count = channels.erase_user(uid).await?;
+            tracing::info!(target: "dunlin::audit", uid, count, "erasure by the database");
+        }
+        Order::Reload(channel) => {
+            let (namespace, key) = split_name(channel)?;
+            call_if_open::<IgnoredAny>(cluster, namespace, "reload", &Key { key: key.to_owned() }).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,147 @@
+//! The answers of `subscribe` and `history`: which items they have, and whether more follow. Pure.
+//!
+//! They are cut from a [`History`]: that of the channel, or a *window*, which is one page of its store.
+
+use std::fmt::Write as _;
+
+use dunlin::Result;
+use dunlin::service::Reply;
+
+use crate::entry::Entry;
+use crate::history::History;
+use crate::limits::PAGE_LEN_MAX;
+use crate::payloads::{ReadHistory, Subscribe};
+use crate::position::Position;
+use crate::refusal;
+
+/// The items of a `subscribe` that are older than the channel's own. It has at least one field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Older {
+    pub(crate) since: Option<Position>,
+    /// Number of the item before the `last` ones.
+    pub(crate) last_after: Option<u64>,
+}
+
+impl Older {
+    /// `None` if the history has all items that a store could add, of which those before `expiry_us` have
+    /// expired.
+    pub(crate) fn of(history: &History, ask: &Subscribe, expiry_us: u64) -> Option<Self> {
+        let before = history.position_before(0);
+        let is_known = ask.since.is_some_and(|since| history.count_after(since).is_some());
+        if !ask.pages || is_known || before.number == 0 || before.time_us < expiry_us {
+            return None;
+        }
+        let since = ask.since.filter(|since| since.number < before.number);
+        let last_after = Some(ask.last_after(history.last())).filter(|number| *number < before.number);
+        (since.is_some() || last_after.is_some()).then_some(Self { since, last_after })
+    }
+}
+
+/// The answer of `subscribe` in a channel whose position is `newest`, and the result for the metric.
+pub(crate) fn subscription(
+    history: &History,
+    newest: Position,
+    ask: &Subscribe,
+) -> (Reply, Option<&'static str>) {
+    let (entries, before) = (history.entries(), history.position_before(0));
+    // A client without `pages` gets one answer, which has to end with the newest item.
+    let fitting_start =
+        |start| if ask.pages { start } else { entries.len() - page_count(entries.range(start..).rev()) };
+    let since = if ask.is_since_start && before.number == 0 { Some(before) } else { ask.since };
+    let missed = since.and_then(|since| history.count_after(since)).map(|count| entries.len() - count);
+    let missed = missed.filter(|start| fitting_start(*start) == *start);
+    let (start, is_cut) = missed.map_or_else(
+        || {
+            let with_content = entries.iter().enumerate().rev().filter(|(_, entry)| entry.has_content());
+            let wanted =
+                with_content.take(ask.last.unwrap_or(0)).last().map_or(entries.len(), |(index, _)| index);
+            let start = fitting_start(wanted);
+            (start, start > wanted || before.number > ask.last_after(newest))
+        },
+        |start| (start, false),
+    );
+    let end = start + page_count(entries.range(start..));
+    let position = history.position_before(end);
+    let (recovered, result) = match (since, missed) {
+        (None, _) => ("", Some("new")),
+        // A recovery in several pages counts once.
+        (_, Some(_)) => ("\"recovered\":true,", (position == newest).then_some("recovered")),
+        (_, None) => ("\"recovered\":false,", Some("reset")),
+    };
+    let mut head = format!("\"position\":\"{position}\",{recovered}");
+    head.extend(
+        [(position != newest).then_some("\"more\":true,"), is_cut.then_some(CUT)].into_iter().flatten(),
+    );
+    // Only a client that has earlier items needs the notices.
+    let is_sent = |entry: &&Entry| if missed.is_some() { !entry.is_erased() } else { entry.has_content() };
+    (with_items(&head, entries.range(start..end).filter(is_sent)), result)
+}
+
+/// The answer of `history`. `continues`: the store may have further items in the direction of the call.
+pub(crate) fn history(history: &History, ask: &ReadHistory, continues: bool) -> Result<Reply> {
+    let (entries, (number, count_max)) = (history.entries(), ask.range());
+    let (page, has_more, is_cut) = if let Some(after) = ask.after {
+        let count = history.count_after(after).ok_or_else(refusal::unknown_position)?;
+        let later = entries.range(entries.len() - count..);
+        let page = take_page(later, count_max, |entry| !entry.is_erased());
+        let has_more = continues || page.len() < count;
+        (page, has_more, false)
+    } else {
+        let end = entries.partition_point(|entry| entry.position.number < number);
+        let mut page = take_page(entries.range(..end).rev(), count_max, Entry::has_content);
+        let is_cleared = page.iter().any(|entry| entry.notice().is_some_and(|notice| notice.all));
+        let has_more = !is_cleared && !page.is_empty() && (continues || page.len() < end);
+        let is_cut = !is_cleared && !has_more && history.position_before(0).number > 0;
+        page.reverse();
+        (page, has_more, is_cut)
+    };
+    // With `after` in the answer, clients can tell it from that of a version which ignores the field.
+    let mut head = ask.after.map(|after| format!("\"after\":\"{after}\",")).unwrap_or_default();
+    head.push_str(if is_cut { CUT } else { "" });
+    let edge = if ask.after.is_some() { page.last() } else { page.first() };
+    if let Some(edge) = edge.filter(|_| has_more) {
+        // Writing to a string cannot fail.
+        write!(head, "\"next\":\"{}\",", edge.position).ok();
+    }
+    let is_sent = |entry: &&Entry| if ask.after.is_some() { !entry.is_erased() } else { entry.has_content() };
+    Ok(with_items(&head, page.iter().copied().filter(is_sent)))
+}
+
+const CUT: &str = "\"cut\":true,";
+
+/// The first entries that fit in a page, of which at most `count_max` count.
+fn take_page<'a>(
+    entries: impl Iterator<Item = &'a Entry> + Clone,
+    count_max: usize,
+    counts: impl Fn(&Entry) -> bool,
+) -> Vec<&'a Entry> {
+    let mut count = 0;
+    let is_wanted = move |entry: &&Entry| {
+        count += usize::from(counts(entry));
+        count <= count_max
+    };
+    entries.clone().take(page_count(entries)).take_while(is_wanted).collect()
+}
+
+/// How many of the first entries fit in a page. One always does.
+fn page_count<'a>(entries: impl Iterator<Item = &'a Entry>) -> usize {
+    let mut len = 0;
+    let fits = |entry: &&Entry| {
+        let is_first = len == 0;
+        len += entry.json.len();
+        is_first || len <= PAGE_LEN_MAX
+    };
+    entries.take_while(fits).count()
+}
+
+/// An answer with `items`, behind the fields in `head`. Items are JSON already, and are only copied.
+fn with_items<'a>(head: &str, entries: impl Iterator<Item = &'a Entry> + Clone) -> Reply {
+    let len: usize = entries.clone().map(|entry| entry.json.len() + 1).sum();
+    let mut text = String::with_capacity(head.len() + len + 12);
+    text.extend(["{", head, "\"items\":["]);
+    for (index, entry) in entries.enumerate() {
+        text.extend([if index == 0 { "" } else { "," }, &entry.json]);
+    }
+    text.push_str("]}");
+    Reply::text(text)
+}

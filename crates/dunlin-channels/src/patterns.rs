@@ -1,0 +1,119 @@
+//! Patterns of channel names with values of the login, for
+//! [`ChannelRules::matching`](crate::ChannelRules::matching).
+//!
+//! Invariant: a value is only text. A `*` or a brace in a claim has no meaning.
+
+use dunlin::{Claims, Error, Result, Session};
+use serde_json::Value;
+
+use crate::refusal;
+
+/// A text is not a pattern of channel names.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid pattern of channels {pattern:?}: {cause}")]
+pub struct PatternError {
+    pattern: String,
+    cause: &'static str,
+}
+
+pub(crate) struct Patterns(Vec<Vec<Part>>);
+
+enum Part {
+    Text(String),
+    Uid,
+    /// With the path of the value.
+    Claim(String),
+    Attribute(String),
+    /// Any end of the name.
+    Rest,
+}
+
+impl Patterns {
+    pub(crate) fn parse(patterns: &[&str]) -> Result<Self, PatternError> {
+        let parse = |pattern: &&str| {
+            parse(pattern).map_err(|cause| PatternError { pattern: (*pattern).into(), cause })
+        };
+        patterns.iter().map(parse).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Fails unless a pattern matches the name.
+    pub(crate) fn check(&self, session: &Session, name: &str) -> Result<()> {
+        if self.0.iter().any(|parts| is_match(parts, name, session)) {
+            return Ok(());
+        }
+        session.uid().ok_or_else(refusal::no_user)?;
+        Err(Error::forbidden("the login does not permit this channel"))
+    }
+}
+
+fn parse(pattern: &str) -> Result<Vec<Part>, &'static str> {
+    let (mut rest, has_rest) = pattern.strip_suffix('*').map_or((pattern, false), |start| (start, true));
+    if has_rest && rest.ends_with('}') {
+        // The user with the ID 7 would get the channels of 77.
+        return Err("put a separator between a value and `*`, as in \"org:{claims.org_id}/*\"");
+    }
+    let mut parts = Vec::new();
+    while !rest.is_empty() {
+        let (part, after) = if let Some(inside) = rest.strip_prefix('{') {
+            let (name, after) = inside.split_once('}').ok_or("a brace is not closed")?;
+            let part = match name.split_once('.') {
+                None if name == "uid" => Part::Uid,
+                Some(("claims", path)) if !path.is_empty() => Part::Claim(path.into()),
+                Some(("attributes", path)) if !path.is_empty() => Part::Attribute(path.into()),
+                _ => return Err("a value is {uid}, {claims.NAME} or {attributes.NAME}"),
+            };
+            (part, after)
+        } else {
+            let (text, after) = rest.split_at(rest.find('{').unwrap_or(rest.len()));
+            if text.contains(['*', '}']) {
+                return Err("`*` may only be at the end, and `}` only after `{`");
+            }
+            (Part::Text(text.into()), after)
+        };
+        parts.push(part);
+        rest = after;
+    }
+    if parts.iter().all(|part| matches!(part, Part::Text(_))) {
+        return Err("it has no value of the login, so it would admit all clients");
+    }
+    parts.extend(has_rest.then_some(Part::Rest));
+    Ok(parts)
+}
+
+fn is_match(parts: &[Part], name: &str, session: &Session) -> bool {
+    let Some((part, later)) = parts.split_first() else { return name.is_empty() };
+    let continues = |text: &str| {
+        !text.is_empty() && name.strip_prefix(text).is_some_and(|rest| is_match(later, rest, session))
+    };
+    let value = match part {
+        Part::Rest => return true,
+        Part::Text(text) => return continues(text),
+        Part::Uid => return session.uid().is_some_and(|uid| continues(&uid)),
+        Part::Claim(path) => claim(session, path),
+        Part::Attribute(path) => find(path, &|name| session.shared(name)),
+    };
+    let values =
+        value.as_ref().map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
+    values.unwrap_or_default().iter().any(|value| match value {
+        Value::String(text) => continues(text),
+        Value::Number(number) => continues(&number.to_string()),
+        _ => false,
+    })
+}
+
+/// The claim of the session's login at a path.
+pub(crate) fn claim(session: &Session, path: &str) -> Option<Value> {
+    let claims = session.get::<Claims>()?;
+    find(path, &|name| claims.get(name).cloned())
+}
+
+/// The value at a path with dots. Its first name may have dots itself, as the URLs that name claims do.
+fn find(path: &str, get: &dyn Fn(&str) -> Option<Value>) -> Option<Value> {
+    get(path).or_else(|| {
+        path.match_indices('.').find_map(|(dot, _)| {
+            let (first, rest) = path.split_at(dot);
+            let value = get(first)?;
+            rest.split('.').skip(1).try_fold(&value, |value, name| value.get(name)).cloned()
+        })
+    })
+}

@@ -1,0 +1,125 @@
+//! What a namespace does with its database outside of the turn of a channel: it appends, and reads old items.
+
+use dunlin::service::Reply;
+use dunlin::{CallOptions, Cluster, Result};
+use serde::de::IgnoredAny;
+
+use crate::history::{Capacity, History};
+use crate::host::{Namespace, call};
+use crate::item::{Item, Published};
+use crate::limits::{APPEND_TIMEOUT, PAGE_COUNT_MAX, START_AGE_MAX};
+use crate::pages::{self, Older};
+use crate::payloads::{Append, ReadHistory, Subscribe};
+use crate::position::Position;
+use crate::refusal;
+use crate::store::{Appended, HistoryStore};
+
+const WHOLE: Capacity = Capacity { count: usize::MAX, len: usize::MAX };
+const MINUTE_US: u64 = 60_000_000;
+
+impl Namespace {
+    /// Adds an item to the store, and gives it to its channel if that is open.
+    pub(crate) async fn append(
+        &self,
+        store: &dyn HistoryStore,
+        cluster: &Cluster,
+        key: &str,
+        item: Item,
+    ) -> Result<Position> {
+        let name = self.channel(key);
+        let Appended { position, previous } = self.host.limited(&name, store.append(&name, &item)).await?;
+        let item = Published { position, item };
+        if let Some(previous) = previous
+            && !matches!(
+                self.host.try_with(&name, |channel, room| channel.add_next(room, previous, &item)),
+                Some(Ok(true))
+            )
+        {
+            let append = Append { key: key.to_owned(), previous, item };
+            let options = CallOptions::default().timeout(APPEND_TIMEOUT);
+            // After a failure the next poll brings the item.
+            call::<IgnoredAny>(cluster, &self.name, "append", &append, &options).await.ok();
+        }
+        Ok(position)
+    }
+
+    /// Whether a position stands for item 0 of a stored channel. A reader that cannot create the channel
+    /// makes such a position of the current minute.
+    pub(crate) fn is_start(&self, position: Position) -> bool {
+        self.store.is_some()
+            && position.number == 0
+            && position.time_us.is_multiple_of(MINUTE_US)
+            && position.time_us >= self.host.before_us(START_AGE_MAX)
+    }
+
+    /// The page of the store with which the answer of a `subscribe` begins, if the store has one.
+    pub(crate) async fn read_older(&self, ask: &Subscribe, older: Older) -> Result<Option<History>> {
+        let Some(store) = self.store.as_deref() else { return Ok(None) };
+        let name = &self.channel(&ask.key);
+        // The position with this number, or the oldest one if that has expired.
+        let position_of = async |number: u64| {
+            self.host.limited(name, store.read_before(name, number + 2, 1)).await.map(|page| page.before)
+        };
+        let since = match older.since {
+            Some(_) if ask.is_since_start => Some(position_of(0).await?).filter(|start| start.number == 0),
+            since => since,
+        };
+        if let Some(since) = since
+            && let Some(window) = self.read_window(store, name, since).await?
+        {
+            return Ok(Some(window));
+        }
+        match older.last_after {
+            Some(number) => self.read_window(store, name, position_of(number).await?).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Reads the answer of the route `history` from the store.
+    pub(crate) async fn read_history(&self, store: &dyn HistoryStore, ask: &ReadHistory) -> Result<Reply> {
+        let (name, expiry_us) = (&self.channel(&ask.key), self.expiry_us());
+        if let Some(after) = ask.after {
+            let mut window =
+                self.read_window(store, name, after).await?.ok_or_else(refusal::unknown_position)?;
+            window.expire(expiry_us);
+            return pages::history(&window, ask, !window.is_empty());
+        }
+        let (number, count_max) = ask.range();
+        let read = async |count_max| {
+            let page = self.host.limited(name, store.read_before(name, number, count_max)).await?;
+            self.window(name, page.before, &page.items)
+        };
+        let mut window = read(count_max).await?;
+        if count_max < PAGE_COUNT_MAX && !window.entries().iter().all(|entry| entry.has_content()) {
+            // Erased items do not count.
+            window = read(PAGE_COUNT_MAX).await?;
+        }
+        window.expire(expiry_us);
+        let before = window.position_before(0);
+        pages::history(&window, ask, before.number > 0 && before.time_us >= expiry_us)
+    }
+
+    async fn read_window(
+        &self,
+        store: &dyn HistoryStore,
+        name: &str,
+        after: Position,
+    ) -> Result<Option<History>> {
+        let items = self.host.limited(name, store.read_after(name, after)).await?;
+        items.map(|items| self.window(name, after, &items)).transpose()
+    }
+
+    fn window(&self, name: &str, before: Position, items: &[Published]) -> Result<History> {
+        self.check_order(name, before, items).map(|()| History::of(before, items, WHOLE))
+    }
+
+    /// Other programs can write to the store.
+    pub(crate) fn check_order(&self, name: &str, before: Position, items: &[Published]) -> Result<()> {
+        if items.iter().zip(before.number + 1..).all(|(item, number)| item.position.number == number) {
+            return Ok(());
+        }
+        let cause = format!("the items of {name} after {before} have a hole");
+        self.host.failures.add(name, cause.clone());
+        Err(refusal::no_store(cause))
+    }
+}

@@ -1,0 +1,197 @@
+//! Permissions that come from the login, and that are checked again.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use dunlin::{Admitted, App, Claims, Error, Node, Resume, Session};
+use dunlin_channels::{ChannelRules, Grant, WithChannels as _};
+use serde_json::{Value, json};
+
+use crate::cluster::three;
+use crate::support::{Member, channels, pause};
+
+/// An application whose logins have the `claims` and `attributes` that their clients name.
+fn chat(rules: ChannelRules) -> App {
+    let app = App::new().configure(|gate| gate.resume = Some(Resume::default()));
+    app.channels("chat", rules).validate(|session, handshake| async move {
+        if let Some(uid) = handshake.user["uid"].as_str() {
+            session.bind(uid).await?;
+        }
+        handshake.user["claims"].as_object().map(|claims| session.set(Claims::from(claims.clone())));
+        handshake.user["attributes"].as_object().map(|values| session.share_all(values).unwrap());
+        Ok(Admitted::new())
+    })
+}
+
+async fn renew(member: &Member, mut login: Value) {
+    login["uid"] = "ann".into();
+    member.client.request::<_, Value>("$login.refresh", &json!({ "user": login })).await.unwrap();
+}
+
+/// A member of twelve channels, so that each node has some.
+async fn in_many(node: &Arc<Node>, login: Value) -> Member {
+    let ann = Member::connect(node, "ann", true).await;
+    renew(&ann, login).await;
+    for key in 0..12 {
+        ann.call("subscribe", json!({"key": format!("acme/{key}")})).await.unwrap();
+    }
+    ann
+}
+
+#[tokio::test(start_paused = true)]
+async fn patterns_admit_the_channels_that_the_login_names_and_no_others() {
+    let patterns = [
+        "chat:{claims.org}/*",
+        "chat:n{claims.https://example.com/meta.ids}",
+        "{claims.channels}",
+        "chat:team-{attributes.team.name}-{uid}",
+    ];
+    let rules = ChannelRules::matching(&patterns).unwrap().presence().info_claims(&["name", "role"]);
+    let node = chat(rules).local().await.unwrap();
+    let ann = Member::connect(&node, "ann", false).await;
+    let claims = json!({"org": ["acme", "", "x*"], "https://example.com/meta": {"ids": [7, null]}, "name": "Ann",
+        "channels": ["chat:hr", "chat:*", "news:all", "chat:{uid}"]});
+    renew(&ann, json!({"claims": claims, "attributes": {"team": {"name": "red"}}})).await;
+    for key in ["acme/general", "x*/1", "n7", "hr", "team-red-ann"] {
+        assert_eq!(ann.call("subscribe", json!({ "key": key })).await.err(), None, "{key}");
+    }
+    for key in [
+        "acme",
+        "acme-corp/a",
+        "/a",
+        "xy/1",
+        "n77",
+        "nnull",
+        "hr2",
+        "all",
+        "ann",
+        "team-red-bob",
+        "team--ann",
+    ] {
+        assert_eq!(ann.call("subscribe", json!({ "key": key })).await.err(), Some(403), "{key}");
+    }
+    ann.call("set_info", json!({"key": "hr", "info": {"role": "boss", "typing": true}})).await.unwrap();
+    let page = ann.call("members", json!({"key": "hr"})).await.unwrap();
+    assert_eq!(page["members"]["ann"], json!({"name": "Ann", "role": null, "typing": true}));
+    assert_eq!(
+        Member::connect(&node, "", false).await.call("subscribe", json!({"key": "hr"})).await,
+        Err(401)
+    );
+    for pattern in [
+        "chat:{uid}*",
+        "chat:*",
+        "chat:hr",
+        "chat:{org}",
+        "chat:{claims.}",
+        "chat:{uid",
+        "*:{uid}",
+        "a}{uid}",
+        "",
+    ] {
+        assert!(ChannelRules::matching(&[pattern]).is_err(), "{pattern}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_by_a_pattern_ends_on_each_node_when_its_value_changes() {
+    for source in ["claims", "attributes"] {
+        let rules = ChannelRules::matching(&[&format!("chat:{{{source}.org}}/*")]).unwrap();
+        let (_cluster, nodes) = three(|| chat(rules.clone())).await;
+        let mut ann = in_many(&nodes[0], json!({source: {"org": "acme"}})).await;
+        renew(&ann, json!({source: {"org": "acme", "exp": 2}})).await;
+        assert_eq!(ann.pushed("$room.left").await.len(), 0);
+        if source == "claims" {
+            renew(&ann, json!({source: {"org": "other"}})).await;
+        } else {
+            nodes[0].users().sessions("ann")[0].share("org", &"other").unwrap();
+        }
+        assert_eq!(ann.pushed("$room.left").await.len(), 12, "{source}");
+        assert_eq!(ann.call("subscribe", json!({"key": "acme/0"})).await, Err(403));
+    }
+}
+
+/// The decision of an application, and the claims of all its checks.
+#[derive(Clone, Default)]
+struct Decisions(Arc<Mutex<(Option<bool>, Vec<Value>)>>);
+
+impl Decisions {
+    fn rules(&self) -> ChannelRules {
+        let decisions = self.clone();
+        ChannelRules::allow(move |session: Session, _, _| {
+            let (may_send, checks) = &mut *decisions.0.lock().unwrap();
+            checks.push(json!(session.get::<Claims>()));
+            let grant = may_send
+                .map(|may_send| Grant::new().may_send(may_send))
+                .ok_or_else(|| Error::forbidden("no"));
+            async move {
+                pause(0.05).await;
+                grant
+            }
+        })
+    }
+
+    /// Returns the checks so far.
+    fn set(&self, may_send: Option<bool>) -> Vec<Value> {
+        std::mem::replace(&mut *self.0.lock().unwrap(), (may_send, Vec::new())).1
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renewal_runs_the_check_of_the_application_with_the_new_claims() {
+    for (claims, next) in [(json!({"exp": 2}), None), (Value::Null, Some(false))] {
+        let decisions = Decisions::default();
+        let (_cluster, nodes) = three(|| chat(decisions.rules())).await;
+        decisions.set(Some(true));
+        let mut ann = in_many(&nodes[0], json!({})).await;
+        decisions.set(Some(true));
+        renew(&ann, json!({ "claims": claims })).await;
+        assert_eq!(ann.pushed("$room.left").await.len(), 0);
+        assert_eq!(decisions.set(next), vec![claims; 12]);
+        renew(&ann, json!({})).await;
+        assert_eq!(
+            ann.pushed("$room.left").await.len(),
+            12,
+            "a refusal or another grant ends a subscription"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewals_in_a_row_share_their_checks() {
+    let decisions = Decisions::default();
+    let node = chat(decisions.rules()).local().await.unwrap();
+    decisions.set(Some(true));
+    let ann = in_many(&node, json!({})).await;
+    for number in 0..8 {
+        renew(&ann, json!({"claims": {"number": number}})).await;
+    }
+    pause(5.0).await;
+    let checks = decisions.set(None);
+    assert!(checks.len() <= 12 + 16 + 12 && checks.ends_with(&vec![json!({"number": 7}); 12]), "{checks:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn permissions_are_checked_in_their_interval_also_across_a_move() {
+    let decisions = Decisions::default();
+    let (mut cluster, nodes) = three(|| chat(decisions.rules().recheck_every(Duration::from_secs(60)))).await;
+    decisions.set(Some(true));
+    let mut ann = in_many(&nodes[0], json!({})).await;
+    decisions.set(Some(true));
+    pause(90.0).await;
+    assert_eq!((decisions.set(None).len(), ann.pushed("$room.left").await.len()), (12, 0));
+    let began = tokio::time::Instant::now();
+    cluster.stop("b").await;
+    pause(32.0 - began.elapsed().as_secs_f64()).await;
+    assert_eq!(ann.pushed("$room.left").await.len(), 12);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_check_that_fails_is_reported_with_its_channel_for_a_minute() {
+    let rules = ChannelRules::allow(async |_, _, _| Ok(Grant::new().info("x".repeat(2_000).into())));
+    let node = chat(rules.presence()).local().await.unwrap();
+    assert_eq!(Member::connect(&node, "ann", false).await.call("subscribe", json!({})).await, Err(503));
+    let failures = channels(&node).failures();
+    assert!(failures[0].channel == "chat:pond" && failures[0].cause.contains("2002 bytes"), "{failures:?}");
+    pause(60.0).await;
+    assert_eq!(channels(&node).failures(), []);
+}
