@@ -87,7 +87,8 @@ fn encode(value: &impl Serialize) -> Result<Vec<u8>> {
     serde_json::to_vec(value).map_err(internal)
 }
 
-/// Explains the failure of [`ROUTE`]. It answers with 500 only if it cannot read a task, because errors of commands are part of its answer.
+/// Explains the failure of [`ROUTE`]. It answers with 500 only if it cannot read a task, because errors of
+/// commands are part of its answer.
 fn unread(error: Error) -> Error {
     if error.code() != Error::INTERNAL {
         return error;
