@@ -37,6 +37,7 @@ pub mod handshake;
 pub mod kick;
 pub mod limits;
 pub mod login;
+pub mod member;
 pub mod message;
 pub mod packet;
 pub mod proxy;

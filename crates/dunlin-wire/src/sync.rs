@@ -8,7 +8,7 @@
 //!
 //! Writing goes from `serialize` over `layout` and `difference` to `output`; reading from `reader` over `apply` and `state` to `deserialize`.
 //!
-//! Invariants: values have the shape that `serde_json` gives them, except that NaN and infinity stay floats; a push is applied whole or not at
+//! Invariants: values have the shape that [`to_json`] gives them, except that NaN and infinity stay floats; a push is applied whole or not at
 //! all; a push takes time and memory in proportion to its length, plus one copy of the lists, objects and texts that it edits.
 
 mod apply;
@@ -20,6 +20,7 @@ mod encoded;
 mod format;
 mod head;
 mod in_place;
+mod json;
 mod keys;
 mod layout;
 mod limits;
@@ -32,9 +33,11 @@ mod serialize;
 mod state;
 mod writer;
 
+pub use deserialize::Tree;
 pub use difference::encode_part;
 pub use encoded::{Encoded, SerializeError};
 pub use head::{Head, PushKind};
+pub use json::{from_json, reread_json, to_json, to_json_value};
 pub use limits::{
     ACK_INTERVAL_MS, ACK_LEN, DEPTH_MAX, ENCODED_LEN_MAX, PUSH_LEN_MAX, REPEATED_NAME_LEN_MAX, STATE_SIZE_MAX,
 };

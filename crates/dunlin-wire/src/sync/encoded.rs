@@ -19,15 +19,15 @@ pub enum SerializeError {
     /// The value is longer than [`ENCODED_LEN_MAX`].
     #[error("value is longer than {ENCODED_LEN_MAX} bytes")]
     TooLong,
-    /// A map has a key that JSON cannot represent, such as a tuple.
-    #[error("key of a map is not a text, a finite number, a boolean or a variant without fields")]
+    /// A map has a key that is `null` in JSON.
+    #[error("key of a map is `None`, `()` or a number that is not finite")]
     InvalidKey,
     /// The value's implementation of `Serialize` failed with this message.
     #[error("{0}")]
     Custom(String),
 }
 
-/// A serialized value of one part. Clones share the bytes. Values are equal if their bytes are, whatever the order of their maps was.
+/// A serialized value of one part. Clones share the bytes. Values are equal if their bytes are, whatever the order of their maps and hash sets was.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Encoded(Arc<[u8]>);
 

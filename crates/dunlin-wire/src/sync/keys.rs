@@ -1,8 +1,9 @@
-//! Gives the keys of an object their one form and order, so that equal values have equal bytes.
+//! Gives the keys of an object their one form and order, and a set its one order, so that equal values have equal bytes.
 
 use super::buffer::Buffer;
 use super::encoded::SerializeError;
 use super::format::{SMALL_INT_END, tag};
+use super::json::Layout;
 use super::layout::{self, Key, SHORT_INT, after};
 use super::writer::Failure;
 
@@ -26,22 +27,13 @@ pub(super) fn normalize(buffer: &mut Buffer<'_>, start: usize) -> Result<u64, Fa
     Ok(rank(key))
 }
 
-/// The text that `serde_json` writes for a value as a key, if it accepts the value.
+/// The text of a value as a key: a text is itself, and any other value its JSON. `null` is refused, because
+/// `None` could not be told from `Some("null")`.
 fn text_of(value: &[u8]) -> Option<String> {
     match *value {
-        [tag::FALSE] => Some("false".to_owned()),
-        [tag::TRUE] => Some("true".to_owned()),
-        [tag::INT | SHORT_INT, ..] => layout::int(value).map(|int| int.to_string()),
-        [tag::UINT, ..] => Some(layout::operand(value).0.to_string()),
-        [tag::F32, ref bytes @ ..] => float_text(f32::from_le_bytes(*bytes.first_chunk()?)),
-        [tag::F64, ref bytes @ ..] => float_text(f64::from_le_bytes(*bytes.first_chunk()?)),
         [tag::TEXT, ..] => String::from_utf8(layout::text(value).to_vec()).ok(),
-        _ => None,
+        _ => serde_json::to_string(&Layout(value)).ok().filter(|text| text != "null"),
     }
-}
-
-fn float_text(float: impl serde::Serialize) -> Option<String> {
-    serde_json::to_string(&float).ok().filter(|text| text != "null")
 }
 
 /// The integer key that has exactly this decimal text.
@@ -114,6 +106,27 @@ pub(super) fn sort(buffer: &mut Buffer<'_>, start: usize) {
     buffer.len = start;
     for (_, entry) in entries.chunk_by(|a, b| order(a, b).is_eq()).filter_map(<[_]>::last) {
         buffer.append(entry);
+    }
+}
+
+/// Whether `iterator` names the iterator of a hash set, whose order differs between equal sets.
+///
+/// serde presents a set as a list, so only its type shows the difference. The name is a constant, and an
+/// optimized build keeps nothing of this test.
+#[inline(always)]
+pub(super) fn is_of_hash_set(iterator: &str) -> bool {
+    iterator.starts_with("std::collections::hash::set::") || iterator.starts_with("hashbrown::set::")
+}
+
+/// Sorts the elements from `start` on by their bytes.
+#[inline(never)]
+pub(super) fn sort_elements(buffer: &mut Buffer<'_>, start: usize) {
+    let Some(content) = buffer.since(start).map(<[u8]>::to_vec) else { return };
+    let mut elements: Vec<_> = layout::values(&content).collect();
+    elements.sort_unstable();
+    buffer.len = start;
+    for element in elements {
+        buffer.append(element);
     }
 }
 

@@ -1,12 +1,14 @@
 //! The serde serializer. It gives each type of serde's data model the shape that `serde_json` gives it.
 
+use std::any::type_name;
 use std::marker::PhantomData;
 
-use serde::ser::{self, Serialize};
+use serde::ser::{self, Serialize, SerializeSeq as _};
 
 use super::buffer::{Buffer, Bytes};
 use super::containers::{List, Map, MapValue, Record, Variant};
 use super::format::tag;
+use super::keys;
 use super::layout::RECORD;
 use super::writer::{Failure, Writer, Written};
 
@@ -190,6 +192,16 @@ impl<'a, const IS_KEY: bool, Caller> ser::Serializer for Slot<'a, IS_KEY, Caller
     #[inline(always)]
     fn serialize_seq(self, _: Option<usize>) -> Result<List<'a>, Failure> {
         self.open(tag::LIST).map(List)
+    }
+
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Written {
+        let mut list = self.serialize_seq(None)?;
+        elements.into_iter().try_for_each(|element| list.serialize_element(&element))?;
+        if keys::is_of_hash_set(type_name::<I::IntoIter>()) {
+            let start = list.0.start;
+            list.0.buffer.detached(|buffer| keys::sort_elements(buffer, start));
+        }
+        list.end()
     }
 
     #[inline(always)]

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
 
+use super::deserialize::read_tree;
+
 /// The parts of a room as a client has them: an object with a field for each part. A clone is cheap, and later pushes do not change it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct State {
@@ -15,12 +17,12 @@ pub struct State {
 }
 
 impl State {
-    /// Deserializes the state as `serde_json` would deserialize its JSON. NaN and infinity are read as floats.
+    /// Deserializes the state as [`from_json`](super::from_json) would deserialize its JSON. NaN and infinity are read as floats.
     ///
     /// # Errors
     /// The state does not have the shape of `T`.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
-        T::deserialize(&self.root())
+        read_tree(&self.root(), |tree| T::deserialize(tree))
     }
 
     fn root(&self) -> Node {

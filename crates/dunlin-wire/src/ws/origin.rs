@@ -1,15 +1,19 @@
 //! The Origin check. A browser sends a user's cookies with every WebSocket upgrade, whichever page requests it, so the server has
 //! to check the `Origin` header.
 
-/// Which web pages may connect. Clients other than browsers send no Origin and are always allowed, since they could send any.
+use std::net::IpAddr;
+
+/// Which web pages may connect. Other clients are always allowed, since they could send any Origin. They send none, or one with a scheme
+/// that no web page has, such as `weapp://`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum OriginPolicy {
-    /// Pages of the host in the `Host` header, and apps whose origin has a scheme that no web page has. The port must match only
-    /// if `Host` has one, because some game engines and proxies omit it.
+    /// Pages of the host in the `Host` header. The port must match only if `Host` has one, because some game engines and proxies omit
+    /// it. On `localhost` and loopback addresses all ports are one host, for the development servers of engines and bundlers.
     #[default]
     SameHost,
-    /// Pages of these origins, in the form `scheme://host` or `scheme://host:port`.
+    /// Pages of these origins, in the form `scheme://host` or `scheme://host:port`. Also the gate's own origin, which React Native
+    /// sends, if it has `https` or an IP address.
     List(Vec<String>),
     /// All pages, including sandboxed and local ones (origin `null`).
     Any,
@@ -32,22 +36,19 @@ impl OriginPolicy {
     #[must_use]
     pub fn allows(&self, origin: Option<&str>, host: Option<&str>) -> bool {
         let Some(origin) = origin else { return true };
+        let Some(origin) = Origin::parse(origin) else { return *self == Self::Any };
+        let host = host.and_then(split_authority);
         match self {
             Self::Any => true,
-            Self::SameHost => {
-                let Some(origin) = Origin::parse(origin) else { return false };
-                if !is_of_browsers(origin.scheme) {
-                    return true;
-                }
-                let Some((name, port)) = host.and_then(split_authority) else { return false };
-                origin.name.eq_ignore_ascii_case(name) && port.is_none_or(|port| origin.port == Some(port))
-            }
+            Self::SameHost | Self::List(_) if !is_of_browsers(origin.scheme) => true,
+            Self::SameHost => host.is_some_and(|(name, port)| {
+                let is_port = port.is_none_or(|port| origin.port == Some(port));
+                (origin.name.eq_ignore_ascii_case(name) && is_port)
+                    || (is_loopback(origin.name) && is_loopback(name))
+            }),
             Self::List(allowed) => {
-                let Some(origin) = Origin::parse(origin) else { return false };
-                allowed
-                    .iter()
-                    .filter_map(|allowed| Origin::parse(allowed))
-                    .any(|allowed| allowed.equals(&origin))
+                let mut allowed = allowed.iter().filter_map(|allowed| Origin::parse(allowed));
+                allowed.any(|allowed| allowed.equals(&origin)) || host.is_some_and(|host| origin.is_own(host))
             }
         }
     }
@@ -77,6 +78,14 @@ fn is_of_browsers(scheme: &str) -> bool {
         || scheme.ends_with("-extension")
 }
 
+fn ip_address(name: &str) -> Option<IpAddr> {
+    name.trim_matches(['[', ']']).parse().ok()
+}
+
+fn is_loopback(name: &str) -> bool {
+    name.eq_ignore_ascii_case("localhost") || ip_address(name).is_some_and(|address| address.is_loopback())
+}
+
 /// `scheme://name[:port]`, with the default port of the scheme if there is none.
 #[derive(Debug)]
 struct Origin<'a> {
@@ -96,6 +105,13 @@ impl<'a> Origin<'a> {
         let authority = authority.split_once('/').map_or(authority, |(authority, _path)| authority);
         let (name, port) = split_authority(authority)?;
         Some(Self { scheme, name, port: port.or_else(|| default_port(scheme)) })
+    }
+
+    /// Whether this is the origin of the gate itself. A name without TLS does not count: its owner can point it at any gate after a
+    /// page has loaded (DNS rebinding), and a list protects against that.
+    fn is_own(&self, (name, port): (&str, Option<u16>)) -> bool {
+        let own = Origin { scheme: self.scheme, name, port: port.or_else(|| default_port(self.scheme)) };
+        self.equals(&own) && (default_port(self.scheme) == Some(443) || ip_address(name).is_some())
     }
 
     fn equals(&self, other: &Self) -> bool {

@@ -103,3 +103,30 @@ fn list_compares_scheme_host_and_port() {
     assert!(!allows("http://localhost"));
     assert!(!allows("http://other.example"), "the host itself is not on the list");
 }
+
+#[test]
+fn a_list_lets_apps_in_but_no_further_pages() {
+    let list = OriginPolicy::List(vec!["https://game.example".to_owned()]);
+    for (origin, host, is_allowed) in [
+        ("weapp://wechat-game-runtime", "gate.example", true),
+        ("https://gate.example", "gate.example", true),
+        ("https://gate.example:8443", "gate.example:8443", true),
+        ("http://10.0.2.2:3250", "10.0.2.2:3250", true),
+        ("https://gate.example:8443", "gate.example", false),
+        ("http://10.0.2.2:8000", "10.0.2.2:3250", false),
+        ("http://rebound.example:3250", "rebound.example:3250", false),
+        ("http://localhost:54321", "localhost:3250", false),
+        ("chrome-extension://abcdefgh", "gate.example", false),
+    ] {
+        assert_eq!(list.allows(Some(origin), Some(host)), is_allowed, "{origin} {host}");
+    }
+}
+
+#[test]
+fn local_pages_of_any_port_reach_a_local_gate_and_no_other() {
+    for host in ["localhost:3250", "127.0.0.1:3250", "[::1]:3250"] {
+        assert!(same_host("http://localhost:54321", host) && same_host("http://127.0.0.1:5173", host));
+        assert!(!same_host("http://localhost.evil.example", host));
+    }
+    assert!(!same_host("http://localhost:54321", "gate.example"));
+}

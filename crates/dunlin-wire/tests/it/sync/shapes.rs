@@ -1,11 +1,11 @@
 //! Serde's data model has the shape that `serde_json` gives it, in both directions.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ffi::CString;
 use std::fmt::Debug;
 use std::net::Ipv4Addr;
 
-use dunlin_wire::sync::{Encoded, SerializeError};
+use dunlin_wire::sync::{Encoded, SerializeError, from_json, to_json, to_json_value};
 use serde::de::DeserializeOwned;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
@@ -102,20 +102,83 @@ fn maps_take_the_keys_that_json_takes() {
 }
 
 #[test]
-fn keys_that_json_refuses_are_refused() {
+fn keys_that_are_null_in_json_are_refused() {
     fn refuses(key: impl Serialize) {
         let map = Entries(vec![(key, 0)]);
-        assert!(serde_json::to_string(&map).is_err());
+        assert!(to_json(&map).is_err());
         assert_eq!(Encoded::new(&map, None), Err(SerializeError::InvalidKey));
     }
-    refuses((1, 2));
     refuses(());
     refuses(None::<u8>);
     refuses(f32::NAN);
     refuses(f64::INFINITY);
-    refuses(CString::new("bytes").unwrap());
-    refuses(BTreeMap::from([(1, 2)]));
-    refuses(Ok::<u8, u8>(1));
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Cell {
+    y: i32,
+    x: i32,
+}
+
+/// Checks the JSON of the value, and that JSON and state give the value back.
+#[track_caller]
+fn keyed<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T, expected: &Value) {
+    let (json, mut pair) = (to_json(value).unwrap(), Pair::new());
+    pair.send(value);
+    assert_eq!(&serde_json::from_slice::<Value>(&json).unwrap(), expected);
+    assert_eq!((&pair.read::<Value>(), &to_json_value(value).unwrap()), (expected, expected));
+    assert_eq!((&from_json::<T>(&json).unwrap(), &pair.read::<T>()), (value, value));
+}
+
+#[test]
+fn a_tuple_a_struct_or_a_variant_with_fields_is_a_key_as_its_json() {
+    keyed(&BTreeMap::from([((1, -2), 0.1_f64), ((0, 0), 2.5)]), &json!({ "[1,-2]": 0.1, "[0,0]": 2.5 }));
+    keyed(&BTreeMap::from([(Cell { y: 1, x: 2 }, u64::MAX)]), &json!({ r#"{"y":1,"x":2}"#: u64::MAX }));
+    keyed(&BTreeMap::from([(Ok::<u8, u8>(1), [true, false])]), &json!({ r#"{"Ok":1}"#: [true, false] }));
+    keyed(
+        &BTreeMap::from([((Team::Red, "a\"".to_owned()), BTreeMap::from([(7, None::<u8>)]))]),
+        &json!({ r#"["Red","a\""]"#: { "7": null } }),
+    );
+}
+
+#[test]
+fn a_map_in_a_tagged_enum_has_its_keys() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "t")]
+    enum Command {
+        Orders { units: BTreeMap<i32, u8>, cells: BTreeMap<Cell, u8> },
+        Names { names: BTreeMap<String, u8> },
+    }
+    keyed(
+        &Command::Orders { units: [(7, 1), (-1, 2)].into(), cells: [(Cell { y: 1, x: 2 }, 3)].into() },
+        &json!({ "t": "Orders", "units": { "7": 1, "-1": 2 }, "cells": { r#"{"y":1,"x":2}"#: 3 } }),
+    );
+    keyed(
+        &Command::Names { names: [("7".to_owned(), 1)].into() },
+        &json!({ "t": "Names", "names": { "7": 1 } }),
+    );
+}
+
+#[test]
+fn json_with_such_keys_is_refused_for_its_real_mistake() {
+    let error = |json: &str| from_json::<BTreeMap<(u8, u8), Cell>>(json.as_bytes()).unwrap_err().to_string();
+    assert_eq!(error(r#"{"[1,2]":{"x":1}}"#), "missing field `y`");
+    assert_eq!(error(r#"{"[1,2]":{"x":1,"x":2,"y":3}}"#), "duplicate field `x`");
+    assert!(error(r#"{"[1]":{"x":1,"y":2}}"#).starts_with("invalid length 1"));
+}
+
+#[test]
+fn an_unchanged_hash_set_is_not_sent_and_a_new_element_costs_its_own_bytes() {
+    let cells = || (0..400).map(|number| (number / 20, number % 20));
+    let mut pair = Pair::new();
+    pair.send(&cells().collect::<HashSet<_>>());
+    assert!(pair.send(&cells().collect::<HashSet<_>>()).is_empty());
+    let more: HashSet<_> = cells().chain([(7, 99)]).collect();
+    assert!(pair.send(&more).len() < 32);
+    assert_eq!(pair.read::<HashSet<(i32, i32)>>(), more);
+    // Their order is not that of their bytes.
+    round_trip(&vec![256, 1]);
+    pair.check(&BTreeSet::from([256, 1]));
 }
 
 #[test]
