@@ -327,6 +327,15 @@ export class Client<A extends Api = Api> {
   /** Calls `fn`, and reports an error that it throws like that of a listener. For modules that build on the client, such as sync.js. */
   callListener(fn: () => void): void;
 
+  /** Whether the gate has the capability `member/1`. For sync.js. */
+  readonly takesMemberCalls: boolean;
+
+  /**
+   * Ties the session's place in a service, or with `many` in one room, to a handle. The session leaves when the returned functions of all such calls
+   * have been called, each once, or when a reloaded page does not repeat the call within 3 s. The option `tied` of `sync` does this.
+   */
+  tie(service: string, room?: string): () => void;
+
   /** Closes the client permanently. Pending requests are rejected with the code "closed". */
   close(): void;
 }

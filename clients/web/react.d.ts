@@ -5,7 +5,7 @@ import type { SyncOptions, SyncStatus, Synced } from "./sync.js";
 
 /**
  * Calls `sync` when the component is mounted, and closes the handle when it is unmounted. In strict mode it enters once.
- * Another client, route, `room` or content of the body replaces the handle. Returns `null` until the handle is open, and without a client.
+ * Another client, route, `room`, `tied` or content of the body replaces the handle. Returns `null` until the handle is open, and without a client.
  */
 export function useSync<T = any, A extends Api = any, R extends EnteringRoute<A> = EnteringRoute<A>>(
   client: Client<A> | null | undefined,

@@ -36,6 +36,11 @@ export interface SyncOptions<Answer = any> {
   /** For a call that must not be repeated, such as one that creates a room: gets each answer, and returns the route and the body for the repetitions. */
   again?: (answer: Answer) => [route: string, body?: unknown];
   /**
+   * Ties the membership to the handle. The session leaves the room when the client's last handle for the service, or with `many` for the room, has ended:
+   * at once, or when it resumes. With a `store`, it also leaves if a reloaded page opens no such handle within 3 s.
+   */
+  tied?: boolean;
+  /**
    * Leaves the room, with a route of the application. `close()` calls it unless the client has another handle for the service, or with `many` for the
    * room. If it returns a request that fails, the error is ignored.
    */
@@ -44,10 +49,19 @@ export interface SyncOptions<Answer = any> {
 
 /** Callbacks for the entries of an object or list. For one push, `removed` runs before the others. */
 export interface EachCallbacks<Item, Key> {
+  key?: undefined;
   added?: (item: Item, key: Key) => void;
   changed?: (item: Item, key: Key, before: Item) => void;
   removed?: (item: Item, key: Key) => void;
 }
+
+/** Callbacks for items that have an identity of their own, such as the cards in a hand. Of items with equal keys, the last one counts. */
+export interface KeyedCallbacks<Item, Key> extends Omit<EachCallbacks<Item, Key>, "key"> {
+  key: (item: Item) => Key;
+}
+
+/** The entries of a collection of the type `C`. */
+export type ItemOf<C> = unknown extends C ? any : [C] extends [readonly (infer Item)[]] ? Item : Required<C>[keyof C];
 
 /** The callbacks for a collection of the type `C`: `any`, a list or an object. */
 export type CallbacksFor<C> = unknown extends C
@@ -61,10 +75,15 @@ export type CallbacksFor<C> = unknown extends C
  * The methods that take callbacks return a function that removes them. An error of a callback is reported like that of a listener of the client.
  */
 export interface Synced<T = any> {
-  /** `undefined` before the first snapshot. A new value shares unchanged objects with the previous one, so it must not be changed. */
+  /**
+   * `undefined` before the first snapshot. A new value shares unchanged objects with the previous one, so it must not be changed.
+   * If the room cannot send a part, the part keeps its last value or is `null`, and the further field `$failed` lists its name.
+   */
   readonly value: T | undefined;
   /** The room's clock at the last push, in milliseconds. It can go back when the room is lost and opened again. */
   readonly time: number | undefined;
+  /** An estimate of the room's clock at this moment, for a countdown. It is late by the time that a push takes to arrive. */
+  now(): number | undefined;
   /** A new object after each change. */
   readonly status: SyncStatus;
   /** Whether the state of `status` is `live`. */
@@ -79,10 +98,13 @@ export interface Synced<T = any> {
   /** Calls `fn` as soon as there is a value, and whenever the selection differs by `Object.is`. */
   watch<S>(select: (value: T) => S, fn: (now: S, before: S | undefined) => void): () => void;
 
+  /** Follows items by the result of `key`. An item that only moves in its list has not changed. */
+  each<C extends object | null | undefined, Key>(select: (value: T) => C, callbacks: KeyedCallbacks<ItemOf<NonNullable<C>>, Key>): () => void;
+
   /** Follows the entries of an object by key, or of a list by index. `added` also gets the existing ones. `null` and `undefined` have no entries. */
   each<C extends object | null | undefined>(select: (value: T) => C, callbacks: CallbacksFor<NonNullable<C>>): () => void;
 
-  /** Ends the handle, which keeps its value. Without the option `leave`, the session remains in the room. */
+  /** Ends the handle, which keeps its value. Without the options `tied` and `leave`, the session remains in the room. */
   close(): void;
 }
 

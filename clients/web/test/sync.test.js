@@ -31,11 +31,11 @@ beforeEach((t) => {
   open();
 });
 
-function open(options = {}, resume = GRANT) {
+function open(options = {}, resume = GRANT, caps = undefined) {
   [requests, acks, errors, received] = [[], [], [], 0];
   client = connect("ws://gate.test/", { WebSocket, now: () => Date.now(), reconnect: true, resume: true, ...options });
   client.on("error", ({ code }) => errors.push(code));
-  WebSocket.last.welcome({ resume });
+  WebSocket.last.welcome({ resume, caps });
 }
 
 /** Lets the client work, and returns the routes of its unanswered requests. */
@@ -280,6 +280,32 @@ test("a reloaded page ignores the pushes for the previous one", async () => {
   assert.deepEqual([table.value, acks, await pending()], [undefined, [], ["Table.$sync"]]);
   await push(room.snapshot());
   assert.deepEqual(table.value, { n: 3 });
+});
+
+test("a reloaded page leaves the tied rooms that it has not opened again after 3 s", async () => {
+  const store = storage();
+  open({ store }, GRANT, ["member/1"]);
+  for (const route of ["Queue.wait", "Table.join"]) sync(client, route, "pond", { tied: true });
+  sync(client, "Chat.join", "pond");
+  open({ store: storage(new Map(store.items)) }, { ...GRANT, outcome: "gap", reason: "reloaded", received: 6, sent: 0 }, ["member/1"]);
+  await tick(2_900);
+  sync(client, "Table.join", "pond", { tied: true });
+  assert.deepEqual(await pending(), ["$member.follow", "Table.join"]);
+  assert.deepEqual(await tick(100), ["$member.follow", "Table.join", "$member.release"]);
+  assert.deepEqual(requests[2].json, { service: "Queue" });
+});
+
+test("with a key, each reports the item that has left a list, and none that has only moved", async () => {
+  const cards = (...ids) => ids.map((id) => ({ id, marks: [id === 3 ? marks : 0] }));
+  let marks = 0;
+  const { table } = await live({ hand: cards(1, 2, 3, 4) });
+  const calls = [];
+  const note = (sign) => (card, key) => calls.push(`${sign}${key}:${card.id}`);
+  table.each((value) => value.hand, { key: (card) => card.id, added: note("+"), changed: note("~"), removed: note("-") });
+  await push(room.patch({ hand: cards(2, 3, 4) }));
+  marks = 1;
+  await push(room.snapshot({ hand: cards(5, 4, 3) }));
+  assert.deepEqual(calls, ["+1:1", "+2:2", "+3:3", "+4:4", "-1:1", "-2:2", "+5:5", "~3:3"]);
 });
 
 test("the status has the reason for the end, also if the call does not contain the key", async () => {

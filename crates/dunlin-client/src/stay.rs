@@ -148,7 +148,7 @@ impl Client {
 }
 
 /// Runs a task up to its first wait before it is spawned, so that its call is queued before the caller's next one.
-fn spawn_started(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+pub(crate) fn spawn_started(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     let mut task = Box::pin(task);
     let first = pin!(unconstrained(&mut task)).poll(&mut Context::from_waker(Waker::noop()));
     tokio::spawn(async move {
@@ -160,7 +160,7 @@ fn spawn_started(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<
 
 /// Encodes a request in JSON.
 pub(crate) fn encode_request(request: &(impl Serialize + ?Sized)) -> Result<Bytes, RequestError> {
-    serde_json::to_vec(request).map(Bytes::from).map_err(RequestError::Serialize)
+    dunlin_wire::sync::to_json(request).map(Bytes::from).map_err(RequestError::Serialize)
 }
 
 /// The task that keeps a client in a room.

@@ -5,6 +5,7 @@
 
 mod follower;
 mod mirror;
+mod tie;
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -16,23 +17,29 @@ use dunlin_wire::sync::State as RoomState;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use self::follower::Follower;
 pub(crate) use self::mirror::Mirrors;
 use self::mirror::{Mirror, MirrorState};
+pub(crate) use self::tie::takes_member_calls;
 use crate::client::{Client, WeakClient, decode_answer};
 use crate::client_shared::ClientShared;
 use crate::error::{RequestError, ServerError};
 use crate::state::{State, StateWatch};
 use crate::stay::{Place, Stay, StayEnd, encode_request, is_repeated};
 
-/// The synchronized state of a room, see [`Client::sync`]. When it is dropped, the client remains in the room, but receives no further changes.
+/// The synchronized state of a room, see [`Client::sync`]. When it is dropped, the client receives no further
+/// changes. It remains in the room, unless the handle is [tied](Self::tied).
 #[must_use = "dropping it ends the synchronization"]
 pub struct Synced<T> {
     /// `None` for the presence of a channel, whose subscription keeps the client in the room.
     stay: Option<Stay>,
+    client: WeakClient,
+    /// The handle may be dropped outside of it.
+    runtime: Handle,
     follower: JoinHandle<()>,
     mirror: Arc<Mirror>,
     /// Notified only of changes of the value.
@@ -140,6 +147,7 @@ impl Client {
         F: Send + 'static,
     {
         let place = self.shared().places.add(route, payload.as_deref().unwrap_or_default());
+        place.set_synced();
         let mut synced = Synced::follow(self.downgrade(), self.shared(), Arc::clone(&place), room);
         let reported = Arc::clone(&synced.mirror);
         let report = move |route: &str, outcome: Result<Bytes, RequestError>| {
@@ -226,14 +234,39 @@ impl<T> Synced<T> {
     ) -> Self {
         let (mirror, states) = (shared.mirrors.add(place, room), StateWatch::new(shared.state.subscribe()));
         let changes = mirror.subscribe();
-        let follower = Follower::spawn(client, states.clone(), Arc::clone(&mirror));
-        Self { stay: None, follower, mirror, changes, states, value: PhantomData }
+        let follower = Follower::spawn(client.clone(), states.clone(), Arc::clone(&mirror));
+        Self {
+            stay: None,
+            client,
+            runtime: Handle::current(),
+            follower,
+            mirror,
+            changes,
+            states,
+            value: PhantomData,
+        }
     }
 
     /// The room's clock in the latest push; `None` before the first snapshot. It starts again when a lost room is opened again.
     #[must_use]
     pub fn time(&self) -> Option<Duration> {
         self.changes.borrow().replica.time().map(Duration::from_millis)
+    }
+
+    /// An estimate of the room's clock at this moment, for a countdown; `None` before the first snapshot. It is
+    /// late by the time that a push takes to arrive.
+    #[must_use]
+    pub fn now(&self) -> Option<Duration> {
+        self.mirror.room_time()
+    }
+
+    /// Ties the membership to this handle: the session leaves the room when the client's last handle for the
+    /// service, or with `many` for the room, is dropped. Without a connection it leaves when it resumes.
+    ///
+    /// It has no effect on the presence of a channel, and on gates without the capability `member/1`.
+    pub fn tied(self) -> Self {
+        self.mirror.tie();
+        self
     }
 
     /// Whether the value follows the room: the client is connected, has a snapshot, and has detected no loss since.
@@ -270,6 +303,15 @@ impl<T> Drop for Synced<T> {
         if self.stay.is_some() {
             // No handle is left to read the reason.
             self.mirror.place.finish(StayEnd::ClientClosed);
+            // After any other end the session is out, or its place in the service is that of a later call.
+            if self.mirror.is_tied() && matches!(self.end(), Some(StayEnd::ClientClosed | StayEnd::Refused)) {
+                tie::release(
+                    &self.runtime,
+                    self.client.clone(),
+                    self.states.clone(),
+                    Arc::clone(&self.mirror),
+                );
+            }
         }
     }
 }

@@ -46,6 +46,7 @@ use proc_macro::TokenStream;
 /// | option | meaning | without it |
 /// |---|---|---|
 /// | `members_max = 12` | maximum number of members of a room | 1000 |
+/// | `spectators_max = 50` | maximum number of spectators of a room | 1000 |
 /// | `idle = "5m"` | time after which a room without members and calls ends | `"30s"` |
 /// | `many` | a session may be in several rooms of the service | entering a room leaves the previous one |
 /// | `moves` | a room moves to another node when its node stops; its type has `Serialize` and `Deserialize` of serde | it ends |
@@ -68,6 +69,7 @@ use proc_macro::TokenStream;
 /// | `(errors = JoinError)` on a request | the `ApiError` that it converts to `dunlin::Error`, for typed clients |
 /// | `(enter = field)` on either, in rooms | the payload names the room, which is opened if there is none; the session enters it |
 /// | `(join = field)`, `(to = field)` | the same for a room that exists; with `to` the session does not enter it |
+/// | `(watch = field)` | as `join`, but the session becomes a spectator: it gets state and events, and takes no seat |
 /// | `(create)` | a new room with a random key; the session enters it |
 /// | `(internal, open)` | the room that another service calls is opened if there is none |
 /// | `(admit = Self::check)` on either, in rooms | an async function with extractors runs first, on the room's node but outside of its turn; its value is the handler's last argument |

@@ -56,6 +56,12 @@ impl Table {
         Ok(self.view())
     }
 
+    /// Route `Table.watch`: shows a table that exists, also a full one. Spectators cannot guess.
+    #[request(watch)]
+    async fn watch(&mut self, Msg(_table): Msg<String>) -> Result<View> {
+        Ok(self.view())
+    }
+
     /// Route `Table.guess`: returns whether the word is correct.
     #[request]
     async fn guess(&mut self, room: Room, session: Session, Msg(word): Msg<String>) -> Result<bool> {
@@ -69,15 +75,19 @@ impl Table {
         Ok(true)
     }
 
-    /// Ends a round whose time is up, unless a player has guessed the word and another round has begun. Rounds without players would keep the table open.
+    /// Ends a round whose time is up.
     #[request(internal)]
-    async fn time_is_up(&mut self, room: Room, Msg(round): Msg<usize>) -> Result<()> {
-        if round == self.round && !self.players.is_empty() { self.begin_round(&room) } else { Ok(()) }
+    async fn time_is_up(&mut self, room: Room) -> Result<()> {
+        self.begin_round(&room)
     }
 
     #[left]
     async fn remove_player(&mut self, room: Room, session: Session) -> Result<()> {
         self.players.remove(&session.id());
+        if self.players.is_empty() {
+            // Rounds without players would keep the table open.
+            room.cancel_timer("round");
+        }
         room.broadcast(&self.view())?;
         Ok(())
     }
@@ -87,7 +97,9 @@ impl Table {
     fn begin_round(&mut self, room: &Room) -> Result<()> {
         self.round += 1;
         room.broadcast(&self.view())?;
-        room.later(ROUND_TIME, "Table.time_is_up", &self.round)
+        // It replaces the timer of a round whose word was guessed.
+        room.set_timer("round", ROUND_TIME, "Table.time_is_up", &())?;
+        Ok(())
     }
 
     fn word(&self) -> &'static str {

@@ -1,14 +1,18 @@
 //! A turn-based game: two players in turn take one to three stones from a heap, and the player who takes the
 //! last one wins.
 //!
-//! The table is a serial service: its calls run one after another, so it needs no lock. A move has the number
-//! of its turn, so a late or repeated one is refused instead of being used for the next turn.
+//! Each table is a room with synchronized state and a timer for the turn. A move has the number of its turn,
+//! so a late or repeated one is refused instead of being used for the next turn. A page needs no more than:
+//!
+//! ```js
+//! const table = sync(client, "Table.sit", { table: "pond", name: "ann" }, { tied: true }); // close() resigns
+//! setInterval(() => show(table.value?.game.turn_ends_at - table.now()), 100);
+//! ```
 
 use std::time::Duration;
 
-use dunlin::{App, Error, Event, Groups, Msg, Result, ServeError, Session, service};
+use dunlin::{App, Error, Event, Msg, Result, Room, ServeError, Session, SessionId, service};
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 const STONES: u32 = 21;
 const TAKEN_MAX: u32 = 3;
@@ -16,9 +20,14 @@ const TURN_TIME: Duration = Duration::from_secs(10);
 const SEATS: usize = 2;
 
 // Error codes from 1000 on are for applications.
-const TABLE_TAKEN: u32 = 1001;
 const NOT_YOUR_TURN: u32 = 1002;
 const NO_SUCH_MOVE: u32 = 1003;
+
+#[derive(Serialize, Deserialize)]
+struct Seat {
+    table: String,
+    name: String,
+}
 
 #[derive(Serialize, Deserialize)]
 struct Move {
@@ -26,16 +35,18 @@ struct Move {
     stones: u32,
 }
 
-/// Sent to both players when a turn begins.
-#[derive(Debug, Serialize, Deserialize, Event)]
-#[event("onTurn")]
-struct Turn {
+/// What players and spectators see.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Game {
+    /// 0 until both players are there.
     turn: u32,
     player: String,
-    stones_left: u32,
+    stones: u32,
+    /// End of the turn on the room's clock.
+    turn_ends_at: u64,
 }
 
-/// Sent to the players when the game is over.
+/// Sent after the last state, when the game is over.
 #[derive(Debug, Serialize, Deserialize, Event)]
 #[event("onEnd")]
 struct End {
@@ -43,91 +54,100 @@ struct End {
     has_other_left: bool,
 }
 
-struct Player {
-    name: String,
-    session: Session,
-}
-
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 struct Table {
-    players: Vec<Player>,
-    turn: u32,
-    stones: u32,
-    /// End of the current turn; `None` while there is no game.
-    turn_ends_at: Option<Instant>,
+    players: Vec<(SessionId, String)>,
+    game: Game,
+    is_over: bool,
 }
 
-#[service(serial)]
+#[service(room, moves, members_max = 2)]
 impl Table {
+    #[synced]
+    fn game(&self) -> &Game {
+        &self.game
+    }
+
     /// Route `Table.sit`: takes a seat. The game begins with the second player.
-    #[request]
-    async fn sit(&mut self, session: Session, groups: Groups, Msg(name): Msg<String>) -> Result<()> {
-        if self.players.len() == SEATS {
-            return Err(Error::new(TABLE_TAKEN, "the table is taken"));
+    #[request(enter = table)]
+    async fn sit(&mut self, room: Room, session: Session, Msg(seat): Msg<Seat>) -> Result<()> {
+        // A client that returns makes this call again.
+        if room.contains(&session) {
+            return Ok(());
         }
-        groups.group("table").add(&session)?;
-        self.players.push(Player { name, session });
+        self.players.push((session.id(), seat.name));
         if self.players.len() == SEATS {
-            (self.turn, self.stones) = (0, STONES);
-            self.begin_turn(&groups)?;
+            self.game.stones = STONES;
+            self.begin_turn(&room)?;
         }
+        Ok(())
+    }
+
+    /// Route `Table.watch`: follows a table without a seat.
+    #[request(watch)]
+    async fn watch(&mut self, Msg(_table): Msg<String>) -> Result<()> {
         Ok(())
     }
 
     /// Route `Table.take`: a move of the current player.
     #[request]
-    async fn take(&mut self, session: Session, groups: Groups, Msg(step): Msg<Move>) -> Result<()> {
-        let is_mine = self.current_player().is_some_and(|player| player.session == session);
-        if !is_mine || step.turn != self.turn {
-            let details = serde_json::json!({ "turn": self.turn });
+    async fn take(&mut self, room: Room, session: Session, Msg(step): Msg<Move>) -> Result<()> {
+        let is_mine = self.current_player().is_some_and(|(id, _)| *id == session.id());
+        if !is_mine || step.turn != self.game.turn {
+            let details = serde_json::json!({ "turn": self.game.turn });
             return Err(Error::new(NOT_YOUR_TURN, "it is not your turn").with_details(details));
         }
-        if !(1..=TAKEN_MAX.min(self.stones)).contains(&step.stones) {
+        if !(1..=TAKEN_MAX.min(self.game.stones)).contains(&step.stones) {
             return Err(Error::new(NO_SUCH_MOVE, "take one to three of the stones that are left"));
         }
-        self.stones -= step.stones;
-        if self.stones == 0 { self.end(&groups, false) } else { self.begin_turn(&groups) }
+        self.game.stones -= step.stones;
+        if self.game.stones > 0 {
+            return self.begin_turn(&room);
+        }
+        self.end(&room, &End { winner: self.game.player.clone(), has_other_left: false })
     }
 
-    /// Ends a turn whose time is up, and a game that a player has left.
-    #[every("100ms")]
-    async fn check_time(&mut self, groups: Groups) -> Result<()> {
-        let players = self.players.len();
-        self.players.retain(|player| !player.session.is_closed());
-        match self.turn_ends_at {
-            Some(_) if self.players.len() < players => self.end(&groups, true),
-            Some(ends_at) if ends_at <= Instant::now() => self.begin_turn(&groups),
-            _ => Ok(()),
+    /// Ends a turn whose time is up.
+    #[request(internal)]
+    async fn time_is_up(&mut self, room: Room) -> Result<()> {
+        self.begin_turn(&room)
+    }
+
+    /// A player who leaves loses.
+    #[left]
+    async fn resign(&mut self, room: Room, session: Session) -> Result<()> {
+        self.players.retain(|(id, _)| *id != session.id());
+        match self.players.first().filter(|_| !self.is_over) {
+            Some((_, name)) => self.end(&room, &End { winner: name.clone(), has_other_left: true }),
+            None => Ok(()),
         }
     }
+}
 
-    fn current_player(&self) -> Option<&Player> {
-        let seat = usize::try_from(self.turn).ok()? % SEATS;
-        self.turn_ends_at.and_then(|_| self.players.get(seat))
+impl Table {
+    fn current_player(&self) -> Option<&(SessionId, String)> {
+        let seat = usize::try_from(self.game.turn).ok()? % SEATS;
+        self.players.get(seat).filter(|_| self.game.turn > 0)
     }
 
-    fn begin_turn(&mut self, groups: &Groups) -> Result<()> {
-        self.turn += 1;
-        self.turn_ends_at = Some(Instant::now() + TURN_TIME);
-        let player = self.current_player().map(|player| player.name.clone()).unwrap_or_default();
-        groups.group("table").broadcast(&Turn { turn: self.turn, player, stones_left: self.stones })?;
+    fn begin_turn(&mut self, room: &Room) -> Result<()> {
+        self.game.turn += 1;
+        self.game.player = self.current_player().map(|(_, name)| name.clone()).unwrap_or_default();
+        // It replaces the timer of the previous turn.
+        self.game.turn_ends_at = room.set_timer("turn", TURN_TIME, "Table.time_is_up", &())?;
         Ok(())
     }
 
-    /// Ends the game. The winner is the player who has moved last, or the one who has not left.
-    fn end(&mut self, groups: &Groups, has_other_left: bool) -> Result<()> {
-        let winner = if has_other_left { self.players.first() } else { self.current_player() };
-        let winner = winner.map(|player| player.name.clone()).unwrap_or_default();
-        let table = groups.group("table");
-        table.broadcast(&End { winner, has_other_left })?;
-        table.close()?;
-        *self = Self::default();
+    fn end(&mut self, room: &Room, end: &End) -> Result<()> {
+        self.is_over = true;
+        room.broadcast_after_sync(end)?;
+        room.end();
         Ok(())
     }
 }
 
 fn app() -> App {
-    App::new().service(Table::default())
+    App::new().rooms::<Table>()
 }
 
 #[tokio::main]

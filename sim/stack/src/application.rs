@@ -3,9 +3,11 @@
 //! Each call increments the count of its room and broadcasts it, so a client can tell from the counts whether it has missed a push. Each room also
 //! has synchronized parts: one for all members, one for each member, and one for each squad.
 
+mod arena;
 pub(crate) mod chat;
 pub(crate) mod desk;
 mod feed;
+pub(crate) mod parlor;
 pub(crate) mod probed;
 mod rooms;
 pub(crate) mod secrets;
@@ -197,7 +199,10 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: 
     };
     if role.is_backend {
         app = rooms::add_to(app).service(feed::Feed).service(feed::Work).room_store(store.clone());
-        app = chat::add_to(desk::add_to(app), plan, store, bans);
+        app = chat::add_to(desk::add_to(app.rooms::<parlor::Parlor>()), plan, store, bans);
+    }
+    if role.is_backend && plan.has_queue {
+        app = arena::add_to(app);
     }
     if plan.trouble.is_some() {
         app = if role.is_backend { probed::add_to(app, load) } else { app }.layer(MeterLayer::new(role.name));

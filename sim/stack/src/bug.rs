@@ -33,6 +33,8 @@ pub enum Bug {
     VersionNotChanged,
     /// A room loses a scheduled call.
     ScheduledCallLost,
+    /// A timer does not replace the one with its name.
+    TimerNotReplaced,
     /// The store confirms saves of a room that it has, and does not write them.
     SaveNotWritten,
     /// A node that is asked to stop crashes.
@@ -55,6 +57,8 @@ pub enum Bug {
     SenderNotStored,
     /// A logout is answered, and the session keeps its user.
     LogoutSkipped,
+    /// A queue loses its players when it moves.
+    QueueNotMoved,
     /// A service without state waits for the slow room.
     EchoWaitsForMill,
     /// A room or a permission check stays slow long after the end of its trouble.
@@ -96,6 +100,7 @@ impl Bug {
             Self::HandOfOtherUser => "has received a secret",
             Self::VersionNotChanged => "instead of",
             Self::ScheduledCallLost => "the scheduled calls",
+            Self::TimerNotReplaced => "a replaced timer",
             Self::SaveNotWritten => "was left as",
             Self::StopCrashes => "in a deployment",
             Self::RoomStaysOpen => "leak:",
@@ -107,6 +112,7 @@ impl Bug {
             Self::PollMissesItems => "of a channel at",
             Self::SenderNotStored => "has the sender",
             Self::LogoutSkipped => "after the logout",
+            Self::QueueNotMoved => "has lost its waiting time",
             Self::EchoWaitsForMill => "does not use the broken part",
             Self::SlownessStays => "after the trouble",
             Self::AlarmsLost => "no metric and no readiness",

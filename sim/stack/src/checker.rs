@@ -17,9 +17,11 @@
 //! moves fails no call, keeps their order and loses no member. With `App::logins`, a push to a user who is online arrives once. The channel fails no
 //! publish, loses no item, causes no reset, and has no event of presence for a user who stays.
 //!
-//! `checker/trouble.rs` has the promises for a part that is slow or half broken.
+//! `checker/trouble.rs` has the promises for a part that is slow or half broken, and `checker/queue.rs`
+//! those of matchmaking.
 
 mod channel;
+mod queue;
 mod room;
 #[cfg(test)]
 mod tests;
@@ -33,12 +35,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::channel::ChannelHistory;
+use self::queue::QueueHistory;
 use self::room::{Known, RoomHistory};
 pub(crate) use self::trouble::RECOVERY;
 use self::trouble::TroubleHistory;
 use crate::application::secrets::{LOGGED_IN, hand_of, side_of};
 use crate::application::{Cause, Receipt, RoomId, Snapshot};
-use crate::observation::{AtKiosk, InChannel, Observation, Seen};
+use crate::observation::{AtKiosk, InChannel, InParlor, Observation, Seen};
 use crate::plan::{LoginRule, Plan, Scenario};
 use crate::player::Phase;
 use crate::tokens::uid;
@@ -83,6 +86,8 @@ pub struct Totals {
     pub logouts: u64,
     /// Probes that had to end in time although a part was slow or half broken.
     pub probes: u64,
+    /// Memberships that were followed from their first state to their removal or release.
+    pub visits: u64,
 }
 
 impl AddAssign for Totals {
@@ -100,6 +105,7 @@ impl AddAssign for Totals {
         self.appends += other.appends;
         self.logouts += other.logouts;
         self.probes += other.probes;
+        self.visits += other.visits;
     }
 }
 
@@ -147,6 +153,7 @@ pub(crate) struct Checker {
     mails_sent: BTreeMap<u64, usize>,
     mails_received: BTreeSet<(usize, u64)>,
     channel: ChannelHistory,
+    queue: QueueHistory,
     trouble: Option<TroubleHistory>,
     totals: Totals,
 }
@@ -170,6 +177,7 @@ impl Checker {
             mails_sent: BTreeMap::new(),
             mails_received: BTreeSet::new(),
             channel: ChannelHistory::new(plan),
+            queue: QueueHistory::new(plan),
             trouble: TroubleHistory::new(plan),
             totals: Totals::default(),
         }
@@ -222,6 +230,18 @@ impl Checker {
                 ensure!(!has_history, "the kiosk has read the history of a user after the logout");
                 Ok(())
             }
+            Observation::Contender(user, seen) => {
+                self.queue.handle(self.phase, *user, seen).map_err(|error| format!("user {user}: {error}"))
+            }
+            Observation::Parlor(InParlor::StaleTimer) => Err("a replaced timer has run".to_owned()),
+            Observation::Parlor(InParlor::Visited(outcome)) => {
+                self.totals.visits += u64::from(outcome.is_ok());
+                ensure!(
+                    outcome.is_ok() || !self.is_deployment(),
+                    "a visit to the parlor has failed: {outcome:?}"
+                );
+                Ok(())
+            }
             // All clients close at the end.
             Observation::Presence { .. } if matches!(self.phase, Phase::Away | Phase::Return) => Ok(()),
             Observation::Presence { user, is_listed } => {
@@ -239,6 +259,10 @@ impl Checker {
                 Ok(())
             }
         }
+    }
+
+    pub(crate) fn all_have_played(&self) -> Result<(), String> {
+        self.queue.all_have_played()
     }
 
     fn is_deployment(&self) -> bool {

@@ -4,7 +4,8 @@
 //! process. `world` runs the nodes and applies the faults; `player` is a user with `dunlin-client`, who has a `seat` in each of their rooms and is a `subscriber` of a channel. The `checker`
 //! gets only what clients, the store and an operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests
 //! Raft. In some runs the registry is a `log` in a database. Some also have a `kiosk`, a client whose user
-//! changes.
+//! changes, and a `visitor` of a room with a timer, a tied handle and a spectator.
+//! Others have a few users who are a `contender` in matchmaking.
 //!
 //! A run with a *trouble* has one part that is slow or half broken, and no other fault. There a `witness` at
 //! each gate measures how long its calls take, and `monitoring` reports what the alerts would.
@@ -20,6 +21,7 @@ mod application;
 mod balancer;
 mod bug;
 mod checker;
+mod contender;
 mod kiosk;
 mod log;
 mod machine;
@@ -35,6 +37,7 @@ mod subscriber;
 mod system;
 mod tokens;
 mod trace;
+mod visitor;
 mod witness;
 mod worker;
 mod world;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use dunlin::Stopped;
 use dunlin_client::ChannelPosition;
+use dunlin_matchmaking::Status;
 use serde_json::Value;
 
 use crate::application::{Account, Receipt, RoomId, Snapshot};
@@ -22,6 +23,10 @@ pub(crate) enum Observation {
     Appended { position: ChannelPosition, line: u64 },
     /// By the client whose user changes.
     Kiosk(AtKiosk),
+    /// By the contender with this number as a user.
+    Contender(usize, InQueue),
+    /// By the guests of the parlor.
+    Parlor(InParlor),
     /// A node has ended after it was asked to stop.
     Stopped(Stopped),
     /// The node of the channel reports that a user has joined or left.
@@ -79,6 +84,32 @@ pub(crate) enum AtKiosk {
     Secret(char),
     /// After the answer of a logout, the client has tried to read the history of the earlier user.
     LoggedOut { has_history: bool },
+}
+
+/// An observation of a contender.
+#[derive(Debug, Clone)]
+pub(crate) enum InQueue {
+    /// The user has entered the room from the matchmaker, or one of the two calls has failed.
+    Seated(Result<(), String>),
+    /// A stay in the queue begins.
+    Entering,
+    Status(Status),
+    /// The user calls the match with this key.
+    Coming(String),
+    /// Its answer.
+    Came {
+        key: String,
+        starts: Result<bool, String>,
+    },
+}
+
+/// An observation of the guests of the parlor.
+#[derive(Debug, Clone)]
+pub(crate) enum InParlor {
+    /// A visit has ended. The error names what the guests have missed.
+    Visited(Result<(), String>),
+    /// The room reports a timer that has run after it was replaced or cancelled.
+    StaleTimer,
 }
 
 /// An observation of a client.

@@ -20,7 +20,7 @@ use crate::checker::{Checker, RECOVERY, Totals};
 use crate::plan::{Fault, Plan, Scenario};
 use crate::player::{Phase, Player};
 use crate::world::World;
-use crate::{kiosk, monitoring, trace, witness};
+use crate::{contender, kiosk, monitoring, trace, visitor, witness};
 
 /// Time limit for each recovery. The longest pause of `stay` is 30 s.
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -111,6 +111,11 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
     }
     if plan.has_kiosk {
         world.outside.handle().spawn(kiosk::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
+        world.outside.handle().spawn(visitor::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
+    }
+    for user in contender::CONTENDERS.filter(|_| plan.has_queue) {
+        let contender = contender::run(user, world.balancer.clone(), rng.fork(), phase.subscribe());
+        world.outside.handle().spawn(contender);
     }
     if plan.trouble.is_some() {
         monitoring::begin();
@@ -146,6 +151,7 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     }
     begin(Phase::Recovery, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_recovered))?;
+    world.run_until(PATIENCE, |_| check(Checker::all_have_played))?;
     begin(Phase::Silence, world);
     world.run_until(PATIENCE, |_| check(Checker::all_agree))?;
     begin(Phase::Comparison, world);

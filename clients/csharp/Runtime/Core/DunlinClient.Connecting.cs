@@ -105,6 +105,8 @@ namespace Dunlin
             if (resume != null) resume.Downtime = TimeSpan.FromMilliseconds(_connectedAt - _lostAt ?? 0);
             var stays = Stays.ToArray();
             _lostAt = null;
+            SendReleases(isSameSession);
+            if (_link != link) return;
             // Unless the session just continues, listeners and stays come first, so that they can join rooms before queued messages need them.
             if (isResumed) SendQueued();
             if (_link != link) return;

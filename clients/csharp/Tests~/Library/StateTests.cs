@@ -66,6 +66,21 @@ namespace Dunlin.Tests
             Assert.Logged("early a, late a, late b", log);
         }
 
+        public static void Events_and_views_of_a_list_by_key_follow_their_items()
+        {
+            var (gate, room, log) = Join();
+            var hand = room.Value.Field("hand").Elements().ByKey(card => card["id"].AsInt32());
+            Follow(hand, log);
+            gate.Enter("{'hand':[{'id':1},{'id':2,'m':[0]},{'id':3}]}");
+            Assert.Logged("+1{'id':1}, +2{'id':2,'m':[0]}, +3{'id':3}", log);
+            var (first, second) = (hand["1"], hand["2"]);
+            gate.Snapshot("{'hand':[{'id':2,'m':[0]},{'id':3}]}");
+            Assert.Logged("-1{'id':1}", log);
+            gate.Snapshot("{'hand':[{'id':4},{'id':3},{'id':2,'m':[1]}]}");
+            Assert.Logged("+4{'id':4}, ~2{'id':2,'m':[1]}", log);
+            Assert.Equal((false, 1, 1, "4,3,2"), (first.Exists, first["id"].AsInt32(), second["m"][0].AsInt32(), string.Join(",", hand.Keys)));
+        }
+
         public static void The_listeners_of_an_entry_end_with_it()
         {
             var (gate, room, log) = Join();

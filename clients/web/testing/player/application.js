@@ -72,7 +72,7 @@ export class Application {
       case "stay":
         return { close: this.#stay(step, report) };
       case "sync":
-        return reportValues(sync(client, route, body, { room: step.room }), report);
+        return reportValues(sync(client, route, body, { room: step.room, tied: step.tied }), report);
       case "subscribe":
         return reportItems(subscribe(client, step.channel, { since: step.position, last: step.last }), report);
       case "presence":
@@ -80,7 +80,7 @@ export class Application {
       case "send":
         return reportOutcome(handle.send(step.name, body), report);
       case "inspect":
-        return report({ event: "status", live: handle.status.state === "live", position: handle.position });
+        return report({ event: "status", live: handle.status.state === "live", position: handle.position, now: handle.now?.() });
       case "release":
         return handle.close();
       default:

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use dunlin_wire::SendError;
+use dunlin_wire::member::FOLLOW_NEXT_ROUTE;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -11,6 +12,7 @@ use crate::error::{NotifyError, RequestError};
 use crate::limits::STAY_FIRST_WAIT;
 use crate::session::{PendingRequest, remove_cancelled};
 use crate::state::CloseReason;
+use crate::sync::takes_member_calls;
 
 impl Connection {
     /// Handles a command and those queued after it, so that they are sent in one write.
@@ -69,6 +71,10 @@ impl Connection {
         let left = deadline.saturating_duration_since(Instant::now());
         let left_ms = u64::try_from(left.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
         let now = self.now();
+        if place.as_ref().is_some_and(|place| place.is_synced()) && takes_member_calls(&self.handshake) {
+            // If this fails, so does the request.
+            self.protocol.notify(FOLLOW_NEXT_ROUTE, b"{}").ok();
+        }
         let mut sent = self.protocol.request(now, &route, &payload, left_ms);
         if matches!(sent, Err(SendError::TooManyInFlight { .. })) {
             remove_cancelled(&mut self.pending, &mut self.protocol);

@@ -84,6 +84,8 @@ struct PlaceState {
     answer: Option<Bytes>,
     /// Whether the current call has succeeded before the end.
     is_answered: bool,
+    /// Whether a `Synced` follows the state of the room.
+    is_synced: bool,
     /// Whether the call has to be repeated.
     is_due: bool,
     end: Option<StayEnd>,
@@ -201,6 +203,15 @@ impl Place {
     /// Sets the key of the room, from a snapshot.
     pub(crate) fn set_key(&self, key: &str) {
         self.state.send_modify(|state| state.key = Some(key.to_owned()));
+    }
+
+    /// Lets each call announce that the client follows the state of the room.
+    pub(crate) fn set_synced(&self) {
+        self.state.send_modify(|state| state.is_synced = true);
+    }
+
+    pub(crate) fn is_synced(&self) -> bool {
+        self.state.borrow().is_synced
     }
 
     pub(crate) fn inbox(&self) -> Option<&Inbox> {

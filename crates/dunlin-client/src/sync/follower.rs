@@ -65,7 +65,7 @@ impl Follower {
 
     fn handle_entry(&mut self, entry: Option<u64>) {
         self.syncing = JoinSet::new();
-        self.mirror.restart(entry);
+        self.mirror.follow_entry();
         if let (Some(client), Some(_)) = (self.client.upgrade(), entry) {
             client.shared().mirrors.handle_entry(&self.mirror);
         }

@@ -1,8 +1,10 @@
 //! The client's copies of rooms. The task of the connection applies each `$patch` here in the server's order, and never waits for the program.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use dunlin_wire::member::ReleaseBody;
 use dunlin_wire::sync::{Call, Head, Outcome, PATCH_ROUTE, PushKind, Replica};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -11,6 +13,9 @@ use super::SyncError;
 use crate::error::RequestError;
 use crate::session::millis_since;
 use crate::stay::{Place, StayEnd};
+
+/// How much each push may set the estimate of the room's clock back, so that it follows a slower clock.
+const CLOCK_DRIFT: Duration = Duration::from_millis(1);
 
 /// The mirrors of a client, oldest first. `None` until the first `sync`.
 #[derive(Debug, Default)]
@@ -22,8 +27,10 @@ pub(crate) struct Mirror {
     pub(super) place: Arc<Place>,
     /// Notified when the time of the next call has changed.
     pub(super) rescheduled: Notify,
-    /// Whether the service has `many`, so that entering another room does not leave this one.
-    is_one_of_many: bool,
+    /// The key, if the service has `many`, so that entering another room does not leave this one.
+    room: Option<String>,
+    /// Whether the session leaves the room with the last handle.
+    is_tied: AtomicBool,
     /// Zero of the replica's clock.
     epoch: Instant,
     state: watch::Sender<MirrorState>,
@@ -36,6 +43,8 @@ pub(super) struct MirrorState {
     pub(super) error: Option<SyncError>,
     /// The [entry](Place::entry) for which the replica was started.
     entry: Option<u64>,
+    /// When the last push arrived, and the estimate of the room's clock at that time.
+    clock: Option<(Instant, Duration)>,
 }
 
 impl Mirrors {
@@ -45,9 +54,10 @@ impl Mirrors {
         let mirror = Arc::new(Mirror {
             place,
             rescheduled: Notify::new(),
-            is_one_of_many: room.is_some(),
+            room: room.map(str::to_owned),
+            is_tied: AtomicBool::new(false),
             epoch: Instant::now(),
-            state: watch::Sender::new(MirrorState { replica, error: None, entry: None }),
+            state: watch::Sender::new(MirrorState { replica, error: None, entry: None, clock: None }),
         });
         let mut mirrors = self.lock();
         let mirrors = mirrors.get_or_insert_default();
@@ -73,10 +83,18 @@ impl Mirrors {
         let mirrors = self.open_mirrors();
         let index = mirrors.iter().position(|mirror| Arc::ptr_eq(mirror, entered));
         for earlier in mirrors.iter().take(index.unwrap_or(0)) {
-            if !earlier.is_one_of_many && earlier.place.is_other_room_than(&entered.place) {
+            if earlier.room.is_none() && earlier.place.is_other_room_than(&entered.place) {
                 earlier.place.finish(StayEnd::Switched);
             }
         }
+    }
+
+    /// Ties the other handles for the place of a mirror that has ended. `false`: there are none.
+    pub(super) fn pass_tie(&self, ended: &Mirror) -> bool {
+        let mut others = self.open_mirrors();
+        others.retain(|other| other.seat() == ended.seat());
+        others.iter().for_each(|other| other.tie());
+        !others.is_empty()
     }
 
     fn open_mirrors(&self) -> Vec<Arc<Mirror>> {
@@ -95,6 +113,24 @@ impl Mirror {
         self.state.subscribe()
     }
 
+    /// The session's place in the service, or with `many` in the room.
+    pub(super) fn seat(&self) -> ReleaseBody {
+        ReleaseBody::new(&self.place.service(), self.room.as_deref())
+    }
+
+    pub(super) fn tie(&self) {
+        self.is_tied.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_tied(&self) -> bool {
+        self.is_tied.load(Ordering::Relaxed)
+    }
+
+    /// The estimate of the room's clock.
+    pub(super) fn room_time(&self) -> Option<Duration> {
+        self.state.borrow().room_time()
+    }
+
     pub(super) fn has_value(&self) -> bool {
         self.state.borrow().replica.state().is_some()
     }
@@ -108,15 +144,12 @@ impl Mirror {
 
     /// Asks for a snapshot after an entry, or stops the replica while the client may be outside of the room.
     pub(super) fn restart(&self, entry: Option<u64>) {
-        self.update(|state| {
-            state.entry = entry;
-            if entry.is_some() {
-                state.error = None;
-                state.replica.start();
-            } else {
-                state.replica.stop();
-            }
-        });
+        self.update(|state| state.restart(entry));
+    }
+
+    /// The same, unless a push has done that for this entry.
+    pub(super) fn follow_entry(&self) {
+        self.update(|state| state.follow_entry(&self.place));
     }
 
     /// The call that is due, if there is one.
@@ -141,18 +174,22 @@ impl Mirror {
     }
 
     fn handle_push(&self, push: &[u8]) {
-        self.state.send_if_modified(|MirrorState { replica, .. }| {
-            let deadline = replica.deadline();
-            let outcome = replica.handle_push(millis_since(self.epoch), push);
-            if replica.deadline() != deadline {
+        self.state.send_if_modified(|state| {
+            let deadline = state.replica.deadline();
+            // The snapshot can follow the answer to the entering call before the follower has run.
+            state.follow_entry(&self.place);
+            let outcome = state.replica.handle_push(millis_since(self.epoch), push);
+            if state.replica.deadline() != deadline {
                 self.rescheduled.notify_one();
             }
             match (outcome, Head::decode(push)) {
                 (Err(error), _) => tracing::warn!(%error, "failed to apply a patch, will ask for a snapshot"),
-                (
-                    Ok(Outcome::Changed | Outcome::Unchanged),
-                    Ok((Head { kind: PushKind::Snapshot { key, .. }, .. }, _)),
-                ) => self.place.set_key(key),
+                (Ok(Outcome::Changed | Outcome::Unchanged), Ok((head, _))) => {
+                    state.set_clock(&head);
+                    if let PushKind::Snapshot { key, .. } = head.kind {
+                        self.place.set_key(key);
+                    }
+                }
                 (Ok(_), _) => {}
             }
             matches!(outcome, Ok(Outcome::Changed))
@@ -165,5 +202,36 @@ impl Mirror {
             change(state);
             false
         });
+    }
+}
+
+impl MirrorState {
+    fn follow_entry(&mut self, place: &Place) {
+        let entry = place.entry();
+        if self.entry != entry {
+            self.restart(entry);
+        }
+    }
+
+    fn restart(&mut self, entry: Option<u64>) {
+        self.entry = entry;
+        if entry.is_some() {
+            self.error = None;
+            self.replica.start();
+        } else {
+            self.replica.stop();
+        }
+    }
+
+    fn room_time(&self) -> Option<Duration> {
+        self.clock.map(|(at, time)| time.saturating_add(at.elapsed()))
+    }
+
+    /// The push with the least delay is the best estimate. A snapshot may be that of another clock.
+    fn set_clock(&mut self, head: &Head<'_>) {
+        let before = self.room_time().filter(|_| matches!(head.kind, PushKind::Patch { .. }));
+        let time =
+            Duration::from_millis(head.time).max(before.unwrap_or_default().saturating_sub(CLOCK_DRIFT));
+        self.clock = Some((Instant::now(), time));
     }
 }

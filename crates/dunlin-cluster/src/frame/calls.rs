@@ -49,6 +49,9 @@ pub struct Call {
     /// How long the call has waited in queues of other nodes, in milliseconds.
     #[prost(uint32, tag = "12")]
     pub waited_ms: u32,
+    /// Whether the client follows the synchronized state of the room that the call enters.
+    #[prost(bool, tag = "13")]
+    pub is_followed: bool,
 }
 
 /// Description of a session.

@@ -20,6 +20,7 @@ pub(super) struct RoomOptions {
     /// First option that requires `room`.
     first: Option<Ident>,
     members_max: Option<LitInt>,
+    spectators_max: Option<LitInt>,
     idle_ms: Option<u64>,
     /// Whether a session may be in several rooms.
     pub(super) has_many: bool,
@@ -48,6 +49,7 @@ impl RoomOptions {
                 return Ok(true);
             }
             "members_max" => self.members_max = Some(members_max(value(input, option)?)?),
+            "spectators_max" => self.spectators_max = Some(value(input, option)?),
             "idle" => self.idle_ms = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "many" => self.has_many = true,
             "moves" => self.may_move = true,
@@ -116,6 +118,7 @@ impl RoomOptions {
     /// Generates the builder with the given options.
     pub(super) fn mounted(&self, mailbox: usize) -> TokenStream {
         let members_max = self.members_max.as_ref().map(|count| quote!(.members_max(#count)));
+        let spectators_max = self.spectators_max.as_ref().map(|count| quote!(.spectators_max(#count)));
         let time = |ms: u64| quote!(::core::time::Duration::from_millis(#ms));
         let idle = self.idle_ms.map(time).map(|time| quote!(.idle(#time)));
         let saved = self.saved_ms.map(time).map(|time| quote!(.saved(#time)));
@@ -126,7 +129,7 @@ impl RoomOptions {
         let moves = self.may_move.then(|| quote!(.moves()));
         let version = self.version.as_ref().zip(self.migrate.as_ref());
         let version = version.map(|(version, migrate)| quote!(.version(#version, #migrate)));
-        quote!(mount.mailbox(#mailbox) #members_max #idle #many #moves #unlisted #strict #saved #version #sync_every)
+        quote!(mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #moves #unlisted #strict #saved #version #sync_every)
     }
 }
 
@@ -161,7 +164,7 @@ pub(super) enum RoomOf {
 
 /// A key in the payload, or in a field of it.
 pub(super) struct Named {
-    /// `enter`, `join` or `to`.
+    /// `enter`, `join`, `watch` or `to`.
     option: Ident,
     field: Option<Member>,
 }
@@ -173,15 +176,14 @@ impl RoomOf {
             Self::Created(option.span())
         } else if option == "open" {
             Self::Opened(option.span())
-        } else if ["enter", "join", "to"].iter().any(|name| option == name) {
+        } else if ["enter", "join", "watch", "to"].iter().any(|name| option == name) {
             let field = if input.peek(Token![=]) { Some(value(input, option)?) } else { None };
             Self::Payload(Named { option: option.clone(), field })
         } else {
             return Ok(false);
         };
         if !matches!(self, Self::Session) {
-            let message =
-                "a call is for one room: a handler has one of `enter`, `join`, `to`, `create` and `open`";
+            let message = "a call is for one room: a handler has one of `enter`, `join`, `watch`, `to`, `create` and `open`";
             return Err(Error::new(option.span(), message));
         }
         *self = named;
@@ -200,7 +202,8 @@ impl RoomOf {
             Self::Created(_) => ("create".to_owned(), None),
             Self::Payload(Named { option, field }) => {
                 let field = field.as_ref().map(|field| quote!(#field).to_string().replace("r#", ""));
-                (option.to_string(), field)
+                // For clients both are the same: the call enters a room that exists.
+                (if option == "watch" { "join".to_owned() } else { option.to_string() }, field)
             }
         }
     }
@@ -259,6 +262,7 @@ impl RoomOf {
                 match option.to_string().as_str() {
                     "enter" => quote!(__dunlin::service::codegen::RoomTarget::Enter(#key)),
                     "join" => quote!(__dunlin::service::codegen::RoomTarget::Join(#key)),
+                    "watch" => quote!(__dunlin::service::codegen::RoomTarget::Watch(#key)),
                     _ => quote!(__dunlin::service::codegen::RoomTarget::To(#key)),
                 }
             }

@@ -353,8 +353,8 @@ impl Actor {
         self.run_left_hooks().await;
         self.with_syncer(Syncer::flush);
         let sync = self.syncer.as_ref().map(|syncer| syncer.pack());
-        let state = if self.has_begun && answered.is_ok() { self.pack(sync) } else { None };
         let decision = self.instance.room.decision();
+        let state = if self.has_begun && answered.is_ok() { self.pack(sync) } else { None };
         on_stopped(state);
         let next = timeout(MOVE_TIME * slowness, decision).await.ok().and_then(Result::ok).flatten();
         self.host.table.count(|meter| meter.moved(next.is_some(), began));
@@ -380,17 +380,18 @@ impl Actor {
         self.run_left_hooks().await;
     }
 
-    /// Notifies the application of members that have left.
+    /// Notifies the application of members that have left. Their last round comes first, because the hook
+    /// usually drops their data.
     async fn run_left_hooks(&mut self) {
-        while let Some((session, why)) = self.instance.room.next_left() {
+        loop {
+            let left = self.instance.room.next_left();
+            self.send_farewells();
+            let Some((session, why)) = left else { return };
             Box::pin(self.run_left_hook(session, why)).await;
         }
     }
 
     async fn run_left_hook(&mut self, session: Session, why: Left) {
-        if let Some(syncer) = &mut self.syncer {
-            syncer.handle_left(&session);
-        }
         let (Instance { value, room }, leaver) = (&mut self.instance, Leaver { session, why });
         for hook in &self.host.left {
             let work = hook(value, &leaver, room, &self.parts);
@@ -421,6 +422,7 @@ impl Actor {
     }
 
     async fn run_next_tick(&mut self, now: Instant) -> Option<EndedTick> {
+        self.instance.room.begin_tick(self.ticks.next(now)?);
         let (value, room) = (&mut self.instance.value, &self.instance.room);
         let owner = TickOwner { parts: &self.parts, service: room.service(), key: Some(room.key()) };
         self.ticks.run_next(now, owner, |tick| room.within_lease(tick(value, room, owner.parts))).await
@@ -444,6 +446,7 @@ impl Actor {
             self.parts.report_lost_room(&self.instance.room, SUPERSEDED);
         }
         return_calls(&mut self.jobs);
+        self.send_farewells();
         self.with_syncer(Syncer::finish);
         self.instance.room.dismiss(why);
         // The later room of a strict service runs already.

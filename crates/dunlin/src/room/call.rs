@@ -37,6 +37,8 @@ pub enum RoomTarget {
     Join(String),
     /// The room with this key, if it exists. The session does not enter it.
     To(String),
+    /// The room with this key, if it exists. The session enters it as a spectator.
+    Watch(String),
     /// A new room with a random key. The session enters it.
     New,
     /// The room that a calling service names, opened if there is none.
@@ -94,15 +96,27 @@ fn boxed_call(call: Call, target: RoomTarget, work: Work) -> CallFuture {
 }
 
 /// [`in_room`] for rooms of any type.
-pub(super) async fn call_room(call: Call, target: RoomTarget, work: Work) -> Result<Reply> {
-    let (entry, session) = (call.entry().clone(), call.session().clone());
-    let host = host_of(&entry)?;
+pub(super) fn call_room(call: Call, target: RoomTarget, work: Work) -> impl Future<Output = Result<Reply>> {
     let access = match target {
-        RoomTarget::OfSession if is_of_node(&session) => Access::All,
+        RoomTarget::OfSession if is_of_node(call.session()) => Access::All,
         RoomTarget::OfSession => Access::Members,
         RoomTarget::To(_) | RoomTarget::Open => Access::All,
         RoomTarget::Enter(_) | RoomTarget::Join(_) | RoomTarget::New => Access::Enter,
+        RoomTarget::Watch(_) => Access::Watch,
     };
+    call_room_with(call, target, access, work)
+}
+
+/// [`call_room`] for a route that decides itself which sessions may call it.
+pub(super) async fn call_room_with(
+    mut call: Call,
+    target: RoomTarget,
+    access: Access,
+    work: Work,
+) -> Result<Reply> {
+    call.take_announcement(access.role().is_some());
+    let (entry, session) = (call.entry().clone(), call.session().clone());
+    let host = host_of(&entry)?;
     let needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New | RoomTarget::Open);
     let mut room_call = RoomCall::new(call, access, needs_room, work);
     if let Some(due) = due_call(&session) {
@@ -141,7 +155,7 @@ impl RoomTarget {
     fn is_own(&self, own: &str) -> bool {
         match self {
             Self::OfSession | Self::Open => true,
-            Self::Enter(key) | Self::Join(key) | Self::To(key) => key == own,
+            Self::Enter(key) | Self::Join(key) | Self::To(key) | Self::Watch(key) => key == own,
             Self::New => false,
         }
     }
@@ -198,7 +212,9 @@ impl RoomHost {
                 _ => Err(refusal::no_room()),
             },
             RoomTarget::OfSession => self.room_of(session).await,
-            RoomTarget::Join(key) | RoomTarget::To(key) => self.locate(key, session, FindMode::Look).await,
+            RoomTarget::Join(key) | RoomTarget::To(key) | RoomTarget::Watch(key) => {
+                self.locate(key, session, FindMode::Look).await
+            }
             RoomTarget::Enter(key) => self.locate(key, session, FindMode::Enter).await,
             RoomTarget::New => {
                 let key = self.new_key(session)?;
@@ -252,7 +268,7 @@ impl RoomHost {
     fn may_enter(&self, target: &RoomTarget, session: &Session) -> Result<bool> {
         let Some(rooms_max) = self.table.options.rooms_per_session_max else { return Ok(true) };
         let key = match target {
-            RoomTarget::Enter(key) | RoomTarget::Join(key) => key,
+            RoomTarget::Enter(key) | RoomTarget::Join(key) | RoomTarget::Watch(key) => key,
             RoomTarget::New => "",
             RoomTarget::OfSession | RoomTarget::To(_) | RoomTarget::Open => return Ok(true),
         };

@@ -6,7 +6,7 @@ use dunlin_directory::{FindMode, ListMessage, Raise, RoomId, RoomKey};
 use dunlin_ids::{NodeId, SessionId};
 use tokio::time::Instant;
 
-use super::{RemoteRoom, Room};
+use super::{Left, RemoteRoom, Room};
 use crate::error::Result;
 use crate::service::BoxFuture;
 use crate::session::Session;
@@ -59,7 +59,7 @@ pub(crate) trait RoomCluster: Send + Sync {
     fn excuse_member(&self, session: SessionId, next: &RemoteRoom);
 
     /// Removes a session of this gate from a room of another node.
-    fn leave_room(&self, session: &Session, room: &RemoteRoom);
+    fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left);
 
     /// Whether this node has to remove a session from a room of another node when its user logs out.
     fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool;

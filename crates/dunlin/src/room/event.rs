@@ -47,7 +47,7 @@ impl RoomLeft {
         let reason = match why {
             Left::Removed => "removed",
             Left::Replaced => "replaced",
-            Left::Closed | Left::Changed | Left::Ended | Left::Unanswered => return None,
+            Left::Closed | Left::Changed | Left::Ended | Left::Unanswered | Left::Released => return None,
         };
         Some(Self { service: service.to_owned(), room: room.to_owned(), reason: reason.to_owned() })
     }

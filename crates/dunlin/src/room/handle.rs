@@ -8,6 +8,7 @@ mod places;
 mod scheduled;
 mod strict;
 mod syncing;
+mod ticking;
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -21,6 +22,8 @@ use self::listing::Listing;
 use self::moving::Moving;
 pub(crate) use self::scheduled::DueCall;
 use self::syncing::Inbox;
+pub(super) use self::syncing::{Farewell, SyncRequest};
+pub(super) use self::ticking::TickTime;
 use super::event::{RoomEnded, RoomLeft};
 use super::host::OnOpened;
 use super::job::Instance;
@@ -29,7 +32,7 @@ use super::parking::Parking;
 use super::refusal;
 use super::schedule::Schedule;
 use super::session_rooms::SessionRooms;
-use super::state::{EndReason, Entered, Full, Left, Member, Next, RoomState};
+use super::state::{EndReason, Entered, Full, Left, Member, Next, Role, RoomState};
 use super::stay::Stay;
 use super::table::Table;
 use crate::context::AppContext;
@@ -75,6 +78,8 @@ struct Locked {
     /// Set while the room moves, or has moved.
     moving: Option<Box<Moving>>,
     listing: Listing,
+    /// The running tick, or the last one.
+    tick: TickTime,
 }
 
 impl Room {
@@ -101,6 +106,7 @@ impl Room {
                 on_opened,
                 moving: None,
                 listing: Listing::new(options.is_listed),
+                tick: TickTime::default(),
             }),
             changes: Notify::new(),
             over: Notify::new(),
@@ -158,7 +164,14 @@ impl Room {
         self.lock().state.contains(session.id().get())
     }
 
-    /// Sends an event to every member. It is queued, and this method never waits.
+    /// The sessions that have entered with a handler that has the option `watch`, ordered by ID. They get
+    /// the state and the events of the room, but are no members.
+    #[must_use]
+    pub fn spectators(&self) -> Vec<Session> {
+        self.lock().state.spectators()
+    }
+
+    /// Sends an event to every member and spectator. It is queued, and this method never waits.
     ///
     /// A session that enters with the current call is not a member yet; its answer should have all it needs.
     /// Members receive each broadcast after the answer to the call with which they have entered.
@@ -170,7 +183,7 @@ impl Room {
         self.0.group.broadcast(event)
     }
 
-    /// Sends an event to the members for which `filter` returns `true`.
+    /// Sends an event to the members and spectators for which `filter` returns `true`.
     ///
     /// # Errors
     ///
@@ -183,9 +196,15 @@ impl Room {
         self.0.group.multicast(event, filter)
     }
 
-    /// Removes a member, which receives [`RoomLeft`]; `#[left]` runs next. `false`: the session is not a member.
+    /// Removes a member or a spectator, which receives [`RoomLeft`]. For a member, `#[left]` runs next.
+    /// `false`: the session is not in the room.
+    ///
+    /// In a room with synchronized state, the session first gets its parts as they are after the current call,
+    /// tick or hook, and the events that wait for that round. A session that enters with the current call
+    /// gets its answer, and leaves after it.
     pub fn remove(&self, session: &Session) -> bool {
-        self.leave(session, Left::Removed)
+        let is_entering = !self.is_built_in() && self.lock().state.remove_entrant(session.id().get());
+        is_entering || self.leave(session, Left::Removed)
     }
 
     /// Ends the room after the current call, tick or hook. The members receive [`RoomEnded`]. Waiting calls
@@ -235,20 +254,44 @@ impl Room {
         self.lock().state.is_settled()
     }
 
+    /// Whether the framework itself has the service, as for channels. A removal takes access away at once there.
+    fn is_built_in(&self) -> bool {
+        self.service().starts_with('$')
+    }
+
+    /// Whether a session is a member or a spectator.
+    pub(crate) fn includes(&self, session: &Session) -> bool {
+        self.lock().state.includes(session.id().get())
+    }
+
+    /// The members and the spectators.
+    pub(super) fn audience(&self) -> Vec<Session> {
+        self.lock().state.audience()
+    }
+
     /// Whether the session may enter.
-    pub(super) fn admit(&self, session: &Session) -> Result<()> {
-        let admitted = self.lock().state.admit(session, Instant::now());
+    pub(super) fn admit(&self, session: &Session, role: Role) -> Result<()> {
+        let admitted = match role {
+            Role::Member => self.lock().state.admit(session, Instant::now()),
+            Role::Spectator => {
+                self.lock().state.admit_spectator(session, self.0.table.options.spectators_max)
+            }
+        };
         admitted.map_err(|Full| refusal::full())
     }
 
-    /// Makes a session a member. It leaves its previous room of the service. `false`: it was a member
-    /// already.
-    pub(super) fn accept(&self, session: &Session) -> bool {
+    /// Makes a session a member or a spectator. It leaves its previous room of the service. `false`: it was
+    /// that already.
+    pub(super) fn accept(&self, session: &Session, role: Role) -> bool {
         // Recorded before the session is a member, so that the room is found when the session ends.
         let previous = record_room(session, self);
-        let entered = self.lock().state.enter(session.clone());
+        let entered = match role {
+            Role::Member => self.lock().state.enter(session.clone()),
+            Role::Spectator => self.lock().state.watch(session.clone()),
+        };
         match entered {
-            Entered::New => self.0.table.count(RoomMeter::entered),
+            Entered::New if role == Role::Member => self.0.table.count(RoomMeter::entered),
+            Entered::New => {}
             Entered::AlreadyMember => return false,
             Entered::HasLeft => {
                 with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
@@ -266,14 +309,29 @@ impl Room {
         true
     }
 
-    /// Removes a member, if the session is one.
-    pub(super) fn leave(&self, session: &Session, why: Left) -> bool {
-        if !self.lock().state.leave(session.id().get(), why) {
-            return false;
+    /// Ends an entering call: a session that its handler has removed leaves now.
+    pub(super) fn finish_entry(&self, session: &Session) {
+        let is_removed = self.lock().state.finish_entry();
+        if is_removed {
+            self.leave(session, Left::Removed);
         }
-        self.0.table.count(RoomMeter::left);
+    }
+
+    /// Removes a member or a spectator, if the session is one.
+    pub(super) fn leave(&self, session: &Session, why: Left) -> bool {
+        let mut event = RoomLeft::new(&self.0.table.name, self.key(), why);
+        let has_last_round = event.is_some() && !self.is_built_in();
+        // It is locked first, so that the room's task finds the last round before it runs `#[left]`.
+        let inbox = if has_last_round { self.open_inbox() } else { self.inbox() };
+        let Some(role) = self.lock().state.remove(session.id().get(), why) else { return false };
         // A member whose session has ended is not in the group, so an error is expected.
         self.0.group.remove(session).ok();
+        if let Some(mut inbox) = inbox {
+            inbox.handle_left(session, event.take_if(|_| has_last_round));
+        }
+        if role == Role::Member {
+            self.0.table.count(RoomMeter::left);
+        }
         with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
         if why != Left::Closed
             && let Home::Gate(gate) = &*session.home()
@@ -281,7 +339,7 @@ impl Room {
         {
             cluster.send_left(gate.node(), session, self);
         }
-        if let Some(event) = RoomLeft::new(&self.0.table.name, self.key(), why) {
+        if let Some(event) = event {
             // A client that cannot be notified is disconnected.
             session.push(&event).ok();
         }
@@ -289,16 +347,16 @@ impl Room {
         true
     }
 
-    /// Removes all members, because the room ends.
+    /// Removes all members and spectators, because the room ends.
     pub(super) fn dismiss(&self, why: EndReason) {
-        let members = self.members();
-        if !members.is_empty() {
+        let audience = self.audience();
+        if !audience.is_empty() {
             let event = RoomEnded::new(&self.0.table.name, self.key(), why.name());
             // A member that cannot be notified is disconnected.
             self.broadcast(&event).ok();
         }
-        for member in members {
-            self.leave(&member, Left::Ended);
+        for session in audience {
+            self.leave(&session, Left::Ended);
         }
     }
 

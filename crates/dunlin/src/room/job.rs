@@ -8,9 +8,9 @@ use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
 use super::actor::{Borrower, Turn, Turned};
-use super::handle::{DueCall, Room, is_of_node};
+use super::handle::{DueCall, Room, SyncRequest, is_of_node};
 use super::refusal;
-use super::state::Left;
+use super::state::{Left, Role};
 use crate::error::{Error, Result};
 use crate::service::{
     AnyValue, AppParts, BoxFuture, Call, CallKind, Code, Job, MailboxWait, Reply, Strand, run_limited,
@@ -36,10 +36,23 @@ pub(crate) struct EnteredRoom(pub(crate) Room);
 pub(super) enum Access {
     /// Sessions that may enter. They become members with this call.
     Enter,
+    /// Sessions that may watch. They become spectators with this call.
+    Watch,
     /// Members only.
     Members,
     /// All sessions.
     All,
+}
+
+impl Access {
+    /// The role with which the call brings its session into the room, if it does.
+    pub(super) const fn role(self) -> Option<Role> {
+        match self {
+            Self::Enter => Some(Role::Member),
+            Self::Watch => Some(Role::Spectator),
+            Self::Members | Self::All => None,
+        }
+    }
 }
 
 /// See the module.
@@ -135,23 +148,31 @@ impl Job<Instance> for RoomCall {
             if due.is_some_and(|due| !due.start()) {
                 return;
             }
-            let user = (access == Access::Enter).then(|| self.call.session().uid()).flatten();
+            let role = access.role().filter(|_| !is_of_node(self.call.session()));
+            let user = role.and_then(|_| self.call.session().uid());
             let (call, outcome) = self.handle(instance, parts).await;
             let room = &instance.room;
             let session = call.session();
-            let enters = access == Access::Enter && outcome.is_ok() && !is_of_node(session);
+            let enters = role.is_some() && outcome.is_ok();
             // Another gate gets an answer to every call that it has sent.
             let is_of_other_gate = enters && (session.is_remote() || session.detour().is_some());
             let strand = Strand::of_room(room.service(), room.key());
             if is_of_other_gate || (enters && call.kind() == CallKind::Request) {
                 strand.map_or_else(|| session.hold_pushes(), |strand| session.hold_channel(strand));
             }
-            let is_new = enters && room.accept(session);
+            let is_new = enters && role.is_some_and(|role| room.accept(session, role));
             if is_new {
                 room.check_user(session, user.as_ref());
             }
-            if is_of_other_gate && strand.is_none() && room.contains(session) {
+            if is_of_other_gate && strand.is_none() && room.includes(session) {
                 session.with_scratch(|| None, |entered| *entered = Some(EnteredRoom(room.clone())));
+            }
+            if enters && call.is_followed {
+                // The service may have no parts, which the client finds out with `$sync`.
+                room.request_snapshot(session, SyncRequest::Entered).ok();
+            }
+            if role.is_some() {
+                room.finish_entry(session);
             }
             let answered = answer.map(|answer| answer.send(CallOutcome::Done(outcome)));
             if enters && !matches!(answered, Some(Ok(()))) {
@@ -177,8 +198,9 @@ fn check(room: &Room, call: &Call, access: Access, needs_room: bool) -> Result<(
     match access {
         // It was in the store when the call looked for it, and was removed before it was loaded.
         _ if needs_room && room.table().is_saved() && !room.is_used() => Err(refusal::no_room()),
-        Access::Enter if !is_of_node(call.session()) => room.admit(call.session()),
+        Access::Enter if !is_of_node(call.session()) => room.admit(call.session(), Role::Member),
+        Access::Watch if !is_of_node(call.session()) => room.admit(call.session(), Role::Spectator),
         Access::Members if !room.contains(call.session()) => Err(refusal::not_in_room()),
-        Access::Enter | Access::Members | Access::All => Ok(()),
+        Access::Enter | Access::Watch | Access::Members | Access::All => Ok(()),
     }
 }

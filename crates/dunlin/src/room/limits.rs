@@ -8,6 +8,8 @@ pub(super) const KEY_LEN_MAX: usize = 128;
 pub(super) const ROOMS_MAX_DEFAULT: usize = 100_000;
 /// Default limit on the members of a room.
 pub(super) const MEMBERS_MAX_DEFAULT: usize = 1_000;
+/// Default limit on the spectators of a room. Each one costs as much as a member.
+pub(super) const SPECTATORS_MAX_DEFAULT: usize = 1_000;
 /// Default time after which an unused room ends: a player who has lost the connection can return to it.
 pub(super) const IDLE_DEFAULT: Duration = Duration::from_secs(30);
 /// Longest such time, which every clock can add.
@@ -42,7 +44,7 @@ pub(super) const ATTEMPTS_MAX: usize = 8;
 pub(super) const LOCATE_PAUSES_MS: [u64; ATTEMPTS_MAX - 3] = [1, 10, 50, 250, 750];
 /// Period of [`GateConfig::rooms_per_minute_max`](crate::GateConfig::rooms_per_minute_max).
 pub(super) const OPENS_PERIOD: Duration = Duration::from_secs(60);
-/// Calls that a room may have scheduled.
+/// Calls and timers that a room may have scheduled. Earlier versions drop further ones of a room that moves.
 pub(super) const SCHEDULED_MAX: usize = 64;
 /// Pause before a scheduled call is sent again, if the room was paused or its mailbox was full.
 pub(super) const SCHEDULED_PAUSE: Duration = Duration::from_millis(50);
@@ -83,8 +85,12 @@ pub(super) const WINDOW_LEN: usize = 128 << 10;
 pub(super) const ACK_WAIT_MS: u64 = 1_500;
 /// Time without an acknowledgement after which a member gets a push without parts, which reveals a lost last push or acknowledgement.
 pub(super) const PROBE_WAIT_MS: u64 = 5_000;
-/// Least time between two snapshots for a member, because each costs the whole state.
+/// Least average time between two snapshots for a member, because each costs the whole state.
 pub(super) const SNAPSHOT_PAUSE_MS: u64 = 1_000;
+/// Snapshots that a member may get ahead of that rate: a page opens several handles for one room.
+pub(super) const SNAPSHOTS_AHEAD: u64 = 2;
+/// Time after which a part that has failed for a member is tried again. Each attempt may print a panic.
+pub(super) const PART_RETRY_MS: u64 = 1_000;
 /// Least time between two checks whether a large state still fits in a snapshot, because each costs one.
 pub(super) const SIZE_CHECK_MS: u64 = 10_000;
 /// Least time between two log lines about the parts of one room.

@@ -52,7 +52,7 @@ impl Session {
         let cluster = self.app().room_cluster.get();
         let Some(cluster) = cluster.filter(|cluster| cluster.leaves_at_logout(self, room)) else { return };
         with_session_rooms(self, |rooms| rooms.leave(&Stay::Away(room.clone())));
-        cluster.leave_room(self, room);
+        cluster.leave_room(self, room, Left::Changed);
         channel_pushes::push_removed(self, &room.service, &room.key);
     }
 }

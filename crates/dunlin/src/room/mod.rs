@@ -16,7 +16,8 @@
 //! - `store.rs`: the interface of stores. `store/files.rs`: a store in files. `store/storage.rs`: the store as rooms use it, with time limits.
 //!   `store/saves.rs`: the state machine that decides when a room is saved.
 //! - `logout.rs`: members whose user logs out. `channel_pushes.rs`: what a gate needs of channels for that.
-//! - `sync.rs`: state that members see and keep up to date.
+//! - `sync.rs`: state that members see and keep up to date. `handles.rs`: the calls of clients about their
+//!   handles of that state. `inputs.rs`: the inputs of members that predict it.
 //! - `mount.rs`: adds a service to the application. `rooms.rs`: calls from other services. `stopping.rs`: reports of lost rooms.
 //!
 //! A room is a serial service that the framework starts and stops: `service/serial.rs` has its mailbox, `service/ticks.rs` its ticks.
@@ -30,7 +31,9 @@ mod codec;
 mod event;
 mod followers;
 mod handle;
+mod handles;
 mod host;
+mod inputs;
 mod job;
 mod limits;
 mod lobby;
@@ -67,9 +70,11 @@ pub use event::{RoomEnded, RoomLeft, RoomLost};
 pub(crate) use followers::{FollowerCounts, Followers};
 pub use handle::Room;
 pub(crate) use handle::with_session_rooms;
+pub(crate) use handles::built_in_route;
 pub(crate) use host::RoomHosts;
 #[cfg(feature = "cluster")]
 pub(crate) use host::{HostsRooms, OnStopped};
+pub use inputs::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 #[cfg(feature = "cluster")]
 pub(crate) use job::EnteredRoom;
 pub use lobby::{ListedRoom, RoomList};

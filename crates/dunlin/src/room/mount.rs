@@ -135,6 +135,13 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// Sets the maximum number of spectators of a room.
+    #[must_use]
+    pub fn spectators_max(mut self, count: usize) -> Self {
+        self.options.spectators_max = count;
+        self
+    }
+
     /// Sets the time after which a room without members and calls ends.
     #[must_use]
     pub fn idle(mut self, time: Duration) -> Self {

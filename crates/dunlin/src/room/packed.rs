@@ -20,6 +20,9 @@ pub(super) struct PackedRoom<V> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) version: Option<u32>,
     pub(super) members: Vec<PackedMember>,
+    /// Earlier versions refuse to let them follow, so their clients enter again.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) spectators: BTreeSet<SessionId>,
     pub(super) members_max: usize,
     /// Time until each tick, in the order of their definition.
     pub(super) tick_waits: Vec<Duration>,
@@ -72,6 +75,9 @@ pub(super) struct PackedMember {
 /// A call that the room has scheduled.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct PackedCall {
+    /// Set for a timer. Earlier versions ignore it, and make the call at its time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) name: Option<String>,
     pub(super) wait: Duration,
     pub(super) route: String,
     pub(super) body: Vec<u8>,
@@ -105,6 +111,7 @@ impl<V> PackedRoom<V> {
             value: _,
             version,
             members,
+            spectators,
             members_max,
             tick_waits,
             scheduled,
@@ -118,6 +125,7 @@ impl<V> PackedRoom<V> {
             value,
             version,
             members,
+            spectators,
             members_max,
             tick_waits,
             scheduled,
@@ -127,5 +135,33 @@ impl<V> PackedRoom<V> {
             sync,
             exact,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A scheduled call as nodes without timers read it.
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct EarlierCall {
+        wait: Duration,
+        route: String,
+        body: Vec<u8>,
+    }
+
+    #[test]
+    fn a_stored_timer_keeps_its_name_and_is_a_scheduled_call_for_earlier_versions() {
+        let stored = r#"{"value":7,"members":[],"members_max":2,"tick_waits":[],"scheduled":[
+            {"wait":{"secs":1,"nanos":0},"route":"Table.end","body":[49]},
+            {"name":"turn","wait":{"secs":5,"nanos":0},"route":"Table.pass","body":[50]}]}"#;
+        let room: PackedRoom<u8> = serde_json::from_str(stored).unwrap();
+        let names: Vec<_> = room.scheduled.iter().map(|call| call.name.as_deref()).collect();
+        assert_eq!((names, room.needs_format_2()), (vec![None, Some("turn")], false));
+        let earlier: EarlierCall = serde_json::from_value(serde_json::json!(room.scheduled[1])).unwrap();
+        assert_eq!(
+            earlier,
+            EarlierCall { wait: Duration::from_secs(5), route: "Table.pass".into(), body: vec![50] }
+        );
     }
 }

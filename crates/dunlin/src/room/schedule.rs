@@ -7,6 +7,7 @@
 //! ```
 //!
 //! Invariant: a call is in the schedule until its handler starts. A room is written only between handlers, so it has either the call or its effect.
+//! A call with a name is a timer. It can be cancelled in each stage, and no other call has its name.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,8 @@ use super::limits::{SCHEDULED_MAX, SCHEDULED_PAUSE};
 pub(super) struct Schedule {
     calls: BTreeMap<CallId, (ScheduledCall, Stage)>,
     last: u64,
+    /// Timers that were cancelled on their way to the handler, until they have an outcome.
+    cancelled: Vec<CallId>,
     /// No call is sent before this time.
     paused_until: Option<Instant>,
     has_changed: bool,
@@ -32,6 +35,8 @@ pub(super) struct CallId(Instant, u64);
 /// A call of a room to one of its own routes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ScheduledCall {
+    /// Set for a timer.
+    pub(super) name: Option<String>,
     pub(super) route: String,
     pub(super) body: Bytes,
 }
@@ -44,14 +49,32 @@ enum Stage {
 }
 
 impl Schedule {
-    /// Adds a call. `false`: the limit is reached.
+    /// Adds a call, in the place of the timer with its name. `false`: the limit is reached.
     pub(super) fn add(&mut self, due: Instant, call: ScheduledCall) -> bool {
+        if let Some(name) = &call.name {
+            self.cancel(name);
+        }
         if self.calls.len() >= SCHEDULED_MAX {
             return false;
         }
         (self.last, self.has_changed) = (self.last + 1, true);
         self.calls.insert(CallId(due, self.last), (call, Stage::Waiting));
         true
+    }
+
+    /// Removes a timer. `false`: there is none with this name.
+    pub(super) fn cancel(&mut self, name: &str) -> bool {
+        let found = self.calls.iter().find(|(_, (call, _))| call.name.as_deref() == Some(name));
+        let Some((&id, &(_, stage))) = found else { return false };
+        self.calls.remove(&id);
+        self.cancelled.extend((stage != Stage::Waiting).then_some(id));
+        self.has_changed = true;
+        true
+    }
+
+    /// Whether a call that has an outcome now was cancelled on its way.
+    pub(super) fn take_cancelled(&mut self, id: CallId) -> bool {
+        self.cancelled.iter().position(|other| *other == id).map(|at| self.cancelled.remove(at)).is_some()
     }
 
     /// Time at which the next call is to be sent.
@@ -80,7 +103,7 @@ impl Schedule {
         }
     }
 
-    /// The handler of a call starts. `false`: it must not, because it has run before.
+    /// The handler of a call starts. `false`: it must not, because it has run before or was cancelled.
     pub(super) fn start(&mut self, id: CallId) -> bool {
         self.has_changed = true;
         self.calls.remove(&id).is_some()

@@ -5,7 +5,7 @@
 //!
 //! Invariants: each member leaves once; a member that has left keeps its place until the application was
 //! notified, so the application never has more than `members_max`; a reserved seat is free for its user until it is used or its time is over; the
-//! first reason for an end counts.
+//! first reason for an end counts; no session is both a member and a spectator.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -35,6 +35,9 @@ pub enum Left {
     Unanswered,
     /// A later session of the same user takes its place. The entering call of that session runs next.
     Replaced,
+    /// The client had tied the membership to a handle. It has closed that handle, or its page was reloaded
+    /// and has not opened it again.
+    Released,
 }
 
 /// Why a room ends.
@@ -62,6 +65,14 @@ impl EndReason {
             Self::Superseded => "superseded",
         }
     }
+}
+
+/// How a session is in a room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Member,
+    /// It gets state and events, but has no place, and the application is not notified when it leaves.
+    Spectator,
 }
 
 /// The room is full.
@@ -105,6 +116,12 @@ pub(super) struct RoomState<M> {
     members: HashMap<u64, M, foldhash::fast::RandomState>,
     /// Members that have left, of which the application was not notified yet.
     left: VecDeque<(M, Left)>,
+    spectators: BTreeMap<u64, M>,
+    /// Whether a spectator has left since the last [`next`](Self::next).
+    has_spectator_left: bool,
+    /// The admitted session that is no member, until its call has had its effect, and whether the
+    /// application has removed it meanwhile.
+    entrant: Option<(M, bool)>,
     members_max: usize,
     seats: Reservations,
     /// The session that has replaced a member, and is admitted next.
@@ -125,6 +142,9 @@ impl<M: Member> RoomState<M> {
         Self {
             members: HashMap::default(),
             left: VecDeque::new(),
+            spectators: BTreeMap::new(),
+            has_spectator_left: false,
+            entrant: None,
             members_max,
             seats: Reservations::default(),
             successor: None,
@@ -164,6 +184,27 @@ impl<M: Member> RoomState<M> {
         members
     }
 
+    /// The spectators, ordered by ID.
+    pub(super) fn spectators(&self) -> Vec<M> {
+        self.spectators.values().cloned().collect()
+    }
+
+    /// The members, and then the spectators.
+    pub(super) fn audience(&self) -> Vec<M> {
+        [self.members(), self.spectators()].concat()
+    }
+
+    /// Whether a session is a member or a spectator.
+    pub(super) fn includes(&self, id: u64) -> bool {
+        self.contains(id) || self.spectators.contains_key(&id)
+    }
+
+    /// The session whose call is about to bring it into the room.
+    pub(super) fn newcomer(&self) -> Option<M> {
+        let (session, _) = self.entrant.as_ref()?;
+        (!self.includes(session.id())).then(|| session.clone())
+    }
+
     /// Number of places that are not free.
     pub(super) fn taken(&self) -> usize {
         self.members.len() + self.left.len() + self.seats.vacant()
@@ -191,8 +232,29 @@ impl<M: Member> RoomState<M> {
                 self.seats.handle_admitted(&user);
             }
             self.entering = Some(member.clone());
+            self.entrant = Some((member.clone(), false));
         }
         Ok(())
+    }
+
+    /// Lets the call of a session run that wants to watch, unless the room has too many spectators.
+    pub(super) fn admit_spectator(&mut self, session: &M, spectators_max: usize) -> Result<(), Full> {
+        if !self.includes(session.id()) && self.spectators.len() >= spectators_max {
+            return Err(Full);
+        }
+        self.entrant = (!self.contains(session.id())).then(|| (session.clone(), false));
+        Ok(())
+    }
+
+    /// Notes that the admitted session has to leave after its call. `false`: this is another session.
+    pub(super) fn remove_entrant(&mut self, id: u64) -> bool {
+        let entrant = self.entrant.as_mut().filter(|(session, _)| session.id() == id);
+        entrant.is_some_and(|(_, is_removed)| !std::mem::replace(is_removed, true))
+    }
+
+    /// The call of the admitted session has had its effect. Returns whether the session has to leave.
+    pub(super) fn finish_entry(&mut self) -> bool {
+        self.entrant.take().is_some_and(|(_, is_removed)| is_removed)
     }
 
     /// Reserves seats until a time: for all of these users, or for none. The seat of a user with a member is the place of that member.
@@ -245,15 +307,41 @@ impl<M: Member> RoomState<M> {
     pub(super) fn enter(&mut self, member: M) -> Entered {
         let id = member.id();
         self.entering = None;
-        if self.left.iter().any(|(leaver, _)| leaver.id() == id) {
-            // The application is about to be notified that the session has left, and would not learn that it
-            // is back.
+        if self.has_just_left(id) {
             return Entered::HasLeft;
         }
         if let Some(user) = member.user() {
             self.seats.handle_entered(&user, id);
         }
+        self.spectators.remove(&id);
         if self.members.insert(id, member).is_none() { Entered::New } else { Entered::AlreadyMember }
+    }
+
+    /// Makes an admitted session a spectator. A member stays a member.
+    pub(super) fn watch(&mut self, session: M) -> Entered {
+        match session.id() {
+            id if self.has_just_left(id) => Entered::HasLeft,
+            id if self.includes(id) => Entered::AlreadyMember,
+            id => {
+                self.spectators.insert(id, session);
+                Entered::New
+            }
+        }
+    }
+
+    /// Whether the application is about to be notified that a session has left. It would not learn that the
+    /// session is back.
+    fn has_just_left(&self, id: u64) -> bool {
+        self.left.iter().any(|(leaver, _)| leaver.id() == id)
+    }
+
+    /// Removes a member or a spectator, and returns which it was.
+    pub(super) fn remove(&mut self, id: u64, why: Left) -> Option<Role> {
+        if self.spectators.remove(&id).is_none() {
+            return self.leave(id, why).then_some(Role::Member);
+        }
+        self.has_spectator_left = true;
+        Some(Role::Spectator)
     }
 
     /// Removes a member. `false`: the session was not a member.
@@ -269,6 +357,11 @@ impl<M: Member> RoomState<M> {
         let members = self.members();
         self.members.clear();
         members
+    }
+
+    /// The same for the spectators.
+    pub(super) fn take_spectators(&mut self) -> BTreeMap<u64, M> {
+        std::mem::take(&mut self.spectators)
     }
 
     /// Adds a member that has left before it could follow the room to this node.
@@ -339,7 +432,11 @@ impl<M: Member> RoomState<M> {
     pub(super) fn next(&mut self, is_called: bool, now: Instant) -> Next {
         self.free_seats(now);
         let seats_until = self.seats.iter().map(|(_, until)| until).min();
-        let is_needed = is_called || !self.members.is_empty() || !self.left.is_empty();
+        if std::mem::take(&mut self.has_spectator_left) {
+            self.idle_since = now;
+        }
+        let is_empty = self.members.is_empty() && self.left.is_empty() && self.spectators.is_empty();
+        let is_needed = is_called || !is_empty;
         let idle = if self.is_used.is_none() { self.idle.min(FIRST_CALL_TIME) } else { self.idle };
         let idle_until = self.idle_since + idle;
         match self.end {

@@ -62,11 +62,16 @@ impl Stay {
 
     /// The session leaves the room, because it has entered another one.
     pub(crate) fn leave(&self, session: &Session) {
+        self.leave_because(session, Left::Changed);
+    }
+
+    /// The session leaves the room: `why` is [`Left::Changed`] or [`Left::Released`].
+    pub(crate) fn leave_because(&self, session: &Session, why: Left) {
         match self {
-            Self::Here(room) => drop(room.leave(session, Left::Changed)),
+            Self::Here(room) => drop(room.leave(session, why)),
             Self::Away(room) => {
                 if let Some(cluster) = session.app().room_cluster.get() {
-                    cluster.leave_room(session, room);
+                    cluster.leave_room(session, room, why);
                 }
             }
         }

@@ -14,7 +14,9 @@ use hashbrown::{HashMap, HashSet};
 use tokio::sync::Notify;
 
 use super::handle::Room;
-use super::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, ROOMS_MAX_DEFAULT, SYNC_EVERY_DEFAULT};
+use super::limits::{
+    IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, ROOMS_MAX_DEFAULT, SPECTATORS_MAX_DEFAULT, SYNC_EVERY_DEFAULT,
+};
 use super::logout::OnLogout;
 use super::meter::RoomMeter;
 use super::refusal;
@@ -29,6 +31,7 @@ use crate::service::AppParts;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Options {
     pub(super) members_max: usize,
+    pub(super) spectators_max: usize,
     pub(super) idle: Duration,
     /// Rooms on this node.
     pub(super) rooms_max: usize,
@@ -64,6 +67,7 @@ pub(super) struct Options {
 impl Options {
     pub(super) const DEFAULT: Self = Self {
         members_max: MEMBERS_MAX_DEFAULT,
+        spectators_max: SPECTATORS_MAX_DEFAULT,
         idle: IDLE_DEFAULT,
         rooms_max: ROOMS_MAX_DEFAULT,
         rooms_per_session_max: None,

@@ -53,11 +53,13 @@ pub struct Call {
     kind: CallKind,
     body: Bytes,
     pub(crate) wait: Wait,
+    /// Whether the client follows the state of the room that the call enters.
+    pub(crate) is_followed: bool,
 }
 
 impl Call {
     pub(crate) fn new(session: Session, entry: Arc<RouteEntry>, kind: CallKind, body: Bytes) -> Self {
-        Self { session, entry, kind, body, wait: Wait::UNLIMITED }
+        Self { session, entry, kind, body, wait: Wait::UNLIMITED, is_followed: false }
     }
 
     /// The same call once more.
@@ -68,6 +70,7 @@ impl Call {
             kind: self.kind,
             body: self.body.clone(),
             wait: self.wait,
+            is_followed: self.is_followed,
         }
     }
 

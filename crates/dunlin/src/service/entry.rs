@@ -130,6 +130,8 @@ pub(crate) struct RouteEntry {
     pub(super) is_catch_all: bool,
     /// Whether the route acknowledges the synchronized state of a room. Its calls pass no layers, which could delay, count or refuse them.
     pub(super) is_ack: bool,
+    /// Whether the route is another part of the client protocol whose calls pass no layers.
+    pub(super) is_protocol: bool,
     /// Metrics of the route, if the application has a [`MeterLayer`](super::MeterLayer).
     pub(super) meter: MeterCell,
     /// Created when the first call has waited.
@@ -152,6 +154,7 @@ impl RouteEntry {
             is_awaited: self.is_awaited,
             is_catch_all: self.is_catch_all,
             is_ack: self.is_ack,
+            is_protocol: self.is_protocol,
             meter: MeterCell::default(),
             wait_seconds: OnceLock::new(),
             pace: Pace::new(),
@@ -189,7 +192,9 @@ impl RouteEntry {
 
     /// Whether calls pass no layers. Those of nodes to built-in rooms have no client, so a layer that demands a login would refuse them.
     pub(crate) fn skips_layers(&self) -> bool {
-        self.is_ack || (self.info.is_internal && self.info.is_room && self.info.name.starts_with('$'))
+        self.is_ack
+            || self.is_protocol
+            || (self.info.is_internal && self.info.is_room && self.info.name.starts_with('$'))
     }
 
     /// Whether the route does not exist for clients.

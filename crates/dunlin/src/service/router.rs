@@ -151,6 +151,15 @@ impl Router {
         entry
     }
 
+    /// Like [`built_in`](Self::built_in), for a route whose calls pass no layers.
+    pub(crate) fn built_in_without_layers(&self, name: &str, function: Arc<dyn RouteFn>) -> Arc<RouteEntry> {
+        let mut entry = self.built_in(name, function);
+        if let Some(entry) = Arc::get_mut(&mut entry) {
+            entry.is_protocol = true;
+        }
+        entry
+    }
+
     fn entry_of(
         &self,
         name: &str,
@@ -168,6 +177,7 @@ impl Router {
             is_awaited: false,
             is_catch_all: false,
             is_ack: false,
+            is_protocol: false,
             meter: MeterCell::default(),
             wait_seconds: OnceLock::new(),
             pace: Pace::new(),

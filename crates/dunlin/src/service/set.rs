@@ -370,6 +370,7 @@ fn entry_of(
         is_awaited: false,
         is_catch_all: false,
         is_ack: pending.is_room && is_ack_route(&pending.name),
+        is_protocol: false,
         meter: MeterCell::default(),
         wait_seconds: OnceLock::new(),
         pace: Pace::new(),

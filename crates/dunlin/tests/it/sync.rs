@@ -4,8 +4,11 @@
 mod cluster;
 mod failures;
 mod flow;
+mod inputs;
 mod lobby;
+mod members;
 mod parts;
+mod timers;
 mod viewer;
 
 use std::collections::BTreeMap;
@@ -218,9 +221,10 @@ async fn a_member_that_has_left_gets_no_patch_until_it_asks_again() {
     let app = tables();
     let (ann, bob) = ann_and_bob(&app).await;
     ann.act("quit", ()).await;
+    assert_eq!(ann.take_kinds(), ["patch", "$room.left"]);
     ann.act("join", "pond").await;
     bob.act("advance", ()).await;
-    assert_eq!((ann.round(), bob.round()), (0, 2));
+    assert_eq!((ann.round(), bob.round()), (1, 2));
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,7 +54,7 @@ namespace Dunlin
         public JsonObject NextHandshake(bool isManual)
         {
             IsGranted = false;
-            var caps = new JsonArray("away/1", "err/1");
+            var caps = new JsonArray("away/1", "err/1", "member/1");
             if (_options.User != null) caps.Add("renew/1");
             if (_options.Resume) caps.Add("resume/1");
             caps.Add("utf8/1");

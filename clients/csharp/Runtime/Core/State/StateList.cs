@@ -2,12 +2,13 @@
 using System;
 using System.Collections;
 using System.Collections.Generic;
+using System.Globalization;
 
 namespace Dunlin
 {
     /// <summary>
     /// Entries by position. An absent list, and <c>null</c>, have none. The events are about positions: removing the first of three items removes
-    /// position 2, and changes 0 and 1. Things with an identity belong in a map.
+    /// position 2, and changes 0 and 1. For items with an identity, use <see cref="ByKey"/>.
     /// </summary>
     /// <typeparam name="T">The value or view of an item.</typeparam>
     public readonly struct StateList<T> : IReadOnlyList<T>
@@ -34,6 +35,18 @@ namespace Dunlin
 
         /// <summary>An item. An absent one reads as the defaults of its type.</summary>
         public T this[int index] => _read(Node.Item(index).AsEntry());
+
+        /// <summary>
+        /// The items by a key of their own, in the order of the list. Events and views of the result follow an item when it moves. Call
+        /// this once and keep the result, which is updated as long as the list exists.
+        /// </summary>
+        /// <param name="keyOf">The key of an item, such as its ID. Of items with equal keys, the last one counts.</param>
+        /// <typeparam name="TKey">A text or a number, which is written as in the invariant culture.</typeparam>
+        public StateMap<T> ByKey<TKey>(Func<T, TKey> keyOf)
+        {
+            var read = _read;
+            return new(KeyedItems.Of(Node, item => Convert.ToString(keyOf(read(item)), CultureInfo.InvariantCulture) ?? ""), read);
+        }
 
         /// <summary>Enumerates the items.</summary>
         public Enumerator GetEnumerator() => new(this);

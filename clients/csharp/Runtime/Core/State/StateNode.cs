@@ -51,8 +51,11 @@ namespace Dunlin
         /// <summary>Its share of the limit of the whole value.</summary>
         internal long Size { get; set; }
 
+        /// <summary>For the root of a <see cref="KeyedItems"/>: its list.</summary>
+        internal StateNode? Origin { get; set; }
+
         /// <summary>Whether it is in an entry that was removed.</summary>
-        internal bool IsGone => Locate() == null && ((_isEntry && Kind != JsonKind.Missing) || (_parent?.IsGone ?? false));
+        internal bool IsGone => Origin?.IsGone ?? (Locate() == null && ((_isEntry && Kind != JsonKind.Missing) || (_parent?.IsGone ?? false)));
 
         /// <summary>A field of an object. An absent one gives a placeholder, whose events begin when the field arrives.</summary>
         public StateNode Field(string key) => Current[key] as StateNode ?? new StateNode(Watchers, Current, key);

@@ -4,7 +4,8 @@ using System.Collections.Generic;
 
 namespace Dunlin
 {
-    internal enum StateEvent { Value, Added, Changed, Removed }
+    /// <summary><c>Copy</c> is for <see cref="KeyedItems"/>: as <c>Value</c>, but also at once, and before all others.</summary>
+    internal enum StateEvent { Value, Added, Changed, Removed, Copy }
 
     internal sealed class StateWatchers
     {
@@ -24,7 +25,7 @@ namespace Dunlin
             lock (_scheduler.Gate)
             {
                 var watcher = new Watcher(_scheduler, node, kind, key);
-                if (kind != StateEvent.Added) watcher.Check();
+                if (kind is not (StateEvent.Added or StateEvent.Copy)) watcher.Check();
                 watcher.Callback = callback;
                 _watchers.Add(watcher);
                 watcher.Check();
@@ -43,11 +44,11 @@ namespace Dunlin
         /// <summary>Raises the events of a push, those of removals first. Listeners may add and remove watchers meanwhile.</summary>
         public void Raise()
         {
-            for (int pass = 0; pass < 2; pass++)
+            for (int pass = 0; pass < 3; pass++)
             {
                 for (int index = 0; index < _watchers.Count; index++)
                 {
-                    if ((_watchers[index].Kind == StateEvent.Removed) == (pass == 0)) _watchers[index].Check();
+                    if (pass == _watchers[index].Kind switch { StateEvent.Copy => 0, StateEvent.Removed => 1, _ => 2 }) _watchers[index].Check();
                 }
             }
             _watchers.RemoveAll(static watcher => watcher.Callback == null || watcher.Node.IsGone);
@@ -83,7 +84,7 @@ namespace Dunlin
             {
                 var node = Node.Locate();
                 if (node == _seen && (node == null || node.Version == _version)) return;
-                if (Kind == StateEvent.Value) Call(0, Node);
+                if (Kind is StateEvent.Value or StateEvent.Copy) Call(0, Node);
                 else CheckEntries(node);
                 (_seen, _version) = (node, node?.Version ?? 0);
             }

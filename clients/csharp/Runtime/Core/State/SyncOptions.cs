@@ -19,6 +19,12 @@ namespace Dunlin
         /// </summary>
         public Func<TAnswer, Request>? Again { get; set; }
 
+        /// <summary>
+        /// Ties the membership to the handle. The session leaves the room when the client's last handle for the service, or with
+        /// <c>many</c> for the room, has ended: at once, or when it resumes.
+        /// </summary>
+        public bool IsTied { get; set; }
+
         /// <summary>Leaves the room, with a route of the application. Disposing the client's last handle for the room calls it.</summary>
         public Action? Leave { get; set; }
 
@@ -28,6 +34,7 @@ namespace Dunlin
             Room = Room ?? (room is { HasValue: true } ? room.Text ?? room.ToString() : null),
             Entered = Entered is { } entered ? answer => entered(read(answer)) : null,
             Again = Again is { } again ? answer => again(read(answer)) : null,
+            IsTied = IsTied,
             Leave = Leave,
         };
     }

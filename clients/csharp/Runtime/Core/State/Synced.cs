@@ -6,8 +6,8 @@ using System;
 namespace Dunlin
 {
     /// <summary>
-    /// The state of a room as this member sees it. It keeps its value while the client is away, and after its end. Unless there is
-    /// <see cref="SyncOptions{TAnswer}.Leave"/>, the session remains in the room when the handle is disposed.
+    /// The state of a room as this member sees it. It keeps its value while the client is away, and after its end. Without
+    /// <see cref="SyncOptions{TAnswer}.IsTied"/> or <see cref="SyncOptions{TAnswer}.Leave"/>, the session remains in the room when the handle is disposed.
     /// </summary>
     public class Synced : Membership
     {
@@ -21,6 +21,8 @@ namespace Dunlin
         private const double SnapshotWaitMaxMs = 30_000;
         /// <summary>Number of refusals of <c>$sync</c> that may precede the notice of a lost room.</summary>
         private const int NotInRoomMax = 2;
+        /// <summary>How much each push may set the estimate of the room's clock back, so that it follows a slower clock.</summary>
+        private const double ClockDriftMs = 1;
 
         private readonly string _service;
         private readonly SyncOptions<JsonValue> _options;
@@ -44,6 +46,8 @@ namespace Dunlin
         private double _requestedAt = double.NegativeInfinity;
         /// <summary>Calls of <c>$sync</c> since the last snapshot, and those of them that found no membership.</summary>
         private (int All, int NotInRoom) _attempts;
+        /// <summary>The room's clock minus the client's, by the push with the least delay.</summary>
+        private double _clockOffsetMs;
 
         /// <summary>Enters a room, and follows its state. Generated classes call this; other code calls <see cref="DunlinClient.Sync"/>.</summary>
         protected internal Synced(DunlinClient client, Request request, SyncOptions<JsonValue>? options) : this(client, request.Service, options ?? new())
@@ -57,7 +61,11 @@ namespace Dunlin
                 var hooks = new StayOptions<JsonValue>
                 {
                     Again = _options.Again,
-                    Entering = HandleEntering,
+                    Entering = () =>
+                    {
+                        HandleEntering();
+                        client.FollowNext();
+                    },
                     Failed = HandleFailure,
                     Ended = reason => End(reason),
                 };
@@ -68,7 +76,7 @@ namespace Dunlin
         /// <summary>Follows a room that the caller enters.</summary>
         internal Synced(DunlinClient client, string service, SyncOptions<JsonValue> options) : base(client)
         {
-            (_service, _options, _replica) = (service, options, new Replica(client.Scheduler));
+            (_service, _options, _replica, IsTied) = (service, options, new Replica(client.Scheduler), options.IsTied);
             (_acks, _retry, _updated) = (new(client, service, options.Room), new(client.Scheduler, RequestSnapshot), new(client.Scheduler));
             lock (client.SyncRoot)
             {
@@ -86,6 +94,15 @@ namespace Dunlin
 
         /// <summary>The room's clock at the last push. It can go back when the room is lost and opened again.</summary>
         public TimeSpan Time => TimeSpan.FromTicks(unchecked(_replica.Time * TimeSpan.TicksPerMillisecond));
+
+        /// <summary>
+        /// An estimate of the room's clock at this moment, for a countdown; zero before the first snapshot. It is late by the time that
+        /// a push takes to arrive.
+        /// </summary>
+        public TimeSpan Now => TimeSpan.FromTicks(Value.HasValue ? (long)((Client.Scheduler.Now + _clockOffsetMs) * TimeSpan.TicksPerMillisecond) : 0);
+
+        /// <summary>Whether the session leaves the room with the last handle.</summary>
+        internal bool IsTied { get; set; }
 
         private protected override bool HasBegun => Value.HasValue;
 
@@ -106,10 +123,13 @@ namespace Dunlin
             Client.SyncedRooms.Remove(this);
             Value.Watchers.Clear();
             _updated.Clear();
+            if (IsTied) Client.Release(_service, _options.Room);
             if (Status.Reason == EndReasons.Left && !Client.SyncedRooms.Exists(HasSameSeat)) Client.Scheduler.Call(_options.Leave);
         }
 
-        private bool HasSameSeat(Synced other) => other._service == _service && other._options.Room == _options.Room;
+        internal bool HasSeat(string service, string? room) => service == _service && room == _options.Room;
+
+        private bool HasSameSeat(Synced other) => other.HasSeat(_service, _options.Room);
 
         private void HandleLeft(JsonValue push)
         {
@@ -160,6 +180,8 @@ namespace Dunlin
                 _retry.Clear();
                 if (isRival) PlanRequest();
             }
+            // A snapshot may be that of another clock.
+            _clockOffsetMs = Math.Max(head.Time - Client.Scheduler.Now, head.IsSnapshot ? double.NegativeInfinity : _clockOffsetMs - ClockDriftMs);
             _acks.HandleApplied(head.Time, length);
             UpdateStatus(null);
             if (!isChanged) return;

@@ -113,7 +113,7 @@ namespace Dunlin.Tests
                         Ended = reason => report("ended", new() { ["reason"] = reason }),
                         Failed = (error, _) => ReportFailure(error, report),
                     });
-                case "sync": return ReportValues(Client.Sync(route, body, new() { Room = step["room"].Text }), report);
+                case "sync": return ReportValues(Client.Sync(route, body, new() { Room = step["room"].Text, IsTied = step["tied"].HasValue }), report);
                 case "presence": return ReportValues(((Channel)handle!).Presence(), report);
                 case "subscribe":
                     var options = new SubscribeOptions { Since = step["position"].Text, Last = step["last"].HasValue ? step["last"].AsInt32() : null };
@@ -125,7 +125,7 @@ namespace Dunlin.Tests
                     _ = ReportOutcomeAsync(((Channel)handle!).SendAsync(step["name"].AsString(), body), position => report("answer", new() { ["body"] = position }), report);
                     break;
                 case "check": _ = ReportOutcomeAsync(Client.CheckAsync(timeout), isAlive => report("checked", new() { ["alive"] = isAlive }), report); break;
-                case "inspect": report("status", new() { ["live"] = ((Membership)handle!).IsLive, ["position"] = (handle as Channel)?.Position }); break;
+                case "inspect": report("status", new() { ["live"] = ((Membership)handle!).IsLive, ["position"] = (handle as Channel)?.Position, ["now"] = handle is Synced synced ? (JsonValue)(long)synced.Now.TotalMilliseconds : JsonValue.Null }); break;
                 case "cancel": ((CancellationTokenSource)handle!).Cancel(); break;
                 case "release": handle!.Dispose(); break;
                 case "close": Client.Dispose(); break;

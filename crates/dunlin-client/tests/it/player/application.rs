@@ -159,6 +159,7 @@ impl Call {
                     Some(room) => client.sync_room(route, body, room),
                     None => client.sync(route, body),
                 };
+                let synced = if step["tied"] == true { synced.tied() } else { synced };
                 self.follow(synced, |value| value).await;
             }
             "subscribe" => self.subscribe(&client).await,
@@ -194,7 +195,7 @@ impl Call {
                     }
                 },
                 call = self.later.recv() => match call {
-                    Some(call) => call.reporter.report(json!({ "event": "status", "live": synced.is_live() })),
+                    Some(call) => call.reporter.report(json!({ "event": "status", "live": synced.is_live(), "now": synced.now().map(|now| now.as_millis()) })),
                     None => return,
                 },
             }

@@ -168,6 +168,7 @@ impl ClusterHost {
                 is_notify: call.kind() == CallKind::Notify,
                 trace: traceparent(),
                 waited_ms: call.wait.ms,
+                is_followed: call.is_followed,
                 ..fields
             })
         });

@@ -45,6 +45,8 @@ struct JobContext {
     timeout: Duration,
     /// The OpenTelemetry context of the call; empty without one.
     trace: String,
+    /// Whether the client follows the state of the room that the call enters.
+    is_followed: bool,
 }
 
 impl RemoteSession {
@@ -71,7 +73,7 @@ impl Label {
     fn of(session: &Session, job: Job) -> (Self, Call, String) {
         let Job { entry, reply_to, body, channel, wait, context } = job;
         let mut call = Call::new(session.clone(), entry.clone(), reply_to.kind, body);
-        call.wait = wait;
+        (call.wait, call.is_followed) = (wait, context.is_followed);
         (Self { entry, reply_to, channel, deadline: context.arrival + context.timeout }, call, context.trace)
     }
 }
@@ -100,6 +102,7 @@ impl Runner {
             takes_address,
             key,
             waited_ms,
+            is_followed,
         } = call;
         let session = SessionId::of(session);
         let is_of_node = session == SessionId::NONE;
@@ -148,7 +151,7 @@ impl Runner {
         let timeout = Duration::from_millis(timeout_ms.into());
         let wait = Wait::within(timeout).of_kind(kind).plus(waited_ms);
         let channel = if is_of_node { None } else { ChannelCall::of(&entry, &body) };
-        let context = JobContext { arrival: Instant::now(), timeout, trace };
+        let context = JobContext { arrival: Instant::now(), timeout, trace, is_followed };
         let job = Job { entry, reply_to: ReplyTo { kind, id }, body, channel, wait, context };
         self.start_or_queue(&session, job, starters);
     }

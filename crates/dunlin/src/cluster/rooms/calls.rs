@@ -74,7 +74,13 @@ pub(in crate::cluster) fn forward_fn(cluster: &Arc<ClusterHost>, names_room: boo
 
 impl ClusterHost {
     /// Runs a call of a session on the node that has its room. `here` is the route of this node, if it has the service.
-    async fn call_room(self: Arc<Self>, call: Call, here: Option<Here>, names_room: bool) -> Result<Reply> {
+    async fn call_room(
+        self: Arc<Self>,
+        mut call: Call,
+        here: Option<Here>,
+        names_room: bool,
+    ) -> Result<Reply> {
+        call.take_announcement(names_room);
         let service = service_name(call.route());
         let key = synced_room(&call);
         let stay = with_session_rooms(call.session(), |rooms| {

@@ -1,5 +1,5 @@
-//! A gate removes a session from a room of another node, because the session has entered another room
-//! or logged out.
+//! A gate removes a session from a room of another node, because the session has entered another room,
+//! released this one or logged out.
 //!
 //! Invariant: the call is repeated on the next link until it is answered, and before later calls of the session. Otherwise the session would stay a member
 //! of a room that its gate has forgotten.
@@ -11,11 +11,12 @@ use dunlin_cluster::Peer;
 use dunlin_cluster::frame::Push;
 use dunlin_directory::{RoomId, RoomKey};
 use dunlin_ids::NodeId;
+use prost::Message;
 
 use super::frames::{call_body, named_room};
 use crate::cluster::ClusterHost;
 use crate::error::Result;
-use crate::room::{RemoteRoom, Stay, channel_pushes, with_session_rooms};
+use crate::room::{Left, RemoteRoom, Stay, channel_pushes, with_session_rooms};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, Reply};
 use crate::session::Session;
@@ -28,6 +29,13 @@ pub(crate) fn logout_feature(service: &str) -> String {
     format!("logout/1:{service}")
 }
 
+/// Fields that follow those of the room in the body of [`LEAVE`]. Earlier versions ignore them.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+struct Cause {
+    #[prost(bool, tag = "15")]
+    is_released: bool,
+}
+
 /// Calls of [`LEAVE`] without an answer.
 #[derive(Default, Clone)]
 pub(in crate::cluster) struct Leaves(Arc<Mutex<Unanswered>>);
@@ -35,7 +43,7 @@ pub(in crate::cluster) struct Leaves(Arc<Mutex<Unanswered>>);
 #[derive(Default)]
 struct Unanswered {
     last_number: u64,
-    by_number: BTreeMap<u64, (Session, RemoteRoom)>,
+    by_number: BTreeMap<u64, (Session, RemoteRoom, Left)>,
 }
 
 impl Leaves {
@@ -50,7 +58,7 @@ impl Leaves {
             return;
         }
         let Some((service, key)) = channel_pushes::room_of(&push.body) else { return };
-        let leaver = |(session, room): &(Session, RemoteRoom)| {
+        let leaver = |(session, room, _): &(Session, RemoteRoom, Left)| {
             (*room.key == *key && *room.service == *service).then(|| session.id())
         };
         let leavers: HashSet<_> = self.lock().by_number.values().filter_map(leaver).collect();
@@ -61,10 +69,10 @@ impl Leaves {
     }
 
     /// Removes and returns the calls for a node.
-    pub(in crate::cluster) fn take(&self, node: NodeId) -> Vec<(Session, RemoteRoom)> {
+    pub(in crate::cluster) fn take(&self, node: NodeId) -> Vec<(Session, RemoteRoom, Left)> {
         let mut unanswered = self.lock();
         let all = std::mem::take(&mut unanswered.by_number).into_iter();
-        let (taken, others): (BTreeMap<_, _>, _) = all.partition(|(_, (_, room))| room.host == node);
+        let (taken, others): (BTreeMap<_, _>, _) = all.partition(|(_, (_, room, _))| room.host == node);
         unanswered.by_number = others;
         taken.into_values().collect()
     }
@@ -72,7 +80,7 @@ impl Leaves {
 
 impl ClusterHost {
     /// Removes a session of this gate from a room of another node.
-    pub(super) fn send_leave(&self, session: &Session, room: &RemoteRoom) {
+    pub(super) fn send_leave(&self, session: &Session, room: &RemoteRoom, why: Left) {
         // The gate of the session does so. This node had the room before it has moved.
         if self.takes_address(session) {
             return;
@@ -83,12 +91,13 @@ impl ClusterHost {
             let mut unanswered = self.leaves.lock();
             unanswered.last_number += 1;
             let number = unanswered.last_number;
-            unanswered.by_number.insert(number, (session.clone(), room.clone()));
+            unanswered.by_number.insert(number, (session.clone(), room.clone(), why));
             number
         };
         let entry = self.router.built_in(LEAVE, route_fn(leave));
-        let sent =
-            self.send(&Call::new(session.clone(), entry, CallKind::Notify, call_body(room)), &peer, true);
+        let cause = Cause { is_released: why == Left::Released }.encode_to_vec();
+        let body = [&*call_body(room), &*cause].concat().into();
+        let sent = self.send(&Call::new(session.clone(), entry, CallKind::Notify, body), &peer, true);
         let leaves = self.leaves.clone();
         match sent {
             Ok(Ok(answering)) => {
@@ -108,8 +117,8 @@ impl ClusterHost {
 
     /// A link to a node has begun: it gets the calls again that may have been lost with the one before.
     pub(in crate::cluster) fn repeat_leaves(&self, peer: &Peer) {
-        for (session, room) in self.leaves.take(peer.node_id()) {
-            self.send_leave(&session, &room);
+        for (session, room, why) in self.leaves.take(peer.node_id()) {
+            self.send_leave(&session, &room, why);
         }
     }
 }
@@ -122,6 +131,8 @@ pub(super) async fn leave(call: Call) -> Result<Reply> {
         Stay::Away(_) => false,
     };
     let left = with_session_rooms(call.session(), |rooms| rooms.leave_where(is_meant));
-    left.iter().flatten().for_each(|stay| stay.leave(call.session()));
+    let is_released = Cause::decode(call.body().clone()).is_ok_and(|cause| cause.is_released);
+    let why = if is_released { Left::Released } else { Left::Changed };
+    left.iter().flatten().for_each(|stay| stay.leave_because(call.session(), why));
     Ok(Reply::empty())
 }

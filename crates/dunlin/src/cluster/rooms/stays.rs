@@ -21,6 +21,10 @@ impl GateLink {
     pub(in crate::cluster) fn send_entered(&self, session: &Session, call: u64) {
         if let Some(EnteredRoom(room)) = session.take_scratch::<Option<EnteredRoom>>().flatten() {
             self.send_address(session, &room, call);
+            // The session has left already, and the gate got that message before the address.
+            if !room.includes(session) && !room.has_moved() && self.takes_address() {
+                self.send(state_of(session, &room, StayState::Ended)).ok();
+            }
         }
     }
 

@@ -23,7 +23,7 @@ use crate::cluster::subsystem::{Sender, Subsystem};
 use crate::cluster::{ClusterHost, lease};
 use crate::context::Directory as _;
 use crate::error::Result;
-use crate::room::{RemoteRoom, Room, RoomCluster, refusal as room_refusal};
+use crate::room::{Left, RemoteRoom, Room, RoomCluster, refusal as room_refusal};
 use crate::serializer::exact::reads_format_2;
 use crate::service::codegen::route_fn;
 use crate::service::{BoxFuture, Reply, RouteEntry, Router};
@@ -188,8 +188,8 @@ impl RoomCluster for ClusterHost {
         self.send_absent(session, next);
     }
 
-    fn leave_room(&self, session: &Session, room: &RemoteRoom) {
-        self.send_leave(session, room);
+    fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left) {
+        self.send_leave(session, room, why);
     }
 
     fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool {

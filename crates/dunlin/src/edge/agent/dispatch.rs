@@ -387,6 +387,7 @@ fn resolve_slowly(
     };
     let entry = shard.router.lookup(name.as_bytes()).cloned();
     let entry = entry.or_else(|| crate::login::built_in_route(&shard.app, &shard.router, &name));
+    let entry = entry.or_else(|| crate::room::built_in_route(&shard.router, &name));
     let entry = entry.or_else(|| shard.router.catch_all(&name));
     #[cfg(feature = "cluster")]
     let entry = entry.or_else(|| shard.app.cluster.get()?.route(&name));

@@ -1,7 +1,7 @@
 //! How the task of a room runs the rounds of its synchronized state.
 
 use super::Actor;
-use crate::room::handle::Room;
+use crate::room::handle::{Room, SyncRequest};
 use crate::room::mount::RoomHost;
 use crate::room::packed::PackedSync;
 use crate::room::sync::Syncer;
@@ -28,12 +28,21 @@ impl Actor {
         self.syncer.as_deref_mut().map(|syncer| work(syncer, &self.instance.value))
     }
 
+    /// Gives removed sessions their last state and events, and then the notice of their removal.
+    pub(super) fn send_farewells(&mut self) {
+        let farewells = self.instance.room.take_farewells();
+        if !farewells.is_empty() {
+            self.with_syncer(|syncer, value| syncer.finish_for(value, &farewells));
+            self.instance.room.send_farewells(farewells);
+        }
+    }
+
     /// Gives a snapshot to each member that has followed the room to this node, and had asked for the state before.
     pub(super) fn resume_sync(&self, moved: Option<PackedSync>) {
         let (Some(moved), room) = (moved, &self.instance.room) else { return };
-        for member in room.members().iter().filter(|member| moved.members.contains(&member.id())) {
+        for member in room.audience().iter().filter(|member| moved.members.contains(&member.id())) {
             // It may have left, or the program of this node has no parts.
-            room.request_snapshot(member).ok();
+            room.request_snapshot(member, SyncRequest::Asked).ok();
         }
     }
 }

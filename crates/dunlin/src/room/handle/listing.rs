@@ -21,26 +21,30 @@ pub(super) struct Listing {
     /// Information about the room, as JSON.
     info: Arc<str>,
     is_listed: bool,
-    opened_at: Instant,
+    /// When the room began on this node, and its age then. The machine may be younger than the room.
+    began: (Instant, Duration),
     /// Number of members and reserved seats in the entry; `None` without an entry.
     members: Option<usize>,
 }
 
 impl Listing {
     pub(super) fn new(is_listed: bool) -> Self {
-        Self { info: NO_INFO.clone(), is_listed, opened_at: Instant::now(), members: None }
+        Self { info: NO_INFO.clone(), is_listed, began: (Instant::now(), Duration::ZERO), members: None }
     }
 
     /// The listing of a room that has moved here.
     pub(super) fn unpack(entry: &PackedEntry, now: Instant) -> Self {
         let PackedEntry { info, is_listed, age } = entry;
-        let opened_at = now.checked_sub(*age).unwrap_or(now);
-        Self { info: info.as_str().into(), is_listed: *is_listed, opened_at, members: None }
+        Self { info: info.as_str().into(), is_listed: *is_listed, began: (now, *age), members: None }
+    }
+
+    pub(super) fn age_at(&self, time: Instant) -> Duration {
+        self.began.1.saturating_add(time.saturating_duration_since(self.began.0))
     }
 
     pub(super) fn pack(&self) -> PackedEntry {
         let (info, is_listed) = (self.info.to_string(), self.is_listed);
-        PackedEntry { info, is_listed, age: self.opened_at.elapsed() }
+        PackedEntry { info, is_listed, age: self.age_at(Instant::now()) }
     }
 }
 
@@ -70,10 +74,26 @@ impl Room {
         self.update_entry(locked);
     }
 
+    pub(in crate::room) fn is_listed(&self) -> bool {
+        self.lock().listing.is_listed
+    }
+
     /// Time since the room was opened, on any node.
     #[must_use]
     pub fn age(&self) -> Duration {
-        self.lock().listing.opened_at.elapsed()
+        self.lock().listing.age_at(Instant::now())
+    }
+
+    /// The room's clock: its [age](Self::age) in milliseconds, which clients get with the synchronized state.
+    /// It continues when the room moves, and stands still while the room is only in a store.
+    #[must_use]
+    pub fn time(&self) -> u64 {
+        self.time_at(Instant::now())
+    }
+
+    /// The room's clock at a moment since the room began on this node.
+    pub(in crate::room) fn time_at(&self, time: Instant) -> u64 {
+        u64::try_from(self.lock().listing.age_at(time).as_millis()).unwrap_or(u64::MAX)
     }
 
     /// The entry of the room; `None` if it has none.
@@ -84,7 +104,7 @@ impl Room {
             token: self.0.token,
             members: count(locked.listing.members?),
             members_max: count(locked.state.members_max()),
-            age: locked.listing.opened_at.elapsed(),
+            age: locked.listing.age_at(Instant::now()),
             info: locked.listing.info.clone(),
         })
     }

@@ -5,7 +5,7 @@
 //! the next node   the members of the room are expected ─▶ each follows, or counts as left ─▶ the room goes on
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::room::meter::RoomMeter;
 use crate::room::packed::{PackedCall, PackedMember, PackedRoom};
 use crate::room::refusal;
 use crate::room::schedule::ScheduledCall;
-use crate::room::state::{EndReason, Left};
+use crate::room::state::{EndReason, Left, Role};
 use crate::room::stay::RemoteRoom;
 use crate::session::Session;
 
@@ -40,7 +40,11 @@ pub(super) struct Moving {
     has_moved: bool,
     /// Members that have not followed the room to this node yet, each with its user.
     expected: BTreeMap<SessionId, Option<String>>,
-    /// Counts them for the node that the room has left.
+    /// Those of them that are spectators.
+    expected_spectators: BTreeSet<SessionId>,
+    /// The spectators when the room stopped, for which the next node waits.
+    stopped_spectators: Vec<SessionId>,
+    /// Counts the expected sessions for the node that the room has left.
     followers: Option<Followers>,
 }
 
@@ -67,6 +71,13 @@ impl Moving {
 impl Locked {
     fn moving(&mut self) -> &mut Moving {
         self.moving.get_or_insert_default()
+    }
+
+    /// Ends the membership of a session that does not follow the room. A spectator leaves without a hook.
+    fn add_absent(&mut self, session: Session) {
+        if !self.moving().expected_spectators.remove(&session.id()) {
+            self.state.add_left(session, Left::Closed);
+        }
     }
 
     fn expects(&self, is_meant: impl FnOnce(&BTreeMap<SessionId, Option<String>>) -> bool) -> bool {
@@ -98,7 +109,7 @@ impl Room {
 
     /// Waits until the answer to each member's entering call was sent. The next node is named to its gate after that.
     pub(in crate::room) async fn members_answered(&self) {
-        while self.members().iter().any(|member| member.is_holding() && !member.is_closed()) {
+        while self.audience().iter().any(|member| member.is_holding() && !member.is_closed()) {
             sleep(CHECK_INTERVAL).await;
         }
     }
@@ -111,6 +122,7 @@ impl Room {
             uid: member.uid().map(|uid| uid.to_string()),
         };
         let call = |(due, call): (Instant, &ScheduledCall)| PackedCall {
+            name: call.name.clone(),
             wait: due.saturating_duration_since(now),
             route: call.route.clone(),
             body: call.body.to_vec(),
@@ -121,6 +133,7 @@ impl Room {
             value: (),
             version: None,
             members: locked.state.known_members().map(member).collect(),
+            spectators: locked.state.spectators().iter().map(Session::id).collect(),
             members_max: locked.state.members_max(),
             tick_waits,
             scheduled: locked.schedule.calls().map(call).collect(),
@@ -132,10 +145,13 @@ impl Room {
         }
     }
 
-    /// Gets the next place of the stopped room from [`decide`](Self::decide).
+    /// Gets the next place of the stopped room from [`decide`](Self::decide). It is called before the room is packed.
     pub(in crate::room) fn decision(&self) -> oneshot::Receiver<Option<RemoteRoom>> {
         let (sender, decided) = oneshot::channel();
-        self.lock().moving().decided = Some(sender);
+        let mut locked = self.lock();
+        let spectators = locked.state.spectators().iter().map(Session::id).collect();
+        let moving = locked.moving();
+        (moving.decided, moving.stopped_spectators) = (Some(sender), spectators);
         decided
     }
 
@@ -149,7 +165,7 @@ impl Room {
         }
     }
 
-    pub(in crate::room) fn has_moved(&self) -> bool {
+    pub(crate) fn has_moved(&self) -> bool {
         self.lock().moving.as_ref().is_some_and(|moving| moving.has_moved)
     }
 
@@ -157,20 +173,24 @@ impl Room {
     pub(in crate::room) fn hand_over(&self, next: &RemoteRoom) {
         // Tasks with a clone of the room may have added them since its last round.
         self.broadcast_all(self.take_sync_events());
-        let members = {
+        self.send_farewells(self.take_farewells());
+        let (members, spectators, mut absent) = {
             let mut locked = self.lock();
             locked.state.end(EndReason::Superseded);
             locked.moving().has_moved = true;
-            locked.state.take_members()
+            let stopped = std::mem::take(&mut locked.moving().stopped_spectators);
+            (locked.state.take_members(), locked.state.take_spectators(), stopped)
         };
         let app = self.app().ok();
         let cluster = app.as_ref().and_then(|app| app.room_cluster.get());
         // They have left since the room was packed.
-        while let Some((member, _)) = self.next_left() {
-            cluster.iter().for_each(|cluster| cluster.excuse_member(member.id(), next));
+        absent.retain(|session| !spectators.contains_key(&session.get()));
+        absent.extend(std::iter::from_fn(|| self.next_left()).map(|(member, _)| member.id()));
+        for session in absent {
+            cluster.iter().for_each(|cluster| cluster.excuse_member(session, next));
         }
-        for member in members {
-            self.0.table.count(RoomMeter::left);
+        members.iter().for_each(|_| self.0.table.count(RoomMeter::left));
+        for member in members.into_iter().chain(spectators.into_values()) {
             // A member whose session has ended is not in the group, so an error is expected.
             self.0.group.remove(&member).ok();
             if let Some(cluster) = cluster {
@@ -188,8 +208,8 @@ impl Room {
         locked.state.set_members_max(room.members_max);
         // It was used before.
         locked.state.finish_call(true, now);
-        for PackedCall { wait, route, body } in &room.scheduled {
-            let call = ScheduledCall { route: route.clone(), body: body.clone().into() };
+        for PackedCall { name, wait, route, body } in &room.scheduled {
+            let call = ScheduledCall { name: name.clone(), route: route.clone(), body: body.clone().into() };
             if let Some(due) = now.checked_add(*wait) {
                 locked.schedule.add(due, call);
             }
@@ -199,8 +219,10 @@ impl Room {
         if let Some(entry) = &room.entry {
             locked.listing = Listing::unpack(entry, now);
         }
-        let expected = room.members.iter().cloned();
-        locked.moving().expected = expected.map(|PackedMember { session, uid }| (session, uid)).collect();
+        let members = room.members.iter().cloned().map(|PackedMember { session, uid }| (session, uid));
+        let moving = locked.moving();
+        moving.expected = members.chain(room.spectators.iter().map(|session| (*session, None))).collect();
+        moving.expected_spectators.clone_from(&room.spectators);
     }
 
     /// Counts the members that the room expects, from now on.
@@ -218,7 +240,7 @@ impl Room {
         let Some(uid) = locked.moving.as_mut().and_then(|moving| moving.take_expected(session)) else {
             return;
         };
-        locked.state.add_left(Session::ended(session, uid.map(Arc::from), app), Left::Closed);
+        locked.add_absent(Session::ended(session, uid.map(Arc::from), app));
         self.0.changes.notify_one();
     }
 
@@ -231,7 +253,8 @@ impl Room {
         if !self.lock().expects(|expected| expected.contains_key(&session.id())) {
             return Err(refusal::not_in_room());
         }
-        self.accept(session);
+        let is_spectator = self.lock().moving().expected_spectators.remove(&session.id());
+        self.accept(session, if is_spectator { Role::Spectator } else { Role::Member });
         let user = self.lock().moving().take_expected(session.id()).flatten();
         self.check_user(session, user.map(Arc::from).as_ref());
         self.0.changes.notify_one();
@@ -252,7 +275,7 @@ impl Room {
         let count = expected.len();
         for (id, uid) in expected {
             let session = Session::ended(id, uid.map(Arc::from), app.clone());
-            self.lock().state.add_left(session, Left::Closed);
+            self.lock().add_absent(session);
         }
         count
     }

@@ -1,4 +1,4 @@
-//! Calls that a room makes to itself later. `schedule.rs` has their stages.
+//! Calls that a room makes to itself later, and timers, which are such calls with names. `schedule.rs` has their stages.
 
 use std::time::Duration;
 
@@ -29,8 +29,44 @@ impl Room {
     /// # Errors
     ///
     /// [`Error`] with code 500 if the route belongs to another service or the payload cannot be encoded, 529
-    /// if the room has scheduled 64 calls already.
+    /// if the room has scheduled 64 calls and timers already.
     pub fn later(&self, delay: Duration, route: &str, body: &(impl Serialize + ?Sized)) -> Result<()> {
+        self.schedule(None, delay, route, &|serializer| encode(serializer, body)).map(drop)
+    }
+
+    /// As [`later`](Self::later), but replaces the timer with this name, which then does not run even if it is
+    /// due already. Returns the time on the [room's clock](Self::time) at which the new one is due, for a
+    /// countdown.
+    ///
+    /// # Errors
+    ///
+    /// As [`later`](Self::later). The earlier timer remains then.
+    pub fn set_timer(
+        &self,
+        name: &str,
+        delay: Duration,
+        route: &str,
+        body: &(impl Serialize + ?Sized),
+    ) -> Result<u64> {
+        self.schedule(Some(name), delay, route, &|serializer| encode(serializer, body))
+    }
+
+    /// Cancels a timer, even if it is due already. `false`: there is none with this name, or its handler has
+    /// started.
+    pub fn cancel_timer(&self, name: &str) -> bool {
+        let was_set = self.lock().schedule.cancel(name);
+        self.wake();
+        was_set
+    }
+
+    /// Adds a call, and returns its time on the room's clock.
+    fn schedule(
+        &self,
+        name: Option<&str>,
+        delay: Duration,
+        route: &str,
+        encode: &dyn Fn(&SerializerKind) -> Result<Bytes>,
+    ) -> Result<u64> {
         if service_name(route) != &*self.0.table.name {
             return Err(
                 Error::internal("internal error").with_cause(format!("`{route}` is not a route of the room"))
@@ -38,14 +74,15 @@ impl Room {
         }
         let app = self.app()?;
         let entry = app.own_routes().ok().and_then(|routes| routes.own(route));
-        let body = encode(entry.as_ref().map_or(&app.serializer, |entry| entry.serializer()), body)?;
+        let body = encode(entry.as_ref().map_or(&app.serializer, |entry| entry.serializer()))?;
         let due =
             Instant::now().checked_add(delay).ok_or_else(|| Error::internal("the delay is too long"))?;
-        if !self.lock().schedule.add(due, ScheduledCall { route: route.to_owned(), body }) {
+        let call = ScheduledCall { name: name.map(str::to_owned), route: route.to_owned(), body };
+        if !self.lock().schedule.add(due, call) {
             return Err(Error::overloaded(format!("a room may schedule {SCHEDULED_MAX} calls")));
         }
         self.wake();
-        Ok(())
+        Ok(self.time_at(due))
     }
 
     /// The work of a scheduled call that is due. The call goes through the layers and the mailbox like all others, so it needs a task of its own.
@@ -85,16 +122,19 @@ impl DueCall {
         self.room.lock().schedule.queue(self.id);
     }
 
-    /// Removes the call from the schedule, on the task of its room. `false`: it has run before.
+    /// Removes the call from the schedule, on the task of its room. `false`: it has run before, or was cancelled.
     pub(in crate::room) fn start(&self) -> bool {
         self.room.lock().schedule.start(self.id)
     }
 
-    async fn make(self, ScheduledCall { route, body }: ScheduledCall) {
+    async fn make(self, ScheduledCall { route, body, .. }: ScheduledCall) {
         let outcome =
             async { self.room.app()?.call_room(RoomAddress::Room(self.clone()), &route, body).await }.await;
         let stays = {
             let mut locked = self.room.lock();
+            if locked.schedule.take_cancelled(self.id) {
+                return;
+            }
             if locked.state.is_ending() {
                 // It goes with the room, to the store or to the next node.
                 locked.schedule.contains(self.id)

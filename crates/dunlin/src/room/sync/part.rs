@@ -67,7 +67,7 @@ pub type VersionFn<S, K> = fn(&S, &Session, &K) -> u64;
 /// Serializes a part for a member and its key. The last argument is the previous result for this key.
 pub type EncodeFn<S, K> = fn(&S, &Session, &K, Option<&Encoded>) -> Result<Encoded, SerializeError>;
 
-/// Why the values of a member cannot be sent.
+/// Why a part cannot be sent to a member.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum PartError {
     #[error("the method has panicked: {0}")]
@@ -77,7 +77,7 @@ pub(super) enum PartError {
     #[error("the snapshot of all parts has more than {PUSH_LEN_MAX} bytes")]
     SnapshotTooLong,
     #[error(
-        "the state has outgrown a snapshot of {PUSH_LEN_MAX} bytes: members get none when they enter, or when the room moves"
+        "the state has outgrown a snapshot of {PUSH_LEN_MAX} bytes: members miss its largest part when they enter, or when the room moves"
     )]
     Outgrown,
     #[error("all parts together have more than {ENCODED_LEN_MAX} bytes")]

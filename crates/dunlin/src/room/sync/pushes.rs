@@ -8,6 +8,9 @@ use dunlin_wire::sync::{Encoded, Head, PUSH_LEN_MAX, PushKind, encode_part};
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 
+/// Name of the part after those of the service, which lists the parts that cannot be sent to a member.
+const FAILED_PART: &str = "$failed";
+
 /// What the pushes of a room say about it.
 #[derive(Debug)]
 pub(super) struct Stream {
@@ -111,7 +114,7 @@ impl<'a, M: Clone> Pushes<'a, M> {
         if base_id == value.id() {
             return None;
         }
-        let name = self.stream.parts.get(part)?;
+        let name = self.stream.parts.get(part).unwrap_or(&FAILED_PART);
         let entry = self.by_pair.entry((part, base_id, value.id())).or_insert_with(|| {
             let mut bytes = Vec::new();
             let index = encode_part(name, base, value, &mut bytes).then(|| {

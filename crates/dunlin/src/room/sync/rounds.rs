@@ -4,7 +4,8 @@
 //! clock. `syncer.rs` drives it.
 //!
 //! Invariants: a member gets at most one push in a round, with all its changed parts; its bases are what it has after its
-//! last push; the time grows with each round.
+//! last push; the time grows with each round; a part that fails keeps its base or is null, the member's value
+//! names it, and the other parts continue.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -14,7 +15,9 @@ use dunlin_wire::sync::{ENCODED_LEN_MAX, Encoded, PUSH_LEN_MAX};
 use super::part::PartError;
 use super::pushes::{Added, Push, Pushes, Stream};
 use super::window::Window;
-use crate::room::limits::{DETACHED_CHECK_MS, OLD_BASES_LEN_MAX, SIZE_CHECK_MS, SNAPSHOT_PAUSE_MS};
+use crate::room::limits::{
+    DETACHED_CHECK_MS, OLD_BASES_LEN_MAX, PART_RETRY_MS, SIZE_CHECK_MS, SNAPSHOT_PAUSE_MS, SNAPSHOTS_AHEAD,
+};
 
 /// What a round reads of the room and of its members.
 pub(super) trait Source<M> {
@@ -30,7 +33,7 @@ pub(super) trait Source<M> {
 pub(super) enum Reach {
     /// Those that can take a push.
     Ready,
-    /// All, because the room ends, and they cannot catch up later.
+    /// All, because the room or their membership ends, and they cannot catch up later.
     All,
 }
 
@@ -45,7 +48,7 @@ pub(super) struct Report {
     pub(super) snapshots: u64,
     /// Members that were detached, or whose window was full.
     pub(super) skipped: u64,
-    /// Members that got no values because of a part.
+    /// Members for which a part has failed.
     pub(super) failed: u64,
     /// The first such part, or one that would fail in a snapshot.
     pub(super) failure: Option<Failure>,
@@ -73,13 +76,35 @@ pub(super) struct Rounds<M> {
 #[derive(Debug)]
 struct Subscriber<M> {
     member: M,
-    /// One for each part; none if the member needs a snapshot.
+    /// One for each part, and one more since a part has failed; none if the member needs a snapshot.
     bases: Vec<Encoded>,
     /// Whether the room may have changed since the bases were compared.
     is_stale: bool,
     window: Window,
+    /// Time until which its snapshots count against their rate.
+    snapshots_until: u64,
+    /// Time until which the snapshot for its entry also answers a request.
+    entered_until: u64,
+    /// Indexes of the parts that have failed, and the time from which they are tried again.
+    failed: Vec<usize>,
+    retry_from: u64,
+}
+
+impl<M> Subscriber<M> {
     /// Earliest time of its next snapshot.
-    snapshot_from: u64,
+    const fn snapshot_from(&self) -> u64 {
+        self.snapshots_until.saturating_sub(SNAPSHOTS_AHEAD * SNAPSHOT_PAUSE_MS)
+    }
+
+    /// When its failed parts are tried again, if it has any.
+    fn retry_due(&self) -> Option<u64> {
+        (!self.failed.is_empty()).then_some(self.retry_from)
+    }
+
+    /// When it needs a round, without a change or an acknowledgement.
+    fn due(&self) -> Option<u64> {
+        self.window.probe_due().into_iter().chain(self.retry_due().filter(|_| !self.is_stale)).min()
+    }
 }
 
 impl<M: Clone> Rounds<M> {
@@ -104,19 +129,37 @@ impl<M: Clone> Rounds<M> {
         self.members.values().map(|subscriber| &subscriber.member)
     }
 
-    /// A member asks for a snapshot. It has given up the pushes before, so they leave its window.
-    pub(super) fn handle_request(&mut self, id: u64, member: M) {
+    /// A session has entered whose client follows the state.
+    pub(super) fn handle_entry(&mut self, now: u64, id: u64, member: M) {
+        self.restart(id, member).entered_until = now + SNAPSHOT_PAUSE_MS;
+    }
+
+    /// A member asks for a snapshot. A client does so after each entry, because the node may be of an earlier
+    /// version; the snapshot for the entry answers that request.
+    pub(super) fn handle_request(&mut self, now: u64, id: u64, member: M) {
+        if self.members.get(&id).is_none_or(|subscriber| subscriber.entered_until <= now) {
+            self.restart(id, member);
+        }
+    }
+
+    /// A member needs a snapshot. It has given up the pushes before, so they leave its window.
+    fn restart(&mut self, id: u64, member: M) -> &mut Subscriber<M> {
+        self.needed_from = Some(0);
         let subscriber = self.members.entry(id).or_insert_with(|| Subscriber {
             member,
             bases: Vec::new(),
             is_stale: true,
             window: Window::default(),
-            snapshot_from: 0,
+            snapshots_until: 0,
+            entered_until: 0,
+            failed: Vec::new(),
+            retry_from: 0,
         });
         subscriber.bases.clear();
+        subscriber.failed.clear();
         subscriber.window.clear();
         subscriber.is_stale = true;
-        self.needed_from = Some(0);
+        subscriber
     }
 
     /// A member has applied all pushes up to this time.
@@ -155,9 +198,36 @@ impl<M: Clone> Rounds<M> {
         reach: Reach,
         source: &mut impl Source<M>,
     ) -> (Vec<Push<M>>, Report) {
+        let (has_changed, mut members) =
+            (std::mem::take(&mut self.has_changed), std::mem::take(&mut self.members));
+        let mut round = self.begin_round(now, reach, source);
+        let visit = |subscriber: &mut Subscriber<M>| {
+            subscriber.is_stale |= has_changed;
+            round.visit(subscriber)
+        };
+        let needed_from = members.values_mut().filter_map(visit).min();
+        let outcome = (round.pushes.finish(), round.report);
+        (self.members, self.needed_from, self.allowed_from) = (members, needed_from, None);
+        self.drop_old_bases();
+        outcome
+    }
+
+    /// Runs a last round for members that leave. The rounds of the others keep their times.
+    pub(super) fn run_last(
+        &mut self,
+        now: u64,
+        ids: impl Iterator<Item = u64>,
+        source: &mut impl Source<M>,
+    ) -> (Vec<Push<M>>, Report) {
+        let mut leaving: Vec<_> = ids.filter_map(|id| self.members.remove(&id)).collect();
+        let mut round = self.begin_round(now, Reach::All, source);
+        leaving.iter_mut().for_each(|subscriber| round.update(subscriber));
+        (round.pushes.finish(), round.report)
+    }
+
+    fn begin_round<'a, S>(&'a mut self, now: u64, reach: Reach, source: &'a mut S) -> Round<'a, M, S> {
         self.time = now.max(self.time + 1);
-        let has_changed = std::mem::take(&mut self.has_changed);
-        let mut round = Round {
+        Round {
             time: self.time,
             reach,
             parts: &self.stream.parts,
@@ -166,16 +236,7 @@ impl<M: Clone> Rounds<M> {
             pushes: Pushes::new(&self.stream, self.time),
             report: Report::default(),
             size_check_from: &mut self.size_check_from,
-        };
-        let visit = |subscriber: &mut Subscriber<M>| {
-            subscriber.is_stale |= has_changed;
-            round.visit(subscriber)
-        };
-        self.needed_from = self.members.values_mut().filter_map(visit).min();
-        self.allowed_from = None;
-        let outcome = (round.pushes.finish(), round.report);
-        self.drop_old_bases();
-        outcome
+        }
     }
 
     /// Drops the oldest bases of members that are behind, until the rest is within the limit. Bases that a current member shares do not count.
@@ -216,52 +277,66 @@ struct Round<'a, M, S> {
 impl<M: Clone, S: Source<M>> Round<'_, M, S> {
     /// Gives a member its push, if it needs one and can take it. Returns when it needs a round again, without a change or an acknowledgement.
     fn visit(&mut self, subscriber: &mut Subscriber<M>) -> Option<u64> {
-        let is_stale = subscriber.is_stale;
+        subscriber.is_stale |= subscriber.retry_due().is_some_and(|due| due <= self.time);
+        let (is_stale, needs_snapshot) = (subscriber.is_stale, subscriber.bases.is_empty());
         if !is_stale && subscriber.window.probe_due().is_none() {
-            return None;
+            return subscriber.due();
         }
         let may_skip = self.reach == Reach::Ready;
-        if may_skip && self.source.is_detached(&subscriber.member) {
+        // The events of this round wait for a detached member, and its first state has to precede them.
+        let is_entering = needs_snapshot && self.time < subscriber.entered_until;
+        if may_skip && !is_entering && self.source.is_detached(&subscriber.member) {
             self.report.skipped += u64::from(is_stale);
             return Some(self.time + DETACHED_CHECK_MS);
         }
         if is_stale {
             if may_skip && subscriber.window.is_full(self.time) {
                 self.report.skipped += 1;
-            } else if may_skip && subscriber.bases.is_empty() && self.time < subscriber.snapshot_from {
-                return Some(subscriber.snapshot_from);
-            } else if let Err(failure) = self.update(subscriber) {
-                self.interrupt(subscriber, failure);
-                return Some(subscriber.snapshot_from);
+            } else if may_skip && needs_snapshot && self.time < subscriber.snapshot_from() {
+                return Some(subscriber.snapshot_from());
+            } else {
+                self.update(subscriber);
             }
         }
         let window = &mut subscriber.window;
-        if window.probe_due()? <= self.time && window.last() < self.time {
+        if window.probe_due().is_some_and(|due| due <= self.time) && window.last() < self.time {
             self.pushes.add_probe(&subscriber.member, window.last());
             window.handle_probe(self.time);
         }
-        window.probe_due()
+        subscriber.due()
     }
 
-    fn update(&mut self, subscriber: &mut Subscriber<M>) -> Result<(), Failure> {
+    fn update(&mut self, subscriber: &mut Subscriber<M>) {
         self.report.compared += 1;
-        self.read_values(&subscriber.member)?;
-        self.add_push(subscriber)?;
+        if subscriber.retry_from <= self.time || self.reach == Reach::All {
+            subscriber.failed.clear();
+        }
+        let failed_before = subscriber.failed.len();
+        self.read_values(subscriber);
+        while let Err(error) = self.add_push(subscriber) {
+            // The largest part falls back to its base, and then to null. So each turn makes the push shorter.
+            let part = self.largest_part();
+            let base = subscriber.bases.get(part).filter(|_| !subscriber.failed.contains(&part));
+            let replacement = base.cloned().unwrap_or_else(null);
+            *self.values.get_mut(part).expect("each part has a value") = replacement;
+            self.fail(subscriber, part, error);
+        }
+        self.report.failed += u64::from(subscriber.failed.len() > failed_before);
         self.check_size();
         std::mem::swap(&mut subscriber.bases, &mut self.values);
         subscriber.is_stale = false;
-        Ok(())
     }
 
-    /// The values of a member cannot be sent. It waits for a snapshot, and its client learns that its value is no longer current: no client has a push of
-    /// time 0, so this one shows a missing push.
-    fn interrupt(&mut self, subscriber: &mut Subscriber<M>, failure: Failure) {
-        self.pushes.add_probe(&subscriber.member, 0);
-        subscriber.bases.clear();
-        subscriber.window.clear();
-        subscriber.snapshot_from = self.time + SNAPSHOT_PAUSE_MS;
-        self.report.failed += 1;
-        self.report.failure.get_or_insert(failure);
+    /// A part cannot be sent to a member.
+    fn fail(&mut self, subscriber: &mut Subscriber<M>, part: usize, error: PartError) {
+        if subscriber.failed.is_empty() {
+            subscriber.retry_from = self.time + PART_RETRY_MS;
+        }
+        if let Err(at) = subscriber.failed.binary_search(&part) {
+            subscriber.failed.insert(at, part);
+        }
+        let name = self.name_of(part);
+        self.report.failure.get_or_insert((name, error));
     }
 
     /// Reports values that have grown by patches beyond what a snapshot can hold. Otherwise that would show only when the room moves.
@@ -269,7 +344,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         if self.time >= *self.size_check_from && self.values_len() > PUSH_LEN_MAX {
             *self.size_check_from = self.time + SIZE_CHECK_MS;
             if self.pushes.snapshot_len(&self.values) > PUSH_LEN_MAX {
-                let part = self.largest_part();
+                let part = self.name_of(self.largest_part());
                 self.report.failure.get_or_insert((part, PartError::Outgrown));
             }
         }
@@ -279,38 +354,61 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         self.values.iter().map(Encoded::byte_len).sum()
     }
 
-    fn read_values(&mut self, member: &M) -> Result<(), Failure> {
+    fn read_values(&mut self, subscriber: &mut Subscriber<M>) {
         self.values.clear();
-        for (part, name) in self.parts.iter().enumerate() {
-            self.values.push(self.source.value(part, member).map_err(|error| (*name, error))?);
+        for part in 0..self.parts.len() {
+            let read =
+                (!subscriber.failed.contains(&part)).then(|| self.source.value(part, &subscriber.member));
+            let value = read.and_then(|read| read.map_err(|error| self.fail(subscriber, part, error)).ok());
+            self.values.push(value.or_else(|| subscriber.bases.get(part).cloned()).unwrap_or_else(null));
         }
-        if self.values_len() > ENCODED_LEN_MAX {
-            return Err((self.largest_part(), PartError::StateTooLong));
-        }
-        Ok(())
     }
 
-    fn add_push(&mut self, subscriber: &mut Subscriber<M>) -> Result<(), Failure> {
-        let Subscriber { member, bases, window, snapshot_from, .. } = subscriber;
-        let mut added = self.pushes.add(member, window.last(), bases, &self.values);
-        let is_snapshot = bases.is_empty() || added == Added::TooLong;
-        if added == Added::TooLong && !bases.is_empty() {
-            added = self.pushes.add(member, window.last(), &[], &self.values);
+    /// Adds the names of the failed parts to the values. A patch cannot remove a part, so the list stays
+    /// until the next snapshot.
+    fn list_failed(&mut self, Subscriber { failed, bases, .. }: &Subscriber<M>) {
+        self.values.truncate(self.parts.len());
+        let base = bases.get(self.parts.len());
+        if base.is_some() || !failed.is_empty() {
+            let names: Vec<_> = failed.iter().map(|part| self.name_of(*part)).collect();
+            self.values.push(Encoded::new(&names, base).expect("a list of names can be serialized"));
         }
-        match added {
+    }
+
+    fn add_push(&mut self, subscriber: &mut Subscriber<M>) -> Result<(), PartError> {
+        self.list_failed(subscriber);
+        if self.values_len() > ENCODED_LEN_MAX {
+            return Err(PartError::StateTooLong);
+        }
+        let Subscriber { member, bases, window, snapshots_until, .. } = subscriber;
+        // A patch cannot add a part either.
+        let may_patch = bases.len() == self.values.len();
+        let patch = may_patch.then(|| self.pushes.add(member, window.last(), bases, &self.values));
+        let patch = patch.filter(|added| *added != Added::TooLong);
+        match patch.unwrap_or_else(|| self.pushes.add(member, window.last(), &[], &self.values)) {
             Added::Push(len) => window.handle_push(self.time, len),
             Added::Unchanged => {}
-            Added::TooLong => return Err((self.largest_part(), PartError::SnapshotTooLong)),
+            Added::TooLong => return Err(PartError::SnapshotTooLong),
         }
-        if is_snapshot {
-            *snapshot_from = self.time + SNAPSHOT_PAUSE_MS;
+        if patch.is_none() {
+            // Snapshots that replace long patches are not limited, and must not delay a requested one for long.
+            let ahead = self.time + SNAPSHOTS_AHEAD * SNAPSHOT_PAUSE_MS;
+            *snapshots_until = (*snapshots_until).clamp(self.time, ahead) + SNAPSHOT_PAUSE_MS;
             self.report.snapshots += 1;
         }
         Ok(())
     }
 
-    fn largest_part(&self) -> &'static str {
-        let largest = self.parts.iter().zip(&self.values).max_by_key(|(_, value)| value.byte_len());
-        largest.map_or("", |(name, _)| name)
+    fn largest_part(&self) -> usize {
+        let parts = self.values.iter().take(self.parts.len()).enumerate();
+        parts.max_by_key(|(_, value)| value.byte_len()).map_or(0, |(part, _)| part)
     }
+
+    fn name_of(&self, part: usize) -> &'static str {
+        self.parts.get(part).copied().unwrap_or_default()
+    }
+}
+
+fn null() -> Encoded {
+    Encoded::new(&None::<bool>, None).expect("null can be serialized")
 }

@@ -7,9 +7,9 @@ use dunlin_wire::sync::{ACK_METHOD, AckBody, SYNC_METHOD, SyncBody};
 use serde::de::DeserializeOwned;
 
 use crate::error::{Error, Result};
-use crate::room::call::{Located, RoomTarget, call_room, room_key};
-use crate::room::handle::with_session_rooms;
-use crate::room::job::Work;
+use crate::room::call::{Located, RoomTarget, call_room_with, room_key};
+use crate::room::handle::{SyncRequest, with_session_rooms};
+use crate::room::job::{Access, Work};
 use crate::room::refusal;
 use crate::room::stay::Stay;
 use crate::service::{Call, Reply, RouteKind, RouteSpec, route_fn};
@@ -39,9 +39,11 @@ async fn request_snapshot(call: Call) -> Result<Reply> {
         },
     };
     let work: Work = Box::new(|_, room, call| {
-        Box::pin(async move { room.request_snapshot(call.session()).map(|()| Reply::text("{}")) })
+        let requested = room.request_snapshot(call.session(), SyncRequest::Asked);
+        Box::pin(std::future::ready(requested.map(|()| Reply::text("{}"))))
     });
-    call_room(call, target, work).await
+    // Spectators may ask as well.
+    call_room_with(call, target, Access::All, work).await
 }
 
 async fn acknowledge(call: Call) -> Result<Reply> {

@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::part::{Methods, Part, PartError, PartKey, PartSpec};
 use super::pushes::{Push, Stream};
-use super::rounds::{Reach, Rounds, Source};
+use super::rounds::{Reach, Report, Rounds, Source};
 use crate::group::{deliver, sort_for_delivery};
-use crate::room::handle::Room;
+use crate::room::handle::{Farewell, Room, SyncRequest, TickTime};
 use crate::room::limits::UNSYNCED_LOG_MS;
 use crate::room::meter::SyncMeter;
 use crate::room::packed::PackedSync;
@@ -49,6 +49,8 @@ pub(in crate::room) struct Syncer {
     began: (Instant, u64),
     /// Whether a tick has the period of the rounds. Each round then follows that tick; rounds between ticks would delay its changes.
     follows_tick: bool,
+    /// The last run of the most frequent tick.
+    tick: TickTime,
     /// Time from which a failed part is logged again.
     log_from: u64,
     meter: SyncMeter,
@@ -62,11 +64,8 @@ impl Syncer {
         follows_tick: bool,
         moved: Option<&PackedSync>,
     ) -> Self {
-        let (id, time) = moved.map_or_else(
-            || (fastrand::u32(..), milliseconds(room.age())),
-            |moved| (moved.stream, moved.time_ms),
-        );
-        let time = time.min(MOVED_TIME_MAX);
+        let (id, time) = moved.map_or_else(|| (fastrand::u32(..), 0), |moved| (moved.stream, moved.time_ms));
+        let time = time.max(room.time()).min(MOVED_TIME_MAX);
         let (names, parts) = spec.0.iter().map(|(name, part)| (*name, part.open())).unzip();
         let (service, key) = (room.service().clone(), Arc::from(room.key()));
         Self {
@@ -77,6 +76,7 @@ impl Syncer {
             changes: 0,
             began: (Instant::now(), time),
             follows_tick,
+            tick: TickTime::default(),
             log_from: 0,
         }
     }
@@ -98,13 +98,10 @@ impl Syncer {
 
     /// A tick with this period has run.
     pub(in crate::room) fn handle_tick(&mut self, period: Duration) {
+        self.tick = self.tick.most_frequent(self.room.tick());
         if period == self.room.table().options.sync_every {
             self.rounds.allow_from(0);
         }
-    }
-
-    pub(in crate::room) fn handle_left(&mut self, member: &Session) {
-        self.rounds.handle_left(member.id().get());
     }
 
     /// Runs a round, if one is due. Returns when the next one is.
@@ -135,6 +132,18 @@ impl Syncer {
         self.run(value, Reach::All);
     }
 
+    /// Gives sessions that were removed their last state.
+    pub(in crate::room) fn finish_for(&mut self, value: &AnyValue, farewells: &[Farewell]) {
+        self.take_calls();
+        // A hook may have changed the value without a notice.
+        self.changes += 1;
+        let now = self.now();
+        let mut source = RoomSource { value, parts: &mut self.parts, changes: self.changes };
+        let ids = farewells.iter().map(|farewell| farewell.session.id().get());
+        let (pushes, report) = self.rounds.run_last(now, ids, &mut source);
+        self.send_round(pushes, &report);
+    }
+
     /// The room's clock.
     fn now(&self) -> u64 {
         self.began.1.saturating_add(milliseconds(self.began.0.elapsed()))
@@ -145,9 +154,13 @@ impl Syncer {
         for (id, time) in calls.acks {
             self.rounds.handle_ack(id.get(), time);
         }
-        // One that has left since its call would never be removed.
-        for member in calls.requests.into_iter().filter(|member| self.room.contains(member)) {
-            self.rounds.handle_request(member.id().get(), member);
+        calls.left.iter().for_each(|id| self.rounds.handle_left(id.get()));
+        for (member, why) in calls.requests {
+            let (now, id) = (self.now(), member.id().get());
+            match why {
+                SyncRequest::Entered => self.rounds.handle_entry(now, id, member),
+                SyncRequest::Asked => self.rounds.handle_request(now, id, member),
+            }
         }
         if calls.has_events {
             self.handle_change();
@@ -168,26 +181,32 @@ impl Syncer {
     fn run_round(&mut self, value: &AnyValue, reach: Reach) {
         let (began, now, changes) = (std::time::Instant::now(), self.now(), self.changes);
         let mut source = RoomSource { value, parts: &mut self.parts, changes };
-        let (pushes, report) = self.rounds.run(now, reach, &mut source);
-        let len = pushes.iter().map(|push| push.body.len() * push.members.len()).sum();
-        pushes.into_iter().for_each(|push| self.send(push));
-        if let Some((part, error)) = &report.failure
-            && now >= self.log_from
-            && self.room.table().log_unsynced(&self.room, Some(part), &chain(error))
-        {
-            self.log_from = now + UNSYNCED_LOG_MS;
-        }
+        let time = self.tick.round_time(now, self.room.table().options.sync_every);
+        let (pushes, report) = self.rounds.run(time, reach, &mut source);
+        self.send_round(pushes, &report);
         // A round that has only looked at windows says nothing about the keys that are needed.
         if report.compared > 0 {
             self.parts.iter_mut().for_each(|part| part.drop_unused(changes));
             self.meter.finished_round(began);
         }
-        self.meter.sent(len, report.snapshots);
-        self.meter.left_out(report.skipped, report.failed);
         if !self.follows_tick {
             // From the end of the round, so that long rounds leave time for calls.
             self.rounds.allow_from(self.now() + milliseconds(self.room.table().options.sync_every));
         }
+    }
+
+    /// Sends the pushes of a round, counts them, and logs a part that has failed.
+    fn send_round(&mut self, pushes: Vec<Push<Session>>, report: &Report) {
+        let len = pushes.iter().map(|push| push.body.len() * push.members.len()).sum();
+        pushes.into_iter().for_each(|push| self.send(push));
+        if let Some((part, error)) = &report.failure
+            && self.now() >= self.log_from
+            && self.room.table().log_unsynced(&self.room, Some(part), &chain(error))
+        {
+            self.log_from = self.now() + UNSYNCED_LOG_MS;
+        }
+        self.meter.sent(len, report.snapshots);
+        self.meter.left_out(report.skipped, report.failed);
     }
 
     /// Sends a push. A member that misses it finds that out from its next one.

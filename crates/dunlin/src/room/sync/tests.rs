@@ -46,7 +46,7 @@ impl Rig {
     fn new(members: u64) -> Self {
         let (service, key) = ("Table".into(), "pond".into());
         let mut rounds = Rounds::new(Stream { id: [7; 4], service, key, parts: vec!["board", "hand"] }, 0);
-        (0..members).for_each(|member| rounds.handle_request(member, member));
+        (0..members).for_each(|member| rounds.handle_request(0, member, member));
         let (board, hands) = (Encoded::new("", None).unwrap(), BTreeMap::new());
         let table = Table { board, hands, detached: BTreeSet::new(), broken: BTreeSet::new() };
         Self { table, rounds, report: Report::default() }
@@ -164,14 +164,14 @@ fn a_detached_member_gets_one_patch_when_it_returns_to_a_quiet_room() {
 }
 
 #[test]
-fn a_member_gets_one_snapshot_a_second_also_with_a_full_window() {
+fn a_member_gets_three_snapshots_at_once_and_then_one_a_second_also_with_a_full_window() {
     let mut rig = Rig::new(1);
     rig.set_board(&"x".repeat(2 * WINDOW_LEN));
     let seconds = (1..2_500).step_by(100).filter(|now| {
-        rig.rounds.handle_request(0, 0);
+        rig.rounds.handle_request(*now, 0, 0);
         rig.kinds(*now) == [(0, "snapshot")]
     });
-    assert_eq!(seconds.collect::<Vec<_>>(), [1, 1_001, 2_001]);
+    assert_eq!(seconds.collect::<Vec<_>>(), [1, 101, 201, 1_001, 2_001]);
 }
 
 #[test]
@@ -192,23 +192,38 @@ fn the_oldest_bases_beyond_the_limit_are_dropped_and_their_members_get_snapshots
 }
 
 #[test]
-fn a_member_whose_part_fails_gets_a_notice_each_second_and_then_a_snapshot() {
+fn the_snapshot_for_an_entry_answers_the_request_after_it_and_reaches_a_detached_member() {
+    let mut rig = Rig::new(0);
+    rig.table.detached.insert(0);
+    rig.rounds.handle_entry(10, 0, 0);
+    assert_eq!(rig.kinds(10), [(0, "snapshot")]);
+    rig.table.detached.clear();
+    rig.rounds.handle_request(200, 0, 0);
+    assert_eq!(rig.kinds(200), []);
+    rig.rounds.handle_request(1_200, 0, 0);
+    assert_eq!(rig.kinds(1_200), [(0, "snapshot")]);
+}
+
+#[test]
+fn a_failed_part_is_tried_again_each_second_while_the_others_continue() {
     let mut rig = Rig::synced(2);
     rig.table.broken.insert(1);
     rig.set_board("moved");
-    assert_eq!(rig.kinds(100), [(0, "patch"), (1, "probe")]);
+    assert_eq!(rig.kinds(100), [(0, "patch"), (1, "snapshot")]);
     assert!(matches!(rig.report.failure, Some(("hand", PartError::Panicked(_)))));
-    rig.rounds.handle_change();
-    assert_eq!((rig.kinds(200), rig.kinds(1_100)), (vec![], vec![(1, "probe")]));
+    rig.set_board("moved again");
+    assert_eq!((rig.kinds(200), rig.report.failed), (vec![(0, "patch"), (1, "patch")], 0));
+    rig.rounds.handle_ack(1, 200);
+    assert_eq!((rig.kinds(1_100), rig.report.failed), (vec![], 1));
     rig.table.broken.clear();
-    assert_eq!(rig.kinds(2_100), [(1, "snapshot")]);
+    assert_eq!(rig.kinds(2_100), [(1, "patch")]);
 }
 
 #[test]
 fn no_push_is_longer_than_its_limit() {
     let mut rig = Rig::synced(1);
     rig.set_hand(0, "x".repeat(PUSH_LEN_MAX));
-    assert_eq!(rig.kinds(100), [(0, "probe")]);
+    assert!(matches!(&*rig.run(100), [push] if push.body.len() < 100));
     assert!(matches!(rig.report.failure, Some(("hand", PartError::SnapshotTooLong))));
 }
 
@@ -267,7 +282,7 @@ fn after_any_losses_each_client_has_its_values_within_six_seconds() {
                     match call {
                         Call::Ack { .. } if is_faulty && rng.u8(0..5) == 0 => {}
                         Call::Ack { body, .. } => rig.rounds.handle_ack(member, body.time),
-                        Call::Sync { .. } => rig.rounds.handle_request(member, member),
+                        Call::Sync { .. } => rig.rounds.handle_request(now, member, member),
                     }
                 }
             }

@@ -6,6 +6,7 @@ use dunlin::{App, Msg, Result, Session, SessionId, service};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use serde::ser::Error as _;
 use serde::{Deserialize, Serialize, Serializer};
+use serde_json::json;
 
 use super::viewer::{Viewer, pause};
 use super::{ann_and_bob, tables};
@@ -64,7 +65,7 @@ impl Fragile {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_is_not_live_while_a_part_of_its_own_fails_and_the_log_names_it_once_a_minute() {
+async fn the_other_parts_continue_while_one_fails_and_the_value_and_the_log_name_it() {
     let causes =
         [("Panic", "out of cards"), ("Refusal", "no such card"), ("Depth", "64"), ("Size", "524288 bytes")];
     for (fault, cause) in causes {
@@ -76,15 +77,16 @@ async fn a_member_is_not_live_while_a_part_of_its_own_fails_and_the_log_names_it
         ann.act("set", fault).await;
         bob.act("set", ()).await;
         pause(3_000).await;
-        assert_eq!((ann.is_live(), &ann.value()["calls"]), (false, &0.into()), "{fault}");
-        assert_eq!((bob.is_live(), &bob.value()["calls"]), (true, &2.into()), "{fault}");
+        assert_eq!(ann.value(), json!({ "calls": 2, "own": null, "$failed": ["own"] }), "{fault}");
+        assert_eq!(bob.value(), json!({ "calls": 2, "own": null }), "{fault}");
         let logged = lines.with("cannot send the state");
         let names_all =
             |line: &String| ["Fragile", "vase", "part=\"own\"", cause].iter().all(|text| line.contains(text));
         assert!(logged.len() == 1 && names_all(&logged[0]), "{logged:?}");
         ann.act("set", ()).await;
         pause(1_000).await;
-        assert_eq!((ann.is_live(), &ann.value()["calls"]), (true, &3.into()), "{fault}");
+        assert_eq!(ann.value(), json!({ "calls": 3, "own": null, "$failed": [] }), "{fault}");
+        assert!(ann.is_live(), "{fault}");
     }
 }
 

@@ -1,0 +1,116 @@
+//! Timers with names, and countdowns by the room's clock.
+
+use std::time::Duration;
+
+use dunlin::{App, LocalClient, Msg, Result, Room, Session, service};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::viewer::pause;
+use crate::logs::Lines;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Clock {
+    moves: u32,
+    due: u64,
+    /// The payload of each timer that has run, and how late it was in steps of 10 ms.
+    rung: Vec<(u32, u64)>,
+}
+
+#[service(room, moves)]
+impl Clock {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    /// Sets the timer after it has held the room for some milliseconds.
+    #[request]
+    async fn play(&mut self, room: Room, Msg(delay): Msg<u64>) -> Result<()> {
+        pause(delay).await;
+        self.moves += 1;
+        self.due = room.set_timer("turn", Duration::from_secs(30), "Clock.ring", &self.moves)?;
+        Ok(())
+    }
+
+    #[request]
+    async fn cancel(&mut self, room: Room) -> Result<bool> {
+        Ok(room.cancel_timer("turn"))
+    }
+
+    /// Keeps the call of a timer on its way for a second.
+    async fn delay(_session: Session) -> Result<u64> {
+        pause(1_000).await;
+        Ok(1_000)
+    }
+
+    #[request(internal, admit = Self::delay)]
+    async fn ring(&mut self, room: Room, Msg(moves): Msg<u32>, delay: u64) -> Result<()> {
+        self.rung.push((moves, room.time().abs_diff(self.due + delay) / 10));
+        Ok(())
+    }
+
+    #[synced]
+    fn due(&self) -> u64 {
+        self.due
+    }
+
+    #[synced]
+    fn rung(&self) -> &[(u32, u64)] {
+        &self.rung
+    }
+}
+
+async fn play(client: &LocalClient, delay: u64) {
+    client.request::<()>("Clock.play", delay).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_last_of_a_hundred_timers_with_one_name_runs_and_a_client_counts_down_to_it() {
+    let app = App::new().rooms::<Clock>();
+    let ann = app.connect().await.unwrap();
+    let clock = ann.sync::<Value>("Clock.join", "pond");
+    for _ in 0..100 {
+        play(&ann, 10).await;
+    }
+    pause(20_000).await;
+    let left = u128::from(clock.get().unwrap()["due"].as_u64().unwrap()) - clock.now().unwrap().as_millis();
+    assert!(left.abs_diff(10_000) < 10, "{left}");
+    pause(20_000).await;
+    assert_eq!(clock.get().unwrap()["rung"], json!([[100, 0]]));
+    assert!(!ann.request::<bool>("Clock.cancel", ()).await.unwrap(), "it has run");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timer_that_is_due_already_can_be_cancelled_or_replaced_without_an_error() {
+    let (lines, _guard) = Lines::caught();
+    let app = App::new().rooms::<Clock>();
+    let ann = app.connect().await.unwrap();
+    let clock = ann.sync::<Value>("Clock.join", "pond");
+    play(&ann, 0).await;
+    pause(30_500).await;
+    play(&ann, 0).await;
+    pause(30_500).await;
+    assert!(ann.request::<bool>("Clock.cancel", ()).await.unwrap());
+    pause(60_000).await;
+    assert_eq!(clock.get().unwrap()["rung"], json!([]));
+    assert_eq!(lines.with("a scheduled call"), [""; 0]);
+}
+
+#[cfg(feature = "cluster")]
+#[tokio::test(start_paused = true)]
+async fn a_timer_keeps_its_name_and_its_time_on_the_clock_when_its_room_moves() {
+    let mut cluster = dunlin::TestCluster::new();
+    cluster.start("gate", App::new()).await.unwrap();
+    cluster.start("one", App::new().rooms::<Clock>()).await.unwrap();
+    let ann = cluster.connect("gate").await.unwrap();
+    let clock = ann.sync::<Value>("Clock.join", "pond");
+    play(&ann, 0).await;
+    cluster.start("two", App::new().rooms::<Clock>()).await.unwrap();
+    cluster.stop("one").await;
+    play(&ann, 0).await;
+    cluster.start("three", App::new().rooms::<Clock>()).await.unwrap();
+    cluster.stop("two").await;
+    pause(60_000).await;
+    assert_eq!(clock.get().unwrap()["rung"], json!([[2, 0]]));
+}
