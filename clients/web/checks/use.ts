@@ -37,6 +37,8 @@ table.watch((s) => s.board.round, (now, before) => [exactly<number>()(now), exac
 table.each((s) => s.units, { changed: (unit, key) => [exactly<Unit>()(unit), exactly<string>()(key)] });
 table.each((s) => s.seats, { added: (name, key) => [exactly<string>()(name), exactly<string>()(key)] });
 table.each((s) => s.hand, { added: (card, index) => [exactly<string>()(card), exactly<number>()(index)] });
+table.each((s) => s.hand, { key: (card) => card.length, removed: (card, key) => [exactly<string>()(card), exactly<number>()(key)] });
+exactly<number | undefined>()(table.now());
 table.watchStatus(({ state, reason, error }) => state === "ended" && reason === "refused" && error?.details.reason);
 
 // Without types for the routes or the value.

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use dunlin_channels::SERVICE_PREFIX;
+use dunlin_wire::member::FOLLOW_NEXT_ROUTE;
 use dunlin_wire::resume::{ResumeAnswer, ResumeOutcome, ResumeReason, Returned, missed_kick};
 use dunlin_wire::sync::{ACK_METHOD, PATCH_ROUTE, SYNC_METHOD};
 use dunlin_wire::{
@@ -176,12 +177,12 @@ impl Observed {
     ) -> Option<Vec<Event>> {
         let field = |name: &str| json(payload)[name].as_str().map(str::to_owned);
         let (service, method) = route.rsplit_once('.').unwrap_or_default();
-        if method == SYNC_METHOD {
-            self.replicas.handle_sync(service, field("room"));
+        if [SYNC_METHOD, ACK_METHOD].contains(&method) {
+            self.replicas.handle_follow(now_ms, service, field("room"));
+            return None;
         }
         // The library repeats a request after a resume.
-        if [SYNC_METHOD, ACK_METHOD].contains(&method) || id.is_some_and(|id| self.pending.contains_key(&id))
-        {
+        if route == FOLLOW_NEXT_ROUTE || id.is_some_and(|id| self.pending.contains_key(&id)) {
             return None;
         }
         if let Some(id) = id {

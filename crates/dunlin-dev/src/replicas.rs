@@ -14,9 +14,16 @@ const WINDOW_MS: u64 = 2_000;
 /// Maximum number of rooms that are followed for one client.
 const ROOMS_MAX: usize = 32;
 
-/// The rooms by service, and by key in a service with `many`.
+/// Maximum number of pushes that wait for the call which names their room.
+const EARLY_MAX: usize = 16;
+
 #[derive(Debug, Default)]
-pub(crate) struct Replicas(BTreeMap<(String, Option<String>), Room>);
+pub(crate) struct Replicas {
+    /// The rooms by service, and by key in a service with `many`.
+    rooms: BTreeMap<(String, Option<String>), Room>,
+    /// The last pushes that no room has taken. A first snapshot can precede the client's `$sync` or `$ack`.
+    early: VecDeque<Vec<u8>>,
+}
 
 #[derive(Debug)]
 struct Room {
@@ -37,24 +44,33 @@ pub(crate) struct RoomView {
 }
 
 impl Replicas {
-    /// The client has asked for a snapshot.
-    pub(crate) fn handle_sync(&mut self, service: &str, room: Option<String>) {
+    /// The client follows a room: it has asked for a snapshot, or has acknowledged a push.
+    pub(crate) fn handle_follow(&mut self, now_ms: u64, service: &str, room: Option<String>) {
         let (replica, id) = (Replica::new(service, room.as_deref()), (service.to_owned(), room));
-        if self.0.len() < ROOMS_MAX || self.0.contains_key(&id) {
+        if self.rooms.len() < ROOMS_MAX || self.rooms.contains_key(&id) {
             let new = Room { key: String::new(), replica, traffic: BTreeMap::new() };
-            self.0.entry(id).or_insert(new).replica.start();
+            let room = self.rooms.entry(id).or_insert(new);
+            if !room.replica.is_live() {
+                room.replica.start();
+                self.early.retain(|push| !room.handle_patch(now_ms, push));
+            }
         }
     }
 
     pub(crate) fn handle_patch(&mut self, now_ms: u64, push: &[u8]) {
-        for room in self.0.values_mut() {
-            room.handle_patch(now_ms, push);
+        let mut is_taken = false;
+        for room in self.rooms.values_mut() {
+            is_taken |= room.handle_patch(now_ms, push);
+        }
+        if !is_taken {
+            self.early.drain(..self.early.len().saturating_sub(EARLY_MAX - 1));
+            self.early.push_back(push.to_vec());
         }
     }
 
     /// The client is no longer in a room. It keeps the value of one that it `may_return` to.
     pub(crate) fn handle_exit(&mut self, service: &str, key: &str, may_return: bool) {
-        self.0.retain(|(own, _), room| {
+        self.rooms.retain(|(own, _), room| {
             let is_it = own == service && room.key == key;
             if is_it {
                 room.replica.stop();
@@ -64,26 +80,26 @@ impl Replicas {
     }
 
     pub(crate) fn handle_new_session(&mut self) {
-        self.0.values_mut().for_each(|room| room.replica.stop());
+        self.rooms.values_mut().for_each(|room| room.replica.stop());
     }
 
     /// The client no longer follows a room.
     pub(crate) fn forget(&mut self, service: &str, room: Option<String>) {
-        self.0.remove(&(service.to_owned(), room));
+        self.rooms.remove(&(service.to_owned(), room));
     }
 
     pub(crate) fn forget_stale(&mut self) {
-        self.0.retain(|_, room| !room.is_stale());
+        self.rooms.retain(|_, room| !room.is_stale());
     }
 
     /// The number of rooms whose value is out of date.
     pub(crate) fn stale(&self) -> usize {
-        self.0.values().filter(|room| room.is_stale()).count()
+        self.rooms.values().filter(|room| room.is_stale()).count()
     }
 
     /// The rooms that have a value.
     pub(crate) fn view(&self, now_ms: u64) -> impl Iterator<Item = RoomView> {
-        self.0.iter().filter_map(move |((service, _), room)| {
+        self.rooms.iter().filter_map(move |((service, _), room)| {
             let rate = |changes: &VecDeque<(u64, usize)>| {
                 let recent = changes.iter().filter(|(at_ms, _)| at_ms + WINDOW_MS > now_ms);
                 recent.map(|(_, len)| *len as u64).sum::<u64>() * 1_000 / WINDOW_MS
@@ -108,12 +124,13 @@ impl Room {
         self.replica.state().is_some() && !self.replica.is_live()
     }
 
-    fn handle_patch(&mut self, now_ms: u64, push: &[u8]) {
+    /// Returns whether the push was applied.
+    fn handle_patch(&mut self, now_ms: u64, push: &[u8]) -> bool {
         let before = self.replica.clone();
         let outcome = self.replica.handle_push(Millis(now_ms), push);
         let (Ok(Outcome::Changed | Outcome::Unchanged), Ok((head, parts))) = (outcome, Head::decode(push))
         else {
-            return;
+            return false;
         };
         if let PushKind::Snapshot { key, .. } = head.kind {
             let names = self.replica.state().and_then(|state| state.read().ok());
@@ -135,6 +152,7 @@ impl Room {
             changes.drain(..changes.partition_point(|(at_ms, _)| at_ms + WINDOW_MS <= now_ms));
             changes.push_back((now_ms, end - start));
         }
+        true
     }
 }
 
@@ -152,8 +170,8 @@ mod tests {
         // The part `a` is set to the text "b", and `b` to null.
         push.extend(b"\x01a\x08\x06\x01b\x01b\x08\x00");
         let mut replicas = Replicas::default();
-        replicas.handle_sync("Table", None);
         replicas.handle_patch(0, &push);
+        replicas.handle_follow(0, "Table", None);
         let room = replicas.view(1).next().unwrap();
         assert_eq!((&*room.key, &room.value), ("pond", &json!({ "a": "b", "b": null })));
         assert_eq!(json!(room.bytes_per_second), json!({ "a": 6 / 2, "b": 4 / 2 }));

@@ -85,6 +85,7 @@ impl Mirrors {
         for earlier in mirrors.iter().take(index.unwrap_or(0)) {
             if earlier.room.is_none() && earlier.place.is_other_room_than(&entered.place) {
                 earlier.place.finish(StayEnd::Switched);
+                entered.is_tied.fetch_or(earlier.is_tied(), Ordering::Relaxed);
             }
         }
     }
