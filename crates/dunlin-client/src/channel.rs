@@ -227,7 +227,7 @@ impl Subscription {
         struct At {
             position: ChannelPosition,
         }
-        let body = serde_json::to_value(body).map_err(RequestError::Serialize)?;
+        let body = dunlin_wire::sync::to_json_value(body).map_err(RequestError::Serialize)?;
         let At { position } =
             self.call("send", self.target.payload(json!({ "event": event, "body": body }))).await?;
         Ok(position)
@@ -243,7 +243,7 @@ impl Subscription {
     ///
     /// As [`Client::request`].
     pub async fn set_info(&self, info: &(impl Serialize + ?Sized)) -> Result<(), RequestError> {
-        let info = serde_json::to_value(info).map_err(RequestError::Serialize)?;
+        let info = dunlin_wire::sync::to_json_value(info).map_err(RequestError::Serialize)?;
         let payload = self.target.payload(json!({ "info": info }));
         self.call::<IgnoredAny>("set_info", payload.clone()).await?;
         self.target.inbox.lock().info = Some(payload);

@@ -125,7 +125,7 @@ impl Client {
         Req: Serialize + ?Sized,
         Res: DeserializeOwned,
     {
-        let payload = serde_json::to_vec(request).map_err(RequestError::Serialize)?;
+        let payload = dunlin_wire::sync::to_json(request).map_err(RequestError::Serialize)?;
         let answer = self.request_raw_timeout(route, payload, timeout).await?;
         decode_answer(route, &answer)
     }
@@ -204,7 +204,7 @@ impl Client {
     ///
     /// Cancel safe: the message is sent only if the future has completed.
     pub async fn notify<T: Serialize + ?Sized>(&self, route: &str, value: &T) -> Result<(), NotifyError> {
-        let payload = serde_json::to_vec(value).map_err(NotifyError::Serialize)?;
+        let payload = dunlin_wire::sync::to_json(value).map_err(NotifyError::Serialize)?;
         self.notify_raw(route, payload).await
     }
 
@@ -417,7 +417,7 @@ impl Client {
 pub(crate) fn decode_answer<Res: DeserializeOwned>(route: &str, answer: &[u8]) -> Result<Res, RequestError> {
     // Some servers send an empty body where others send null.
     let answer: &[u8] = if answer.is_empty() { b"null" } else { answer };
-    serde_json::from_slice(answer).or_else(|source| {
+    dunlin_wire::sync::from_json(answer).or_else(|source| {
         // dunlin sends `()` as an empty object.
         let is_unit = size_of::<Res>() == 0 && answer == b"{}";
         let unit = is_unit.then(|| serde_json::from_slice(b"null").ok()).flatten();

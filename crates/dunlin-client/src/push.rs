@@ -29,7 +29,7 @@ impl Push {
     ///
     /// If the payload is not JSON, or does not have the shape of `T`.
     pub fn json<T: DeserializeOwned>(&self) -> serde_json::Result<T> {
-        serde_json::from_slice(&self.payload)
+        dunlin_wire::sync::from_json(&self.payload)
     }
 }
 

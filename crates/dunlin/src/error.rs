@@ -88,7 +88,7 @@ impl Error {
     /// Adds details for programs. A value that cannot be encoded as JSON is ignored.
     #[must_use]
     pub fn with_details(mut self, details: impl serde::Serialize) -> Self {
-        self.0.details = serde_json::to_value(details).ok();
+        self.0.details = crate::serializer::to_value(&details);
         self
     }
 

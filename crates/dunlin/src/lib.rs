@@ -128,6 +128,7 @@
 #[doc = include_str!("../../../docs/rooms.md")]
 #[doc = include_str!("../../../docs/stored-rooms.md")]
 #[doc = include_str!("../../../docs/state.md")]
+#[doc = include_str!("../../../docs/prediction.md")]
 #[doc = include_str!("../../../docs/limits.md")]
 #[doc = include_str!("../../../docs/clusters.md")]
 #[doc = include_str!("../../../docs/rooms-in-a-cluster.md")]
@@ -207,11 +208,12 @@ pub use error::{ApiError, Error, Result, ResultExt};
 pub use event::{Event, SessionGap};
 pub use group::{BroadcastError, Delivery, Group, GroupError, Groups};
 pub use login::{LoginStats, Logins};
+pub use room::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub use room::{
     Deferred, EarlierRoom, FileStore, FileStoreError, Hold, Left, ListedRoom, Room, RoomEnded, RoomHolder,
     RoomLeft, RoomList, RoomLost, RoomRef, RoomStore, RoomStoreError, Rooms, SaveId,
 };
-pub use serializer::{Json, Protobuf, Serializer};
+pub use serializer::{Id64, Json, Protobuf, Serializer};
 #[cfg(feature = "protobuf")]
 pub use service::Proto;
 pub use service::{Msg, Raw, Route, RouteOptions, State, Uid};

@@ -6,6 +6,7 @@
 
 mod custom;
 pub(crate) mod exact;
+mod id;
 mod json;
 
 use std::any::type_name;
@@ -16,6 +17,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use custom::Serializer;
+pub use id::Id64;
+pub(crate) use json::to_value;
 
 /// Capacity with which the body of an answer or an event begins. Most fit, and growing costs more than serializing them.
 pub(crate) const BODY_CAPACITY: usize = 256;

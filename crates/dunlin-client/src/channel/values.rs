@@ -104,7 +104,7 @@ impl ChannelItem {
     ///
     /// If the body is not JSON, or does not have the shape of `T`.
     pub fn json<T: DeserializeOwned>(&self) -> serde_json::Result<T> {
-        serde_json::from_slice(&self.body)
+        dunlin_wire::sync::from_json(&self.body)
     }
 }
 

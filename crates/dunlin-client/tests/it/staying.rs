@@ -130,7 +130,7 @@ async fn stay_enters_a_new_session_before_a_full_queue_of_calls() {
 #[tokio::test(start_paused = true)]
 async fn stay_that_makes_no_call_does_not_hold_back_other_calls() {
     let (mut gate, client) = Gate::connect(|builder| builder).await;
-    let not_json = BTreeMap::from([((1, 2), 3)]);
+    let not_json = BTreeMap::from([(None::<u8>, 3)]);
     let _stay = client.stay("Table.join", &not_json, |outcome: Result<Value, _>| drop(outcome.unwrap_err()));
     gate.cut().await;
     client.watch_state().changed().await.unwrap();

@@ -2,14 +2,16 @@
 
 use std::any::type_name;
 
+use dunlin_wire::sync::{Tree, reread_json, to_json, to_json_value};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, Error as _};
 
 use super::{DeserializeError, SerializeError};
 
 pub(super) fn serialize<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Result<(), SerializeError> {
     let start = out.len();
-    serde_json::to_writer(&mut *out, value).map_err(|error| SerializeError::Value {
+    let written = serde_json::to_writer(&mut *out, value).or_else(|_| write_with_keys(&value, out, start));
+    written.map_err(|error| SerializeError::Value {
         serializer: "json",
         type_name: type_name::<T>(),
         detail: error.to_string(),
@@ -23,17 +25,43 @@ pub(super) fn serialize<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> 
     Ok(())
 }
 
+/// Writes a value again from `start` on, for maps with keys such as tuples. The value is erased here and in
+/// [`deserialize`], so that this rare way is not compiled for each type.
+#[cold]
+fn write_with_keys(
+    value: &dyn erased_serde::Serialize,
+    out: &mut Vec<u8>,
+    start: usize,
+) -> serde_json::Result<()> {
+    out.truncate(start);
+    to_json(value).map(|json| out.extend(json))
+}
+
+/// The JSON of a value, if it has one.
+pub(crate) fn to_value(value: &dyn erased_serde::Serialize) -> Option<serde_json::Value> {
+    to_json_value(value).ok()
+}
+
 pub(super) fn deserialize<T: DeserializeOwned>(payload: &[u8]) -> Result<T, DeserializeError> {
     // A client may send an empty payload instead of `null`.
     let payload = if payload.is_empty() { b"null".as_slice() } else { payload };
     // A zero-sized type is an empty object, see above.
     let payload = if size_of::<T>() == 0 && payload == b"{}" { b"null".as_slice() } else { payload };
-    dunlin_wire::parse_json(payload).map_err(|error| DeserializeError::malformed("json", error))
+    let read_erased = |tree: Tree<'_>| {
+        erased_serde::deserialize::<T>(&mut <dyn erased_serde::Deserializer<'_>>::erase(tree))
+            .map_err(serde_json::Error::custom)
+    };
+    dunlin_wire::parse_json(payload)
+        .or_else(|error| reread_json(payload, error, read_erased))
+        .map_err(|error| DeserializeError::malformed("json", error))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashMap;
+
     use super::*;
+    use crate::Id64;
 
     fn json<T: Serialize + ?Sized>(value: &T) -> String {
         let mut out = Vec::new();
@@ -68,6 +96,19 @@ mod tests {
     fn an_empty_payload_reads_as_null() {
         assert_eq!(deserialize::<Option<u8>>(b"").unwrap(), None);
         assert!(deserialize::<u8>(b"").is_err());
+    }
+
+    #[test]
+    fn tuple_keys_and_numbers_as_keys_in_a_tagged_enum_travel_both_ways() {
+        #[derive(Serialize, serde::Deserialize, Debug, PartialEq)]
+        #[serde(tag = "t")]
+        enum Command {
+            Orders { units: HashMap<u32, u8>, tiles: HashMap<(i32, i32), Id64> },
+        }
+        let command = Command::Orders { units: [(7, 1)].into(), tiles: [((1, -2), Id64(u64::MAX))].into() };
+        let text = r#"{"t":"Orders","units":{"7":1},"tiles":{"[1,-2]":"18446744073709551615"}}"#;
+        assert_eq!(json(&command), text);
+        assert_eq!(deserialize::<Command>(text.as_bytes()).unwrap(), command);
     }
 
     #[test]

@@ -52,7 +52,7 @@ pub trait ErrorField {
 
 impl<T: Serialize> ErrorField for T {
     fn to_json(&self) -> serde_json::Value {
-        serde_json::to_value(self).unwrap_or_default()
+        crate::serializer::to_value(self).unwrap_or_default()
     }
 }
 
