@@ -64,6 +64,11 @@ for (const [what, field, document] of [
   });
 }
 
+test("the schemas of Pydantic, zod and schemars have types that fit their values", { skip }, async () => {
+  const document = readFileSync(new URL("../../../crates/dunlin-gen/tests/it/libraries.json", import.meta.url), "utf8");
+  assert.deepEqual(await failures(document, fileURLToPath(new URL("generated/libraries.ts", import.meta.url))), []);
+});
+
 test("types may have the names of keywords, of global types and of the file's own", { skip }, async () => {
   const names = ["Api", "Api_", "string", "Error", "Record", "2d", "a-b", "a_b", "API_ID", "isError", ""];
   const $defs = Object.fromEntries(names.map((name) => [name, { properties: { [name]: { $ref: `#/$defs/${name}` } } }]));

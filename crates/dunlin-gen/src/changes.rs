@@ -32,6 +32,16 @@ impl fmt::Display for Change {
 /// The changes from `old` to `new`, without those of documentation and of the names of types.
 #[must_use]
 pub fn changes(old: &Document, new: &Document) -> Vec<Change> {
+    let (old, new) = &match (old.exact(), new.exact()) {
+        (Ok(old), Ok(new)) => (old, new),
+        (Err(error), _) | (_, Err(error)) => {
+            return vec![Change {
+                is_breaking: true,
+                place: error.to_string(),
+                what: "cannot be compared".to_owned(),
+            }];
+        }
+    };
     let mut comparison = Comparison { old, new, changes: Vec::new() };
     comparison.entries(&old.routes, &new.routes, |name| format!("route {name}"), Comparison::route);
     comparison.entries(&old.events, &new.events, |name| format!("event {name}"), Comparison::received);

@@ -18,6 +18,7 @@ mod syntax;
 mod tests;
 
 use self::model::Model;
+pub(crate) use self::names::pascal;
 use crate::document::Document;
 use crate::text::header;
 

@@ -1,12 +1,14 @@
 //! The API document, read and checked. People write it by hand for web applications, so each error names its place.
 
+mod prepare;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
-use crate::shape::{Defs, Reader, Shape};
+use crate::shape::{Defs, Reader, Shape, for_each_object};
 
 /// The version of the format that this crate reads.
 const FORMAT: u64 = 1;
@@ -167,9 +169,20 @@ impl Document {
             Some(found) if *found != FORMAT => return Err(DocumentError::Format { found: found.clone() }),
             Some(_) => json.sort_all_objects(),
         }
-        let written: Written =
-            serde_path_to_error::deserialize(&json).map_err(|error| invalid(error.path(), error.inner()))?;
-        let reader = Reader::new(&written.defs);
+        Self::read(json, false)
+    }
+
+    /// The document with all that its schemas say, and not only their types.
+    pub(crate) fn exact(&self) -> Result<Self, DocumentError> {
+        Self::read(self.json.clone(), true)
+    }
+
+    fn read(json: Value, is_exact: bool) -> Result<Self, DocumentError> {
+        let mut prepared = json.clone();
+        prepare::prepare(&mut prepared);
+        let written: Written = serde_path_to_error::deserialize(&prepared)
+            .map_err(|error| invalid(error.path(), error.inner()))?;
+        let reader = Reader::new(&written.defs, is_exact);
         let defs = reader.defs().map_err(|(name, error)| invalid(format!("$defs.{name}"), error))?;
         let read =
             |place: String, schema: &Value| reader.shape(schema).map_err(|error| invalid(place, error));
@@ -230,6 +243,19 @@ impl Document {
         self.events.get(name).unwrap_or(&Shape::Any)
     }
 
+    /// All schemas, each with the name of its type, route, event, part or namespace.
+    pub(crate) fn places(&self) -> Vec<(&str, &Shape)> {
+        let defs = self.defs.iter().map(|(name, def)| (name, &def.shape));
+        let routes = self.routes.iter().flat_map(|(name, route)| {
+            let details = route.errors.values().filter_map(|error| error.details.as_ref());
+            route.payload.iter().chain(&route.answer).chain(details).map(move |shape| (name, shape))
+        });
+        let parts = self.rooms.values().flat_map(|room| &room.parts);
+        let infos = self.channels.iter().filter_map(|(name, channel)| Some((name, channel.info.as_ref()?)));
+        let all = defs.chain(routes).chain(&self.events).chain(parts).chain(infos);
+        all.map(|(name, shape)| (name.as_str(), shape)).collect()
+    }
+
     fn content(&self) -> Value {
         let fields = self.json.as_object().into_iter().flatten();
         let content = fields.filter(|(key, _)| !["name", "version"].contains(&key.as_str()));
@@ -271,18 +297,13 @@ fn invalid(place: impl std::fmt::Display, problem: impl std::fmt::Display) -> Do
     DocumentError::Invalid { place: place.to_string(), problem: problem.to_string() }
 }
 
-fn remove_docs(value: &mut Value) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(remove_docs),
-        Value::Object(fields) => {
-            // A property with one of these names has a schema as its value, not a text.
-            fields.retain(|key, value| {
-                !(value.is_string() && ["description", "docs", "title"].contains(&key.as_str()))
-            });
-            fields.values_mut().for_each(remove_docs);
-        }
-        _ => {}
-    }
+pub(crate) fn remove_docs(value: &mut Value) {
+    // A property with one of these names has a schema as its value, not a text.
+    for_each_object(value, &mut |fields| {
+        fields.retain(|key, value| {
+            !(value.is_string() && ["description", "docs", "title"].contains(&key.as_str()))
+        });
+    });
 }
 
 #[cfg(test)]

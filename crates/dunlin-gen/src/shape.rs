@@ -1,12 +1,17 @@
 //! The values that a schema permits, in the terms of programming languages. There are no intersections: `read.rs` merges them.
 
 mod read;
+mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 pub(crate) use self::read::Reader;
+pub(crate) use self::rules::Rule;
+
+/// Marks the schema of a field that the `discriminator` of a union names.
+pub(crate) const TAG_KEYWORD: &str = "x-dunlin-tag";
 
 /// A set of JSON values.
 #[derive(Debug, Clone, PartialEq)]
@@ -19,12 +24,22 @@ pub(crate) enum Shape {
     /// One value that is not `null`.
     Constant(Value),
     List(Box<Self>, Bounds),
-    Tuple(Vec<Self>),
+    Tuple(Tuple),
     Object(Object),
     /// Any of these, of which none is a union itself. Without any, no value fits.
     Union(Vec<Variant>),
     /// One of [`Defs`], which has each name that is used.
     Named(String),
+    /// A shape with further keywords. Only an exact [`Reader`] returns it, so generators never get it.
+    Ruled(Box<Self>, BTreeSet<Rule>),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Tuple {
+    pub(crate) items: Vec<Shape>,
+    /// The type of any further items.
+    pub(crate) rest: Option<Box<Shape>>,
+    pub(crate) len: Bounds,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -56,12 +71,18 @@ pub(crate) struct Object {
     pub(crate) fields: BTreeMap<String, Field>,
     /// The values of all other keys, if the schema describes them.
     pub(crate) others: Option<Box<Shape>>,
+    /// The texts that those keys may be, if the schema limits them. Only an exact [`Reader`] sets it.
+    pub(crate) keys: Option<Box<Shape>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Field {
     pub(crate) shape: Shape,
     pub(crate) is_required: bool,
+    /// Whether the field selects the alternative of a union, which needs it even if the object does not.
+    pub(crate) is_tag: bool,
+    /// The value for which an absent field stands, unless that is `null`.
+    pub(crate) default: Option<Value>,
     pub(crate) docs: String,
 }
 
@@ -79,15 +100,33 @@ impl Bounds {
     pub(crate) fn contains(self, other: Self) -> bool {
         self.min <= other.min && other.max <= self.max
     }
+
+    const fn intersection(self, other: Self) -> Self {
+        Self { min: self.min.max(other.min), max: self.max.min(other.max) }
+    }
+}
+
+impl Text {
+    /// A text of any length.
+    pub(crate) fn any(rules: impl IntoIterator<Item = String>) -> Self {
+        Self { len: Bounds { min: 0.0, max: f64::INFINITY }, rules: rules.into_iter().collect() }
+    }
+}
+
+impl Tuple {
+    /// The number of items that a value must have; the others may be absent.
+    pub(crate) fn required_count(&self) -> usize {
+        (0..=u32::MAX).zip(&self.items).take_while(|(index, _)| f64::from(*index) < self.len.min).count()
+    }
 }
 
 impl Shape {
     /// The shapes directly inside this one.
     pub(crate) fn children(&self) -> Vec<&Self> {
         match self {
-            Self::List(item, _) => vec![item],
-            Self::Tuple(items) => items.iter().collect(),
-            Self::Object(Object { fields, others }) => {
+            Self::List(inner, _) | Self::Ruled(inner, _) => vec![inner],
+            Self::Tuple(Tuple { items, rest, .. }) => items.iter().chain(rest.as_deref()).collect(),
+            Self::Object(Object { fields, others, .. }) => {
                 fields.values().map(|field| &field.shape).chain(others.as_deref()).collect()
             }
             Self::Union(variants) => variants.iter().map(|variant| &variant.shape).collect(),
@@ -102,8 +141,31 @@ impl Shape {
             Self::Union(variants) => {
                 variants.iter().flat_map(|variant| variant.shape.alternatives(defs)).collect()
             }
+            Self::Ruled(inner, _) => inner.alternatives(defs),
             _ => vec![self],
         }
+    }
+
+    /// The rules that apply to one of the [`alternatives`](Self::alternatives); `None` for another shape.
+    pub(crate) fn rules<'a>(&'a self, alternative: &Self, defs: &'a Defs) -> Option<BTreeSet<&'a Rule>> {
+        match self {
+            Self::Named(name) => defs.get(name)?.shape.rules(alternative, defs),
+            Self::Union(variants) => variants.iter().find_map(|one| one.shape.rules(alternative, defs)),
+            Self::Ruled(inner, own) => Some(inner.rules(alternative, defs)?.into_iter().chain(own).collect()),
+            _ => std::ptr::eq(self, alternative).then(BTreeSet::new),
+        }
+    }
+}
+
+/// Calls `visit` for each object in a JSON value, outer ones first.
+pub(crate) fn for_each_object(value: &mut Value, visit: &mut impl FnMut(&mut Map<String, Value>)) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| for_each_object(item, visit)),
+        Value::Object(fields) => {
+            visit(fields);
+            fields.values_mut().for_each(|field| for_each_object(field, visit));
+        }
+        _ => {}
     }
 }
 

@@ -8,8 +8,9 @@ use serde_json::Value;
 use unicode_ident::{is_xid_continue, is_xid_start};
 
 use crate::document::{Document, Kind, Route};
-use crate::shape::{Object, Shape, Variant, reachable};
+use crate::shape::{Object, Shape, Tuple, Variant, reachable};
 use crate::text::{comment_lines, header, is_special};
+use crate::warnings::wide_integers;
 
 /// Words that cannot name a type, and the names that the file uses itself.
 const RESERVED: &str = "Api any await bigint boolean break case catch class const continue debugger default delete do else enum export extends false \
@@ -60,7 +61,7 @@ pub fn typescript(document: &Document, file: TypeScriptFile) -> (String, Vec<Str
         text += "\n/** For the option `api` of `connect`, by which the server recognizes old clients. */\n";
         text += &format!("export const API_ID = \"{}\";\n{IS_ERROR}", document.id());
     }
-    (text, warnings(document))
+    (text, wide_integers(document))
 }
 
 #[derive(Clone, Copy)]
@@ -177,18 +178,21 @@ impl Writer<'_> {
                     None => format!("{readonly}{text}[]"),
                 }
             }
-            Shape::Tuple(items) => {
-                format!(
-                    "{readonly}[{}]",
-                    items.iter().map(|item| self.shape(item)).collect::<Vec<_>>().join(", ")
-                )
-            }
+            Shape::Tuple(tuple) => format!("{readonly}[{}]", self.items(tuple).join(", ")),
+            Shape::Ruled(inner, _) => self.shape(inner),
             Shape::Object(object) => self.object(object),
             Shape::Union(variants) => self.union(variants),
         }
     }
 
-    fn object(&self, Object { fields, others }: &Object) -> String {
+    fn items(&self, tuple: &Tuple) -> Vec<String> {
+        let items = tuple.items.iter().map(|item| self.shape(item)).enumerate();
+        let items = items
+            .map(|(index, item)| if index < tuple.required_count() { item } else { format!("({item})?") });
+        items.chain(tuple.rest.iter().map(|rest| format!("...({})[]", self.shape(rest)))).collect()
+    }
+
+    fn object(&self, Object { fields, others, .. }: &Object) -> String {
         let (inner, readonly) = (self.inner(), if self.is_readonly { "readonly " } else { "" });
         if let Some(values) = others.as_ref().filter(|_| fields.is_empty()) {
             return format!("{{ {readonly}[key: string]: {} }}", self.shape(values));
@@ -203,17 +207,31 @@ impl Writer<'_> {
     }
 
     fn union(&self, variants: &[Variant]) -> String {
-        let is_short =
-            |variant: &Variant| variant.docs.is_empty() && !self.shape(&variant.shape).contains('\n');
+        let tags = |one: &Variant| {
+            let Shape::Named(name) = &one.shape else { return Vec::new() };
+            let Some(Variant { shape: Shape::Object(object), .. }) = self.document.defs.get(name) else {
+                return Vec::new();
+            };
+            object.fields.iter().filter(|(_, field)| field.is_tag).collect()
+        };
+        // A tag with a default is optional in its type, but the union needs it.
+        let is_tagged = variants.iter().filter(|one| !tags(one).is_empty()).count() > 1;
+        let write = |writer: &Self, one: &Variant| {
+            let optional = tags(one).into_iter().filter(|(_, field)| is_tagged && !field.is_required);
+            let required = optional
+                .map(|(name, field)| format!(" & {{ {}: {} }}", key(name), writer.shape(&field.shape)));
+            writer.shape(&one.shape) + &required.collect::<String>()
+        };
+        let is_short = |variant: &Variant| variant.docs.is_empty() && !write(self, variant).contains('\n');
         if variants.is_empty() {
             return "never".to_owned();
         } else if variants.iter().all(is_short) {
-            return variants.iter().map(|variant| self.shape(&variant.shape)).collect::<Vec<_>>().join(" | ");
+            return variants.iter().map(|variant| write(self, variant)).collect::<Vec<_>>().join(" | ");
         }
         let (bar, inner) = (self.inner(), self.inner().inner());
         let lines = variants
             .iter()
-            .map(|one| format!("\n{}{}| {}", bar.docs(&one.docs), bar.margin(), inner.shape(&one.shape)));
+            .map(|one| format!("\n{}{}| {}", bar.docs(&one.docs), bar.margin(), write(&inner, one)));
         lines.collect()
     }
 
@@ -298,34 +316,4 @@ fn literal(value: &Value) -> String {
         if is_special(letter) { format!("\\u{:04x}", u32::from(letter)) } else { letter.to_string() }
     };
     value.to_string().chars().map(escaped).collect()
-}
-
-fn warnings(document: &Document) -> Vec<String> {
-    fn has_wide_integer(shape: &Shape) -> bool {
-        const EXACT_MAX: f64 = 9_007_199_254_740_991.0;
-        let is_wide = |format: &str| format.ends_with("int64") || format.ends_with("int128");
-        match shape {
-            Shape::Number(number) => {
-                number.format.as_deref().is_some_and(is_wide)
-                    && number.range.max.max(-number.range.min) > EXACT_MAX
-            }
-            _ => shape.children().into_iter().any(has_wide_integer),
-        }
-    }
-    let Document { defs, routes, events, rooms, .. } = document;
-    let places = defs.iter().map(|(name, def)| (name, &def.shape)).chain(events);
-    let places =
-        places.chain(routes.iter().flat_map(|(name, route)| {
-            route.payload.iter().chain(&route.answer).map(move |shape| (name, shape))
-        }));
-    let places = places
-        .chain(rooms.iter().flat_map(|(name, room)| room.parts.values().map(move |shape| (name, shape))));
-    let places: BTreeSet<_> =
-        places.filter(|(_, shape)| has_wide_integer(shape)).map(|(name, _)| name).collect();
-    let warning = |name| {
-        format!(
-            "{name} has integers of 64 bits or more, which JavaScript rounds above 2^53; send large ones as text"
-        )
-    };
-    places.into_iter().map(warning).collect()
 }

@@ -1,11 +1,12 @@
 //! Compares the old and the new shape of a value. What clients send may only widen, and what they receive may only narrow.
 
 use std::collections::{BTreeSet, HashSet};
+use std::sync::LazyLock;
 
 use serde_json::Value;
 
 use super::Change;
-use crate::shape::{Bounds, Defs, Object, Shape};
+use crate::shape::{Bounds, Defs, Object, Rule, Shape, Text};
 
 /// Whether clients send a value or receive it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,6 +14,9 @@ pub(super) enum Flow {
     Sent,
     Received,
 }
+
+/// The keys of a map without limits.
+static ANY_KEY: LazyLock<Shape> = LazyLock::new(|| Shape::Text(Text::any([])));
 
 pub(super) struct Values<'a> {
     old: &'a Defs,
@@ -41,14 +45,21 @@ impl<'a> Values<'a> {
         pairs.extend(take_pairs(&mut only_old, &mut only_new, |old, new| {
             tag(old, &all_old) == tag(new, &all_new)
         }));
+        let (old_defs, new_defs) = (self.old, self.new);
+        let old_rules = |alternative: &Shape| old.rules(alternative, old_defs).unwrap_or_default();
+        let new_rules = |alternative: &Shape| new.rules(alternative, new_defs).unwrap_or_default();
         for (old, new) in pairs {
+            self.compare_rules(place, &old_rules(old), &new_rules(new));
             if self.seen.insert((old, new)) {
                 self.check_distinct(place, old, new, &all_old);
                 self.compare_same_kind(place, old, new);
             }
         }
+        // A rule may refuse any value, so an alternative with one covers no other.
+        let plain_old: Vec<_> = all_old.iter().copied().filter(|one| old_rules(one).is_empty()).collect();
+        let plain_new: Vec<_> = all_new.iter().copied().filter(|one| new_rules(one).is_empty()).collect();
         let (lost, gained) =
-            (uncovered(&only_old, &all_old, &all_new), uncovered(&only_new, &all_new, &all_old));
+            (uncovered(&only_old, &all_old, &plain_new), uncovered(&only_new, &all_new, &plain_old));
         match (lost.as_slice(), gained.as_slice()) {
             ([old], [new]) if all_old.len() == 1 && all_new.len() == 1 => {
                 self.add(true, place, format!("{old} became {new}"));
@@ -56,6 +67,18 @@ impl<'a> Values<'a> {
             _ => {
                 lost.iter().for_each(|old| self.narrowed(place, format!("can no longer be {old}")));
                 gained.iter().for_each(|new| self.widened(place, format!("can now be {new}")));
+            }
+        }
+    }
+
+    fn compare_rules(&mut self, place: &str, old: &BTreeSet<&Rule>, new: &BTreeSet<&Rule>) {
+        for rule in old.symmetric_difference(new) {
+            let keyword = &rule.keyword;
+            let has = |rules: &BTreeSet<&Rule>| rules.iter().any(|other| other.keyword == *keyword);
+            match (rule.is_limit(), has(old), has(new)) {
+                (true, false, _) => self.narrowed(place, format!("`{keyword}` added")),
+                (true, _, false) => self.widened(place, format!("`{keyword}` removed")),
+                _ => self.add(true, place, format!("`{keyword}` changed, which cannot be compared")),
             }
         }
     }
@@ -102,7 +125,12 @@ impl<'a> Values<'a> {
                 self.compare(&format!("{place}[]"), old, new);
             }
             (Shape::Tuple(old), Shape::Tuple(new)) => {
-                for (at, (old, new)) in old.iter().zip(new).enumerate() {
+                self.bounds(place, "range of lengths", old.len, new.len);
+                let (old, new) = (
+                    old.items.iter().chain(old.rest.as_deref()),
+                    new.items.iter().chain(new.rest.as_deref()),
+                );
+                for (at, (old, new)) in old.zip(new).enumerate() {
                     self.compare(&format!("{place}[{at}]"), old, new);
                 }
             }
@@ -141,6 +169,10 @@ impl<'a> Values<'a> {
             (None, Some(_)) => self.add(false, place, "can now have other keys"),
             (None, None) => {}
         }
+        if old.others.is_some() && new.others.is_some() {
+            let [old, new] = [old, new].map(|map| map.keys.as_deref().unwrap_or(&ANY_KEY));
+            self.compare(&format!("{place}, keys"), old, new);
+        }
     }
 
     fn bounds(&mut self, place: &str, noun: &str, old: Bounds, new: Bounds) {
@@ -161,7 +193,11 @@ impl<'a> Values<'a> {
     }
 
     fn add(&mut self, is_breaking: bool, place: &str, what: impl Into<String>) {
-        self.changes.push(Change { is_breaking, place: place.to_owned(), what: what.into() });
+        // The variants of a flattened enum all have the fields of its struct.
+        let change = Change { is_breaking, place: place.to_owned(), what: what.into() };
+        if !self.changes.contains(&change) {
+            self.changes.push(change);
+        }
     }
 }
 
@@ -185,7 +221,10 @@ fn uncovered(alternatives: &[&Shape], own: &[&Shape], others: &[&Shape]) -> Vec<
     let is_covered = |shape: &Shape| {
         others.iter().any(|other| match (shape, other) {
             (_, Shape::Any) | (Shape::Constant(Value::Bool(_)), Shape::Bool) => true,
-            (Shape::Constant(Value::String(_)), Shape::Text(text)) => text.rules.is_empty(),
+            (Shape::Constant(Value::String(value)), Shape::Text(text)) => {
+                let len = u32::try_from(value.chars().count()).map_or(f64::INFINITY, f64::from);
+                text.rules.is_empty() && text.len.contains(Bounds { min: len, max: len })
+            }
             (Shape::Constant(Value::Number(value)), Shape::Number(number)) => {
                 let is_inside = |at| number.range.contains(Bounds { min: at, max: at });
                 value.as_f64().is_some_and(is_inside) && !(number.is_integer && value.is_f64())
@@ -199,14 +238,14 @@ fn uncovered(alternatives: &[&Shape], own: &[&Shape], others: &[&Shape]) -> Vec<
 /// What distinguishes an alternative from the others in `all`, in words.
 fn tag(shape: &Shape, all: &[&Shape]) -> String {
     match shape {
-        Shape::Any | Shape::Named(_) | Shape::Union(_) => "any value".to_owned(),
+        Shape::Any | Shape::Named(_) | Shape::Union(_) | Shape::Ruled(..) => "any value".to_owned(),
         Shape::Null => "null".to_owned(),
         Shape::Bool => "a boolean".to_owned(),
         Shape::Number(_) => "a number".to_owned(),
         Shape::Text(_) => "any text".to_owned(),
         Shape::Constant(value) => value.to_string(),
         Shape::List(..) => "a list".to_owned(),
-        Shape::Tuple(items) => format!("a tuple of {}", items.len()),
+        Shape::Tuple(tuple) => format!("a tuple of {}", tuple.items.len()),
         Shape::Object(Object { fields, .. }) => {
             let constant = fields.iter().find_map(|(name, field)| match &field.shape {
                 Shape::Constant(value) => Some(format!("an object with `{name}`: {value}")),

@@ -2,6 +2,8 @@
 //!
 //! The forms of serde's enums are recognized, so a class has the name and the fields of its variant in Rust.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::model::{Class, Model, OF_CLASS, Type};
@@ -9,7 +11,7 @@ use super::names::{Scope, pascal};
 use super::syntax::{constant, literal};
 use crate::shape::{Defs, Field, Object, Shape, Variant};
 
-/// Levels of a value that a condition checks. Like serde, it selects the first alternative that fits.
+/// Levels of a value that a condition checks. The first alternative that fits is selected.
 const CHECKED_DEPTH: u8 = 2;
 
 pub(super) struct Case {
@@ -17,6 +19,10 @@ pub(super) struct Case {
     pub(super) docs: String,
     /// An expression on `json`.
     pub(super) condition: String,
+    /// Further terms of the condition, which begin with `&&`. They leave a value to a later case that fits better.
+    pub(super) preference: Option<String>,
+    /// The name of a subclass, for an object without a tag: `WithSword` by the field that only it has.
+    pub(super) alias: Option<String>,
     /// The only key of the object around the content.
     pub(super) wrapper: Option<String>,
     pub(super) content: Content,
@@ -36,7 +42,19 @@ impl Model<'_> {
         let names: Vec<_> =
             variants.iter().map(|one| scope.claim(&pascal(&label(&one.shape)), "Case")).collect();
         let reserved = format!("{OF_CLASS} Unknown {}", names.join(" "));
-        let cases = variants.iter().zip(names).map(|(Variant { shape, docs }, name)| {
+        let defs = self.defs;
+        let objects: Vec<_> = variants.iter().map(|one| objects(&one.shape, defs)).collect();
+        let keys = objects.iter().flatten().flat_map(|object| object.fields.keys());
+        keys.map(|key| pascal(key)).for_each(|name| drop(scope.claim(&name, "")));
+        let cases = variants.iter().zip(names).enumerate().map(|(index, (Variant { shape, docs }, name))| {
+            let alias = own_key(shape, &objects.concat())
+                .map(|key| scope.claim(&format!("With{}", pascal(key)), "Case"));
+            let preference = match shape.alternatives(defs).as_slice() {
+                [Shape::Object(object)] => {
+                    preference(object, &objects.get(index + 1..).unwrap_or_default().concat(), defs)
+                }
+                _ => None,
+            };
             let (hint, mut scope) = (format!("{union}{name}"), Scope::of_type(&name, &reserved));
             let wrapped = only_field(shape);
             let content = match wrapped.map_or(shape, |(_, field)| &field.shape) {
@@ -51,6 +69,8 @@ impl Model<'_> {
                 name,
                 docs: docs.clone(),
                 condition,
+                preference,
+                alias,
                 wrapper: wrapped.map(|(key, _)| key.clone()),
                 content,
             }
@@ -59,9 +79,67 @@ impl Model<'_> {
     }
 }
 
+fn objects<'a>(shape: &'a Shape, defs: &'a Defs) -> Vec<&'a Object> {
+    let all = shape.alternatives(defs).into_iter();
+    all.filter_map(|one| if let Shape::Object(object) = one { Some(object) } else { None }).collect()
+}
+
+/// A required key of an object without a label that no other of `all` has.
+fn own_key<'a>(shape: &'a Shape, all: &[&Object]) -> Option<&'a String> {
+    let Shape::Object(Object { fields, .. }) = shape else { return None };
+    let is_own = |key: &String| all.iter().filter(|other| other.fields.contains_key(key)).count() == 1;
+    let own = fields.iter().find(|(key, field)| field.is_required && is_own(key));
+    own.map(|(key, _)| key).filter(|_| label(shape) == "Object")
+}
+
+/// The terms that tell `object` from those of `later` whose values can meet its condition.
+fn preference(object: &Object, later: &[&Object], defs: &Defs) -> Option<String> {
+    let is_rival = |other: &&&Object| {
+        checked_fields(object).iter().all(|(key, own)| match (&own.shape, other.fields.get(*key)) {
+            (Shape::Constant(_), Some(Field { shape: shape @ Shape::Constant(_), .. })) => {
+                *shape == own.shape
+            }
+            (_, field) => !own.is_tag && (field.is_some() || !own.is_required),
+        })
+    };
+    let mut terms = BTreeSet::new();
+    for rival in later.iter().filter(is_rival) {
+        let foreign = rival.fields.keys().filter(|key| !object.fields.contains_key(*key));
+        terms.extend(foreign.map(|key| format!(" && json[{}].Kind == dn::JsonKind.Missing", literal(key))));
+        for (key, field) in &object.fields {
+            if rival.fields.get(key).is_none_or(|other| other.shape != field.shape) {
+                let json = format!("json[{}]", literal(key));
+                terms.insert(format!(
+                    " && {}",
+                    or_absent(field, &json, fits_known(&field.shape, &json, defs, 1))
+                ));
+            }
+        }
+    }
+    (!terms.is_empty()).then(|| terms.into_iter().collect())
+}
+
+/// The tags of an object, or else its required and constant fields.
+fn checked_fields(object: &Object) -> Vec<(&String, &Field)> {
+    let is_constant = |field: &Field| matches!(field.shape, Shape::Constant(_));
+    let fields =
+        object.fields.iter().filter(|(_, field)| field.is_required || field.is_tag || is_constant(field));
+    let (tags, others): (Vec<_>, Vec<_>) =
+        fields.partition(|(_, field)| field.is_tag || (field.is_required && is_constant(field)));
+    if tags.is_empty() { others } else { tags }
+}
+
+fn or_absent(field: &Field, json: &str, condition: String) -> String {
+    if field.is_required || field.is_tag {
+        condition
+    } else {
+        format!("({json}.Kind == dn::JsonKind.Missing || {condition})")
+    }
+}
+
 /// The field of an object whose only key is the tag.
 fn only_field(shape: &Shape) -> Option<(&String, &Field)> {
-    let Shape::Object(Object { fields, others: None }) = shape else { return None };
+    let Shape::Object(Object { fields, others: None, .. }) = shape else { return None };
     let is_content = |field: &Field| field.is_required && !matches!(field.shape, Shape::Constant(_));
     fields.first_key_value().filter(|(_, field)| fields.len() == 1 && is_content(field))
 }
@@ -95,39 +173,62 @@ fn fits(shape: &Shape, json: &str, defs: &Defs, depth: u8) -> String {
         Shape::Null => is("Null"),
         Shape::Bool => is("Boolean"),
         Shape::Number(number) if number.is_integer => format!("{json}.IsInteger"),
+        // serde_json writes a float that is not finite as `null`.
+        Shape::Number(number) if number.format.is_some() && json != "json" => {
+            format!("({} || {})", is("Number"), is("Null"))
+        }
         Shape::Number(_) => is("Number"),
+        Shape::Ruled(inner, _) => fits(inner, json, defs, depth),
         Shape::Text(_) => is("Text"),
         Shape::Constant(Value::String(text)) => format!("{json}.IsText({})", literal(text)),
         Shape::Constant(value) => format!("{json}.DeepEquals({})", constant(value)),
         Shape::List(..) | Shape::Tuple(_) if depth == 0 => is("Array"),
         Shape::List(item, _) => format!("{} && ({json}.Count == 0 || {})", is("Array"), child(item, "0")),
-        Shape::Tuple(items) => {
-            let children = items.iter().enumerate().map(|(index, item)| child(item, &index.to_string()));
-            all([is("Array"), format!("{json}.Count == {}", items.len())]
-                .into_iter()
-                .chain(children)
-                .collect())
+        Shape::Tuple(tuple) => {
+            let count = tuple.required_count();
+            let children = tuple
+                .items
+                .iter()
+                .take(count)
+                .enumerate()
+                .map(|(index, item)| child(item, &index.to_string()));
+            let len = match tuple.items.len() {
+                _ if tuple.rest.is_some() => format!("{json}.Count >= {count}"),
+                len if len == count => format!("{json}.Count == {count}"),
+                len => format!("{json}.Count >= {count} && {json}.Count <= {len}"),
+            };
+            all([is("Array"), len].into_iter().chain(children).collect())
         }
+        Shape::Object(_) if depth == 0 => is("Map"),
         Shape::Object(object) => {
-            let required = object.fields.iter().filter(|(_, field)| field.is_required && depth > 0);
-            let (tags, others): (Vec<_>, Vec<_>) =
-                required.partition(|(_, field)| matches!(field.shape, Shape::Constant(_)));
-            let checked = if tags.is_empty() { others } else { tags };
-            let conditions: Vec<_> =
-                checked.iter().map(|(key, field)| child(&field.shape, &literal(key))).collect();
-            if conditions.is_empty() { is("Map") } else { all(conditions) }
+            let checked = checked_fields(object);
+            let conditions = checked.iter().map(|(key, field)| {
+                let (json, fits) =
+                    (format!("{json}[{}]", literal(key)), if field.is_tag { fits_known } else { fits });
+                or_absent(field, &json, fits(&field.shape, &json, defs, depth - 1))
+            });
+            let is_all_optional = checked.iter().all(|(_, field)| !field.is_required && !field.is_tag);
+            all(is_all_optional.then(|| is("Map")).into_iter().chain(conditions).collect())
         }
         Shape::Named(_) | Shape::Union(_) => {
-            let mut any: Vec<_> =
-                shape.alternatives(defs).iter().map(|one| fits(one, json, defs, depth)).collect();
-            any.dedup();
             // A later server may have further alternatives, which the inner type reads as unknown.
-            let is_open = any.len() > 1 && json != "json";
-            match any.as_slice() {
-                [] => "false".to_owned(),
-                _ if is_open => fits(&Shape::Any, json, defs, depth),
-                _ => format!("({})", any.join(" || ")),
-            }
+            let any = alternatives(shape, json, defs, depth);
+            if any.len() > 1 && json != "json" { fits(&Shape::Any, json, defs, depth) } else { either(&any) }
         }
     }
+}
+
+/// Like [`fits`], but only the alternatives that the shape has today fit.
+fn fits_known(shape: &Shape, json: &str, defs: &Defs, depth: u8) -> String {
+    either(&alternatives(shape, json, defs, depth))
+}
+
+fn either(conditions: &[String]) -> String {
+    if conditions.is_empty() { "false".to_owned() } else { format!("({})", conditions.join(" || ")) }
+}
+
+fn alternatives(shape: &Shape, json: &str, defs: &Defs, depth: u8) -> Vec<String> {
+    let mut any: Vec<_> = shape.alternatives(defs).iter().map(|one| fits(one, json, defs, depth)).collect();
+    any.dedup();
+    any
 }

@@ -14,7 +14,7 @@ use crate::shape::Shape;
 const OF_CLIENT: &str = "AddListener ApiOutdated CheckAsync Dispose Dropped Error Gap Handshake IsApiOutdated Kicked Notify NotifyBytes On \
     OnBytes PingAsync ReadyAsync Reason Reconnected RemoveListener RequestAsync RequestBytesAsync RoundTrip RunAsync State StateChanged Stay Subscribe \
     Sync SyncRoot Update Version";
-const OF_SYNCED: &str = "Dispose IsLive Status StatusChanged Time Updated Value";
+const OF_SYNCED: &str = "Dispose IsLive Now Status StatusChanged Time Updated Value";
 const OF_CHANNEL: &str = "AddListener Dispose HistoryAsync IsLive MembersAsync Name On OnClient Position Presence Received RemoveListener Reset \
     SendAsync SetInfo Status StatusChanged";
 
@@ -84,14 +84,16 @@ fn event(route: &str, kind: &Type, scope: &mut Scope) -> String {
 }
 
 fn state(name: &str, room: &Room<Shape>, prefix: &str, model: &mut Model<'_>) -> String {
-    let mut scope = Scope::of_type(name, OF_SYNCED);
+    // Programs of earlier releases use a part `now` as `Now`, so it hides the clock of `Synced`.
+    let mut scope = Scope::of_type(name, &OF_SYNCED.replace(" Now ", " "));
     let parameters = "dn::DunlinClient client, dn::Request request, dn::SyncOptions<dn::JsonValue> options";
     let mut members =
         vec![format!("internal {name}({parameters})\n    : base(client, request, options) {{ }}")];
     members.extend(room.parts.iter().map(|(key, shape)| {
         let kind = model.of_state(shape, &format!("{prefix}{}", pascal(key)));
         let value = kind.view(&Place::field("Value", &literal(key)));
-        format!("public {} {} => {value};", kind.view_name(), scope.claim(&pascal(key), "Part"))
+        let part = scope.claim(&pascal(key), "Part");
+        format!("public {}{} {part} => {value};", if part == "Now" { "new " } else { "" }, kind.view_name())
     }));
     let docs = docs("The synchronized state of a room. Before the first snapshot its parts read as empty.");
     block(&format!("{docs}public sealed partial class {name} : dn::Synced"), &members)

@@ -16,7 +16,7 @@ pub(super) fn declarations(model: &Model<'_>) -> Vec<String> {
         let docs = docs(text);
         match body {
             Body::Class(class, view_name) => {
-                let mut members = properties(class);
+                let mut members = properties(class, &[]);
                 let read = read(class, &format!("new api::{name}"), "json");
                 members.push(format!("public static api::{name} FromJson(dn::JsonValue json) => {read};"));
                 members.push(format!("public dn::JsonValue ToJson() => {};", write(class)));
@@ -31,29 +31,37 @@ pub(super) fn declarations(model: &Model<'_>) -> Vec<String> {
     items
 }
 
-fn properties(class: &Class) -> Vec<String> {
+/// The properties that the class does not inherit.
+fn properties(class: &Class, inherited: &[&Property]) -> Vec<String> {
     let others = class.others.iter().map(|(name, kind)| {
-        docs("The fields that have no property.")
-            + &property(name, &Type::Dictionary(Box::new(kind.clone())), true)
+        let kind = Type::Dictionary(Box::new(kind.clone())).name();
+        docs("The fields that have no property.") + &format!("public {kind} {name} {{ get; set; }} = new();")
     });
-    let own =
-        class.properties.iter().map(|one| docs(&one.docs) + &property(&one.name, &one.kind, one.is_required));
-    own.chain(others).collect()
+    let own = class.properties.iter().filter(|one| inherited.iter().all(|other| other.name != one.name));
+    own.map(property).chain(others).collect()
 }
 
-fn property(name: &str, kind: &Type, is_required: bool) -> String {
-    let initial = kind.initial(is_required).map(|value| format!(" = {value};")).unwrap_or_default();
-    format!("public {} {name} {{ get; set; }}{initial}", kind.name())
+fn property(one: &Property) -> String {
+    let initial = initial(one).map(|value| format!(" = {value};")).unwrap_or_default();
+    format!("{}public {} {} {{ get; set; }}{initial}", docs(&one.docs), one.kind.name(), one.name)
+}
+
+fn initial(Property { kind, is_required, default, .. }: &Property) -> Option<String> {
+    let Some(default) = default else { return kind.initial(*is_required) };
+    let kind = if let Type::Optional(inner) = kind { &**inner } else { kind };
+    Some(kind.read(&format!("dn::JsonValue.Parse({})", literal(&default.to_string()))))
 }
 
 fn read(class: &Class, new: &str, json: &str) -> String {
-    let own = class.properties.iter().map(|Property { key, name, kind, .. }| {
+    let own = class.properties.iter().map(|one @ Property { key, name, kind, .. }| {
         let field = if matches!(kind, Type::Json | Type::Optional(_)) {
             format!("{json}[{}]", literal(key))
         } else {
             format!("{json}.Require({})", literal(key))
         };
-        format!("{name} = {}", kind.read(&field))
+        let default = one.default.as_ref().and_then(|_| initial(one));
+        let default = default.map(|value| format!("{field}.Kind == dn::JsonKind.Missing ? {value} : "));
+        format!("{name} = {}{}", default.unwrap_or_default(), kind.read(&field))
     });
     let others = class.others.iter().map(|(name, kind)| {
         let keys =
@@ -67,8 +75,9 @@ fn read(class: &Class, new: &str, json: &str) -> String {
 fn write(class: &Class) -> String {
     let constants =
         class.constants.iter().map(|(key, value)| format!("[{}] = {}", literal(key), constant(value)));
-    let own = class.properties.iter().map(|Property { key, name, kind, is_required, .. }| {
-        format!("[{}] = {}", literal(key), kind.write_or(name, if *is_required { "Null" } else { "Missing" }))
+    let own = class.properties.iter().map(|Property { key, name, kind, is_required, default, .. }| {
+        let absent = if *is_required || default.is_some() { "Null" } else { "Missing" };
+        format!("[{}] = {}", literal(key), kind.write_or(name, absent))
     });
     let object = initializer("new dn::JsonObject", constants.chain(own));
     match &class.others {
@@ -139,25 +148,56 @@ fn union(name: &str, cases: &[Case]) -> String {
         name: "Unknown".to_owned(),
         docs: "An alternative that this client does not know, or none.".to_owned(),
         condition: String::new(),
+        preference: None,
+        alias: None,
         wrapper: None,
         content: Content::Value("Json".to_owned(), Type::Json),
     };
-    let reads = cases.iter().map(|case| format!("if ({}) return {};", case.condition, read_case(name, case)));
-    let reads: Vec<_> = reads.chain([format!("return {};", read_case(name, &unknown))]).collect();
-    let mut members = vec![
-        format!("private {name}() {{ }}"),
+    let common = common_properties(name, cases);
+    let select = |case: &Case, preference: &str| {
+        format!("if ({}{preference}) return {};", case.condition, read_case(name, case))
+    };
+    let preferred = cases.iter().map(|case| select(case, case.preference.as_deref().unwrap_or_default()));
+    let others = cases.iter().filter(|case| case.preference.is_some()).map(|case| select(case, ""));
+    // An unknown alternative is no error, whatever fields it has.
+    let readable = common.iter().map(|one @ Property { key, name, kind, .. }| {
+        let (field, initial) =
+            (format!("json[{}]", literal(key)), initial(one).unwrap_or_else(|| "default".to_owned()));
+        format!("{name} = {field}.ReadOr<{}>({}, {initial})", kind.name(), kind.reader())
+    });
+    let last = read_case(name, &unknown);
+    let last = if common.is_empty() { last } else { initializer(&last, readable) };
+    let reads: Vec<_> = preferred.chain(others).chain([format!("return {last};")]).collect();
+    let mut members = vec![format!("private {name}() {{ }}")];
+    members.extend(common.iter().copied().map(property));
+    members.extend([
         block(&format!("public static api::{name} FromJson(dn::JsonValue json)"), &reads),
         "public abstract dn::JsonValue ToJson();".to_owned(),
         TO_STRING.to_owned(),
-    ];
-    members.extend(cases.iter().chain([&unknown]).map(|case| case_class(name, case)));
+    ]);
+    members.extend(cases.iter().chain([&unknown]).map(|case| case_class(name, case, &common)));
     block(&format!("public abstract partial class {name}"), &members)
+}
+
+/// The properties that all cases have, such as the fields of a struct with a flattened enum.
+fn common_properties<'a>(union: &str, cases: &'a [Case]) -> Vec<&'a Property> {
+    let mut all = cases.iter().map(|case| match (&case.content, &case.wrapper) {
+        (Content::Fields(class), None) => class.properties.as_slice(),
+        _ => &[],
+    });
+    let is_same = |a: &Property, b: &Property| {
+        (&a.key, &a.name, &a.kind, a.is_required, &a.default)
+            == (&b.key, &b.name, &b.kind, b.is_required, &b.default)
+    };
+    let first =
+        all.next().unwrap_or_default().iter().filter(|one| ![union, "Json"].contains(&one.name.as_str()));
+    first.filter(|one| all.clone().all(|others| others.iter().any(|other| is_same(one, other)))).collect()
 }
 
 fn read_case(union: &str, case: &Case) -> String {
     let json =
         case.wrapper.as_ref().map_or_else(|| "json".to_owned(), |key| format!("json[{}]", literal(key)));
-    let new = format!("new api::{union}.{}", case.name);
+    let new = format!("new api::{union}.{}", case.alias.as_ref().unwrap_or(&case.name));
     match &case.content {
         Content::Constant(_) => format!("{new}()"),
         Content::Value(_, kind) => format!("{new}({})", kind.read(&json)),
@@ -165,7 +205,8 @@ fn read_case(union: &str, case: &Case) -> String {
     }
 }
 
-fn case_class(union: &str, Case { name, docs: text, wrapper, content, .. }: &Case) -> String {
+fn case_class(union: &str, case: &Case, common: &[&Property]) -> String {
+    let Case { name, docs: text, wrapper, content, alias, .. } = case;
     let (mut members, json) = match content {
         Content::Constant(value) => (Vec::new(), constant(value)),
         Content::Value(property, kind) => {
@@ -175,11 +216,21 @@ fn case_class(union: &str, Case { name, docs: text, wrapper, content, .. }: &Cas
             ];
             (members, kind.write(property))
         }
-        Content::Fields(class) => (properties(class), write(class)),
+        Content::Fields(class) => (properties(class, common), write(class)),
     };
     let wrapped = wrapper
         .as_ref()
         .map(|key| initializer("new dn::JsonObject", [format!("[{}] = {json}", literal(key))]));
     members.push(format!("public override dn::JsonValue ToJson() => {};", wrapped.unwrap_or(json)));
-    block(&format!("{}public sealed partial class {name} : api::{union}", docs(text)), &members)
+    let class = |head: &str, name: &str, base: &str, members: &[String]| {
+        block(&format!("{}public {head} class {name} : api::{base}", docs(text)), members)
+    };
+    match alias {
+        Some(alias) => {
+            class("partial", name, union, &members)
+                + "\n"
+                + &class("sealed partial", alias, &format!("{union}.{name}"), &[])
+        }
+        None => class("sealed partial", name, union, &members),
+    }
 }

@@ -30,7 +30,7 @@ impl Type {
             Self::Primitive(keyword) => (*keyword).to_owned(),
             Self::Array(item) => format!("{}[]", item.name()),
             Self::Dictionary(value) => format!("scg::Dictionary<string, {}>", value.name()),
-            Self::Tuple(items) => tuple(items, |item, _| item.name()),
+            Self::Tuple(items) | Self::OpenTuple(items, ..) => tuple(items, |item, _| item.name()),
             Self::Optional(inner) => format!("{}?", inner.name()),
             Self::Class(name, _) | Self::Enum(name, _) | Self::Union(name) => format!("api::{name}"),
         }
@@ -64,6 +64,10 @@ impl Type {
             Self::Array(item) => format!("{json}.AsArray<{}>({})", item.name(), item.reader()),
             Self::Dictionary(value) => format!("{json}.AsDictionary<{}>({})", value.name(), value.reader()),
             Self::Tuple(items) => tuple(items, |item, index| item.read(&format!("{json}[{index}]"))),
+            Self::OpenTuple(items, _, has_rest) => tuple(items, |item, index| {
+                let is_rest = *has_rest && index + 1 == items.len();
+                item.read(&if is_rest { format!("{json}.Skip({index})") } else { format!("{json}[{index}]") })
+            }),
             Self::Optional(inner) => {
                 format!("({json}.HasValue ? {} : ({})null)", inner.read(json), self.name())
             }
@@ -94,6 +98,13 @@ impl Type {
                 let items = tuple(items, |item, index| item.write(&format!("{value}.Item{}", index + 1)));
                 format!("new dn::JsonArray{items}")
             }
+            Self::OpenTuple(items, required_count, has_rest) => {
+                let items = tuple(items, |item, index| {
+                    let absent = if index < *required_count { "Null" } else { "Missing" };
+                    item.write_or(&format!("{value}.Item{}", index + 1), absent)
+                });
+                format!("new dn::JsonArray{items}.AsTuple({has_rest})")
+            }
             Self::Optional(_) => self.write_or(value, "Null"),
             Self::Class(..) | Self::Union(_) => format!("{value}.ToJson()"),
             Self::Enum(_, converter) => format!("api::{converter}.ToJson({value})"),
@@ -104,7 +115,7 @@ impl Type {
     pub(super) fn write_or(&self, value: &str, absent: &str) -> String {
         let Self::Optional(inner) = self else { return self.write(value) };
         let is_struct = matches!(**inner, Self::Primitive(keyword) if keyword != "string")
-            || matches!(**inner, Self::Tuple(_) | Self::Enum(..));
+            || matches!(**inner, Self::Tuple(_) | Self::OpenTuple(..) | Self::Enum(..));
         let present = inner.write(&format!("{value}{}", if is_struct { ".Value" } else { "" }));
         format!("({value} is null ? dn::JsonValue.{absent} : {present})")
     }

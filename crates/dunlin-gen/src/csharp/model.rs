@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::cases::Case;
 use super::names::{Scope, pascal};
-use crate::shape::{Defs, Number, Object, Shape, Variant};
+use crate::shape::{Defs, Field, Number, Object, Shape, Tuple, Variant};
 
 /// The methods of each generated class.
 pub(super) const OF_CLASS: &str = "FromJson ToJson";
@@ -20,6 +20,8 @@ pub(super) enum Type {
     Dictionary(Box<Self>),
     /// At least two items.
     Tuple(Vec<Self>),
+    /// A tuple that may end after this number of items. With `true`, its last item is the array of the rest.
+    OpenTuple(Vec<Self>, usize, bool),
     /// Neither of `Json` nor of another optional type.
     Optional(Box<Self>),
     /// With the name of its view.
@@ -56,6 +58,8 @@ pub(super) struct Property {
     pub(super) name: String,
     pub(super) kind: Type,
     pub(super) is_required: bool,
+    /// The value of a new or absent property, where C#'s `null` cannot stand for it.
+    pub(super) default: Option<Value>,
     pub(super) docs: String,
 }
 
@@ -142,12 +146,20 @@ impl<'a> Model<'a> {
                 name: scope.claim(&pascal(key), "Value"),
                 kind: if field.is_required { kind } else { kind.optional() },
                 is_required: field.is_required,
+                default: field.default.clone().filter(|_| self.needs_default(field)),
                 docs: field.docs.clone(),
             });
         }
         let others = object.others.as_ref().map(|shape| self.of(shape, &format!("{hint}Other")));
         class.others = others.map(|kind| (scope.claim("Others", "Value"), kind));
         class
+    }
+
+    /// A tag has to be sent, and `null` has to be told from the default.
+    fn needs_default(&self, field: &Field) -> bool {
+        field.is_tag
+            || matches!(field.shape, Shape::Constant(_))
+            || field.shape.alternatives(self.defs).contains(&&Shape::Null)
     }
 
     fn named(&mut self, name: &str) -> Type {
@@ -201,12 +213,25 @@ impl<'a> Model<'a> {
             Shape::Object(Object { others: Some(values), .. }) => {
                 Type::Dictionary(Box::new(self.of(values, &format!("{hint}Value"))))
             }
-            Shape::Tuple(items) if items.len() > 1 => {
-                let items =
-                    items.iter().zip(1..).map(|(item, number)| self.of(item, &format!("{hint}Item{number}")));
-                Type::Tuple(items.collect())
-            }
+            Shape::Tuple(tuple) if tuple.items.len() > 1 => self.tuple(tuple, hint),
             _ => Type::Json,
+        }
+    }
+
+    fn tuple(&mut self, tuple: &Tuple, hint: &str) -> Type {
+        let required_count = tuple.required_count();
+        let items = tuple.items.iter().zip(1..).map(|(item, number)| {
+            let kind = self.of(item, &format!("{hint}Item{number}"));
+            if number <= required_count { kind } else { kind.optional() }
+        });
+        let mut items: Vec<_> = items.collect();
+        items.extend(
+            tuple.rest.iter().map(|rest| Type::Array(Box::new(self.of(rest, &format!("{hint}Rest"))))),
+        );
+        if required_count == items.len() {
+            Type::Tuple(items)
+        } else {
+            Type::OpenTuple(items, required_count, tuple.rest.is_some())
         }
     }
 }

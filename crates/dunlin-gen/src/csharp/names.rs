@@ -30,7 +30,7 @@ impl Scope {
 }
 
 /// The identifier for any text: `is_away`, `isAway` and `IS-AWAY` give `IsAway`.
-pub(super) fn pascal(text: &str) -> String {
+pub(crate) fn pascal(text: &str) -> String {
     let mut name = String::new();
     for word in text.split(|letter| !is_letter_or_digit(letter)) {
         let is_upper_case = !word.chars().any(char::is_lowercase);

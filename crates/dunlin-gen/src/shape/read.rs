@@ -1,10 +1,11 @@
-//! Reads JSON Schema as schemars, Pydantic and zod write it. Keywords that no type of a client can express are ignored.
+//! Reads JSON Schema as schemars, Pydantic and zod write it. `rules.rs` has the keywords that no type of a client can express.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
-use super::{Bounds, Defs, Field, Number, Object, Shape, Text, Variant};
+use super::rules::rules;
+use super::{Bounds, Defs, Field, Number, Object, Rule, Shape, TAG_KEYWORD, Text, Tuple, Variant};
 
 /// Limits the recursion of types that are merged with themselves.
 const DEPTH_MAX: usize = 64;
@@ -29,11 +30,13 @@ type Result<T> = std::result::Result<T, ShapeError>;
 pub(crate) struct Reader<'a> {
     defs: &'a Map<String, Value>,
     depth: usize,
+    /// Whether the shapes keep all that the schemas say, for checks. Else they are the types for generators.
+    is_exact: bool,
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) const fn new(defs: &'a Map<String, Value>) -> Self {
-        Self { defs, depth: 0 }
+    pub(crate) const fn new(defs: &'a Map<String, Value>, is_exact: bool) -> Self {
+        Self { defs, depth: 0, is_exact }
     }
 
     /// All named types, or the name of the first invalid one with its error.
@@ -48,6 +51,11 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn shape(self, schema: &Value) -> Result<Shape> {
+        self.part(schema, false)
+    }
+
+    /// `is_of_object` says that the schema adds fields to an object, as serde's `flatten` does.
+    fn part(self, schema: &Value, is_of_object: bool) -> Result<Shape> {
         let schema = match schema {
             Value::Object(schema) => schema,
             Value::Bool(true) => return Ok(Shape::Any),
@@ -56,21 +64,50 @@ impl<'a> Reader<'a> {
         };
         let inner = self.deeper()?;
         let mut shape = inner.own_shape(schema)?;
+        let is_of_object = is_of_object || matches!(shape, Shape::Object(_));
         if let Some(reference) = schema.get("$ref").and_then(Value::as_str) {
             shape = inner.both(shape, inner.named(reference)?)?;
         }
         for part in list(schema, "allOf") {
-            shape = inner.both(shape, inner.shape(part)?)?;
+            shape = inner.both(shape, inner.part(part, is_of_object)?)?;
         }
         for key in ["anyOf", "oneOf"].into_iter().filter(|key| schema.contains_key(*key)) {
             let variants = list(schema, key).iter().map(|variant| inner.variant(variant));
-            shape = inner.both(shape, union(variants.collect::<Result<_>>()?))?;
+            let variants: Vec<_> = variants.collect::<Result<_>>()?;
+            let is_optional = is_of_object && variants.iter().any(|variant| variant.shape == Shape::Any);
+            shape =
+                inner.both(shape, if is_optional { inner.optional(variants)? } else { union(variants) })?;
         }
+        shape = self.ruled(shape, rules(schema, self.defs));
         // OpenAPI 3.0 has no type `null`.
         if schema.get("nullable") == Some(&Value::Bool(true)) {
-            shape = union([shape, Shape::Null].map(|shape| Variant { shape, docs: String::new() }).into());
+            shape = any_of([shape, Shape::Null]);
         }
         Ok(shape)
+    }
+
+    /// A flattened `Option` of an enum. Clients get the fields of all its variants as optional ones.
+    fn optional(self, variants: Vec<Variant>) -> Result<Shape> {
+        let objects = variants.into_iter().map(|one| self.both(Shape::Object(Object::default()), one.shape));
+        let objects = any_of(objects.collect::<Result<Vec<_>>>()?);
+        if self.is_exact {
+            return Ok(objects);
+        }
+        let (mut all, no_defs) = (Object::default(), Defs::new());
+        for object in objects.alternatives(&no_defs) {
+            let Shape::Object(Object { fields, others, .. }) = object else { continue };
+            all.others = all.others.or_else(|| others.clone());
+            for (name, field) in fields {
+                let known = all.fields.remove(name).map(|known| known.shape);
+                let shape = any_of(known.into_iter().chain([field.shape.clone()]));
+                all.fields.insert(name.clone(), Field { shape, is_required: false, ..field.clone() });
+            }
+        }
+        Ok(Shape::Object(all))
+    }
+
+    fn ruled(self, shape: Shape, rules: BTreeSet<Rule>) -> Shape {
+        if self.is_exact && !rules.is_empty() { Shape::Ruled(Box::new(shape), rules) } else { shape }
     }
 
     fn deeper(self) -> Result<Self> {
@@ -100,6 +137,7 @@ impl<'a> Reader<'a> {
         match shape {
             Shape::Named(name) => self.deeper()?.check_not_circular(&self.resolved(name)?),
             Shape::Union(variants) => variants.iter().try_for_each(|one| self.check_not_circular(&one.shape)),
+            Shape::Ruled(inner, _) => self.check_not_circular(inner),
             _ => Ok(()),
         }
     }
@@ -111,7 +149,7 @@ impl<'a> Reader<'a> {
         if let Some(value) = schema.get("const") {
             return Ok(constant(value));
         }
-        let shapes = match (schema.get("enum"), schema.get("type")) {
+        let shapes: Vec<_> = match (schema.get("enum"), schema.get("type")) {
             (Some(_), _) => list(schema, "enum").iter().map(constant).collect(),
             (_, Some(Value::Array(kinds))) => {
                 kinds.iter().map(|kind| self.of_type(kind, schema)).collect::<Result<_>>()?
@@ -120,7 +158,7 @@ impl<'a> Reader<'a> {
             _ if schema.contains_key("properties") => vec![self.object(schema)?],
             _ => vec![Shape::Any],
         };
-        Ok(union(shapes.into_iter().map(|shape| Variant { shape, docs: String::new() }).collect()))
+        Ok(any_of(shapes))
     }
 
     fn of_type(self, kind: &Value, schema: &Map<String, Value>) -> Result<Shape> {
@@ -136,9 +174,8 @@ impl<'a> Reader<'a> {
                 rules: text("format").into_iter().chain(text("pattern")).collect(),
             }),
             Some("array") => match (schema.get("prefixItems"), schema.get("items")) {
-                (Some(Value::Array(items)), _) | (_, Some(Value::Array(items))) => {
-                    Shape::Tuple(items.iter().map(|item| self.shape(item)).collect::<Result<_>>()?)
-                }
+                (Some(Value::Array(items)), rest) => self.tuple(items, rest, schema)?,
+                (_, Some(Value::Array(items))) => self.tuple(items, schema.get("additionalItems"), schema)?,
                 (_, item) => {
                     let item = item.map_or(Ok(Shape::Any), |item| self.shape(item))?;
                     Shape::List(Box::new(item), bounds(schema, "minItems", "maxItems", 0.0))
@@ -151,27 +188,55 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Without `minItems` all `items` are required, and without a schema for the `rest` there is none.
+    fn tuple(self, items: &[Value], rest: Option<&Value>, schema: &Map<String, Value>) -> Result<Shape> {
+        let count = u32::try_from(items.len()).map_or(f64::INFINITY, f64::from);
+        let mut len = bounds(schema, "minItems", "maxItems", count);
+        let rest = rest.filter(|rest| **rest != Value::Bool(false) && len.max > count);
+        if rest.is_none() {
+            len.max = len.max.min(count);
+        }
+        let items = items.iter().map(|item| self.shape(item)).collect::<Result<_>>()?;
+        let rest = rest.map(|rest| self.shape(rest)).transpose()?.map(Box::new);
+        Ok(Shape::Tuple(Tuple { items, rest, len }))
+    }
+
     fn object(self, schema: &Map<String, Value>) -> Result<Shape> {
         let entries = |key| schema.get(key).and_then(Value::as_object).into_iter().flatten();
         let mut fields = BTreeMap::new();
         for (name, field) in entries("properties") {
             let Variant { shape, docs } = self.variant(field)?;
             let is_required = list(schema, "required").iter().any(|required| required == name);
-            fields.insert(name.clone(), Field { shape, is_required, docs });
+            let is_tag = field.get(TAG_KEYWORD).is_some();
+            let default = field.get("default").filter(|value| !is_required && !value.is_null()).cloned();
+            let is_required = is_required || (is_tag && self.is_exact);
+            fields.insert(name.clone(), Field { shape, is_required, is_tag, default, docs });
         }
         let additional = ["additionalProperties", "unevaluatedProperties"].map(|key| schema.get(key));
         let others =
             entries("patternProperties").map(|(_, value)| value).chain(additional.into_iter().flatten());
         let others = others.filter(|value| **value != Value::Bool(false)).map(|value| self.variant(value));
         let others = others.collect::<Result<Vec<_>>>()?;
-        Ok(Shape::Object(Object { fields, others: (!others.is_empty()).then(|| Box::new(union(others))) }))
+        let patterns =
+            entries("patternProperties").map(|(pattern, _)| Shape::Text(Text::any([pattern.clone()])));
+        let patterns: Vec<_> = patterns.collect();
+        let keys = match schema.get("propertyNames") {
+            _ if !self.is_exact => None,
+            Some(keys) => Some(self.shape(keys)?),
+            None => (!patterns.is_empty() && patterns.len() == others.len()).then(|| any_of(patterns)),
+        };
+        let others = (!others.is_empty()).then(|| Box::new(union(others)));
+        Ok(Shape::Object(Object { fields, others, keys: keys.map(Box::new) }))
     }
 
-    /// The values that have both shapes. serde's `flatten` and `tag` need this for objects; of other shapes the narrower kind wins.
+    /// The values that have both shapes. serde's `flatten` and `tag` need this for objects.
     fn both(self, first: Shape, second: Shape) -> Result<Shape> {
         Ok(match (first, second) {
             (Shape::Any, other) | (other, Shape::Any) => other,
             (first, second) if first == second => first,
+            (Shape::Ruled(inner, rules), other) | (other, Shape::Ruled(inner, rules)) => {
+                self.ruled(self.both(other, *inner)?, rules)
+            }
             (Shape::Named(name), other) | (other, Shape::Named(name)) => {
                 let inner = self.deeper()?;
                 inner.both(other, inner.resolved(&name)?)?
@@ -184,7 +249,21 @@ impl<'a> Reader<'a> {
             }
             (Shape::Object(first), Shape::Object(second)) => Shape::Object(self.both_objects(first, second)?),
             (Shape::Constant(value), _) | (_, Shape::Constant(value)) => Shape::Constant(value),
-            (first, second) if std::mem::discriminant(&first) == std::mem::discriminant(&second) => first,
+            (Shape::Number(first), Shape::Number(second)) => Shape::Number(Number {
+                is_integer: first.is_integer || second.is_integer,
+                range: first.range.intersection(second.range),
+                ..first
+            }),
+            (Shape::Text(first), Shape::Text(second)) => Shape::Text(Text {
+                len: first.len.intersection(second.len),
+                rules: &first.rules | &second.rules,
+            }),
+            (Shape::List(first, len), Shape::List(second, other_len)) => {
+                Shape::List(Box::new(self.both(*first, *second)?), len.intersection(other_len))
+            }
+            (tuple @ Shape::Tuple(_), other @ (Shape::Tuple(_) | Shape::List(..)))
+            | (other @ Shape::List(..), tuple @ Shape::Tuple(_)) => self
+                .ruled(tuple, [Rule { keyword: "allOf".to_owned(), content: format!("{other:?}") }].into()),
             _ => Shape::Union(Vec::new()),
         })
     }
@@ -197,8 +276,19 @@ impl<'a> Reader<'a> {
             }
             object.fields.insert(name, field);
         }
-        Ok(Object { fields: object.fields, others: object.others.or(other.others) })
+        let either = |first: Option<Box<Shape>>, second: Option<Box<Shape>>| match (first, second) {
+            (Some(first), Some(second)) if self.is_exact => {
+                self.both(*first, *second).map(|both| Some(Box::new(both)))
+            }
+            (first, second) => Ok(first.or(second)),
+        };
+        let (others, keys) = (either(object.others, other.others)?, either(object.keys, other.keys)?);
+        Ok(Object { fields: object.fields, others, keys })
     }
+}
+
+fn any_of(shapes: impl IntoIterator<Item = Shape>) -> Shape {
+    union(shapes.into_iter().map(|shape| Variant { shape, docs: String::new() }).collect())
 }
 
 /// Flattens unions, and makes a single alternative the shape itself.
@@ -218,12 +308,16 @@ fn union(variants: Vec<Variant>) -> Shape {
 fn number(is_integer: bool, format: Option<String>, schema: &Map<String, Value>) -> Number {
     let mut range = bounds(schema, "minimum", "maximum", f64::NEG_INFINITY);
     let open = bounds(schema, "exclusiveMinimum", "exclusiveMaximum", f64::NEG_INFINITY);
-    let step = if is_integer { 1.0 } else { 0.0 };
-    range = Bounds { min: range.min.max(open.min + step), max: range.max.min(open.max - step) };
+    let above = |limit: f64| match limit {
+        f64::NEG_INFINITY => limit,
+        _ if is_integer => limit.floor() + 1.0,
+        _ => limit.next_up(),
+    };
+    range = range.intersection(Bounds { min: above(open.min), max: -above(-open.max) });
     if let Some((sign, bits)) = format.as_deref().and_then(|format| format.split_once("int")) {
         let count = 2f64.powi(bits.parse().unwrap_or(64));
         let (min, max) = if sign == "u" { (0.0, count - 1.0) } else { (-count / 2.0, count / 2.0 - 1.0) };
-        range = Bounds { min: range.min.max(min), max: range.max.min(max) };
+        range = range.intersection(Bounds { min, max });
     }
     Number { is_integer, format, range }
 }

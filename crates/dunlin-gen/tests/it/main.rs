@@ -3,4 +3,5 @@
 #![expect(clippy::unwrap_used, reason = "a failed test panics")]
 
 mod hostile;
+mod libraries;
 mod nullable;

@@ -94,10 +94,11 @@ pub(super) fn run(args: &GenArgs, app: &App) -> Result<ExitCode> {
                 destination.out.as_ref().is_some_and(|out| out.to_string_lossy().ends_with(".d.ts"));
             let file = if is_declarations { TypeScriptFile::Declarations } else { TypeScriptFile::Module };
             let (text, warnings) = dunlin_gen::typescript(&document, file);
-            warnings.iter().for_each(|warning| drop(writeln!(stderr(), "warning: {warning}")));
+            warn(&[dunlin_gen::warnings(&document), warnings].concat());
             destination.write(&text)?;
         }
         Output::Csharp { destination, namespace } => {
+            warn(&dunlin_gen::warnings(&document));
             destination.write(&dunlin_gen::csharp(&document, namespace))?;
         }
         Output::Json(destination) => destination.write(&document.text())?,
@@ -105,6 +106,12 @@ pub(super) fn run(args: &GenArgs, app: &App) -> Result<ExitCode> {
         Output::Check { file, allow_breaking } => return check(file, &document, *allow_breaking),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        writeln!(stderr(), "warning: {warning}").ok();
+    }
 }
 
 /// The current version of an application's API: the ID of its API document, as `gen id` prints it. A program

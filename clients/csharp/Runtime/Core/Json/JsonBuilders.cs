@@ -1,6 +1,8 @@
-// Objects and arrays that a program builds, with C#'s initializers or from collections.
+// Objects and arrays that a program builds, with C#'s initializers or from collections, and the keys of maps.
 using System;
 using System.Collections.Generic;
+using System.Globalization;
+using System.Linq;
 
 namespace Dunlin
 {
@@ -52,5 +54,27 @@ namespace Dunlin
 
         /// <summary>Appends an item. A null reference is stored as <see cref="JsonValue.Null"/>.</summary>
         public void Add(JsonValue? item) => Put(null, item ?? Null);
+
+        /// <summary>Returns the array without missing items at its end.</summary>
+        /// <param name="hasRest">Whether the last item is an array, whose items take its place.</param>
+        public JsonArray AsTuple(bool hasRest)
+        {
+            var items = hasRest ? Items.Take(Count - 1).Concat(this[Count - 1].Items) : Items;
+            return new JsonArray(items.Reverse().SkipWhile(item => item.Kind == JsonKind.Missing).Reverse().ToArray());
+        }
+    }
+
+    /// <summary>The keys of maps as the server writes them, in every culture. <see cref="JsonValue.Parse(string)"/> reads them.</summary>
+    public static class JsonKey
+    {
+        /// <summary>The key for an integer.</summary>
+        public static string Of(long key) => key.ToString(CultureInfo.InvariantCulture);
+
+        /// <summary>The key for an integer.</summary>
+        public static string Of(ulong key) => key.ToString(CultureInfo.InvariantCulture);
+
+        /// <summary>The key for a tuple: <c>JsonKey.Of(x, y)</c>.</summary>
+        public static string Of(JsonValue first, JsonValue second, params JsonValue[] others) =>
+            new JsonArray(others.Prepend(second).Prepend(first).ToArray()).ToString();
     }
 }

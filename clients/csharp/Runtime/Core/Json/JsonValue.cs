@@ -130,11 +130,11 @@ namespace Dunlin
         /// <summary>Reads an integer that is not negative.</summary>
         public ulong AsUInt64() => Expect(JsonKind.Number).Number.IsAboveInt64 ? unchecked((ulong)Number.Bits) : (ulong)AsInt64(0);
 
-        /// <summary>Reads a number.</summary>
-        public float AsSingle() => Expect(JsonKind.Number).Number.ToSingle();
+        /// <summary>Reads a number. <c>null</c>, which JSON has for NaN and infinity, is NaN.</summary>
+        public float AsSingle() => Kind == JsonKind.Null ? float.NaN : Expect(JsonKind.Number).Number.ToSingle();
 
-        /// <summary>Reads a number.</summary>
-        public double AsDouble() => Expect(JsonKind.Number).Number.ToDouble();
+        /// <summary>Reads a number. <c>null</c>, which JSON has for NaN and infinity, is NaN.</summary>
+        public double AsDouble() => Kind == JsonKind.Null ? double.NaN : Expect(JsonKind.Number).Number.ToDouble();
 
         /// <summary>Reads an array.</summary>
         public T[] AsArray<T>(Func<JsonValue, T> read)
@@ -150,6 +150,27 @@ namespace Dunlin
             var dictionary = new Dictionary<string, T>(Expect(JsonKind.Map).Count);
             for (int index = 0; index < Count; index++) dictionary[Keys[index]] = read(this[index]);
             return dictionary;
+        }
+
+        /// <summary>Reads the value, or returns the fallback if it has another type.</summary>
+        public T ReadOr<T>(Func<JsonValue, T> read, T fallback)
+        {
+            try
+            {
+                return read(this);
+            }
+            catch (FormatException)
+            {
+                return fallback;
+            }
+        }
+
+        /// <summary>Returns an array with the items of this one from a position on.</summary>
+        public JsonValue Skip(int count)
+        {
+            var rest = new JsonArray();
+            for (int index = count; index < Count; index++) rest.Add(this[index]);
+            return rest;
         }
 
         /// <summary>Returns the field of an object.</summary>

@@ -32,11 +32,14 @@ namespace Dunlin
         /// <summary>The number of entries.</summary>
         public int Count => Keys.Count;
 
-        /// <summary>The keys, in the room's order. Integer keys are decimal.</summary>
+        /// <summary>The keys, in the room's order. Integers and tuples are as <see cref="JsonKey"/> writes them.</summary>
         public IReadOnlyList<string> Keys => Node.Current.Keys;
 
         /// <summary>An entry. An absent one reads as the defaults of its type.</summary>
         public T this[string key] => _read(Node.Field(key).AsEntry());
+
+        /// <summary>The entry with an integer key. Unlike other reads, this allocates the text of the key.</summary>
+        public T this[long key] => this[JsonKey.Of(key)];
 
         /// <summary>Whether there is an entry with this key.</summary>
         public bool ContainsKey(string key) => Node.Current[key].Kind != JsonKind.Missing;
