@@ -3,6 +3,7 @@
 using System;
 using System.Diagnostics.CodeAnalysis;
 using System.IO;
+using System.Linq;
 using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
@@ -25,7 +26,11 @@ namespace Dunlin
 
         protected override async Task ConnectAsync(CancellationToken token)
         {
-            _stream = new NetworkStream(await ConnectSocketAsync(token).ConfigureAwait(false), true);
+            var addresses = await Dns.GetHostAddressesAsync(_address.IdnHost).ConfigureAwait(false);
+            var socket = _socket = await AddressRace.ConnectAsync(addresses.Select(address => new IPEndPoint(address, _address.Port)), token)
+                .ConfigureAwait(false);
+            _stream = new NetworkStream(socket, true);
+            token.ThrowIfCancellationRequested();
             if (_address.Scheme is not ("tls" or "wss")) return;
             var tls = new SslStream(_stream, false, _validate);
             _stream = tls;
@@ -50,31 +55,6 @@ namespace Dunlin
         {
             _socket?.Dispose();
             _stream.Dispose();
-        }
-
-        /// <summary>
-        /// Tries each address of the host with a socket of its family. Mono's TcpClient has only IPv4, and some mobile networks only
-        /// IPv6.
-        /// </summary>
-        private async Task<Socket> ConnectSocketAsync(CancellationToken token)
-        {
-            var addresses = await Dns.GetHostAddressesAsync(_address.IdnHost).ConfigureAwait(false);
-            for (int index = 0; index < addresses.Length; index++)
-            {
-                try
-                {
-                    _socket?.Dispose();
-                    var socket = _socket = new Socket(addresses[index].AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-                    token.ThrowIfCancellationRequested();
-                    await socket.ConnectAsync(addresses[index], _address.Port).ConfigureAwait(false);
-                    return socket;
-                }
-                catch (SocketException) when (index + 1 < addresses.Length)
-                {
-                    // The error of the last address is reported.
-                }
-            }
-            throw new SocketException((int)SocketError.HostNotFound);
         }
     }
 }

@@ -34,6 +34,30 @@ namespace Dunlin.Tests
             Assert.Equal($"failed to connect: {test.Item2}", client.Reason?.Message);
         })));
 
+        public static void A_silent_or_refusing_address_is_followed_by_the_next()
+        {
+            static Socket Bound()
+            {
+                var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
+                socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
+                return socket;
+            }
+            static Task<Socket> Race(CancellationToken token, params Socket[] servers) =>
+                AddressRace.ConnectAsync(servers.Select(server => (IPEndPoint)server.LocalEndPoint!), token);
+            using Socket silent = Bound(), refusing = Bound(), open = Bound(), filler = Bound();
+            // Linux drops the SYNs for a listener whose queue is full.
+            silent.Listen(0);
+            filler.Connect(silent.LocalEndPoint!);
+            open.Listen(1);
+            using var deadline = new CancellationTokenSource(DeadlineMs);
+            using var connected = Race(deadline.Token, silent, refusing, open).GetAwaiter().GetResult();
+            Assert.Equal(open.LocalEndPoint, connected.RemoteEndPoint);
+            Assert.Throws<SocketException>(() => Race(deadline.Token, refusing, refusing).GetAwaiter().GetResult());
+            var abandoned = Race(deadline.Token, silent);
+            deadline.Cancel();
+            Assert.Throws<OperationCanceledException>(() => abandoned.GetAwaiter().GetResult());
+        }
+
         public static void A_kick_before_the_end_of_the_connection_is_delivered() => Serve("tcp", (client, stream) =>
         {
             stream.Write(Wire.Packet(Wire.Kick, Wire.Bytes("{\"reason\":\"banned\"}")));
