@@ -38,6 +38,11 @@ test("a snippet in TypeScript sends the route and the body as they are", () => {
   }
 });
 
+test("a command has the handshake data of its client", () => {
+  const code = snippet("shell", { mode: "request", route: "Pond.join", user: { name: "ann" } }, { url: "ws://pond.example/" });
+  assert.equal(code, `dunlin client ws://pond.example/ --user '{"name":"ann"}' request Pond.join null`);
+});
+
 test("a snippet in C# has the document's text only in strings and names", () => {
   for (const { code } of ATTACKS.map((text) => hostile("csharp", text))) {
     assert.match(code.replace(/"(\\.|[^"\\])*"/g, ""), /^[\w .,=(){}[\]]*new long\[\][\w .,=(){}[\]]*;$/);

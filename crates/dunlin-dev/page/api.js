@@ -12,7 +12,7 @@
  *   is_stalled: boolean, user: unknown, kept: string[] }} Client
  * @typedef {{ edition: string, nodes: { name: string, phase: string, sessions: number }[], is_gate_busy: boolean, clients: Client[],
  *   faults: Stamped<{ action: string | null, sentence: string | null }>[], content: any }} View
- * @typedef {{ mode: string, route: string, body?: string, room?: string, per_second?: number }} Call
+ * @typedef {{ mode: string, route: string, body?: string, room?: string, per_second?: number, user?: unknown }} Call
  * @typedef {{ client: string, is_error: boolean, text: string, took_ms?: number }} Outcome
  */
 
@@ -28,8 +28,19 @@
 async function request(path, options) {
   const response = await fetch(`api/${path}`, options);
   if (!response.ok) throw new Error(await response.text());
-  return response.json();
+  return JSON.parse(await response.text(), exact);
 }
+
+/**
+ * Keeps the digits of an integer that a number would round, as an object that `JSON.stringify` writes as them.
+ * @type {(key: string, value: unknown, context?: { source?: string }) => unknown}
+ */
+function exact(_, value, { source = "" } = {}) {
+  return typeof value === "number" && !Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? Object(JSON).rawJSON(source) : value;
+}
+
+/** @type {(value: unknown) => value is object} Whether a value of an answer is a list or an object. */
+export const hasChildren = (value) => typeof value === "object" && value !== null && !Object(JSON).isRawJSON?.(value);
 
 /** @returns {Promise<Project>} */
 export async function readProject() {

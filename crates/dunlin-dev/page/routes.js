@@ -126,6 +126,10 @@ function showList() {
     return [make("h3", {}, service), make("div", {}, ...[...names].filter((route) => serviceOf(route) === service).map(button))];
   });
   update(byId("route-list"), services);
+  const [list, chosen] = [byId("route-list"), byId("route-list").querySelector('[aria-pressed="true"]')];
+  // Unlike `scrollIntoView`, this never moves the page.
+  const [outer, inner] = [list, chosen ?? list].map((element) => element.getBoundingClientRect());
+  list.scrollTop += Math.max(0, inner.bottom - outer.bottom) + Math.min(0, inner.top - outer.top);
   const options = calls.map((call, index) => make("option", { value: index }, `${call.route} ${call.body}`.slice(0, 80)));
   recent.replaceChildren(make("option", { value: "" }, "Recent…"), ...options);
   recent.hidden = calls.length === 0;
@@ -188,8 +192,9 @@ byId("as-form").addEventListener("click", () => {
 onButton(byId("copy"), async (button) => {
   const call = currentCall();
   if (!call) return;
-  const body = call.body?.replaceAll("{client}", selectedClients()[0]?.name ?? "ann");
-  const text = snippet(button.dataset.language ?? "", { ...call, body }, project);
+  const [client] = selectedClients();
+  const body = call.body?.replaceAll("{client}", client?.name ?? "ann");
+  const text = snippet(button.dataset.language ?? "", { ...call, body, user: client?.user }, project);
   showOutcomes(byId("results"), [{ client: "", is_error: false, text }]);
   byId("copied").textContent = await navigator.clipboard.writeText(text).then(() => "Copied", () => "Cannot copy");
   setTimeout(() => (byId("copied").textContent = "Copy as"), 2000);

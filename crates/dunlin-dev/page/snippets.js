@@ -43,10 +43,11 @@ function literal(value) {
 }
 
 /** @type {(call: Call, project: Project) => string} */
-function shell({ mode, route, body = "null", room }, { url }) {
+function shell({ mode, route, body = "null", room, user = null }, { url }) {
+  const handshake = user === null ? "" : ` --user ${word(JSON.stringify(user))}`;
   const flags = mode === "sync" && room !== undefined ? [`--room=${room}`] : [];
   const values = [route, body.replace(/\n */g, " ")];
   const endOfFlags = values.some((value) => value.startsWith("-")) ? ["--"] : [];
-  const words = [url, mode === "stay" ? "request" : mode, ...flags, ...endOfFlags, ...values];
-  return `dunlin client ${words.map(word).join(" ")}`;
+  const words = [mode === "stay" ? "request" : mode, ...flags, ...endOfFlags, ...values];
+  return `dunlin client ${word(url)}${handshake} ${words.map(word).join(" ")}`;
 }

@@ -1,4 +1,5 @@
 // state.js: the area State, with the synchronized value of each client side by side.
+import { hasChildren } from "./api.js";
 import { byId, empty, make, muted, tag, update } from "./dom.js";
 
 /**
@@ -75,7 +76,7 @@ const rate = (bytes) => (bytes < 1000 ? `${bytes} B/s` : `${(bytes / 1000).toFix
  */
 function lines(value) {
   const line = (/** @type {string} */ key, /** @type {unknown} */ item) => make("span", {}, key && muted(`${key} `), inline(item).slice(0, LINE_LEN_MAX));
-  const entries = typeof value === "object" && value !== null ? Object.entries(value) : [];
+  const entries = hasChildren(value) ? Object.entries(value) : [];
   if (entries.length === 0 || (Array.isArray(value) && inline(value).length <= SHORT_LEN_MAX)) return [line("", value)];
   const more = entries.length > LINES_MAX ? [muted(`${entries.length - LINES_MAX} more`)] : [];
   return [...entries.slice(0, LINES_MAX).map(([key, item]) => line(key, item)), ...more];
@@ -88,7 +89,7 @@ function lines(value) {
  */
 function inline(value) {
   if (typeof value === "number") return String(Math.abs(value) < 1000 ? Number(value.toPrecision(4)) : Math.round(value));
-  if (typeof value !== "object" || value === null) return JSON.stringify(value);
+  if (!hasChildren(value)) return JSON.stringify(value);
   if (Array.isArray(value)) return `[${value.map(inline).join(", ")}]`;
   return `{${Object.entries(value).map(([key, item]) => `${key}: ${inline(item)}`).join(", ")}}`;
 }

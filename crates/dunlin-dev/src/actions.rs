@@ -19,8 +19,7 @@ use crate::world::ClientId;
 pub(crate) enum Action {
     Add {
         count: usize,
-        #[serde(default)]
-        user: Value,
+        user: Option<Value>,
     },
     Remove {
         client: ClientId,
@@ -48,7 +47,8 @@ impl Action {
     pub(crate) async fn run(self, playground: &Arc<Playground>) -> Result<Value> {
         match self {
             Self::Add { count, user } => {
-                (0..count).try_for_each(|_| playground.add_simulated(&user).map(drop))?;
+                let user = user.as_ref().unwrap_or(&playground.user);
+                (0..count).try_for_each(|_| playground.add_simulated(user).map(drop))?;
             }
             Self::Remove { client } => playground.remove_simulated(client).await,
             Self::Call { clients, call } => return Ok(call_all(playground, &clients, &call).await.into()),

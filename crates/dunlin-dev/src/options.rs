@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
+use serde_json::Value;
 
 /// Flags of the playground.
 #[derive(Debug, Clone, Args)]
@@ -36,6 +37,10 @@ pub struct Options {
     /// File with routes and types, as `gen json` writes it, instead of those of this program
     #[arg(long, value_name = "FILE")]
     pub types: Option<PathBuf>,
+
+    /// Handshake data of the simulated clients; {client} stands for the name of each
+    #[arg(long, value_name = "JSON", default_value = r#"{"name":"{client}"}"#, value_parser = |text: &str| text.parse::<Value>())]
+    pub user: Value,
 }
 
 impl Options {

@@ -13,6 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use dunlin_port::BoundPort;
 use futures_util::FutureExt as _;
 use futures_util::future::{join_all, select_all, try_join_all};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::Value;
 use tokio::net::{TcpListener, lookup_host};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -35,6 +36,9 @@ const SIMULATED_AT_START: usize = 2;
 
 /// Maximum number of connections of pages.
 const PAGE_CONNECTIONS_MAX: usize = 64;
+
+/// Open files that the playground may need: two for each connection of its three proxies, and some more.
+const DESCRIPTORS_MAX: u64 = 4096;
 
 /// Time that simulated clients have to end their sessions.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(300);
@@ -64,6 +68,8 @@ pub(crate) struct Playground {
     /// Held during a fault of the nodes.
     pub(crate) gate_turn: Arc<tokio::sync::Mutex<()>>,
     pub(crate) stop: CancellationToken,
+    /// Handshake data of the simulated clients that are added without any.
+    pub(crate) user: Value,
     simulated: Mutex<BTreeMap<ClientId, Arc<Simulated>>>,
     /// The document with the types, and the time at which it was read.
     document: Mutex<(Option<String>, u128)>,
@@ -80,6 +86,7 @@ pub(crate) struct Playground {
 ///
 /// Dropping the future, and then the runtime, kills the processes.
 pub async fn run(options: &Options, project: Project) -> Result<()> {
+    raise_descriptor_limit();
     let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
     let mut signals =
         kinds.into_iter().map(signal).collect::<Result<Vec<_>, _>>().context("cannot catch signals")?;
@@ -100,6 +107,13 @@ pub async fn run(options: &Options, project: Project) -> Result<()> {
         () = next_signal(&mut signals) => {}
     }
     served
+}
+
+/// A shell of macOS starts with a limit of 256. After a failure, only fewer clients can connect.
+fn raise_descriptor_limit() {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let wanted = maximum.map_or(DESCRIPTORS_MAX, |maximum| maximum.min(DESCRIPTORS_MAX));
+    setrlimit(Resource::Nofile, Rlimit { current: current.map(|current| current.max(wanted)), maximum }).ok();
 }
 
 async fn next_signal(signals: &mut [Signal]) {
@@ -158,6 +172,7 @@ impl Playground {
             network_changed: Notify::new(),
             gate_turn: Arc::default(),
             stop: CancellationToken::new(),
+            user: options.user.clone(),
             simulated: Mutex::default(),
             document: Mutex::new((None, edition())),
         });
@@ -183,7 +198,7 @@ impl Playground {
                 .add_notice("No server answers at the address of --url. The clients keep trying.".to_owned());
         }
         for _ in 0..SIMULATED_AT_START {
-            self.add_simulated(&Value::Null)?;
+            self.add_simulated(&self.user)?;
         }
         let page = page.serve(PAGE_CONNECTIONS_MAX, http::router(Arc::clone(self)));
         let (page_url, url) = (page.url(), dunlin_net::masked_url(&self.url));
