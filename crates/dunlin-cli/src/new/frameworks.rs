@@ -40,7 +40,7 @@ pub(super) const FLASK: Parts = Parts {
     library: "dunlin.py",
     slash: "",
     tests: "test_app.py",
-    install: "pip install -r requirements.txt",
+    install: "python3 -m venv .venv && . .venv/bin/activate && pip install -r requirements.txt",
     test: "python -m unittest",
     start: "flask --app app run --port 8000",
 };

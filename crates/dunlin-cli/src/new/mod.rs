@@ -114,7 +114,8 @@ fn create_web(
     let shown = args.path.display();
     writeln!(out, "created {name} in {shown}.\n\n  cd {shown}").context(OutputClosed)?;
     for (command, purpose) in framework.commands() {
-        writeln!(out, "  {command:<36}{purpose}").context(OutputClosed)?;
+        let start = if command.len() < 36 { command } else { &format!("{command}\n{:38}", "") };
+        writeln!(out, "  {start:<36}{purpose}").context(OutputClosed)?;
     }
     Ok(())
 }
