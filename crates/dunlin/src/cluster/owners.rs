@@ -195,11 +195,20 @@ async fn write_view<D: HasOwners>(
     view: &View,
     revision: u64,
 ) -> Result<(), RegistryError> {
-    let compared = if revision == 0 { Compared::CreateRevision(0) } else { Compared::ModRevision(revision) };
-    let compare = Compare { key: D::KEY.into(), relation: Relation::Equal.into(), compared: Some(compared) };
     let nodes = view.nodes.iter().copied().map(u64::from).collect();
-    let value = Owners { view: view.number, nodes }.encode_to_vec().into();
-    let put = TxnStep::Put(Put { key: D::KEY.into(), value, lease: 0 });
+    put_if_unchanged(registry, D::KEY, Owners { view: view.number, nodes }.encode_to_vec(), revision).await
+}
+
+/// Writes a value, unless its key has another revision than this one; 0 for a key that does not exist.
+pub(super) async fn put_if_unchanged(
+    registry: &Arc<dyn Registry>,
+    key: &'static str,
+    value: Vec<u8>,
+    revision: u64,
+) -> Result<(), RegistryError> {
+    let compared = if revision == 0 { Compared::CreateRevision(0) } else { Compared::ModRevision(revision) };
+    let compare = Compare { key: key.into(), relation: Relation::Equal.into(), compared: Some(compared) };
+    let put = TxnStep::Put(Put { key: key.into(), value: value.into(), lease: 0 });
     let txn = Txn { compares: vec![compare], then: vec![put.into()], otherwise: Vec::new() };
     registry.txn(txn).await.map(drop)
 }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_files::chain;
-use dunlin_registry::store::{Compare, Compared, Put, Relation, Txn, TxnStep};
 use dunlin_registry::{Consistency, Registry, RegistryError, RegistryExt as _};
 use tokio::time::{sleep, timeout};
 
+use crate::cluster::owners::put_if_unchanged;
 use crate::room::Storage;
 
 const KEY: &str = "directory/holder";
@@ -41,10 +41,7 @@ async fn agree(registry: &Arc<dyn Registry>, own: u64) -> Result<u64, RegistryEr
         if let Some(id) = id {
             return Ok(id.unsigned_abs());
         }
-        let compared =
-            entry.map_or(Compared::CreateRevision(0), |entry| Compared::ModRevision(entry.mod_revision));
-        let compare = Compare { key: KEY.into(), relation: Relation::Equal.into(), compared: Some(compared) };
-        let put = TxnStep::Put(Put { key: KEY.into(), value: own.to_string().into(), lease: 0 });
-        registry.txn(Txn { compares: vec![compare], then: vec![put.into()], otherwise: Vec::new() }).await?;
+        let revision = entry.map_or(0, |entry| entry.mod_revision);
+        put_if_unchanged(registry, KEY, own.to_string().into_bytes(), revision).await?;
     }
 }
