@@ -4,6 +4,9 @@
 //!
 //! The number of a view is the upper half of its tokens, so it must grow even if the registry was restored from a backup. A node that has seen the view
 //! change continues with the next number. Any other node may have read a restored view, and continues with the time at which it has started.
+//!
+//! After the registry has gone back, the next number may have been used already, for a view that only some
+//! nodes have seen. A node that notices this leaves a gap, after which all nodes report everything again.
 
 use std::time::Duration;
 
@@ -25,6 +28,8 @@ pub struct Proposer {
     has_read: bool,
     /// Whether a view was written after that.
     has_seen_change: bool,
+    /// Whether the registry has gone back, and no view has left a gap since.
+    needs_gap: bool,
     due: Option<Time>,
 }
 
@@ -41,6 +46,8 @@ impl Proposer {
     /// Takes the view in the registry; the default when there is none.
     pub fn handle_registered(&mut self, now: Time, view: &View, jitter: Duration) {
         self.has_seen_change |= self.has_read && view.number > self.seen;
+        let has_gone_back = view.number <= self.seen && self.registered != *view;
+        self.needs_gap = (self.needs_gap || has_gone_back) && view.number <= self.seen.saturating_add(1);
         (self.has_read, self.seen) = (true, self.seen.max(view.number));
         if self.registered != *view {
             self.registered = view.clone();
@@ -60,12 +67,18 @@ impl Proposer {
     pub fn poll(&mut self, now: Time, first: u64) -> Option<View> {
         self.due.filter(|due| *due <= now)?;
         self.due = Some(now + VIEW_PAUSE * 5);
-        let number = self.seen.saturating_add(1).max(if self.has_seen_change { 0 } else { first });
+        let number = if self.needs_gap {
+            // Other nodes may have seen later views than this one, but none from the future.
+            let elapsed_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+            self.seen.saturating_add(2).max(first.saturating_add(elapsed_ms))
+        } else {
+            self.seen.saturating_add(1).max(if self.has_seen_change { 0 } else { first })
+        };
         Some(View { number, nodes: self.candidates.clone() })
     }
 
     fn plan(&mut self, now: Time, jitter: Duration) {
-        let is_current = self.registered.nodes == self.candidates && self.registered.number == self.seen;
+        let is_current = self.registered.nodes == self.candidates && !self.needs_gap;
         if is_current || self.candidates.is_empty() {
             self.due = None;
         } else if self.due.is_none() {
@@ -113,7 +126,20 @@ mod tests {
         proposer.handle_registered(Time::ZERO, &View { number: 9, nodes: vec![ONE] }, JITTER);
         assert_eq!(proposer.next_timeout(), None);
         proposer.handle_registered(Time::ZERO, &View { number: 4, nodes: vec![ONE] }, JITTER);
-        assert_eq!(proposer.poll(Time::from_secs(1), 70), Some(View { number: 10, nodes: vec![ONE] }));
+        assert_eq!(proposer.poll(Time::from_secs(1), 70), Some(View { number: 1_070, nodes: vec![ONE] }));
+    }
+
+    #[test]
+    fn a_number_that_was_used_twice_is_followed_by_a_gap() {
+        let mut proposer = Proposer::default();
+        let view = |number, nodes: &[NodeId]| View { number, nodes: nodes.to_vec() };
+        proposer.handle_candidates(Time::ZERO, &[ONE, TWO], JITTER);
+        for registered in [view(9_000, &[ONE, TWO]), view(9_000, &[TWO]), view(9_001, &[ONE, TWO])] {
+            proposer.handle_registered(Time::ZERO, &registered, JITTER);
+        }
+        assert_eq!(proposer.poll(Time::from_secs(1), 70), Some(view(9_003, &[ONE, TWO])));
+        proposer.handle_registered(Time::from_secs(1), &view(9_003, &[ONE, TWO]), JITTER);
+        assert_eq!(proposer.next_timeout(), None);
     }
 
     #[test]

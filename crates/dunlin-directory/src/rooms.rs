@@ -13,7 +13,7 @@
 //! - `rooms/mover.rs`: rooms on their way to another host. `rooms/lease.rs`: when strict rooms may run. `rooms/ended.rs`: the rooms that have ended last.
 //! - `rooms/directory.rs`: a node, which is all of these. `rooms/message.rs`: their messages. `rooms/output.rs`: what the user of the node has to do.
 //! - `rooms/absence.rs`: the rooms of a node that the others have continued without. `rooms/unfit.rs`: hosts
-//!   to avoid.
+//!   to avoid. `rooms/rollback.rs`: the hosts after the registry has gone back.
 //! - `rooms/lists.rs`: lists of rooms, which are independent of the directory.
 //!
 //! Invariants: of two rooms with one key, the one with the smaller token ends, also if the other one has ended; an owner opens a room after all hosts have reported their rooms of its
@@ -31,6 +31,7 @@ mod message;
 mod mover;
 mod output;
 mod owner;
+mod rollback;
 mod unfit;
 
 pub use directory::RoomDirectory;

@@ -4,6 +4,9 @@
 //! reports of these hosts show that, and the owners end the earlier rooms. A host that is lost before its
 //! report takes that knowledge with it. Then the earlier rooms of the node end, because each may be outdated.
 //! Saved rooms continue: their store has the tokens of their successors.
+//!
+//! A registry that has gone back lists hosts that have left long ago, and views name them until their leases
+//! expire again. Such a host has opened nothing, so its loss counts only if it has sent a message since.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,12 +32,23 @@ pub(super) struct Absence {
     missed: u64,
     /// Hosts that may have opened successors, and have not reported for a later view.
     awaited: BTreeSet<NodeId>,
+    /// Nodes that have appeared when the registry went back, and have sent nothing since.
+    pub(super) revived: BTreeSet<NodeId>,
 }
 
 impl Absence {
     pub(super) fn new(node: NodeId) -> Self {
-        let (placement, awaited) = Default::default();
-        Self { node, placement, has_joined: false, is_draining: false, is_cut_off: false, missed: 0, awaited }
+        let (placement, awaited, revived) = Default::default();
+        Self {
+            node,
+            placement,
+            has_joined: false,
+            is_draining: false,
+            is_cut_off: false,
+            missed: 0,
+            awaited,
+            revived,
+        }
     }
 
     /// `is_linked`: this node has a link to another one.
@@ -65,6 +79,7 @@ impl Absence {
     }
 
     pub(super) fn handle_hosted(&mut self, host: NodeId, hosted: &Hosted) {
+        self.revived.remove(&host);
         if hosted.is_last && hosted.view > self.missed {
             self.awaited.remove(&host);
         }
@@ -75,6 +90,10 @@ impl Absence {
     pub(super) fn poll_outdated(&mut self, is_lost: impl Fn(NodeId) -> bool) -> Option<u64> {
         // The list of hosts may be older than the view.
         let is_gone = |host: &NodeId| is_lost(*host) && !self.placement.nodes().contains(host);
+        for host in self.revived.iter().filter(|host| is_gone(host)) {
+            self.awaited.remove(host);
+        }
+        self.revived.retain(|host| !is_gone(host));
         if self.is_draining || !self.awaited.iter().any(is_gone) {
             return None;
         }

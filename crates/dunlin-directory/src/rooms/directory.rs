@@ -1,5 +1,6 @@
 //! A node of the directory of rooms: it searches, owns keys, and has rooms, which can move. Messages between these parts of one node are delivered here.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use super::message::{FindMode, Hosts, OpenError, RoomId, RoomKey, RoomMessage};
 use super::mover::Mover;
 use super::output::RoomOutput;
 use super::owner::Owner;
+use super::rollback::Rollback;
 use super::unfit::Unfit;
 use crate::limits::CARRY_TIMEOUT;
 use crate::login::Time;
@@ -28,6 +30,7 @@ pub struct RoomDirectory {
     host: Host,
     mover: Mover,
     owner: Owner,
+    rollback: Rollback,
 }
 
 impl RoomDirectory {
@@ -45,6 +48,7 @@ impl RoomDirectory {
             host: Host::new(node),
             mover: Mover::new(node),
             owner: Owner::new(node),
+            rollback: Rollback::default(),
         }
     }
 
@@ -185,11 +189,19 @@ impl RoomDirectory {
         self.host.retry_renewal(now, &mut self.finder);
     }
 
+    /// Takes the revision of the registry, and that at which the record of each node was created. Must be
+    /// called before the list of hosts from these records.
+    pub fn handle_records(&mut self, now: Time, revision: u64, records: BTreeMap<NodeId, u64>) {
+        self.now = now;
+        self.absence.revived.extend(self.rollback.handle_records(now, revision, records));
+    }
+
     /// Takes the list of all hosts, including this node. Must be called before the first view.
     pub fn handle_hosts(&mut self, now: Time, hosts: &Arc<Hosts>) {
         self.now = now;
         self.host.handle_hosts(hosts);
-        self.owner.handle_hosts(now, hosts);
+        self.rollback.handle_hosts(hosts);
+        self.owner.handle_hosts(now, &self.rollback.hosts());
         self.finder.handle_hosts(now, hosts);
         self.absence.handle_hosts(hosts);
         self.end_outdated();
@@ -253,6 +265,10 @@ impl RoomDirectory {
     /// Handles timeouts.
     pub fn handle_timeout(&mut self, now: Time) {
         self.now = now;
+        if self.rollback.handle_timeout(now) {
+            self.owner.handle_hosts(now, &self.rollback.hosts());
+            self.end_outdated();
+        }
         self.owner.handle_timeout(now);
         self.mover.handle_timeout(now, &mut self.finder);
         self.finder.handle_timeout(now);
@@ -262,7 +278,7 @@ impl RoomDirectory {
     #[must_use]
     pub fn next_timeout(&self) -> Option<Time> {
         let parts = [self.owner.next_timeout(), self.finder.next_timeout(), self.mover.next_timeout()];
-        parts.into_iter().flatten().min()
+        parts.into_iter().flatten().chain(self.rollback.next_timeout()).min()
     }
 
     /// The next thing to do.

@@ -9,11 +9,22 @@ use super::{NodeRecord, NodeReport, RECORDS};
 use crate::store::{Event, EventKind, KeyValue};
 
 /// Records of the current nodes, by ID.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub struct NodeTable {
     nodes: BTreeMap<NodeId, NodeRecord>,
     reports: BTreeMap<NodeId, NodeReport>,
+    created: BTreeMap<NodeId, u64>,
+    pub(super) revision: u64,
 }
+
+/// Tables with the same records are equal, whenever they were read.
+impl PartialEq for NodeTable {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.nodes, &self.reports) == (&other.nodes, &other.reports)
+    }
+}
+
+impl Eq for NodeTable {}
 
 impl NodeTable {
     /// Builds the table from the entries of a range request.
@@ -27,12 +38,14 @@ impl NodeTable {
 
     /// Applies an event of the watch.
     pub(super) fn handle_event(&mut self, event: &Event) {
+        self.revision = self.revision.max(event.entry.mod_revision);
         match event.kind {
             EventKind::Put => self.put(&event.entry),
             EventKind::Delete => {
                 if let Some(id) = id_of(&event.entry.key, RECORDS) {
                     self.nodes.remove(&id);
                     self.reports.remove(&id);
+                    self.created.remove(&id);
                 }
             }
         }
@@ -43,6 +56,7 @@ impl NodeTable {
         match (id_of(&entry.key, RECORDS), NodeRecord::decode(&*entry.value)) {
             (Some(id), Ok(record)) if id == record.id => {
                 self.nodes.insert(id, record);
+                self.created.insert(id, entry.create_revision);
                 self.reports.insert(id, NodeReport::decode(&*entry.value).unwrap_or_default());
             }
             _ => {
@@ -66,6 +80,19 @@ impl NodeTable {
     #[must_use]
     pub fn report(&self, id: NodeId) -> Option<&NodeReport> {
         self.reports.get(&id)
+    }
+
+    /// Revision of the registry at which a [watch](super::Nodes) had this table. It shrinks only if the
+    /// registry has gone back.
+    #[must_use]
+    pub const fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// The revision at which each record was created.
+    #[must_use]
+    pub const fn create_revisions(&self) -> &BTreeMap<NodeId, u64> {
+        &self.created
     }
 
     /// IDs of the nodes that can decide on logins: those with services, since all nodes have links to them, or all nodes while none has

@@ -78,7 +78,9 @@ async fn read(
     tell: &watch::Sender<Arc<NodeTable>>,
 ) -> Result<u64, RegistryError> {
     let (answer, revision) = registry.range(KeyRange::prefix(RECORDS), 0, consistency).await?;
-    tell.send_replace(Arc::new(NodeTable::of(&answer.entries)));
+    let mut table = NodeTable::of(&answer.entries);
+    table.revision = revision;
+    tell.send_replace(Arc::new(table));
     Ok(revision + 1)
 }
 

@@ -11,6 +11,7 @@ mod lobby;
 mod logins;
 mod logs;
 mod losses;
+mod rollback;
 pub(crate) mod room_hosts;
 mod room_moves;
 mod rooms;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use dunlin_directory::{
-    HostOffer, Hosted, Placement, RoomDirectory, RoomId, RoomKey, RoomMessage, RoomOutput, RoomToken, Time,
-    Unfit, View,
+    HostOffer, Hosted, HostedRoom, Placement, RoomDirectory, RoomId, RoomKey, RoomMessage, RoomOutput,
+    RoomToken, Time, Unfit, View,
 };
 use dunlin_ids::NodeId;
 
@@ -35,6 +35,12 @@ impl Host {
         let up = up.iter().map(|node| (*node, offer(true)));
         let hosts = up.chain(draining.iter().map(|node| (*node, offer(false)))).collect();
         self.0.handle_hosts(Time::ZERO, &Arc::new(hosts));
+    }
+
+    /// Each node's record was created at the revision of its ID.
+    fn records(&mut self, revision: u64, nodes: &[NodeId]) {
+        self.0.handle_records(Time::ZERO, revision, nodes.iter().map(|node| (*node, node.0)).collect());
+        self.list(nodes, &[]);
     }
 
     fn view(&mut self, number: u64, nodes: &[NodeId]) {
@@ -73,6 +79,41 @@ fn a_room_ends_if_a_host_that_may_have_replaced_it_is_lost_before_its_report() {
     lost_after_return.report(THREE, 3);
     lost_after_return.change(4, &[OWN, THREE]);
     assert!(lost_after_return.ends_its_room());
+}
+
+#[test]
+fn a_room_outlasts_a_host_that_only_a_restored_registry_has_listed() {
+    let other = NodeId(7);
+    // The record of that host is from before or after the last state that this node has read.
+    for (last_read, has_sent, ends) in [(9, false, false), (6, false, true), (9, true, true)] {
+        let mut host = Host::new();
+        host.records(last_read, &[OWN, TWO, THREE]);
+        host.records(8, &[TWO, THREE, other]);
+        host.view(2, &[TWO, THREE, other]);
+        if has_sent {
+            host.report(other, 1);
+        }
+        host.records(10, &[TWO, THREE]);
+        host.view(3, &[TWO, THREE]);
+        assert_eq!(host.ends_its_room(), ends, "{last_read} {has_sent}");
+    }
+}
+
+#[test]
+fn an_owner_keeps_the_rooms_of_a_host_that_a_restored_registry_lacks_for_a_while() {
+    for (revision, kept) in [(2, 1), (10, 0)] {
+        let mut owner = Host(RoomDirectory::new(OWN));
+        owner.records(9, &[OWN, THREE]);
+        owner.view(1, &[OWN]);
+        let room = RoomId { key: RoomKey::new("Table", "a"), token: RoomToken::new(1, 1) };
+        let rooms = vec![HostedRoom { room, is_ended: false }];
+        let report = Hosted { view: 1, rooms, is_last: true, ..Hosted::default() };
+        owner.0.handle_message(Time::ZERO, THREE, RoomMessage::Hosted(report));
+        owner.records(revision, &[OWN]);
+        assert_eq!(owner.0.owned_rooms().count(), kept);
+        owner.0.handle_timeout(owner.0.next_timeout().unwrap_or_default());
+        assert_eq!(owner.0.owned_rooms().count(), 0);
+    }
 }
 
 #[test]

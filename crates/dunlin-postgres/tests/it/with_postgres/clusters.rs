@@ -140,7 +140,7 @@ async fn a_database_that_is_stopped_frozen_read_only_or_out_of_connections_costs
 }
 
 /// Lets the database go back to a state with two nodes, of which one has left since, and before a third one.
-async fn goes_back(url: &str, remember: impl AsyncFnOnce(), go_back: impl FnOnce()) -> Vec<Member> {
+async fn goes_back(url: &str, remember: impl AsyncFnOnce(), go_back: impl FnOnce()) {
     let mut members = join_all((0..2).map(|_| Member::start(url))).await;
     agree(&members).await;
     remember().await;
@@ -157,12 +157,14 @@ async fn goes_back(url: &str, remember: impl AsyncFnOnce(), go_back: impl FnOnce
         let (count, token) = member.add(&format!("new-{}", member.node.record().unwrap().id)).await;
         assert!(count == 1 && before.iter().all(|old| *old < token), "{token:?} after {before:?}");
     }
-    members
+    for n in 0..8 {
+        assert_eq!(members[2].add(&format!("old-{n}")).await.0, 2, "room {n} was lost");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in CI"]
-async fn after_a_restored_dump_nodes_agree_and_tokens_grow() {
+async fn after_a_restored_dump_nodes_agree_tokens_grow_and_rooms_stay() {
     let server = Server::new(Way::Direct);
     let dump =
         async || drop(server.tool("pg_dump", &["app", "--schema=dunlin", "--format=custom", "--file=dump"]));
@@ -173,29 +175,17 @@ async fn after_a_restored_dump_nodes_agree_and_tokens_grow() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in CI"]
-async fn after_a_failover_to_a_late_standby_nodes_agree_and_tokens_grow() {
-    let primary = Server::new(Way::Direct);
-    fails_over(&primary, &primary.standby()).await;
-}
-
-/// A known fault: on a busy machine the nodes end the room as superseded in about one of four runs.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
-async fn open_rooms_outlast_a_failover_to_a_late_standby() {
+async fn after_a_failover_to_a_late_standby_nodes_agree_tokens_grow_and_rooms_stay() {
     let primary = Server::new(Way::Direct);
     let standby = primary.standby();
-    assert_eq!(fails_over(&primary, &standby).await[2].add("old-0").await.0, 2);
-}
-
-async fn fails_over(primary: &Server, standby: &Server) -> Vec<Member> {
     let url = format!("postgres://dunlin:hunter2@{},{}/app", primary.host(), standby.host());
     let fall_behind = async || {
         standby.sql("ALTER SYSTEM SET primary_conninfo = ''; SELECT pg_reload_conf();");
-        await_rows(primary, "SELECT count(*) FROM pg_stat_replication", "0").await;
+        await_rows(&primary, "SELECT count(*) FROM pg_stat_replication", "0").await;
     };
     let fail_over = || {
         primary.signal(Signal::STOP);
         standby.sql("SELECT pg_promote()");
     };
-    goes_back(&url, fall_behind, fail_over).await
+    goes_back(&url, fall_behind, fail_over).await;
 }

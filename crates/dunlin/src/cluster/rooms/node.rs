@@ -252,6 +252,7 @@ impl HasOwners for RoomNode {
         let hosts: Hosts = hosts.map(|node| (node.node_id(), offer(node))).collect();
         let unfit = unfit_hosts(nodes);
         self.with(|state, now| {
+            state.directory.handle_records(now, nodes.revision(), nodes.create_revisions().clone());
             state.directory.handle_unfit(now, unfit);
             state.directory.handle_hosts(now, &Arc::new(hosts));
         });
