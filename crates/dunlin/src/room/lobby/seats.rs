@@ -9,7 +9,9 @@ use crate::context::CallOptions;
 use crate::error::{Error, Result};
 use crate::room::actor::own_room;
 use crate::room::call::{RoomTarget, call_room, room_key};
+use crate::room::handle::Room;
 use crate::room::job::Work;
+use crate::room::refusal;
 use crate::room::rooms::Rooms;
 use crate::service::{BoxFuture, Call, Reply, RouteKind, RouteSpec, route_fn};
 
@@ -22,6 +24,23 @@ struct Reservation {
     key: String,
     users: Vec<String>,
     time: Duration,
+    /// Whether the room has to be open and listed. Nodes of earlier versions ignore it.
+    #[serde(default)]
+    needs_listing: bool,
+}
+
+impl Reservation {
+    fn new<U: AsRef<str>>(key: &str, users: &[U], time: Duration) -> Self {
+        let users = users.iter().map(|user| user.as_ref().to_owned()).collect();
+        Self { key: key.to_owned(), users, time, needs_listing: false }
+    }
+
+    fn apply(&self, room: &Room) -> Result<()> {
+        if self.needs_listing && !room.is_listed() {
+            return Err(refusal::no_room());
+        }
+        room.reserve(&self.users, self.time)
+    }
 }
 
 impl Rooms {
@@ -45,25 +64,39 @@ impl Rooms {
         users: &[U],
         time: Duration,
     ) -> Result<()> {
-        let users = users.iter().map(|user| user.as_ref().to_owned()).collect();
-        self.reserve_boxed(service, key, users, time).await
+        self.reserve_boxed(service, Reservation::new(key, users, time)).await
+    }
+
+    /// Like [`reserve`](Self::reserve), for a room from a [list](Self::list), which may have ended or left
+    /// the list since. It opens no new room.
+    ///
+    /// # Errors
+    ///
+    /// Code 404 with the reason `no_room` unless the room exists and is listed; otherwise as of `reserve`.
+    ///
+    /// # Cancel safety
+    ///
+    /// As of `reserve`.
+    pub async fn reserve_listed<U: AsRef<str> + Sync>(
+        &self,
+        service: &str,
+        key: &str,
+        users: &[U],
+        time: Duration,
+    ) -> Result<()> {
+        let reservation = Reservation { needs_listing: true, ..Reservation::new(key, users, time) };
+        self.reserve_boxed(service, reservation).await
     }
 
     #[inline(never)]
-    fn reserve_boxed<'a>(
-        &'a self,
-        service: &'a str,
-        key: &'a str,
-        users: Vec<String>,
-        time: Duration,
-    ) -> BoxFuture<'a, Result<()>> {
+    fn reserve_boxed<'a>(&'a self, service: &'a str, reservation: Reservation) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            if let Some(room) = own_room().filter(|room| **room.service() == *service && room.key() == key)
+            if let Some(room) =
+                own_room().filter(|room| **room.service() == *service && room.key() == reservation.key)
                 && Arc::ptr_eq(&room.app()?, &self.cluster().app()?)
             {
-                return room.reserve(&users, time);
+                return reservation.apply(&room);
             }
-            let reservation = Reservation { key: key.to_owned(), users, time };
             let body = serde_json::to_vec(&reservation);
             let body = body.map_err(|error| Error::internal("internal error").with_cause(error))?;
             let route = format!("{service}.{METHOD}");
@@ -81,11 +114,11 @@ pub(in crate::room) fn route() -> RouteSpec {
 
 async fn reserve(call: Call) -> Result<Reply> {
     let reservation = serde_json::from_slice(call.body());
-    let Reservation { key, users, time } =
+    let reservation: Reservation =
         reservation.map_err(|error| Error::bad_request("malformed reservation").with_cause(error))?;
-    let target = RoomTarget::Enter(room_key(&key)?);
-    let work: Work = Box::new(move |_, room, _| {
-        Box::pin(async move { room.reserve(&users, time).map(|()| Reply::empty()) })
-    });
+    let key = room_key(&reservation.key)?;
+    let target = if reservation.needs_listing { RoomTarget::Join(key) } else { RoomTarget::Enter(key) };
+    let work: Work =
+        Box::new(move |_, room, _| Box::pin(async move { reservation.apply(room).map(|()| Reply::empty()) }));
     call_room(call, target, work).await
 }
