@@ -76,6 +76,11 @@ impl<H: Clone> Ticks<H> {
         self.0.iter().map(|tick| tick.due).min()
     }
 
+    /// Due time and period of the tick that [`run_next`](Self::run_next) runs.
+    pub(crate) fn next(&self, now: Instant) -> Option<(Instant, Duration)> {
+        self.0.iter().find(|tick| tick.due <= now).map(|tick| (tick.due, tick.period))
+    }
+
     /// Runs the first tick that was due at `now`, if there is one. `start` makes the future of its method.
     pub(crate) async fn run_next<F: Future<Output = Result<()>>>(
         &mut self,

@@ -1,0 +1,153 @@
+//! [`Inputs`]: numbered inputs of members, which a tick takes in order and at a bounded rate.
+//!
+//! These are plain values in the application's room, so they move and are stored with it. `inputs/queue.rs`
+//! has the rules for one member, and `inputs/history.rs` the earlier values for hits. The protocol is in
+//! `docs/protocol/inputs.md`.
+
+mod history;
+mod queue;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::history::{History, Moment};
+use self::queue::Queue;
+use super::handle::Room;
+use crate::session::{Session, SessionId};
+
+/// Numbers and times stay below this, so generated clients need no warning about JavaScript's integers.
+#[cfg(feature = "schema")]
+const EXACT_MAX: u64 = (1 << 53) - 1;
+
+/// The inputs of the members of a room whose clients predict their movement. A handler adds them, one tick
+/// takes them, and the part `inputs` confirms them together with their effects.
+///
+/// ```
+/// use std::collections::BTreeMap;
+///
+/// use dunlin::{Confirmation, InputBatch, Inputs, Msg, Room, Session, SessionId, service};
+///
+/// #[derive(Default)]
+/// struct Track {
+///     places: BTreeMap<SessionId, f32>,
+///     inputs: Inputs<f32>,
+/// }
+///
+/// #[service(room)]
+/// impl Track {
+///     #[notify]
+///     async fn steer(&mut self, session: Session, Msg(batch): Msg<InputBatch<f32>>) {
+///         self.inputs.push(&session, batch);
+///     }
+///
+///     #[every("50ms")]
+///     async fn tick(&mut self, room: Room) {
+///         for input in self.inputs.take(&room) {
+///             *self.places.entry(input.member).or_default() += input.value.clamp(-1.0, 1.0);
+///         }
+///     }
+///
+///     #[synced]
+///     fn inputs(&self, session: &Session) -> Confirmation {
+///         self.inputs.confirmation(session)
+///     }
+/// }
+/// ```
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Inputs<I> {
+    queues: BTreeMap<SessionId, Queue<I>>,
+    /// Period of the tick that takes the inputs; 0 until it has run.
+    period_ms: f64,
+}
+
+/// Consecutive inputs of one client.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct InputBatch<I> {
+    /// Number of the first input. Those of a member count from 1.
+    #[cfg_attr(feature = "schema", schemars(range(max = EXACT_MAX)))]
+    pub first: u64,
+    /// One for each step.
+    pub inputs: Vec<I>,
+    /// For each input, the time on the room's clock that the player saw, in milliseconds.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(inner(range(max = EXACT_MAX))))]
+    pub seen: Vec<u64>,
+}
+
+/// One step of a member, from [`Inputs::take`].
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Input<I> {
+    /// The session that has sent it.
+    pub member: SessionId,
+    /// The input as the client has sent it, so it needs a check.
+    pub value: I,
+    /// The time on the room's clock that the member claims to have seen, for [`History::at`]. Without a
+    /// claim it is that of the tick.
+    pub seen: u64,
+}
+
+/// What a predicting client needs together with each state.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Confirmation {
+    /// Number of the last input that the state contains.
+    #[cfg_attr(feature = "schema", schemars(range(max = EXACT_MAX)))]
+    pub applied: u64,
+    /// Duration of a step; 0 before the first tick.
+    pub period_ms: f64,
+}
+
+impl<I> Inputs<I> {
+    /// Queues the new inputs of a batch. It ignores repeated ones, those behind a gap, and those beyond 128
+    /// waiting ones. The client sends again what is not confirmed.
+    pub fn push(&mut self, member: &Session, batch: InputBatch<I>) {
+        self.queues.entry(member.id()).or_insert_with(Queue::new).push(batch);
+    }
+
+    /// Takes the inputs that are due, and forgets those of sessions that are not members. Call it once in
+    /// each run of one tick, and apply all results in that run.
+    ///
+    /// A member has one input in a tick, or none. One whose inputs were delayed catches up with two, but
+    /// never gets more than a second ahead of one that has had an input in each tick.
+    #[must_use = "the inputs count as applied"]
+    pub fn take(&mut self, room: &Room) -> Vec<Input<I>> {
+        let (tick, members) = (room.tick(), room.members());
+        self.period_ms = tick.period.div_duration_f64(std::time::Duration::from_millis(1));
+        self.queues.retain(|id, _| members.binary_search_by_key(id, Session::id).is_ok());
+        let mut inputs = Vec::new();
+        for (&member, queue) in &mut self.queues {
+            let input =
+                |(value, seen): (I, Option<u64>)| Input { member, value, seen: seen.unwrap_or(tick.time) };
+            inputs.extend(queue.take(tick).map(input));
+        }
+        inputs
+    }
+
+    /// The value of a member's part `inputs`.
+    #[must_use]
+    pub fn confirmation(&self, member: &Session) -> Confirmation {
+        let applied = self.queues.get(&member.id()).map_or(0, Queue::applied);
+        Confirmation { applied, period_ms: self.period_ms }
+    }
+}
+
+impl<I> Default for Inputs<I> {
+    fn default() -> Self {
+        Self { queues: BTreeMap::new(), period_ms: 0.0 }
+    }
+}
+
+impl<I> InputBatch<I> {
+    /// A batch without times, for tests and bots.
+    #[must_use]
+    pub const fn new(first: u64, inputs: Vec<I>) -> Self {
+        Self { first, inputs, seen: Vec::new() }
+    }
+}

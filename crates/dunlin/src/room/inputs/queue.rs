@@ -1,0 +1,89 @@
+//! The inputs of one member, as a state machine without IO or clock.
+//!
+//! Invariants: inputs are taken once, in the order of their numbers; the waiting ones follow the last
+//! applied one without a gap; the steps of any time span exceed its length by at most [`CREDIT_MAX`], one
+//! step and the allowance for fast clocks.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::InputBatch;
+use crate::room::handle::TickTime;
+
+/// Waiting inputs of one member. Clients keep no more unconfirmed.
+pub(super) const WAITING_MAX: usize = 128;
+/// The first input after a pause waits this long, so that jitter does not interrupt the following ones.
+const BUFFER: Duration = Duration::from_millis(50);
+/// With more waiting inputs than those of this time, a member catches up.
+const BACKLOG_MAX: Duration = Duration::from_millis(150);
+/// Time without inputs that a member can make up for.
+const CREDIT_MAX: Duration = Duration::from_secs(1);
+/// A step costs its period less one of this many parts. Otherwise a client whose clock runs fast would fall
+/// behind permanently.
+const DRIFT_PARTS: u32 = 1_000;
+
+/// The waiting inputs of one member, and its rate.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Queue<I> {
+    /// Number of the last input that was taken.
+    applied: u64,
+    /// Each with the time that its member saw.
+    waiting: VecDeque<(I, Option<u64>)>,
+    /// For how long ticks have found inputs without a pause, up to [`BUFFER`].
+    buffered: Duration,
+    /// The room's clock up to which steps were taken. The clock stands still during a move while clients
+    /// continue, so the next node begins with the full credit.
+    #[serde(skip)]
+    spent: Duration,
+}
+
+impl<I> Queue<I> {
+    pub(super) const fn new() -> Self {
+        Self { applied: 0, waiting: VecDeque::new(), buffered: Duration::ZERO, spent: Duration::ZERO }
+    }
+
+    pub(super) const fn applied(&self) -> u64 {
+        self.applied
+    }
+
+    pub(super) fn push(&mut self, InputBatch { first, inputs, seen }: InputBatch<I>) {
+        let next = self.applied + 1 + u64::try_from(self.waiting.len()).expect("the queue is bounded");
+        let Some(known) = next.checked_sub(first).and_then(|known| usize::try_from(known).ok()) else {
+            return;
+        };
+        let seen = seen.into_iter().map(Some).chain(std::iter::repeat(None));
+        let free = WAITING_MAX.saturating_sub(self.waiting.len());
+        self.waiting.extend(inputs.into_iter().zip(seen).skip(known).take(free));
+    }
+
+    /// Removes the inputs of one tick.
+    pub(super) fn take(&mut self, tick: TickTime) -> impl Iterator<Item = (I, Option<u64>)> {
+        let count = self.count_due(tick);
+        self.waiting.drain(..count)
+    }
+
+    /// The number of inputs for this tick, which count as applied from now on.
+    fn count_due(&mut self, TickTime { time, period }: TickTime) -> usize {
+        if self.waiting.is_empty() {
+            self.buffered = Duration::ZERO;
+            return 0;
+        }
+        if self.buffered < BUFFER {
+            self.buffered += period;
+            return 0;
+        }
+        let backlog = u32::try_from(self.waiting.len()).expect("the queue is bounded").saturating_sub(2);
+        let wanted = if period.saturating_mul(backlog) >= BACKLOG_MAX { 2 } else { 1 };
+        let now = Duration::from_millis(time);
+        self.spent = self.spent.max(now.saturating_sub(CREDIT_MAX));
+        let mut count = 0;
+        while count < wanted && self.spent <= now {
+            self.spent += period - period / DRIFT_PARTS;
+            self.applied += 1;
+            count += 1;
+        }
+        count
+    }
+}

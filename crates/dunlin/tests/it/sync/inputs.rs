@@ -1,0 +1,157 @@
+//! Inputs of predicting clients, the times of pushes, and hits on what a member saw.
+
+use std::time::Duration;
+
+use dunlin::{App, Confirmation, History, InputBatch, Inputs, Msg, Result, Room, Session, service};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::resumable;
+use super::viewer::{Viewer, pause};
+
+/// Defines a room in which a target moves by one in each tick.
+macro_rules! range {
+    ($name:ident, $period:tt) => {
+        #[derive(Default, Serialize, Deserialize)]
+        struct $name {
+            target: u16,
+            /// Each input, with the target that its member saw.
+            shots: Vec<(u64, f32)>,
+            inputs: Inputs<u64>,
+            targets: History<u16>,
+        }
+
+        #[service(room, moves)]
+        impl $name {
+            #[request(enter)]
+            async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+                Ok(())
+            }
+
+            #[request]
+            async fn shoot(&mut self, session: Session, Msg(batch): Msg<InputBatch<u64>>) -> Result<()> {
+                self.inputs.push(&session, batch);
+                Ok(())
+            }
+
+            #[every($period)]
+            async fn tick(&mut self, room: Room) {
+                for input in self.inputs.take(&room) {
+                    let seen = self.targets.at(input.seen).unwrap();
+                    self.shots.push((input.value, f32::from(*seen.before) + seen.share));
+                }
+                self.target += 1;
+                self.targets.record(&room, self.target);
+            }
+
+            #[every("2s")]
+            async fn rarely(&mut self) {}
+
+            #[synced]
+            fn target(&self) -> u16 {
+                self.target
+            }
+
+            #[synced]
+            fn shots(&self) -> &[(u64, f32)] {
+                &self.shots
+            }
+
+            #[synced]
+            fn inputs(&self, session: &Session) -> Confirmation {
+                self.inputs.confirmation(session)
+            }
+        }
+    };
+}
+
+range!(Range, "33ms");
+range!(Slow, "120ms");
+range!(Slowest, "400ms");
+
+fn ranges() -> App {
+    resumable(App::new().rooms::<Range>().rooms::<Slow>().rooms::<Slowest>())
+}
+
+/// Sends the inputs up to `last` that the viewer's state does not confirm. Each is its own number.
+async fn shoot_up_to(viewer: &Viewer, last: u64) {
+    let first = viewer.value()["inputs"]["applied"].as_u64().unwrap() + 1;
+    viewer.client.notify("Range.shoot", &InputBatch::new(first, (first..=last).collect())).await.ok();
+}
+
+/// The inputs that the state contains. It has to confirm exactly these.
+fn applied(viewer: &Viewer) -> Vec<u64> {
+    let value = viewer.value();
+    let shots = value["shots"].as_array().unwrap();
+    assert_eq!(value["inputs"], json!({ "applied": shots.len(), "period_ms": 33.0 }));
+    shots.iter().map(|shot| shot[0].as_u64().unwrap()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_times_of_pushes_give_a_constant_speed_at_any_period_of_the_tick() {
+    let app = ranges();
+    for (service, period) in [("Range", 33), ("Slow", 120), ("Slowest", 400)] {
+        let ann = app.connect().await.unwrap();
+        let mut range = ann.sync::<Value>(&format!("{service}.join"), "pond");
+        range.wait_for(|value| value["target"] != 0).await.unwrap();
+        let mut origins = Vec::new();
+        for _ in 0..100 {
+            let target = range.changed().await.unwrap()["target"].as_u64().unwrap();
+            origins.push(range.time().unwrap() - Duration::from_millis(target * period));
+            // A call causes a round, which delays that of the next tick.
+            pause(period.saturating_sub(45)).await;
+            ann.notify(&format!("{service}.shoot"), InputBatch::<u64>::new(1, Vec::new())).await.unwrap();
+        }
+        origins.dedup();
+        assert_eq!(origins.len(), 1, "{service}: {origins:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_room_finds_what_a_member_saw_within_the_bound() {
+    let app = ranges();
+    let ann = app.connect().await.unwrap();
+    let mut range = ann.sync::<Value>("Range.join", "pond");
+    let seen = range.wait_for(|value| value["target"].as_u64() > Some(50)).await.unwrap()["target"].clone();
+    let (seen, time) = (seen.as_f64().unwrap(), range.time().unwrap().as_millis());
+    pause(200).await;
+    let batch = json!({ "first": 1, "inputs": [1, 2, 3], "seen": [time, time - 11, 0] });
+    ann.request::<()>("Range.shoot", batch).await.unwrap();
+    let value = range.wait_for(|value| value["inputs"]["applied"] == 3).await.unwrap();
+    let [exact, between, early] = [0, 1, 2].map(|shot| value["shots"][shot][1].as_f64().unwrap());
+    assert_eq!((exact, ((between - seen) * 3.0).round()), (seen, -1.0));
+    let reach_ms = (value["target"].as_f64().unwrap() - early) * 33.0;
+    assert!((500.0..600.0).contains(&reach_ms), "{reach_ms}");
+}
+
+#[cfg(feature = "cluster")]
+#[tokio::test(start_paused = true)]
+async fn each_input_is_applied_once_and_in_order_through_resumes_and_moves() {
+    let mut cluster = dunlin::TestCluster::new();
+    let nodes = ["one", "two", "three"];
+    for node in nodes {
+        cluster.start(node, ranges()).await.unwrap();
+    }
+    let ann = Viewer::enter(cluster.node("one"), "Range", "pond").await;
+    let mut sent = 0;
+    for (node, next) in [("one", "two"), ("two", "three"), ("three", "one")] {
+        for step in 0..60 {
+            match step {
+                20 => ann.redial(None),
+                40 => ann.redial(Some(cluster.node(next))),
+                _ => {}
+            }
+            sent += 1;
+            shoot_up_to(&ann, sent).await;
+            pause(33).await;
+            applied(&ann);
+        }
+        // These wait in the room while it moves, and are not sent again.
+        ann.call("shoot", InputBatch::new(sent + 1, (sent + 1..=sent + 100).collect())).await;
+        sent += 100;
+        cluster.stop(node).await;
+        cluster.start(node, ranges()).await.unwrap();
+        pause(5_000).await;
+        assert_eq!(applied(&ann), (1..=sent).collect::<Vec<_>>(), "after the stop of {node}");
+    }
+}
