@@ -10,7 +10,7 @@ import { transformSync } from "@babel/core";
 import { node } from "../testing/runtimes.js";
 
 const WEB = fileURLToPath(new URL("..", import.meta.url));
-const MODULES = ["dunlin.js", "sync.js", "channels.js", "minigame.js", ...scriptsIn("minigame")];
+const MODULES = ["dunlin.js", "sync.js", "predict.js", "channels.js", "minigame.js", ...scriptsIn("minigame")];
 /** The others are about these runtimes themselves or the tabs of a browser, or read the source as it is written. */
 const TESTS = scriptsIn("test").filter((path) => !/^test\/(events|minigame.*|page)\.test\.js$/.test(path));
 const HARNESS = ["runtimes", "fake-platform", "in-runtime", "through-platform"].map((name) => `testing/${name}.js`);

@@ -1,0 +1,138 @@
+// Smooth movement of what the player does not control. See docs/protocol/inputs.md.
+//
+// It has no clock: the application passes the time of each frame. Invariant: the picture never goes back.
+using System;
+using System.Collections.Generic;
+
+namespace Dunlin
+{
+    /// <summary>
+    /// Follows a selection of the state, as far in the past as smooth movement needs with the current pushes. Use it on the
+    /// thread that updates the client.
+    /// </summary>
+    /// <typeparam name="T">A copy of the selection, such as the positions of all units.</typeparam>
+    public sealed class Interpolation<T> : IDisposable
+    {
+        /// <summary>Values that are kept. Their arrivals decide on the delay, so a late one counts for this many pushes.</summary>
+        private const int SamplesMax = 64;
+        /// <summary>The assumed time between two pushes, until there are two.</summary>
+        private const double FirstGapMs = 50;
+        /// <summary>A longer gap than this, and than three usual ones, was a time without movement.</summary>
+        private const double QuietMs = 100;
+        /// <summary>Reserve for a push that is later than all recent ones.</summary>
+        private const double MarginMs = 20;
+        /// <summary>The share by which the picture runs faster or slower while its delay changes.</summary>
+        private const double Slew = 0.05;
+        /// <summary>A needless delay beyond this, as after an outage, is skipped.</summary>
+        private const double SkipMs = 250;
+
+        private readonly Synced _room;
+        private readonly Func<T> _select;
+        private readonly Func<T, T, float, T> _mix;
+        /// <summary>Oldest first.</summary>
+        private readonly List<Sample> _samples = new();
+        private readonly List<double> _gaps = new();
+        /// <summary>The picture's time minus the frames' time.</summary>
+        private double _offset = double.PositiveInfinity;
+        private double _pushedAt, _drawnAt;
+
+        /// <summary>Follows a room.</summary>
+        /// <param name="room">The handle of the room.</param>
+        /// <param name="select">Returns a copy of the selection, because the views of a room change in place.</param>
+        /// <param name="mix">Blends two copies by a share from 0 to 1, as <c>Vector3.Lerp</c> does.</param>
+        public Interpolation(Synced room, Func<T> select, Func<T, T, float, T> mix)
+        {
+            (_room, _select, _mix) = (room, select, mix);
+            room.Updated += Add;
+            if (room.Value.HasValue) Add();
+        }
+
+        /// <summary>The time on the room's clock that the last frame has shown.</summary>
+        public TimeSpan Time { get; private set; }
+
+        /// <summary>Gets the value to draw in the frame of this time. Returns <c>false</c> before the first snapshot.</summary>
+        public bool TryFrame(TimeSpan now, [System.Diagnostics.CodeAnalysis.MaybeNullWhen(false)] out T value)
+        {
+            value = default;
+            if (_samples.Count == 0) return false;
+            AdjustOffset(now.TotalMilliseconds);
+            double time = Math.Min(now.TotalMilliseconds + _offset, _samples[^1].Time);
+            Time = TimeSpan.FromTicks((long)(time * TimeSpan.TicksPerMillisecond));
+            int next = _samples.Count;
+            while (next > 0 && _samples[next - 1].Time > time) next--;
+            value = _samples[Math.Max(next - 1, 0)].Value;
+            if (next == 0 || next == _samples.Count || time <= _samples[next].Start) return true;
+            var to = _samples[next];
+            value = _mix(value, to.Value, (float)((time - to.Start) / (to.Time - to.Start)));
+            return true;
+        }
+
+        /// <summary>Stops following the room. The end of its handle does that, too.</summary>
+        public void Dispose() => _room.Updated -= Add;
+
+        private void Add()
+        {
+            double time = _room.Time.TotalMilliseconds, distance = time - _pushedAt;
+            _pushedAt = time;
+            // The clock of a room that was lost and opened again can go back.
+            if (distance < 0)
+            {
+                _samples.Clear();
+                _offset = double.PositiveInfinity;
+            }
+            // Further pushes before the next tick are 1 ms apart, and have the positions of the same tick.
+            if (_samples.Count > 0 && distance <= 1)
+            {
+                _samples[^1].Value = _select();
+                return;
+            }
+            double usual = UsualGap(), gap = _samples.Count > 0 ? time - _samples[^1].Time : double.PositiveInfinity;
+            _samples.Add(new Sample(_select(), time - (gap > Math.Max(3 * usual, QuietMs) ? usual : gap), time));
+            if (_samples.Count > SamplesMax) _samples.RemoveAt(0);
+        }
+
+        /// <summary>The lower quartile of the last 16 gaps.</summary>
+        private double UsualGap()
+        {
+            _gaps.Clear();
+            for (int index = Math.Max(_samples.Count - 16, 1); index < _samples.Count; index++) _gaps.Add(_samples[index].Time - _samples[index - 1].Time);
+            _gaps.Sort();
+            return _gaps.Count > 0 ? _gaps[_gaps.Count / 4] : FirstGapMs;
+        }
+
+        /// <summary>Moves the picture's time towards the latest one at which all recent values would have arrived in time.</summary>
+        private void AdjustOffset(double now)
+        {
+            double step = Slew * (now - _drawnAt), target = double.PositiveInfinity;
+            foreach (var sample in _samples) target = Math.Min(target, sample.Offset - MarginMs ?? target);
+            if (double.IsFinite(target)) _offset += Math.Max(-step, Math.Min(target - _offset, step));
+            _drawnAt = now;
+            foreach (var sample in _samples)
+            {
+                if (sample.Offset != null) continue;
+                double offset = sample.Start - now;
+                sample.Offset = offset;
+                // The picture has waited for this value, and continues where it stood.
+                _offset = Math.Min(_offset, offset);
+                if (offset - _offset <= SkipMs) continue;
+                _offset = offset - MarginMs;
+                foreach (var earlier in _samples) earlier.Offset = earlier.Offset == null ? null : offset;
+            }
+        }
+
+        /// <summary>A value of the room at <see cref="Time"/>. The movement towards it begins at <see cref="Start"/>.</summary>
+        private sealed class Sample
+        {
+            public Sample(T value, double start, double time) => (Value, Start, Time) = (value, start, time);
+
+            public T Value { get; set; }
+
+            public double Start { get; }
+
+            public double Time { get; }
+
+            /// <summary>The greatest offset with which it has arrived in time; <c>null</c> until the next frame.</summary>
+            public double? Offset { get; set; }
+        }
+    }
+}

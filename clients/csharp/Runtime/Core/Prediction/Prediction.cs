@@ -1,0 +1,135 @@
+// Movement of the player without a wait for the room. See docs/protocol/inputs.md.
+//
+// It has no clock: the application passes the time of each frame.
+// Invariant: the pending inputs have the numbers that follow the confirmed one.
+using System;
+using System.Collections.Generic;
+
+namespace Dunlin
+{
+    /// <summary>
+    /// Applies the player's inputs at once, and corrects the result with each state of the room. Use it on the thread that
+    /// updates the client.
+    /// </summary>
+    /// <typeparam name="TState">What the inputs change, such as a position.</typeparam>
+    /// <typeparam name="TInput">The input of one step.</typeparam>
+    public sealed class Prediction<TState, TInput> where TState : struct where TInput : struct
+    {
+        /// <summary>After a pause of the frames, the steps beyond this time are skipped.</summary>
+        private const double SkipMs = 250;
+        /// <summary>The player stands still when the inputs of this time, and three more, are unconfirmed.</summary>
+        private const double PendingMs = 1_000;
+        /// <summary>The length of the room's queue.</summary>
+        private const int PendingMax = 128;
+        /// <summary>Time without a confirmation after which the pending inputs are sent again.</summary>
+        private const double ResendMs = 500;
+
+        private readonly Synced _room;
+        private readonly Func<TState?> _select;
+        private readonly Func<TState, TInput, TimeSpan, TState> _step;
+        private readonly Func<TState, TState, float, TState> _mix;
+        private readonly Action<ulong, TInput[], ulong[]> _send;
+        private readonly List<TInput> _pending = new();
+        /// <summary>For each pending input, the room's time that the player saw.</summary>
+        private readonly List<ulong> _seen = new();
+        /// <summary>The time of the push that <see cref="State"/> is based on.</summary>
+        private TimeSpan? _base;
+        private long _confirmed;
+        /// <summary>The number of pending inputs that were sent.</summary>
+        private int _sentCount;
+        private double _periodMs, _waitingSince;
+        /// <summary>
+        /// The picture moves from one state to the other until the step ends. Both differ from the predicted ones by what is
+        /// left of corrections.
+        /// </summary>
+        private (TState From, TState To, double EndsAt) _shown;
+
+        /// <summary>Predicts in a room.</summary>
+        /// <param name="room">The handle of the room.</param>
+        /// <param name="state">Reads the room's state of the player. While it returns <c>null</c>, nothing is predicted.</param>
+        /// <param name="step">Returns the state after one input, as the room's tick does. It runs again for replays.</param>
+        /// <param name="mix">Blends two states by a share from 0 to 1, as <c>Vector3.Lerp</c> does. The step also gets its results.</param>
+        /// <param name="send">Sends the fields <c>first</c>, <c>inputs</c> and <c>seen</c> of a batch. Lost ones are sent again.</param>
+        public Prediction(
+            Synced room, Func<TState?> state, Func<TState, TInput, TimeSpan, TState> step, Func<TState, TState, float, TState> mix,
+            Action<ulong, TInput[], ulong[]> send)
+        {
+            (_room, _select, _step, _mix, _send) = (room, state, step, mix, send);
+            Confirmation = room.Value.Field("inputs");
+        }
+
+        /// <summary>The result of <c>Inputs::confirmation</c> in the state. The default is the part <c>inputs</c>.</summary>
+        public StateNode Confirmation { get; set; }
+
+        /// <summary>Returns <see cref="Interpolation{T}.Time"/> of what the player sees, for the room's <c>History</c>.</summary>
+        public Func<TimeSpan>? Seen { get; set; }
+
+        /// <summary>Time in which a correction fades to 37 %. With zero it is shown within one step.</summary>
+        public TimeSpan Smooth { get; set; } = TimeSpan.FromMilliseconds(100);
+
+        /// <summary>The state after all inputs, without smoothing.</summary>
+        public TState? State { get; private set; }
+
+        private TimeSpan Period => TimeSpan.FromTicks((long)Math.Round(_periodMs * TimeSpan.TicksPerMillisecond));
+
+        /// <summary>
+        /// Returns the state to draw in the frame of this time. It calls <paramref name="read"/> for each step that is due, and
+        /// sends its results. If that returns <c>null</c>, there is no step, and the next frame calls it again.
+        /// </summary>
+        public TState? Frame(TimeSpan now, Func<TState, TInput?> read)
+        {
+            double time = now.TotalMilliseconds;
+            if (_room.Value.HasValue && _room.Time != _base) Replay(time);
+            if (State is not TState state) return null;
+            State = Advance(state, time, read);
+            Send(time);
+            return _shown.EndsAt <= time ? _shown.To : _mix(_shown.From, _shown.To, (float)(1 - (_shown.EndsAt - time) / _periodMs));
+        }
+
+        /// <summary>Starts from the room's state, and applies the inputs that it does not contain yet.</summary>
+        private void Replay(double now)
+        {
+            long applied = Confirmation.Current["applied"].AsInt64();
+            var state = _select();
+            // A number that goes back is that of another room or session, for which the pending inputs were not meant.
+            int count = applied < _confirmed || state == null ? _pending.Count : (int)Math.Min(applied - _confirmed, _pending.Count);
+            _pending.RemoveRange(0, count);
+            _seen.RemoveRange(0, count);
+            _sentCount = Math.Max(_sentCount - count, 0);
+            if (count > 0) _waitingSince = now;
+            if (State == null || applied < _confirmed) _shown = (state ?? default, state ?? default, now);
+            (_base, _confirmed, _periodMs) = (_room.Time, applied, Confirmation.Current["period_ms"].AsDouble());
+            foreach (var input in _pending) state = _step(state.GetValueOrDefault(), input, Period);
+            State = state;
+        }
+
+        /// <summary>Begins the steps that are due. Without an input no step begins, so the next input does not wait for the end of one.</summary>
+        private TState Advance(TState state, double now, Func<TState, TInput?> read)
+        {
+            double pendingMax = _periodMs > 0 ? Math.Min(Math.Ceiling(PendingMs / _periodMs) + 3, PendingMax) : 0;
+            while (_shown.EndsAt < now)
+            {
+                double start = Math.Max(_shown.EndsAt, now - SkipMs), endsAt = now;
+                var uncorrected = _shown.To;
+                if (_pending.Count < pendingMax && read(state) is TInput input)
+                {
+                    if (_pending.Count == 0) _waitingSince = now;
+                    _pending.Add(input);
+                    _seen.Add((ulong)Math.Max((Seen?.Invoke() ?? _room.Time).TotalMilliseconds + 0.5, 0));
+                    (state, uncorrected, endsAt) = (_step(state, input, Period), _step(uncorrected, input, Period), start + _periodMs);
+                }
+                _shown = (_shown.To, _mix(state, uncorrected, (float)Math.Exp((start - endsAt) / Smooth.TotalMilliseconds)), endsAt);
+            }
+            return state;
+        }
+
+        private void Send(double now)
+        {
+            if (!_room.IsLive || now - _waitingSince >= ResendMs) (_sentCount, _waitingSince) = (0, now);
+            if (!_room.IsLive || _sentCount == _pending.Count) return;
+            int sent = _sentCount, count = _pending.Count - sent;
+            _sentCount = _pending.Count;
+            _send((ulong)(_confirmed + sent + 1), _pending.GetRange(sent, count).ToArray(), _seen.GetRange(sent, count).ToArray());
+        }
+    }
+}
