@@ -15,6 +15,7 @@ import { Replica, readHead } from "../../clients/web/sync.js";
 import { Deployment } from "../processes/deployment.mjs";
 import { eventually } from "../processes/wait.mjs";
 import { assert, claim, launch, newPage, verdict } from "./claims.mjs";
+import { checkMovement } from "./movement.mjs";
 
 /** @import { Page } from "playwright-core" */
 /** @import { Api, Player } from "../../crates/dunlin-cli/templates/game/page/api.js" */
@@ -185,6 +186,8 @@ await claim("the game shows why it refuses a name", async () => {
   await submit(ann, "#name", "ann");
   await shows(ann, "#connection", "connected");
 });
+
+await checkMovement(browser, game.host, complaints);
 
 await claim("after Ctrl-C and a new start the page plays on, without a reload", async () => {
   const loadedAt = await ann.evaluate(() => performance.timeOrigin);

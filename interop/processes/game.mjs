@@ -19,12 +19,14 @@ import { states } from "./workloads.mjs";
  * @property {{ pond: Synced<Pond>, lobby: Synced<Lobby> } | null} rooms handles of the current page
  * @property {string} id of the duck
  * @property {{ id: string, frame: Frame } | null} checked the state at the last check
- * @property {number[] | null} goal the last one that the room has accepted since then
+ * @property {{ number: number, goal: number[] } | null} input the last one that the room has accepted since then
  * @property {number} calls since then
  * @property {Map<string, readonly number[]>} nests all that the player ever had
  */
 
 const BOTS = ["Pip", "Waddle"];
+/** Inputs of one call. */
+const STEPS = 8;
 /** Notices after which a player may have another duck or another pond. @type {(Notice | undefined)[]} */
 const LOSSES = ["new session", "room lost", "gap", "failed call"];
 
@@ -37,7 +39,7 @@ const isEqual = (a, b) => JSON.stringify(a) === JSON.stringify(b);
 /** @returns {Workload} */
 export function game() {
   /** @type {(visitor: Visitor) => Player} */
-  const of = states(() => ({ rooms: null, id: "", checked: null, goal: null, calls: 0, nests: new Map() }));
+  const of = states(() => ({ rooms: null, id: "", checked: null, input: null, calls: 0, nests: new Map() }));
   /** By room: the length of the witness's record when it asked for a snapshot. @type {Map<string, number>} */
   const asked = new Map();
   let checks = 0;
@@ -65,22 +67,24 @@ export function game() {
   /** @param {Visitor} visitor */
   async function act(visitor) {
     const player = of(visitor);
-    const { ducklings, me } = player.rooms?.pond.value ?? {};
-    if (!ducklings || !me) return;
+    const { ducklings, me, inputs } = player.rooms?.pond.value ?? {};
+    if (!ducklings || !me || !inputs) return;
     const all = Object.values(ducklings);
     const target = all.some(({ mother }) => mother === player.id) ? me.nest : (all.at(0)?.at ?? me.nest);
     // A duck exactly on its nest would give the nest's bytes away.
     const goal = target.map((value) => Math.round(value + Math.random() * 10 + 1));
     player.calls += 1;
-    await visitor.client.request("Pond.steer", goal);
-    player.goal = goal;
+    await visitor.client.request("Pond.steer", { first: inputs.applied + 1, inputs: Array(STEPS).fill(goal) });
+    // The room ignores the numbers that it has already.
+    if (inputs.applied + STEPS > (player.input?.number ?? 0)) player.input = { number: inputs.applied + STEPS, goal };
   }
 
   /** Without a loss the player keeps duck and pond, and the room has applied the last input. @param {Visitor} visitor */
   function checkSeat(visitor) {
-    const { id, checked, goal, rooms } = of(visitor);
+    const { id, checked, input, rooms } = of(visitor);
     if (visitor.record.some(({ notice }) => LOSSES.includes(notice))) return;
-    if (goal) assert.deepEqual(rooms?.pond.value?.me.goal, goal, `${visitor.name} does not see the last goal`);
+    const { me, inputs } = rooms?.pond.value ?? {};
+    if (input) assert.deepEqual({ number: inputs?.applied, goal: me?.goal }, input, `${visitor.name} does not see the last input`);
     if (!checked) return;
     assert.equal(id, checked.id, `${visitor.name} has another duck`);
     let before = checked.frame;
@@ -168,7 +172,7 @@ export function game() {
     const calls = members.reduce((sum, member) => sum + of(member).calls, 0);
     for (const member of members) {
       const [player, frame] = [of(member), framesOf(member).findLast(({ value }) => value)];
-      Object.assign(player, { checked: frame ? { id: player.id, frame } : null, goal: null, calls: 0 });
+      Object.assign(player, { checked: frame ? { id: player.id, frame } : null, input: null, calls: 0 });
     }
     return calls;
   }
@@ -188,7 +192,7 @@ function checkEqual(members, frameBefore) {
     const earlier = [frameBefore(member), ...framesOf(member)];
     const changes = framesOf(member).filter(({ value, distance }, index) => value && !(distance > 0 && value === earlier[index]?.value));
     for (const { stream, time, value } of changes) {
-      const [key, shared] = [`${stream} ${time}`, { ...value, me: null }];
+      const [key, shared] = [`${stream} ${time}`, { ...value, me: null, inputs: null }];
       if (!first.has(key)) first.set(key, shared);
       assert(isEqual(shared, first.get(key)), `${member.name} has another value than the others at ${time} ms`);
     }

@@ -41,6 +41,12 @@ pub(crate) static CHANNEL_MODULES: [(&str, &str); 2] = [
     ("channels.d.ts", include_str!("../../../clients/web/channels.d.ts")),
 ];
 
+/// What a page with prediction needs in addition.
+pub(crate) static GAME_MODULES: [(&str, &str); 2] = [
+    ("predict.js", include_str!("../../../clients/web/predict.js")),
+    ("predict.d.ts", include_str!("../../../clients/web/predict.d.ts")),
+];
+
 /// The folder of the copy in a project. `cargo vendor` would empty a folder named `vendor`.
 pub(crate) const FOLDER: &str = "third-party/dunlin";
 

@@ -12,7 +12,7 @@ namespace Pond
     public sealed partial class PondGameClient : dn::DunlinClient
     {
         /// <summary>Creates a client, which connects with its first update.</summary>
-        public PondGameClient(string url, dn::ClientOptions? options = null) : base(url, options, "a49dcb51") { }
+        public PondGameClient(string url, dn::ClientOptions? options = null) : base(url, options, "64fd8d3b") { }
 
         public api::LobbyService Lobby => new(this);
         public api::PondService Pond => new(this);
@@ -55,6 +55,7 @@ namespace Pond
 
         public dn::StateMap<api::DucklingView> Ducklings => new dn::StateMap<api::DucklingView>(Value.Field("ducklings"), static item => new api::DucklingView(item));
         public dn::StateMap<api::DuckView> Ducks => new dn::StateMap<api::DuckView>(Value.Field("ducks"), static item => new api::DuckView(item));
+        public api::ConfirmationView Inputs => new api::ConfirmationView(Value.Field("inputs"));
         public api::PlayerView Me => new api::PlayerView(Value.Field("me"));
     }
 
@@ -78,9 +79,59 @@ namespace Pond
         public api::PondState SyncJoin(api::Join payload, dn::SyncOptions<string>? options = null) =>
             new(client, JoinRequest(payload), (options ?? new()).Reading(static item => item.AsString()));
 
-        /// <summary>Sets the point to which the player's duck swims. NaN is in no range, so it is refused, too.</summary>
-        public sys::Threading.Tasks.Task<dn::JsonValue> SteerAsync(float[] payload, sys::Threading.CancellationToken cancellationToken = default, sys::TimeSpan? timeout = null) =>
-            client.RequestAsync<dn::JsonValue>(new dn::Request("Pond.steer", dn::JsonArray.From(payload, static item => item)), static item => item, timeout, cancellationToken);
+        /// <summary>Each input is a goal, towards which the player's duck swims for one tick.</summary>
+        public sys::Threading.Tasks.Task<dn::JsonValue> SteerAsync(api::InputBatch payload, sys::Threading.CancellationToken cancellationToken = default, sys::TimeSpan? timeout = null) =>
+            client.RequestAsync<dn::JsonValue>(new dn::Request("Pond.steer", payload.ToJson()), static item => item, timeout, cancellationToken);
+    }
+
+    /// <summary>What a predicting client needs together with each state.</summary>
+    public sealed partial class Confirmation
+    {
+        /// <summary>Number of the last input that the state contains.</summary>
+        public ulong Applied { get; set; }
+
+        /// <summary>Duration of a step; 0 before the first tick.</summary>
+        public double PeriodMs { get; set; }
+
+        public static api::Confirmation FromJson(dn::JsonValue json) => new api::Confirmation
+        {
+            Applied = json.Require("applied").AsUInt64(),
+            PeriodMs = json.Require("period_ms").AsDouble(),
+        };
+
+        public dn::JsonValue ToJson() => new dn::JsonObject
+        {
+            ["applied"] = Applied,
+            ["period_ms"] = PeriodMs,
+        };
+
+        public override string ToString() => ToJson().ToString();
+    }
+
+    /// <summary>What a predicting client needs together with each state.</summary>
+    public readonly partial struct ConfirmationView
+    {
+        public ConfirmationView(dn::StateNode node) => Node = node;
+
+        /// <summary>Something in this value has changed.</summary>
+        public event sys::Action Changed { add => Node.Changed += value; remove => Node.Changed -= value; }
+
+        /// <summary>The untyped value.</summary>
+        public dn::StateNode Node { get; }
+
+        /// <summary>Whether the state has this value. An absent one reads as the defaults of its fields.</summary>
+        public bool Exists => Node.Exists;
+
+        /// <summary>Number of the last input that the state contains.</summary>
+        public ulong Applied => Node.Current["applied"].AsUInt64();
+
+        /// <summary>Duration of a step; 0 before the first tick.</summary>
+        public double PeriodMs => Node.Current["period_ms"].AsDouble();
+
+        /// <summary>Returns the current content, which has to exist, as an object that does not change.</summary>
+        public api::Confirmation Copy() => api::Confirmation.FromJson(Node.Current);
+
+        public override string ToString() => Node.Current.ToString();
     }
 
     /// <summary>What all players see of a player.</summary>
@@ -179,6 +230,35 @@ namespace Pond
         public api::Duckling Copy() => api::Duckling.FromJson(Node.Current);
 
         public override string ToString() => Node.Current.ToString();
+    }
+
+    /// <summary>Consecutive inputs of one client.</summary>
+    public sealed partial class InputBatch
+    {
+        /// <summary>Number of the first input. Those of a member count from 1.</summary>
+        public ulong First { get; set; }
+
+        /// <summary>One for each step.</summary>
+        public ushort[][] Inputs { get; set; } = sys::Array.Empty<ushort[]>();
+
+        /// <summary>For each input, the time on the room's clock that the player saw, in milliseconds.</summary>
+        public ulong[]? Seen { get; set; }
+
+        public static api::InputBatch FromJson(dn::JsonValue json) => new api::InputBatch
+        {
+            First = json.Require("first").AsUInt64(),
+            Inputs = json.Require("inputs").AsArray<ushort[]>(static item => item.AsArray<ushort>(static item => (ushort)item.AsInt64(ushort.MinValue, ushort.MaxValue))),
+            Seen = (json["seen"].HasValue ? json["seen"].AsArray<ulong>(static item => item.AsUInt64()) : (ulong[]?)null),
+        };
+
+        public dn::JsonValue ToJson() => new dn::JsonObject
+        {
+            ["first"] = First,
+            ["inputs"] = dn::JsonArray.From(Inputs, static item => dn::JsonArray.From(item, static item => (long)item)),
+            ["seen"] = (Seen is null ? dn::JsonValue.Missing : dn::JsonArray.From(Seen, static item => item)),
+        };
+
+        public override string ToString() => ToJson().ToString();
     }
 
     public sealed partial class Join

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::compose::Compose;
 use super::settings::Settings;
 use super::{File, fill};
-use crate::source::{FOLDER, WEB_MODULES};
+use crate::source::{FOLDER, GAME_MODULES, WEB_MODULES};
 
 /// The source of dunlin's crates.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,7 +84,7 @@ const CHAT: [Template; 4] = [
     ("README.md", include_str!("../../templates/chat/README.md")),
 ];
 
-const GAME: [Template; 13] = [
+const GAME: [Template; 12] = [
     ("api.json", include_str!("../../templates/game/api.json")),
     ("package.json", include_str!("../../templates/game/package.json")),
     ("tsconfig.json", include_str!("../../templates/game/tsconfig.json")),
@@ -93,7 +93,6 @@ const GAME: [Template; 13] = [
     ("src/tests.rs", include_str!("../../templates/game/src/tests.rs")),
     ("page/index.html", include_str!("../../templates/game/page/index.html")),
     ("page/game.js", include_str!("../../templates/game/page/game.js")),
-    ("page/motion.js", include_str!("../../templates/game/page/motion.js")),
     ("page/reload.js", include_str!("../../templates/game/page/reload.js")),
     ("page/scene.js", include_str!("../../templates/game/page/scene.js")),
     ("page/game.css", include_str!("../../templates/game/page/game.css")),
@@ -111,13 +110,15 @@ pub(super) fn files(name: &str, kind: Kind, source: &Source) -> Vec<File> {
         ("dunlin", &crate_path("dunlin", source)),
         ("dunlin-node", &crate_path("dunlin-node", source)),
         ("dunlin-channels", &crate_path("dunlin-channels", source)),
+        ("dunlin-matchmaking", &crate_path("dunlin-matchmaking", source)),
         ("dunlin-client", &crate_path("dunlin-client", source)),
     ];
     let templates = COMMON.iter().chain(kind.templates());
     let mut files: Vec<_> = templates.map(|(path, text)| ((*path).to_owned(), fill(text, &values))).collect();
     files.extend(SETTINGS.files());
     if kind == Kind::Game {
-        files.extend(WEB_MODULES.map(|(name, text)| (format!("page/{name}"), text.to_owned())));
+        let modules = WEB_MODULES.iter().chain(&GAME_MODULES);
+        files.extend(modules.map(|(name, text)| (format!("page/{name}"), (*text).to_owned())));
     }
     files
 }
@@ -146,7 +147,7 @@ mod tests {
     fn no_placeholder_remains() {
         for kind in [Kind::Chat, Kind::Game] {
             for (path, text) in files("pond-chat", kind, &Source::Copy) {
-                let is_module = WEB_MODULES.iter().any(|(_, module)| *module == text);
+                let is_module = WEB_MODULES.iter().chain(&GAME_MODULES).any(|(_, module)| *module == text);
                 // The types of scripts have double braces, with a space after them.
                 assert!(!text.replace("{{ ", "").contains("{{") || is_module, "{path}:\n{text}");
             }

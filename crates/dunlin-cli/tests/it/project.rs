@@ -120,7 +120,7 @@ fn a_new_game_names_its_page_and_has_the_client() {
     for file in FILES.into_iter().chain(served) {
         assert!(game.join(file).is_file(), "{file}");
     }
-    for module in ["dunlin.js", "dunlin.d.ts", "sync.js", "sync.d.ts"] {
+    for module in ["dunlin.js", "dunlin.d.ts", "sync.js", "sync.d.ts", "predict.js", "predict.d.ts"] {
         let original = fs::read_to_string(root().join("clients/web").join(module)).unwrap();
         for folder in ["page", "third-party/dunlin/clients/web"] {
             assert!(
