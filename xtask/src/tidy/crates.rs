@@ -65,6 +65,7 @@ const ARROWS: [Arrows; 41] = [
         &[],
     ),
     Arrows::of("dunlin-channels", &["dunlin", "dunlin-files", "dunlin-net"], &["dunlin-client"]),
+    Arrows::of("dunlin-matchmaking", &["dunlin"], &["dunlin-client", "dunlin-matchmaking"]),
     Arrows::of(
         "dunlin-postgres",
         &["dunlin", "dunlin-channels", "dunlin-files", "dunlin-net", "dunlin-registry"],
@@ -190,7 +191,15 @@ const ARROWS: [Arrows; 41] = [
     Arrows::of("dunlin-probe", &["dunlin", "dunlin-registry", "dunlin-wire"], &[]),
     Arrows::of(
         "dunlin-sim-stack",
-        &["dunlin", "dunlin-channels", "dunlin-client", "dunlin-cluster", "dunlin-jwt", "dunlin-registry"],
+        &[
+            "dunlin",
+            "dunlin-channels",
+            "dunlin-client",
+            "dunlin-cluster",
+            "dunlin-jwt",
+            "dunlin-matchmaking",
+            "dunlin-registry",
+        ],
         &[],
     ),
     Arrows::of("dunlin-sim", &["dunlin-cluster", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry"], &[]),
@@ -204,8 +213,11 @@ const ARROWS: [Arrows; 41] = [
 const TEST_PORTS: &str = "dunlin-test-ports";
 
 /// Dependencies that a crate under `examples` may have.
-const EXAMPLE: Arrows =
-    Arrows::of("", &["dunlin", "dunlin-node", "dunlin-rafthttp", "dunlin-registry"], &["dunlin-client"]);
+const EXAMPLE: Arrows = Arrows::of(
+    "",
+    &["dunlin", "dunlin-matchmaking", "dunlin-node", "dunlin-rafthttp", "dunlin-registry"],
+    &["dunlin-client"],
+);
 
 /// IO, timers and randomness, which the crates of codecs and state machines do without.
 const SIDE_EFFECTS: &[&str] =

@@ -1,0 +1,132 @@
+//! [`Lineup`]: the players of a match, and the calls with which its queue follows their arrival.
+//!
+//! Invariant: a match either starts or is cancelled. Both are decided in the turn of its room.
+
+use dunlin::{Error, Result, Room, Session};
+use serde::{Deserialize, Serialize};
+
+use crate::limits::SEAT_TIME;
+use crate::ticket::Player;
+
+/// The teams that a [`Queue`](crate::Queue) has formed for a match: a field of the match's room.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Lineup<T> {
+    queue: String,
+    teams: Vec<Vec<Player<T>>>,
+    has_started: bool,
+}
+
+/// A call of a queue to its match, for [`Lineup::handle`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct LineupCall<T>(pub(crate) Step<T>);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Step<T> {
+    Open {
+        queue: String,
+        teams: Vec<Vec<Player<T>>>,
+    },
+    /// Cancels a match that has not started and lacks one of these users.
+    Check {
+        due: Vec<String>,
+    },
+}
+
+/// The answer to a [`LineupCall`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct LineupState(pub(crate) Progress);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Progress {
+    Gathering,
+    Started,
+    Cancelled { missed_by: Vec<String> },
+}
+
+impl<T> Lineup<T> {
+    /// Answers the queue. The match needs a `#[request(internal, open)]` that does only this.
+    ///
+    /// The first call reserves the seats. A later one ends the room if a player has not come.
+    ///
+    /// # Errors
+    ///
+    /// Code 409 if the room is too small for the players; 404 if the match has ended or was lost.
+    pub fn handle(&mut self, room: &Room, call: LineupCall<T>) -> Result<LineupState> {
+        let progress = match call.0 {
+            Step::Open { queue, teams } => {
+                (self.queue, self.teams) = (queue, teams);
+                room.reserve(&self.users().collect::<Vec<_>>(), SEAT_TIME)?;
+                Progress::Gathering
+            }
+            Step::Check { .. } if self.teams.is_empty() => return Err(Error::not_found("no such match")),
+            Step::Check { .. } if self.has_started => Progress::Started,
+            Step::Check { due } => check(room, due),
+        };
+        Ok(LineupState(progress))
+    }
+
+    /// Admits a user, as the last check of the match's entering handler. Returns `true` once: when all
+    /// players are there, and the match starts.
+    ///
+    /// # Errors
+    ///
+    /// Code 403 for a user of no team.
+    pub fn enter(&mut self, room: &Room, user: &str) -> Result<bool> {
+        if self.team_of(user).is_none() {
+            return Err(Error::forbidden("the match is for other players"));
+        }
+        let members = room.members();
+        let starts =
+            !self.has_started && self.users().all(|other| other == user || has_user(&members, other));
+        self.has_started |= starts;
+        Ok(starts)
+    }
+
+    /// Whether all players have come. It stays `true` when they leave.
+    #[must_use]
+    pub const fn has_started(&self) -> bool {
+        self.has_started
+    }
+
+    /// Key of the queue's room, such as a mode of the game.
+    #[must_use]
+    pub fn queue(&self) -> &str {
+        &self.queue
+    }
+
+    /// The teams, in the order of the rule.
+    #[must_use]
+    pub fn teams(&self) -> &[Vec<Player<T>>] {
+        &self.teams
+    }
+
+    /// Index of a user's team.
+    #[must_use]
+    pub fn team_of(&self, user: &str) -> Option<usize> {
+        self.teams.iter().position(|team| team.iter().any(|player| player.user == user))
+    }
+
+    fn users(&self) -> impl Iterator<Item = &str> {
+        self.teams.iter().flatten().map(|player| &*player.user)
+    }
+}
+
+impl<T> Default for Lineup<T> {
+    fn default() -> Self {
+        Self { queue: String::new(), teams: Vec::new(), has_started: false }
+    }
+}
+
+fn check(room: &Room, mut due: Vec<String>) -> Progress {
+    let members = room.members();
+    due.retain(|user| !has_user(&members, user));
+    if due.is_empty() {
+        return Progress::Gathering;
+    }
+    room.end();
+    Progress::Cancelled { missed_by: due }
+}
+
+fn has_user(members: &[Session], user: &str) -> bool {
+    members.iter().any(|member| member.uid().as_deref() == Some(user))
+}

@@ -1,0 +1,5 @@
+//! Matchmaking through its public interface, on clusters with paused time.
+
+mod queue;
+mod seats;
+mod support;
