@@ -160,6 +160,8 @@ pub(crate) struct Plan {
     pub(crate) chat: Chat,
     /// Whether a further client changes its user all the time.
     pub(crate) has_kiosk: bool,
+    /// Whether further users play matches from a queue.
+    pub(crate) has_queue: bool,
     /// Whether the registry is a log in a database.
     pub(crate) has_log: bool,
     /// Whether the nodes even out their load.
@@ -206,6 +208,7 @@ impl Plan {
             drain_window: Duration::from_millis(pick(rng, [0, 500, 2_000])),
             chat: Chat::new(rng, scenario, users.len()),
             has_kiosk: rng.u8(..3) == 0,
+            has_queue: false,
             has_log: false,
             is_balanced: false,
             trouble: None,
@@ -223,6 +226,7 @@ impl Plan {
         }
         plan.has_log = scenario != Scenario::Restore && rng.u8(..3) == 0;
         plan.is_balanced = rng.u8(..3) == 0;
+        plan.has_queue = plan.trouble.is_none() && rng.u8(..3) == 0;
         plan
     }
 
