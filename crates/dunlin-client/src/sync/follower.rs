@@ -41,7 +41,7 @@ impl Follower {
                 _ = mirror.place.ended() => return,
                 next = mirror.place.entry_after(entry) => {
                     entry = next;
-                    self.handle_entry(entry);
+                    self.handle_entry();
                 }
                 Some(state) = self.states.changed() => {
                     // The pauses between requests for a snapshot may have grown while the client was away.
@@ -63,11 +63,10 @@ impl Follower {
         }
     }
 
-    fn handle_entry(&mut self, entry: Option<u64>) {
+    fn handle_entry(&mut self) {
         self.syncing = JoinSet::new();
-        self.mirror.follow_entry();
-        if let (Some(client), Some(_)) = (self.client.upgrade(), entry) {
-            client.shared().mirrors.handle_entry(&self.mirror);
+        if let Some(client) = self.client.upgrade() {
+            client.shared().mirrors.follow_entry(&self.mirror);
         }
     }
 

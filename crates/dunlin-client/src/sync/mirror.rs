@@ -73,13 +73,29 @@ impl Mirrors {
 
     /// Applies a `$patch` to the mirrors of its room.
     pub(crate) fn handle_push(&self, push: &[u8]) {
+        // A snapshot can follow the answer to an entering call before the follower has run.
+        for mirror in self.open_mirrors() {
+            self.follow_entry(&mirror);
+        }
         for mirror in self.open_mirrors() {
             mirror.handle_push(push);
         }
     }
 
-    /// Ends the earlier mirrors of the rooms that the session has left by entering the room of `entered`.
-    pub(super) fn handle_entry(&self, entered: &Arc<Mirror>) {
+    /// Restarts a mirror whose entry has changed, and ends the earlier mirrors of the rooms that the session
+    /// has left by entering its room.
+    pub(super) fn follow_entry(&self, entered: &Arc<Mirror>) {
+        let mut has_entered = false;
+        entered.update(|state| {
+            let entry = entered.place.entry();
+            if state.entry != entry {
+                state.restart(entry);
+                has_entered = entry.is_some();
+            }
+        });
+        if !has_entered {
+            return;
+        }
         let mirrors = self.open_mirrors();
         let index = mirrors.iter().position(|mirror| Arc::ptr_eq(mirror, entered));
         for earlier in mirrors.iter().take(index.unwrap_or(0)) {
@@ -148,11 +164,6 @@ impl Mirror {
         self.update(|state| state.restart(entry));
     }
 
-    /// The same, unless a push has done that for this entry.
-    pub(super) fn follow_entry(&self) {
-        self.update(|state| state.follow_entry(&self.place));
-    }
-
     /// The call that is due, if there is one.
     pub(super) fn poll_call(&self) -> Option<Call> {
         let mut call = None;
@@ -177,8 +188,6 @@ impl Mirror {
     fn handle_push(&self, push: &[u8]) {
         self.state.send_if_modified(|state| {
             let deadline = state.replica.deadline();
-            // The snapshot can follow the answer to the entering call before the follower has run.
-            state.follow_entry(&self.place);
             let outcome = state.replica.handle_push(millis_since(self.epoch), push);
             if state.replica.deadline() != deadline {
                 self.rescheduled.notify_one();
@@ -207,13 +216,6 @@ impl Mirror {
 }
 
 impl MirrorState {
-    fn follow_entry(&mut self, place: &Place) {
-        let entry = place.entry();
-        if self.entry != entry {
-            self.restart(entry);
-        }
-    }
-
     fn restart(&mut self, entry: Option<u64>) {
         self.entry = entry;
         if entry.is_some() {

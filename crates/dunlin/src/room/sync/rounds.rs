@@ -83,8 +83,10 @@ struct Subscriber<M> {
     window: Window,
     /// Time until which its snapshots count against their rate.
     snapshots_until: u64,
-    /// Time until which the snapshot for its entry also answers a request.
+    /// Time until which the snapshot for its entry also answers one request.
     entered_until: u64,
+    /// Whether it has made that request. Further ones get their own snapshots.
+    has_asked: bool,
     /// Indexes of the parts that have failed, and the time from which they are tried again.
     failed: Vec<usize>,
     retry_from: u64,
@@ -131,13 +133,17 @@ impl<M: Clone> Rounds<M> {
 
     /// A session has entered whose client follows the state.
     pub(super) fn handle_entry(&mut self, now: u64, id: u64, member: M) {
-        self.restart(id, member).entered_until = now + SNAPSHOT_PAUSE_MS;
+        let subscriber = self.restart(id, member);
+        (subscriber.entered_until, subscriber.has_asked) = (now + SNAPSHOT_PAUSE_MS, false);
     }
 
     /// A member asks for a snapshot. A client does so after each entry, because the node may be of an earlier
     /// version; the snapshot for the entry answers that request.
     pub(super) fn handle_request(&mut self, now: u64, id: u64, member: M) {
-        if self.members.get(&id).is_none_or(|subscriber| subscriber.entered_until <= now) {
+        let is_answered = |subscriber: &mut Subscriber<M>| {
+            !std::mem::replace(&mut subscriber.has_asked, true) && now < subscriber.entered_until
+        };
+        if !self.members.get_mut(&id).is_some_and(is_answered) {
             self.restart(id, member);
         }
     }
@@ -152,6 +158,7 @@ impl<M: Clone> Rounds<M> {
             window: Window::default(),
             snapshots_until: 0,
             entered_until: 0,
+            has_asked: false,
             failed: Vec::new(),
             retry_from: 0,
         });

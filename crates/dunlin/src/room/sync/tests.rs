@@ -192,7 +192,7 @@ fn the_oldest_bases_beyond_the_limit_are_dropped_and_their_members_get_snapshots
 }
 
 #[test]
-fn the_snapshot_for_an_entry_answers_the_request_after_it_and_reaches_a_detached_member() {
+fn the_snapshot_for_an_entry_answers_one_request_after_it_and_reaches_a_detached_member() {
     let mut rig = Rig::new(0);
     rig.table.detached.insert(0);
     rig.rounds.handle_entry(10, 0, 0);
@@ -200,8 +200,8 @@ fn the_snapshot_for_an_entry_answers_the_request_after_it_and_reaches_a_detached
     rig.table.detached.clear();
     rig.rounds.handle_request(200, 0, 0);
     assert_eq!(rig.kinds(200), []);
-    rig.rounds.handle_request(1_200, 0, 0);
-    assert_eq!(rig.kinds(1_200), [(0, "snapshot")]);
+    rig.rounds.handle_request(300, 0, 0);
+    assert_eq!(rig.kinds(300), [(0, "snapshot")]);
 }
 
 #[test]

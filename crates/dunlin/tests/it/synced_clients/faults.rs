@@ -124,7 +124,10 @@ async fn value_is_right_six_seconds_after_the_loss_of_any_packet() {
         let node = app().local().await.unwrap();
         let (keeper, line) = (keeper(&node).await, Line::to(node));
         line.state.lock().unwrap().loss = Some(loss);
-        let client = line.builder().connect().await.unwrap();
+        // Only a client that does not announce its handle needs `$sync` for the first snapshot.
+        let mut config = dunlin::ClientConfig::default();
+        config.sys.caps.retain(|cap| loss.0 != "$sync" || cap != dunlin_wire::member::CAP_MEMBER);
+        let client = line.builder().protocol(config).connect().await.unwrap();
         let pond = client.sync::<View>("Pond.join", "a");
         for place in 1..=4 {
             sleep(Duration::from_millis(600)).await;
