@@ -26,7 +26,10 @@ const PROGRAMS = {
 };
 
 /** @type {Required<Schemas["ReplyPush"]>} */
-const WELCOME = { event: "onWelcome", body: 1, body_base64: "", group: "", user: "", users: ["ann"], session: "", except_caller: false, channel: "", id: "" };
+const WELCOME = {
+  event: "onWelcome", body: 1, body_base64: "", group: "", user: "", users: ["ann"], session: "", except_caller: false,
+  channel: "", channels: [], id: "", author: "", passing: false,
+};
 /** @type {Required<Schemas["ServiceReply"]>} A reply with all described fields. The node refuses unknown ones. */
 const LOGIN = {
   logout: false, uid: "ann", expires_in: 0, set: { role: 1 }, leave: [], join: ["pond"], push: [WELCOME], body: 1, body_base64: "", kick: "",

@@ -17,30 +17,13 @@ use crate::world::ClientId;
 #[derive(Debug, Deserialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 pub(crate) enum Action {
-    Add {
-        count: usize,
-        #[serde(default)]
-        user: Value,
-    },
-    Remove {
-        client: ClientId,
-    },
-    Call {
-        clients: Vec<ClientId>,
-        call: Call,
-    },
-    Forget {
-        client: ClientId,
-        label: String,
-    },
+    Add { count: usize, user: Option<Value> },
+    Remove { client: ClientId },
+    Call { clients: Vec<ClientId>, call: Call },
+    Forget { client: ClientId, label: String },
     Publish(Publish),
-    BreakClients {
-        clients: Vec<ClientId>,
-        fault: ClientFault,
-    },
-    BreakGate {
-        fault: GateFault,
-    },
+    BreakClients { clients: Vec<ClientId>, fault: ClientFault },
+    BreakGate { fault: GateFault },
 }
 
 impl Action {
@@ -48,7 +31,8 @@ impl Action {
     pub(crate) async fn run(self, playground: &Arc<Playground>) -> Result<Value> {
         match self {
             Self::Add { count, user } => {
-                (0..count).try_for_each(|_| playground.add_simulated(&user).map(drop))?;
+                let user = user.as_ref().unwrap_or(&playground.user);
+                (0..count).try_for_each(|_| playground.add_simulated(user).map(drop))?;
             }
             Self::Remove { client } => playground.remove_simulated(client).await,
             Self::Call { clients, call } => return Ok(call_all(playground, &clients, &call).await.into()),

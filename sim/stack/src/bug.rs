@@ -33,6 +33,8 @@ pub enum Bug {
     VersionNotChanged,
     /// A room loses a scheduled call.
     ScheduledCallLost,
+    /// A timer does not replace the one with its name.
+    TimerNotReplaced,
     /// The store confirms saves of a room that it has, and does not write them.
     SaveNotWritten,
     /// A node that is asked to stop crashes.
@@ -57,6 +59,8 @@ pub enum Bug {
     ErasureSkipped,
     /// A logout is answered, and the session keeps its user.
     LogoutSkipped,
+    /// A queue loses its players when it moves.
+    QueueNotMoved,
     /// A service without state waits for the slow room.
     EchoWaitsForMill,
     /// A room or a permission check stays slow long after the end of its trouble.
@@ -98,6 +102,7 @@ impl Bug {
             Self::HandOfOtherUser => "has received a secret",
             Self::VersionNotChanged => "instead of",
             Self::ScheduledCallLost => "the scheduled calls",
+            Self::TimerNotReplaced => "a replaced timer",
             Self::SaveNotWritten => "was left as",
             Self::StopCrashes => "in a deployment",
             Self::RoomStaysOpen => "leak:",
@@ -110,6 +115,7 @@ impl Bug {
             Self::SenderNotStored => "has the sender",
             Self::ErasureSkipped => "after their erasure",
             Self::LogoutSkipped => "after the logout",
+            Self::QueueNotMoved => "has lost its waiting time",
             Self::EchoWaitsForMill => "does not use the broken part",
             Self::SlownessStays => "after the trouble",
             Self::AlarmsLost => "no metric and no readiness",

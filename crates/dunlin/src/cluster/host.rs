@@ -15,6 +15,7 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeFault, NodeRecord, NodeState, NodeTable};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
+use tokio::sync::SetOnce;
 
 pub(super) use self::gaps::notify;
 use self::notices::Notices;
@@ -49,6 +50,8 @@ pub(crate) struct ClusterHost {
     pub(super) dispatch: HashMap<String, Dispatch>,
     /// The links to other nodes. Unset while the node joins.
     links: OnceLock<Links>,
+    /// Set when the features have begun. Other nodes can send calls a moment before that.
+    pub(super) begun: SetOnce<()>,
     /// `None` for a node inside the process.
     pub(crate) threads: Option<LinkThreads>,
     /// The record of this node. Unset while the node joins.
@@ -92,6 +95,7 @@ impl ClusterHost {
             router: rooms::distribute(router.for_shard(), cluster),
             dispatch,
             links: OnceLock::new(),
+            begun: SetOnce::new(),
             threads,
             record: OnceLock::new(),
             gates: Mutex::default(),

@@ -3,10 +3,12 @@
 //! Calls, answers and pushes do not come here; `calls/` handles them directly.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use dunlin_cluster::frame::{self, Said};
 use dunlin_cluster::{Loss, Peer};
 use dunlin_ids::NodeId;
+use tokio::time::timeout;
 
 use super::ClusterHost;
 use super::balance::BalanceSubsystem;
@@ -19,6 +21,10 @@ use super::rooms::RoomSubsystem;
 use crate::error::Result;
 use crate::service::{BoxFuture, Reply, RouteEntry, Router};
 use crate::session::{CloseReason, Session, SessionId};
+
+/// How long a call waits for a node that joins. Other nodes see its record at most one poll of the registry
+/// before the node itself.
+const BEGIN_WAIT: Duration = Duration::from_secs(2);
 
 /// All features. A session's move is announced on a new link before its other frames, so handovers are first.
 pub(super) const SUBSYSTEMS: [&dyn Subsystem; 6] =
@@ -131,6 +137,14 @@ impl ClusterHost {
     /// Starts all features, when this node has joined.
     pub(crate) fn begin_subsystems(self: &Arc<Self>) {
         SUBSYSTEMS.iter().for_each(|subsystem| subsystem.begin(self));
+        self.begun.set(()).ok();
+    }
+
+    /// Lets a call that has come while the node joins wait for that. Boxed, because it is rare.
+    pub(super) async fn wait_until_begun(&self) {
+        if !self.begun.initialized() {
+            Box::pin(timeout(BEGIN_WAIT, self.begun.wait())).await.ok();
+        }
     }
 
     pub(super) fn handle_session_event(&self, session: &Session, event: SessionEvent<'_>) {

@@ -176,7 +176,18 @@ impl GateLink {
         id: SessionId,
         client: Option<&Client>,
     ) -> Result<Session> {
-        let session = self.known_session(id).or_else(|| self.first_session(id, client));
+        let mut known = self.known_session(id);
+        // A call that has crossed a move shares the copy of the earlier gate, which ends it if the move fails
+        // to reach this node. The session needs a new one then.
+        let is_lost = |known: &mut Session| {
+            known.is_closed()
+                && known.close_reason() == Some(CloseReason::GateLost)
+                && !self.is_home_of(known)
+        };
+        if known.take_if(is_lost).is_some() {
+            self.forget_session(id);
+        }
+        let session = known.or_else(|| self.first_session(id, client));
         let session = session.ok_or_else(copy_lost)?;
         // While a session moves, the state of its other gate may be older.
         if let Some(client) = client.filter(|_| self.is_home_of(&session)) {
@@ -282,7 +293,7 @@ impl GateLink {
         Some((session, known, effects))
     }
 
-    /// Forgets a session whose gate is this node now.
+    /// Forgets a session whose gate is this node now, or whose copy has ended.
     pub(in crate::cluster) fn forget_session(&self, id: SessionId) {
         drop(self.remove_session(id));
     }

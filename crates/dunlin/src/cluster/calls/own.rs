@@ -32,6 +32,7 @@ impl ClusterHost {
     /// Calls a route on one of the nodes that serve it. A call to a node that turns out to be unreachable goes to another one; a call to an idempotent route is
     /// also repeated once when its node is lost.
     pub(crate) async fn call(&self, app: &Arc<AppContext>, call: &OwnCall<'_>) -> Result<Reply> {
+        self.wait_until_begun().await;
         if self.has_rooms(service_name(call.route)) {
             return self.call_own_room(app, call).await;
         }

@@ -23,7 +23,7 @@ use crate::cluster::subsystem::{Sender, Subsystem};
 use crate::cluster::{ClusterHost, lease};
 use crate::context::Directory as _;
 use crate::error::Result;
-use crate::room::{RemoteRoom, Room, RoomCluster, refusal as room_refusal};
+use crate::room::{Left, RemoteRoom, Room, RoomCluster, refusal as room_refusal};
 use crate::serializer::exact::reads_format_2;
 use crate::service::codegen::route_fn;
 use crate::service::{BoxFuture, Reply, RouteEntry, Router};
@@ -114,6 +114,7 @@ impl RoomCluster for ClusterHost {
 
     fn find_room(&self, key: RoomKey, mode: FindMode) -> BoxFuture<'_, Result<Option<NodeId>>> {
         Box::pin(async move {
+            self.wait_until_begun().await;
             let node = self.rooms.get().ok_or_else(|| room_refusal::no_host("the node is starting"))?;
             match node.find(key, mode).await {
                 Found::At { host, .. } => Ok(Some(host)),
@@ -188,8 +189,8 @@ impl RoomCluster for ClusterHost {
         self.send_absent(session, next);
     }
 
-    fn leave_room(&self, session: &Session, room: &RemoteRoom) {
-        self.send_leave(session, room);
+    fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left) {
+        self.send_leave(session, room, why);
     }
 
     fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool {
