@@ -40,6 +40,9 @@ pub(crate) async fn users(
 
 /// Any node reaches the channels of all.
 fn channels(shared: &PortState) -> dunlin::Result<Channels> {
+    if !shared.reads_channels {
+        return Err(dunlin::Error::forbidden("reading channels here needs the setting admin.reads_channels"));
+    }
     let node = shared.here().into_iter().map(|(_, node)| node).min_by_key(|node| node.is_stopping());
     node.ok_or_else(|| dunlin::Error::unavailable("no node has started"))?.extract()
 }

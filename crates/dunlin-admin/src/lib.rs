@@ -99,6 +99,7 @@ pub struct AdminConfig {
     authority: Option<PathBuf>,
     set_log_level: Option<SetLogLevel>,
     get_log_level: Option<GetLogLevel>,
+    reads_channels: bool,
 }
 
 impl AdminConfig {
@@ -115,7 +116,16 @@ impl AdminConfig {
             authority: None,
             set_log_level: None,
             get_log_level: None,
+            reads_channels: false,
         }
+    }
+
+    /// Lets all who may use the port read the items and the users of channels. Off by default, because
+    /// monitoring often has the token.
+    #[must_use]
+    pub const fn reads_channels(mut self, is_on: bool) -> Self {
+        self.reads_channels = is_on;
+        self
     }
 
     /// Requires this token for requests, also on the loopback.
@@ -186,6 +196,7 @@ struct PortState {
     token: Option<Token>,
     set_log_level: Option<SetLogLevel>,
     get_log_level: Option<GetLogLevel>,
+    reads_channels: bool,
     tls: Option<Arc<ServerTls>>,
     watched: Mutex<Vec<Watched>>,
     events: EventLog,
@@ -228,7 +239,8 @@ impl Admin {
     }
 
     async fn open(config: AdminConfig) -> Result<Self, AdminError> {
-        let AdminConfig { listen, token, tls, authority, set_log_level, get_log_level } = config;
+        let AdminConfig { listen, token, tls, authority, set_log_level, get_log_level, reads_channels } =
+            config;
         let tls = tls.map(ServerTls::load).transpose().map_err(Arc::new)?.map(Arc::new);
         let others = OtherNodes::new(token.clone(), authority.as_deref())?;
         let bind_error = |source| AdminError::Bind { addr: listen.clone(), source: Arc::new(source) };
@@ -243,6 +255,7 @@ impl Admin {
             token,
             set_log_level,
             get_log_level,
+            reads_channels,
             tls,
             watched: Mutex::default(),
             events: EventLog::default(),

@@ -574,7 +574,7 @@ async fn channels_are_found_with_their_node_and_an_exact_name_comes_before_large
 #[tokio::test]
 async fn failure_items_and_users_of_a_channel_on_another_node_are_shown_only_with_the_token() {
     let config = || loopback().token(Token::new(TOKEN).unwrap());
-    let (mut port, other) = (Port::new(config()).await, Port::new(config()).await);
+    let (mut port, mut other) = (Port::new(config().reads_channels(true)).await, Port::new(config()).await);
     let registry = MemoryRegistry::new();
     let mut config = ClusterConfig::new("feeds", "127.0.0.1:0").registry(registry.clone());
     config.labels.insert(dunlin_admin::LABEL.to_owned(), other.admin.url());
@@ -597,7 +597,8 @@ async fn failure_items_and_users_of_a_channel_on_another_node_are_shown_only_wit
     let [items, users] = ["items", "users"].map(|part| format!("/admin/api/channels/{part}?name=news:a"));
     assert_eq!([port.get(&items).await.0, port.get(&users).await.0], [401; 2]);
 
-    port.token = Some(TOKEN);
+    (port.token, other.token) = (Some(TOKEN), Some(TOKEN));
+    assert_eq!([other.get(&items).await.0, other.get(&users).await.0], [403; 2]);
     let failure = |state: &Value| state["nodes"][1]["look"]["channel_failures"][0].clone();
     let failure = failure(&port.until(|state| failure(state)["channel"] == "news:broken").await);
     assert!(failure["cause"].as_str().unwrap().contains("the table of members is missing"), "{failure}");

@@ -63,12 +63,11 @@ pub(crate) fn known_cause(response: &Response<Bytes>) -> Option<String> {
     }
 }
 
-/// Whether a response is the standard 404 of nginx, or that of Traefik and other routers in Go. They send it
-/// while an application is replaced.
+/// Whether a response is the standard 404 of nginx. Traefik's is also that of applications in Go, which refuse
+/// with it.
 pub(crate) fn is_unrouted(response: &Response<Bytes>) -> bool {
-    let text = String::from_utf8_lossy(response.body());
     response.status() == StatusCode::NOT_FOUND
-        && (text.contains("<center>nginx") || text.trim() == "404 page not found")
+        && String::from_utf8_lossy(response.body()).contains("<center>nginx")
 }
 
 /// Advice for a URL with a final slash that the application does not have.

@@ -287,7 +287,7 @@ async fn half_an_emoji_in_a_name_does_not_lock_its_user_out() {
 async fn missing_route_is_logged_and_that_of_a_proxy_does_not_end_the_subscription() {
     for (text, expected, lines) in [
         ("<h1>404 Not Found</h1><hr><center>nginx/1.22.1</center>", 503, 1),
-        ("404 page not found\n", 503, 1),
+        ("404 page not found\n", 404, 1),
         ("<h1>No Room matches the given query.</h1>", 404, 1),
         (r#"{"message":"no such room"}"#, 404, 0),
     ] {

@@ -78,7 +78,7 @@ impl AdminSection {
         if self.listen == OFF {
             return None;
         }
-        let mut config = AdminConfig::new(&self.listen);
+        let mut config = AdminConfig::new(&self.listen).reads_channels(self.reads_channels);
         if let Some(tls) = &self.tls {
             config = config.tls(TlsFiles::new(&tls.certificate, &tls.key));
         }

@@ -337,6 +337,8 @@ pub struct AdminSection {
     pub tls: Option<TlsSection>,
     /// Certificate of the authority that signed the certificates of other nodes' admin ports, unless it is a public one.
     pub authority: Option<PathBuf>,
+    /// Whether the cluster page can show the items and users of a channel, to all who have the token.
+    pub reads_channels: bool,
 }
 
 /// Logs, which go to standard error, and traces.
@@ -487,6 +489,7 @@ impl Default for AdminSection {
             advertise: None,
             tls: None,
             authority: None,
+            reads_channels: false,
         }
     }
 }
