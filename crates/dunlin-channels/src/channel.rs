@@ -37,8 +37,8 @@ use crate::limits::{DOUBT_CHECK, POSITION_DELAY};
 use crate::members::Members;
 use crate::open::{SharedHistory, lock};
 use crate::payloads::{
-    Append, At, EraseItems, Key, OfMember, Outdate, Publish, Push, ReadHistory, ReadMembers, Remove, Removed,
-    SendItem, SetInfo, Subscribe, Unsubscribe,
+    Append, At, EraseItems, GrantInfo, Key, OfMember, Outdate, Publish, Push, ReadHistory, ReadMembers,
+    Remove, Removed, SendItem, SetInfo, Subscribe, Unsubscribe,
 };
 use crate::position::Position;
 use crate::refusal;
@@ -225,7 +225,7 @@ impl Channel {
 
     #[request(internal, enter = key, deferred)]
     async fn erase(&mut self, room: Room, Msg(ask): Msg<EraseItems>) -> Result<Deferred<Erased>> {
-        Box::pin(self.erase_items(&room, &ask.what)).await
+        Box::pin(self.erase_items(&room, &ask)).await
     }
 
     #[request(internal, enter = key)]
@@ -285,6 +285,11 @@ impl Channel {
     #[request(internal, to = key)]
     async fn granted(&mut self, Msg(ask): Msg<OfMember>) -> Result<Option<Granted>> {
         Ok(self.members.subscription(ask.session).map(Granted::of))
+    }
+
+    #[request(internal, to = key)]
+    async fn grant_info(&mut self, Msg(ask): Msg<GrantInfo>) -> Result<()> {
+        self.members.handle_granted(ask.session, &ask.info)
     }
 
     /// Ends a subscription that has failed a check on the channel's previous node.

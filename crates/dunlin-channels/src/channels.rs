@@ -143,7 +143,7 @@ impl Channels {
     ///
     /// Those of all methods. After 503 or 504 a part may be erased: repeat the call.
     pub async fn erase(&self, channel: &str, what: Erase) -> Result<usize> {
-        Box::pin(erasure::erase(&self.cluster, channel, what)).await
+        Box::pin(erasure::erase(&self.cluster, channel, what, false)).await
     }
 
     /// [`erase`](Self::erase) with [`Erase::User`], in all channels of all nodes and stores.
@@ -253,6 +253,11 @@ impl Channels {
             .and_then(Namespaces::host)
             .map(|host| host.failures.list())
             .unwrap_or_default()
+    }
+
+    /// Whether this node has the namespace of a channel, with its items in a database.
+    pub(crate) fn is_stored(&self, channel: &str) -> bool {
+        self.namespaces.as_ref().is_some_and(|own| own.is_stored(channel))
     }
 
     /// A namespace of this node.

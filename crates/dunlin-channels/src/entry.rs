@@ -88,6 +88,11 @@ impl Entry {
         serde_json::from_str(self.erasure_body().filter(|body| *body != "null")?).ok()
     }
 
+    /// Whether it is the notice that all earlier items are erased.
+    pub(crate) fn clears(&self) -> bool {
+        self.notice().is_some_and(|notice| notice.all)
+    }
+
     /// The test whether a user has sent an entry, or is its author.
     pub(crate) fn is_by(uid: &str) -> impl Fn(&Self) -> bool {
         // `from` is the last field, and no body can end like this: its quotes would be escaped.

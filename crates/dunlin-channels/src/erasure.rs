@@ -48,9 +48,9 @@ struct OfUser {
 }
 
 /// Returns the number of erased items.
-pub(crate) async fn erase(cluster: &Cluster, channel: &str, what: Erase) -> Result<usize> {
+pub(crate) async fn erase(cluster: &Cluster, channel: &str, what: Erase, is_by_store: bool) -> Result<usize> {
     let (namespace, key) = split_name(channel)?;
-    let (ask, mut count) = (EraseItems { key: key.to_owned(), what }, 0);
+    let (ask, mut count) = (EraseItems { key: key.to_owned(), what, is_by_store }, 0);
     loop {
         let erased: Erased = call(cluster, namespace, "erase", &ask, &CallOptions::default()).await?;
         count += erased.count;
@@ -152,7 +152,7 @@ impl OfUser {
                 // Items of a namespace that is no longer stored, or not here. The next search finds further
                 // ones.
                 Some((_, store)) => Ok(limited(store.erase(&name, &what)).await?.count),
-                None => erase(cluster, &name, what).await,
+                None => erase(cluster, &name, what, false).await,
             }
         };
         let counts = stream::iter(names).map(erase_one).buffer_unordered(ERASURES_MAX);

@@ -133,8 +133,20 @@ impl History {
 
     /// Index of the first entry after the last erasure of all items.
     fn uncleared_start(&self) -> usize {
-        let cleared = self.entries.iter().rposition(|entry| entry.notice().is_some_and(|notice| notice.all));
+        let cleared = self.entries.iter().rposition(Entry::clears);
         cleared.map_or(0, |index| index + 1)
+    }
+
+    /// Index at which the last `count` items with content begin, and how many of them are older than this
+    /// history, if the channel had that many.
+    pub(crate) fn last_start(&self, mut count: usize) -> (usize, usize) {
+        for (index, entry) in self.entries.iter().enumerate().rev() {
+            if count == 0 || entry.clears() {
+                return (index + 1, 0);
+            }
+            count -= usize::from(entry.has_content());
+        }
+        (0, if self.before.number == 0 { 0 } else { count })
     }
 
     /// The notice that would erase these items, or the first part of them, and their number. Without a notice

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dunlin::serializer::SerializerKind;
-use dunlin::{Event, Result};
+use dunlin::{Error, Event, Result};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -93,6 +93,9 @@ impl Item {
     pub(crate) fn check(&self) -> Result<()> {
         self.author.iter().try_for_each(|uid| check_label("author of an item", uid, AUTHOR_LEN_MAX))?;
         check_label("event of an item", &self.event, LABEL_LEN_MAX)?;
+        if self.event == ERASED && self.from.is_none() {
+            return Err(Error::bad_request("the event `$erased` is reserved for the notices of erasures"));
+        }
         self.id.iter().try_for_each(|id| check_label("ID of an item", id, LABEL_LEN_MAX))?;
         match self.body.as_bytes().len() {
             len if len > ITEM_LEN_MAX => Err(refusal::too_large("body of the item", len, ITEM_LEN_MAX)),

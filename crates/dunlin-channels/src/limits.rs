@@ -76,6 +76,8 @@ pub(crate) const STALL_NOTICE_DELAY: Duration = Duration::from_millis(500);
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_millis(250);
 /// Pages that a channel reads from the store for one subscriber who is ahead of it.
 pub(crate) const CATCH_UP_PAGES_MAX: usize = 8;
+/// Pages that are read back for the `last` items of one subscriber. Beyond them the history counts as cut.
+pub(crate) const LAST_PAGES_MAX: usize = 100;
 /// Channels of a node that catch up with the store at the same time: as many as it has connections.
 pub(crate) const CATCH_UPS_MAX: usize = 8;
 /// Channels whose positions one call asks the store for: a few hundred kilobytes of names.

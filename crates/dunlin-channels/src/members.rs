@@ -135,6 +135,16 @@ impl Members {
         Ok(())
     }
 
+    /// Replaces the granted information of the session's user, if it is listed.
+    pub(crate) fn handle_granted(&mut self, session: SessionId, granted: &Value) -> Result<()> {
+        let listed = self.subscriptions.get(&session).filter(|subscription| subscription.is_listed);
+        let Some(uid) = listed.and_then(|subscription| subscription.uid.clone()) else { return Ok(()) };
+        self.users.get_mut(&uid).expect("the user of a listed session is listed").granted =
+            Some(Info::new(granted)?);
+        self.merge_info(&uid);
+        Ok(())
+    }
+
     /// Updates what members see of a user. Of infos that are too long together, the earliest are left out.
     fn merge_info(&mut self, uid: &str) {
         let Some(user) = self.users.get_mut(uid) else { return };

@@ -9,9 +9,11 @@ use dunlin_files::chain;
 use dunlin_net::LogLimit;
 use futures_util::future::join_all;
 use serde::de::IgnoredAny;
+use serde_json::json;
 use tokio::time::Instant;
 
 use crate::channels::Channels;
+use crate::erasure::erase;
 use crate::host::{call_if_open, limited};
 use crate::limits::ORDERS_TIME;
 use crate::name::split_name;
@@ -54,8 +56,15 @@ impl Orders {
             && let Some(left_out) = self.failures.admit()
         {
             let (error, is_retried) = (chain(&error), !has_ended);
+            let (kind, channel) = match &order {
+                Order::Remove(channel, _) => ("remove", Some(channel)),
+                Order::Erase(channel, _) => ("erase", Some(channel)),
+                Order::EraseUser(_) => ("erase_user", None),
+                Order::Reload(channel) => ("reload", Some(channel)),
+            };
             tracing::warn!(
-                ?order,
+                kind,
+                channel,
                 error,
                 is_retried,
                 left_out,
@@ -74,6 +83,13 @@ async fn carry_out(cluster: &Cluster, channels: &Channels, order: &Order) -> Res
         Order::Remove(channel, uid) => {
             let count = channels.remove(channel, uid).await?;
             tracing::info!(target: "dunlin::audit", channel, uid, count, "removal by the database");
+        }
+        Order::Erase(channel, what) => {
+            // A call would open the channel for nothing.
+            if !channels.is_stored(channel) {
+                erase(cluster, channel, what.clone(), true).await?;
+            }
+            tracing::info!(target: "dunlin::audit", channel, items = json!(what).to_string(), "erasure by the database");
         }
         Order::EraseUser(uid) => {
             let count = channels.erase_user(uid).await?;

@@ -14,12 +14,20 @@ use crate::payloads::{ReadHistory, Subscribe};
 use crate::position::Position;
 use crate::refusal;
 
-/// The items of a `subscribe` that are older than the channel's own. It has at least one field.
+/// The items of a `subscribe` that are older than the channel's own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Older {
     pub(crate) since: Option<Position>,
-    /// Number of the item before the `last` ones.
-    pub(crate) last_after: Option<u64>,
+    /// How many of the `last` ones come before `before`, which is where the channel's own begin.
+    pub(crate) lacking: usize,
+    pub(crate) before: Position,
+}
+
+/// The page of a store with which an answer begins.
+pub(crate) struct Window {
+    pub(crate) history: History,
+    /// Whether the store has fewer than the `last` items.
+    pub(crate) is_cut: bool,
 }
 
 impl Older {
@@ -32,17 +40,18 @@ impl Older {
             return None;
         }
         let since = ask.since.filter(|since| since.number < before.number);
-        let last_after = Some(ask.last_after(history.last())).filter(|number| *number < before.number);
-        (since.is_some() || last_after.is_some()).then_some(Self { since, last_after })
+        let (_, lacking) = history.last_start(ask.last.unwrap_or(0));
+        (since.is_some() || lacking > 0).then_some(Self { since, lacking, before })
     }
 }
 
-/// The answer of `subscribe` in a channel whose position is `newest`, and the result for the metric.
+/// The answer of `subscribe` in a channel with the history `own`, and the result for the metric.
 pub(crate) fn subscription(
-    history: &History,
-    newest: Position,
+    own: &History,
+    window: Option<&Window>,
     ask: &Subscribe,
 ) -> (Reply, Option<&'static str>) {
+    let (history, newest) = (window.map_or(own, |window| &window.history), own.last());
     let (entries, before) = (history.entries(), history.position_before(0));
     // A client without `pages` gets one answer, which has to end with the newest item.
     let fitting_start =
@@ -52,11 +61,9 @@ pub(crate) fn subscription(
     let missed = missed.filter(|start| fitting_start(*start) == *start);
     let (start, is_cut) = missed.map_or_else(
         || {
-            let with_content = entries.iter().enumerate().rev().filter(|(_, entry)| entry.has_content());
-            let wanted =
-                with_content.take(ask.last.unwrap_or(0)).last().map_or(entries.len(), |(index, _)| index);
+            let (wanted, lacking) = history.last_start(ask.last.unwrap_or(0));
             let start = fitting_start(wanted);
-            (start, start > wanted || before.number > ask.last_after(newest))
+            (start, start > wanted || window.map_or(lacking > 0, |window| window.is_cut))
         },
         |start| (start, false),
     );
@@ -89,7 +96,7 @@ pub(crate) fn history(history: &History, ask: &ReadHistory, continues: bool) -> 
     } else {
         let end = entries.partition_point(|entry| entry.position.number < number);
         let mut page = take_page(entries.range(..end).rev(), count_max, Entry::has_content);
-        let is_cleared = page.iter().any(|entry| entry.notice().is_some_and(|notice| notice.all));
+        let is_cleared = page.iter().any(|entry| entry.clears());
         let has_more = !is_cleared && !page.is_empty() && (continues || page.len() < end);
         let is_cut = !is_cleared && !has_more && history.position_before(0).number > 0;
         page.reverse();

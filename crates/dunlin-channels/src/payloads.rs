@@ -32,13 +32,6 @@ pub(crate) struct Subscribe {
     pub(crate) is_since_start: bool,
 }
 
-impl Subscribe {
-    /// Number of the item before the `last` ones.
-    pub(crate) fn last_after(&self, newest: Position) -> u64 {
-        newest.number.saturating_sub(self.last.unwrap_or(0) as u64)
-    }
-}
-
 #[derive(Deserialize)]
 pub(crate) struct Unsubscribe {
     pub(crate) key: String,
@@ -109,6 +102,8 @@ pub(crate) struct Remove {
 pub(crate) struct EraseItems {
     pub(crate) key: String,
     pub(crate) what: Erase,
+    /// Whether the database erases its own items, so that a channel in it has nothing to do.
+    pub(crate) is_by_store: bool,
 }
 
 /// The payload of routes that are about one member.
@@ -116,6 +111,14 @@ pub(crate) struct EraseItems {
 pub(crate) struct OfMember {
     pub(crate) key: String,
     pub(crate) session: SessionId,
+}
+
+/// What presence shows of a member after a renewal.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GrantInfo {
+    pub(crate) key: String,
+    pub(crate) session: SessionId,
+    pub(crate) info: Value,
 }
 
 /// An earlier channel with this token has taken items.

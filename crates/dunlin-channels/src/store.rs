@@ -112,6 +112,9 @@ pub struct Erased {
 pub enum Order {
     /// [`Channels::remove`](crate::Channels::remove), with the channel and the user.
     Remove(String, String),
+    /// [`Channels::erase`](crate::Channels::erase), unless the store has the channel's items. It erases those
+    /// itself, in order with later ones.
+    Erase(String, Erase),
     /// [`Channels::erase_user`](crate::Channels::erase_user).
     EraseUser(String),
     /// Items of this channel were changed by hand, so it has to read them again.

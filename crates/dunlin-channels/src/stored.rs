@@ -4,11 +4,12 @@ use dunlin::service::Reply;
 use dunlin::{CallOptions, Cluster, Result};
 use serde::de::IgnoredAny;
 
+use crate::entry::Entry;
 use crate::history::{Capacity, History};
 use crate::host::{Namespace, call};
 use crate::item::{Item, Published};
-use crate::limits::{APPEND_TIMEOUT, PAGE_COUNT_MAX, START_AGE_MAX};
-use crate::pages::{self, Older};
+use crate::limits::{APPEND_TIMEOUT, LAST_PAGES_MAX, PAGE_COUNT_MAX, START_AGE_MAX};
+use crate::pages::{self, Older, Window};
 use crate::payloads::{Append, ReadHistory, Subscribe};
 use crate::position::Position;
 use crate::refusal;
@@ -53,26 +54,40 @@ impl Namespace {
     }
 
     /// The page of the store with which the answer of a `subscribe` begins, if the store has one.
-    pub(crate) async fn read_older(&self, ask: &Subscribe, older: Older) -> Result<Option<History>> {
+    pub(crate) async fn read_older(&self, ask: &Subscribe, older: Older) -> Result<Option<Window>> {
         let Some(store) = self.store.as_deref() else { return Ok(None) };
         let name = &self.channel(&ask.key);
-        // The position with this number, or the oldest one if that has expired.
-        let position_of = async |number: u64| {
-            self.host.limited(name, store.read_before(name, number + 2, 1)).await.map(|page| page.before)
-        };
         let since = match older.since {
-            Some(_) if ask.is_since_start => Some(position_of(0).await?).filter(|start| start.number == 0),
+            Some(_) if ask.is_since_start => {
+                Some(self.read_below(store, name, 2, 1).await?.position_before(0))
+                    .filter(|start| start.number == 0)
+            }
             since => since,
         };
         if let Some(since) = since
-            && let Some(window) = self.read_window(store, name, since).await?
+            && let Some(history) = self.read_window(store, name, since).await?
         {
-            return Ok(Some(window));
+            return Ok(Some(Window { history, is_cut: false }));
         }
-        match older.last_after {
-            Some(number) => self.read_window(store, name, position_of(number).await?).await,
-            None => Ok(None),
+        // Erased items do not count, so only reading them shows where the last ones begin.
+        let Older { before: mut start, mut lacking, .. } = older;
+        for pages in 0..LAST_PAGES_MAX {
+            if lacking == 0 {
+                break;
+            }
+            let count_max = if pages == 0 { lacking.min(PAGE_COUNT_MAX) } else { PAGE_COUNT_MAX };
+            let page = self.read_below(store, name, start.number + 1, count_max).await?;
+            if page.is_empty() {
+                break;
+            }
+            let index;
+            (index, lacking) = page.last_start(lacking);
+            start = page.position_before(index);
         }
+        if lacking == older.lacking && start == older.before {
+            return Ok(None);
+        }
+        Ok(self.read_window(store, name, start).await?.map(|history| Window { history, is_cut: lacking > 0 }))
     }
 
     /// Reads the answer of the route `history` from the store.
@@ -85,18 +100,25 @@ impl Namespace {
             return pages::history(&window, ask, !window.is_empty());
         }
         let (number, count_max) = ask.range();
-        let read = async |count_max| {
-            let page = self.host.limited(name, store.read_before(name, number, count_max)).await?;
-            self.window(name, page.before, &page.items)
-        };
-        let mut window = read(count_max).await?;
-        if count_max < PAGE_COUNT_MAX && !window.entries().iter().all(|entry| entry.has_content()) {
+        let mut window = self.read_below(store, name, number, count_max).await?;
+        if count_max < PAGE_COUNT_MAX && !window.entries().iter().all(Entry::has_content) {
             // Erased items do not count.
-            window = read(PAGE_COUNT_MAX).await?;
+            window = self.read_below(store, name, number, PAGE_COUNT_MAX).await?;
         }
         window.expire(expiry_us);
         let before = window.position_before(0);
         pages::history(&window, ask, before.number > 0 && before.time_us >= expiry_us)
+    }
+
+    async fn read_below(
+        &self,
+        store: &dyn HistoryStore,
+        name: &str,
+        number: u64,
+        count_max: usize,
+    ) -> Result<History> {
+        let page = self.host.limited(name, store.read_before(name, number, count_max)).await?;
+        self.window(name, page.before, &page.items)
     }
 
     async fn read_window(

@@ -39,9 +39,9 @@ const CHANNELS_OF: &str =
 /// Orders of a later version are left to its nodes. A removal takes up to 6 s.
 const TAKE_ORDERS: &str =
     "UPDATE dunlin.orders SET due = now() + interval '10 seconds' WHERE number = ANY (ARRAY(
-    SELECT number FROM dunlin.orders WHERE due <= now() AND kind IN ('remove', 'erase_user', 'reload')
-    ORDER BY number LIMIT $1 FOR UPDATE SKIP LOCKED
-)) RETURNING number, kind, coalesce(channel, ''), coalesce(uid, '')";
+    SELECT number FROM dunlin.orders WHERE due <= now() AND kind IN ('remove', 'erase_user', 'reload', 'all', 'id', 'at')
+    ORDER BY due, number LIMIT $1 FOR UPDATE SKIP LOCKED
+)) RETURNING number, kind, coalesce(channel, ''), coalesce(target, '')";
 const END_ORDER: &str = "DELETE FROM dunlin.orders WHERE number = $1";
 
 impl HistoryStore for Postgres {
@@ -196,6 +196,13 @@ impl HistoryStore for Postgres {
                 let order = match row.try_get(1)? {
                     "remove" => Order::Remove(row.try_get(2)?, row.try_get(3)?),
                     "erase_user" => Order::EraseUser(row.try_get(3)?),
+                    "all" => Order::Erase(row.try_get(2)?, Erase::All),
+                    "id" => Order::Erase(row.try_get(2)?, Erase::Id(row.try_get(3)?)),
+                    // `erase_at` has checked the position.
+                    "at" => Order::Erase(
+                        row.try_get(2)?,
+                        Erase::At(row.try_get::<_, &str>(3)?.parse().unwrap_or_default()),
+                    ),
                     _ => Order::Reload(row.try_get(2)?),
                 };
                 Ok((row.try_get::<_, i64>(0)?.unsigned_abs(), order))

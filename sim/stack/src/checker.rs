@@ -263,7 +263,7 @@ impl Checker {
                 ensure!(!has_history, "the kiosk has read the history of a user after the logout");
             }
             AtKiosk::DiaryRead { is_in_order } => {
-                ensure!(is_in_order, "the kiosk has read a diary out of order")
+                ensure!(is_in_order, "the kiosk has read a diary out of order");
             }
             AtKiosk::DiaryReset => ensure!(!self.is_deployment(), "a diary has a reset in a deployment"),
             // A node that is outside of the registry at that moment misses an erasure.

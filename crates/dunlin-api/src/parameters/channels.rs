@@ -103,7 +103,7 @@ pub(crate) enum Range {
     After(dunlin_channels::Position),
 }
 
-/// What `erase` removes.
+/// The items that a command `erase` selects.
 pub(crate) enum Erasure<'a> {
     InChannel(&'a str, dunlin_channels::Erase),
     OfUser(&'a str),

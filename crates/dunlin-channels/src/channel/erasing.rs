@@ -3,16 +3,20 @@
 use dunlin::{Deferred, Result, Room};
 
 use super::{Channel, Place};
-use crate::erasure::Erase;
 use crate::limits::{CATCH_UP_PAGES_MAX, ERASED_COUNT_MAX};
+use crate::payloads::EraseItems;
 use crate::refusal;
 use crate::store::Erased;
 
 impl Channel {
     /// Erases the first part of these items. The answer waits until neither memory nor store has them.
-    pub(super) async fn erase_items(&mut self, room: &Room, what: &Erase) -> Result<Deferred<Erased>> {
+    pub(super) async fn erase_items(&mut self, room: &Room, ask: &EraseItems) -> Result<Deferred<Erased>> {
+        let EraseItems { what, is_by_store, .. } = ask;
         let Place { name, namespace, .. } = self.place()?.clone();
         if let Some(store) = &namespace.store {
+            if *is_by_store {
+                return Ok(Deferred::ready(Erased::default()));
+            }
             let erased = namespace.host.limited(&name, store.erase(&name, what)).await?;
             if let Some(newest) = erased.newest {
                 self.reach(room, newest, CATCH_UP_PAGES_MAX).await?;

@@ -120,7 +120,7 @@ impl Recheck {
     pub(super) async fn run_now(&self) -> Result<()> {
         let Self { place, room, session, granted, .. } = self;
         let _turn = place.namespace.host.rechecks.acquire().await;
-        if Box::pin(granted.holds(&place.namespace, session, room.key())).await {
+        if Box::pin(granted.renewed(&place.namespace, session, room.key())).await.is_some() {
             return Ok(());
         }
         room.remove(session);

@@ -11,6 +11,7 @@ use dunlin::{Cluster, Result, Room, Session, State};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
@@ -19,7 +20,8 @@ use crate::host::{Namespace, Namespaces, call_if_open};
 use crate::limits::{RECHECK_TIMEOUT, RECHECKS_MAX};
 use crate::members::Subscription;
 use crate::open::lock;
-use crate::payloads::OfMember;
+use crate::payloads::{GrantInfo, OfMember};
+use crate::rules::Grant;
 
 /// What another check of a subscription needs.
 #[derive(Serialize, Deserialize)]
@@ -45,13 +47,14 @@ impl Granted {
         }
     }
 
-    /// Runs the check of the namespace. The caller has a turn of `Host::rechecks`.
-    pub(super) async fn holds(&self, namespace: &Namespace, session: &Session, key: &str) -> bool {
+    /// Runs the check of the namespace, and returns its grant if that permits the same. The caller has a turn
+    /// of `Host::rechecks`.
+    pub(super) async fn renewed(&self, namespace: &Namespace, session: &Session, key: &str) -> Option<Grant> {
         let data = self.data.as_deref().and_then(|data| serde_json::from_str(data).ok()).unwrap_or_default();
         let check = AssertUnwindSafe(namespace.check(session, key, data)).catch_unwind();
-        let Ok(Ok(Ok(grant))) = timeout(RECHECK_TIMEOUT, check).await else { return false };
-        grant.may_send.unwrap_or(namespace.rules.may_send) == self.may_send
-            && !(grant.is_hidden && self.is_listed)
+        let grant = timeout(RECHECK_TIMEOUT, check).await.ok()?.ok()?.ok()?;
+        let may_send = grant.may_send.unwrap_or(namespace.rules.may_send);
+        (may_send == self.may_send && !(grant.is_hidden && self.is_listed)).then_some(grant)
     }
 }
 
@@ -110,8 +113,8 @@ async fn check_renewed(room: &Room, session: &Session) -> Result<()> {
     let namespace = namespaces.of_service(room.service())?;
     let (host, name) = (&namespace.host, namespace.channel(room.key()));
     let member = OfMember { key: room.key().to_owned(), session: session.id() };
-    let holds = if let Some(patterns) = &namespace.rules.patterns {
-        patterns.check(session, &name).is_ok()
+    let grant = if namespace.rules.patterns.is_some() {
+        namespace.check(session, room.key(), Value::Null).await.ok()
     } else {
         // A check that has not begun stands for later renewals too, so a client cannot pile them up.
         let waiting = (session.id(), name);
@@ -121,12 +124,19 @@ async fn check_renewed(room: &Room, session: &Session) -> Result<()> {
         let _turn = host.rechecks.acquire().await;
         lock(&host.renewed).remove(&waiting);
         match call_if_open::<Option<Granted>>(&cluster, &namespace.name, "granted", &member).await? {
-            Some(granted) => granted.holds(namespace, session, room.key()).await,
-            None => true,
+            Some(granted) => granted.renewed(namespace, session, room.key()).await,
+            None => return Ok(()),
         }
     };
-    if !holds && !room.remove(session) {
-        call_if_open::<IgnoredAny>(&cluster, &namespace.name, "expel", &member).await?;
+    match grant.map(|grant| grant.info.filter(|_| namespace.rules.has_presence)) {
+        None if !room.remove(session) => {
+            call_if_open::<IgnoredAny>(&cluster, &namespace.name, "expel", &member).await?;
+        }
+        Some(Some(info)) => {
+            let ask = GrantInfo { key: member.key, session: member.session, info };
+            call_if_open::<IgnoredAny>(&cluster, &namespace.name, "grant_info", &ask).await?;
+        }
+        _ => {}
     }
     Ok(())
 }

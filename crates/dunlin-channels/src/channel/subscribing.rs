@@ -14,7 +14,7 @@ use crate::limits::{CATCH_UP_PAGES_MAX, KEPT_DATA_LEN_MAX, KEY_LEN_MAX};
 use crate::members::Subscription;
 use crate::name::check_label;
 use crate::open::lock;
-use crate::pages::{self, Older};
+use crate::pages::{self, Older, Window};
 use crate::payloads::Subscribe;
 use crate::refusal;
 use crate::removal::Removal;
@@ -28,7 +28,7 @@ pub(super) struct Permit {
     began: Instant,
     claims: Option<Claims>,
     /// The result of the read of older items, if the channel was known to lack some.
-    window: Option<Option<History>>,
+    window: Option<Option<Window>>,
 }
 
 impl Permit {
@@ -112,9 +112,7 @@ impl Channel {
                 (Some(older), None) => Box::pin(namespace.read_older(&ask, older)).await?,
             };
         permit.check(self.place()?, session)?;
-        let (answer, result) = self.current(|history| {
-            pages::subscription(window.as_ref().unwrap_or(history), history.last(), &ask)
-        })?;
+        let (answer, result) = self.current(|history| pages::subscription(history, window.as_ref(), &ask))?;
         // A member that has left during this call would keep its subscription.
         if self.members.subscription(session.id()).is_some() && !room.contains(session) {
             return Err(refusal::again("the earlier subscription is ending"));

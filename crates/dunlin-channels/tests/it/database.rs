@@ -185,6 +185,21 @@ async fn a_client_gets_the_items_that_only_the_store_has_page_by_page() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_last_items_are_found_behind_more_erased_ones_than_the_channel_keeps() {
+    let store = Store::default();
+    let node = store.app().local().await.unwrap();
+    (1..=20).for_each(|number| _ = store.lock().publish(number));
+    for item in &mut store.lock().items("chat:pond")[6..] {
+        *item = Published::erased(item.position);
+    }
+    let ann = Member::connect(&node, "", false).await;
+    for (last, from) in [(2, 4), (5, 1), (9, 1)] {
+        let (items, flags) = ann.read_pages(None, last).await;
+        assert_eq!((bodies_of(&items), flags), (json!(Vec::from_iter(from..=5)), vec![]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn items_that_no_client_can_get_are_reported_with_their_channel() {
     let store = Store::default();
     let node = store.app().local().await.unwrap();

@@ -52,6 +52,8 @@ async fn an_erased_item_is_in_no_answer_and_all_subscribers_get_a_notice() {
         );
     }
 
+    let forged = Item::new("$erased", Item::of(&Line(json!({"all": true}))).unwrap().body);
+    assert_eq!(channels.publish_item("chat:pond", forged).await.unwrap_err().code(), 400);
     for count in [1, 0] {
         assert_eq!(channels.erase("chat:pond", Erase::All).await.unwrap(), count);
     }

@@ -18,7 +18,9 @@ fn chat(rules: ChannelRules) -> App {
             session.bind(uid).await?;
         }
         handshake.user["claims"].as_object().map(|claims| session.set(Claims::from(claims.clone())));
-        handshake.user["attributes"].as_object().map(|values| session.share_all(values).unwrap());
+        if let Some(values) = handshake.user["attributes"].as_object() {
+            session.share_all(values).unwrap();
+        }
         Ok(Admitted::new())
     })
 }
@@ -73,6 +75,10 @@ async fn patterns_admit_the_channels_that_the_login_names_and_no_others() {
     ann.call("set_info", json!({"key": "hr", "info": {"role": "boss", "typing": true}})).await.unwrap();
     let page = ann.call("members", json!({"key": "hr"})).await.unwrap();
     assert_eq!(page["members"]["ann"], json!({"name": "Ann", "role": null, "typing": true}));
+    renew(&ann, json!({"claims": {"name": "Annie", "channels": "chat:hr"}})).await;
+    pause(0.1).await;
+    let page = ann.call("members", json!({"key": "hr"})).await.unwrap();
+    assert_eq!(page["members"]["ann"], json!({"name": "Annie", "role": null, "typing": true}));
     assert_eq!(
         Member::connect(&node, "", false).await.call("subscribe", json!({"key": "hr"})).await,
         Err(401)

@@ -101,7 +101,7 @@ impl Cursor {
         match &event {
             _ if self.queue.is_empty() => self.read = self.newest,
             SubscriptionEvent::Item(item) | SubscriptionEvent::Passing(item) => {
-                self.read = Some(item.position)
+                self.read = Some(item.position);
             }
             SubscriptionEvent::Erased(erasure) => self.read = Some(erasure.position),
             SubscriptionEvent::Reset | SubscriptionEvent::Cut => {}

@@ -155,7 +155,7 @@ impl<'a> Model<'a> {
         class
     }
 
-    /// A tag has to be sent, and `null` has to be told from the default.
+    /// A tag has to be sent, and `null` has to differ from the default.
     fn needs_default(&self, field: &Field) -> bool {
         field.is_tag
             || matches!(field.shape, Shape::Constant(_))

@@ -194,6 +194,11 @@ impl ChannelSection {
             (limits.contains(&Some(0)), "members_max, channels_max and subscriptions_max must be at least 1"),
         ];
         let warnings = [
+            (
+                self.allow == Allow::Matching
+                    && config.clients.jwt.as_ref().is_some_and(|jwt| !jwt.ends_sessions),
+                "a token permits its channels beyond its expiry; set clients.jwt.ends_sessions = true",
+            ),
             (self.linger.is_some() && !self.presence, "linger has no effect without presence = true"),
             (
                 !self.info_claims.is_empty() && !self.presence,

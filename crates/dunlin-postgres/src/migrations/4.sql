@@ -1,5 +1,5 @@
 -- A queue for transactions that must not wait, erasure, and orders for the nodes.
--- Applications call `enqueue`, `erase`, `erase_at`, `erase_history`, `erase_user` and `remove`. These only insert a row:
+-- Applications call `enqueue`, `erase`, `erase_at`, `erase_history`, `erase_user` and `remove`. These only insert rows:
 -- they take no lock that another transaction waits for, and read nothing. Nodes read the two tables only under
 -- READ COMMITTED, so they cause no serialization failure either.
 
@@ -23,14 +23,16 @@ CREATE TABLE dunlin.queue (
     author bytea
 ) WITH (autovacuum_vacuum_scale_factor = 0);
 
--- `kind` is `remove`, `erase_user` or `reload`. A node that takes an order postpones `due`.
+-- `kind` is `remove` or `erase_user` with the user as `target`, `reload`, or else `erases` of the queue with its `id`.
+-- A node that takes an order postpones `due`.
 CREATE TABLE dunlin.orders (
     number bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
     kind text NOT NULL,
     channel text,
-    uid text,
+    target text,
     due timestamptz NOT NULL DEFAULT '-infinity'
 ) WITH (autovacuum_vacuum_scale_factor = 0);
+CREATE INDEX orders_by_due ON dunlin.orders (due, number);
 
 CREATE FUNCTION dunlin.check_name(channel text) RETURNS void LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
@@ -71,6 +73,9 @@ DECLARE
     bytes bytea := convert_to(btrim(coalesce(body, 'null')::json::text, E' \t\r\n'), 'UTF8');
 BEGIN
     PERFORM dunlin.check_name(channel), dunlin.check_label('event of an item', event);
+    IF event = '$erased' THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'the event `$erased` is reserved for the notices of erasures';
+    END IF;
     IF id IS NOT NULL THEN
         PERFORM dunlin.check_label('ID of an item', id::text);
     END IF;
@@ -105,26 +110,31 @@ BEGIN
     END LOOP;
 END;
 
+-- The database does not know whether a channel is stored, so the nodes get an order too. It comes after removals.
+CREATE FUNCTION dunlin.add_erasure(channel text, kind text, target text) RETURNS void LANGUAGE sql AS $$
+    SELECT dunlin.check_name(channel);
+    INSERT INTO dunlin.queue (channel, erases, id) VALUES (channel, kind, target);
+    INSERT INTO dunlin.orders (kind, channel, target, due) VALUES (kind, channel, target, 'epoch');
+$$;
+
 CREATE FUNCTION dunlin.erase(channel text, id anycompatible) RETURNS void LANGUAGE sql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-    SELECT dunlin.check_name(channel), dunlin.check_label('ID of an item', id::text);
-    INSERT INTO dunlin.queue (channel, erases, id) VALUES (channel, 'id', id::text);
+    SELECT dunlin.check_label('ID of an item', id::text);
+    SELECT dunlin.add_erasure(channel, 'id', id::text);
 $$;
 
 CREATE FUNCTION dunlin.erase_at(channel text, "position" text) RETURNS void LANGUAGE plpgsql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    PERFORM dunlin.check_name(channel);
     IF $2 IS NULL OR $2 COLLATE "C" !~ '^[0-9]{1,18}-[0-9]{1,18}$' THEN
         RAISE invalid_parameter_value USING MESSAGE = 'a position is two numbers with a hyphen, such as "77-1798223400123456"';
     END IF;
-    INSERT INTO dunlin.queue (channel, erases, id) VALUES (channel, 'at', $2);
+    PERFORM dunlin.add_erasure(channel, 'at', $2);
 END $$;
 
 CREATE FUNCTION dunlin.erase_history(channel text) RETURNS void LANGUAGE sql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-    SELECT dunlin.check_name(channel);
-    INSERT INTO dunlin.queue (channel, erases) VALUES (channel, 'all');
+    SELECT dunlin.add_erasure(channel, 'all', NULL);
 $$;
 
 CREATE FUNCTION dunlin.check_user(uid text) RETURNS void LANGUAGE plpgsql IMMUTABLE AS $$
@@ -137,13 +147,13 @@ END $$;
 CREATE FUNCTION dunlin.erase_user(uid anycompatible) RETURNS void LANGUAGE sql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
     SELECT dunlin.check_user(uid::text);
-    INSERT INTO dunlin.orders (kind, uid) VALUES ('erase_user', uid::text);
+    INSERT INTO dunlin.orders (kind, target) VALUES ('erase_user', uid::text);
 $$;
 
 CREATE FUNCTION dunlin.remove(channel text, uid anycompatible) RETURNS void LANGUAGE sql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
     SELECT dunlin.check_name(channel), dunlin.check_user(uid::text);
-    INSERT INTO dunlin.orders (kind, channel, uid) VALUES ('remove', channel, uid::text);
+    INSERT INTO dunlin.orders (kind, channel, target) VALUES ('remove', channel, uid::text);
 $$;
 
 -- `append` with the authors of the items.
@@ -357,7 +367,7 @@ DECLARE
     added regprocedure[] := ARRAY(
         SELECT p.oid FROM pg_proc p WHERE p.pronamespace = 'dunlin'::regnamespace
         AND (p.proname IN ('check_name', 'check_user', 'enqueue', 'erase', 'erase_at', 'erase_history', 'erase_user', 'remove',
-            'erase_items', 'erase_now', 'drain_channel', 'drain', 'follow_edit')
+            'add_erasure', 'erase_items', 'erase_now', 'drain_channel', 'drain', 'follow_edit')
         OR (p.proname = 'append' AND p.pronargs = 8) OR (p.proname = 'publish' AND p.pronargdefaults = 0))
     );
     for_publishers text := (SELECT string_agg(p.oid::regprocedure::text, ', ') FROM pg_proc p

@@ -38,6 +38,7 @@ async fn neither_a_table_nor_an_open_channel_has_an_erased_item() {
     for (name, author) in [("chat:lake", "ann"), ("news:a", "ann"), ("news:a", "bob")] {
         channels.publish_item(name, line(9).author(author)).await.unwrap();
     }
+    channels.publish_item("news:a", line(9).id("7")).await.unwrap();
     let shown = async || read_pages(&ann, None, 9).await.1;
     assert_eq!(shown().await, json!([1, 2, 3, 4, 5, 6]));
     assert_eq!(channels.erase("chat:pond", Erase::At(at[0])).await.unwrap(), 1);
@@ -45,7 +46,8 @@ async fn neither_a_table_nor_an_open_channel_has_an_erased_item() {
     assert_eq!((shown().await, server.sql(BODIES)), (json!([2, 4, 5, 6]), "2 4 5 6".into()));
 
     server.sql(&format!(
-        "SELECT dunlin.erase('chat:pond', 2), dunlin.erase_at('chat:pond', '{}'), dunlin.erase_user('bob')",
+        "SELECT dunlin.erase('chat:pond', 2), dunlin.erase_at('chat:pond', '{}'), dunlin.erase_user('bob'),
+            dunlin.erase('news:a', 7)",
         at[4]
     ));
     await_rows(

@@ -182,3 +182,30 @@ async fn a_call_that_fails_because_a_node_has_lost_its_copy_may_be_repeated() {
     let error = cluster.connect("one").await.unwrap().request::<()>("Lose.me", ()).await.unwrap_err();
     assert!(matches!(error, CallError::Server { code: Error::UNAVAILABLE, .. }), "{error:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_session_gets_a_new_copy_if_its_earlier_gate_ends_the_one_that_a_call_has_shared() {
+    let (cluster, kept) = two_gates().await;
+    let mut player = Player::connect(cluster.node("one")).await;
+    player.request("Keep.me", "hi").await;
+    let copy = || kept.lock().unwrap().clone().unwrap();
+    let first = copy();
+    cluster.cut("two", "backend");
+    player.resume_at(cluster.node("two")).await;
+    assert_eq!(player.push().await, r#"{"reason":"state"}"#);
+    let call = async |player: &mut Player| {
+        player.ask("Keep.me", "hi");
+        while !matches!(player.event().await, ClientEvent::Response { .. }) {}
+    };
+    cluster.heal();
+    sleep(Duration::from_secs(3)).await;
+    call(&mut player).await;
+    assert!(first.is_closed() && !copy().is_closed());
+    // This is the state after a call that has overtaken the end of the first copy.
+    let host = cluster.node("backend").shared().cluster.get().unwrap();
+    host.gate(cluster.node("two").cluster_id().unwrap()).unwrap().add_session(first);
+    // The first call finds that the copy is lost, and the second one brings the state.
+    call(&mut player).await;
+    call(&mut player).await;
+    assert!(!copy().is_closed());
+}
