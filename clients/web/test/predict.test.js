@@ -87,6 +87,17 @@ test("an input has the time of the picture, and a closed interpolation takes no 
   assert.equal(others.frame(5000), 1);
 });
 
+test("a step that results in NaN does not outlast the state that confirms it", () => {
+  for (const bad of [NaN, Infinity]) {
+    const room = fakeHandle();
+    const own = predict(room, { state: ({ me }) => me, step: ({ at }, run) => ({ at: [at[0] + run] }), send() {} });
+    room.push(1000, { me: { at: [1] }, inputs: { applied: 0, period_ms: 50 } });
+    for (const now of [0, 20]) own.frame(now, () => bad);
+    room.push(1050, { me: { at: [2] }, inputs: { applied: 1, period_ms: 50 } });
+    for (const now of [40, 200]) assert.deepEqual(own.frame(now, () => null), { at: [2] });
+  }
+});
+
 test("the default mix blends numbers, and takes all else from the first value", () => {
   const from = { at: [0, 10], name: "ann", gone: { x: 1 }, held: null, kind: 1 };
   const to = { at: [10, 20, 30], name: "bob", added: 1, held: { x: 1 }, kind: "one" };

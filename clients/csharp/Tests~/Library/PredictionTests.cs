@@ -29,6 +29,24 @@ namespace Dunlin.Tests
             };
         });
 
+        public static void A_step_that_results_in_NaN_does_not_outlast_the_state_that_confirms_it()
+        {
+            var gate = new FakeGate();
+            var room = gate.Connect().Sync("Table.join", "pond");
+            var own = new Prediction<(double X, int Lives), double>(
+                room, () => (room.Value["x"].AsDouble(), 3), (at, run, _) => (at.X + run, 3), (from, to, share) => (Mix(from.X, to.X, share), 3), (_, _, _) => { });
+            gate.Answer("null");
+            gate.Answer("{}");
+            void Confirm(int count) =>
+                gate.Send(Wire.Push("$patch", Push(new JsonObject { ["push"] = 1000 + (50 * count), ["x"] = count, ["applied"] = count, ["period_ms"] = 50 })));
+            double? Frame(int ms, double? run) => own.Frame(TimeSpan.FromMilliseconds(ms), _ => run)?.X;
+            Confirm(0);
+            Frame(0, null);
+            Assert.That(Frame(20, double.NaN) is double.NaN, "the step has run");
+            Confirm(1);
+            Assert.That(Frame(40, null) == 1 && Frame(200, null) == 1, "the picture is that of the room");
+        }
+
         private static double Mix(double from, double to, float share) => from + ((to - from) * share);
 
         private static double? Number(JsonValue value) => value.HasValue ? value.AsDouble() : null;

@@ -9,6 +9,7 @@ use dunlin_wire::RouteBytes;
 use tracing::field::display;
 
 use crate::error::Error;
+use crate::serializer::DeserializeError;
 use crate::service::CallKind;
 use crate::session::Session;
 
@@ -20,6 +21,7 @@ const TEXT_LEN_MAX: usize = 120;
 pub(crate) struct CallLog {
     unknown_routes: LogLimit<1>,
     bad_payloads: LogLimit<1>,
+    unreadable_inputs: LogLimit<1>,
     failed_notifies: LogLimit<1>,
     failed_requests: LogLimit<1>,
     failed_handlers: LogLimit<1>,
@@ -49,6 +51,15 @@ impl CallLog {
         let (route, (session, user)) = (route_text(route), who());
         let user = user.map(display);
         tracing::info!(%route, session, user, left_out, "a client calls a route that no node serves");
+    }
+
+    /// Logs an input of a predicting client that does not fit its type.
+    #[cold]
+    pub(crate) fn unreadable_input(&self, error: &DeserializeError, member: &Session) {
+        let Some(left_out) = self.unreadable_inputs.admit() else { return };
+        let (session, user) = (member.id().get(), member.uid().map(display));
+        let error = printable(error.to_string().as_bytes());
+        tracing::info!(session, user, %error, left_out, "an unreadable input is skipped");
     }
 
     /// Logs a call that ended in an error. For requests this is only a fault of the server or a malformed payload, because other errors are answers for the

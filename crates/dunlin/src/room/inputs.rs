@@ -11,11 +11,13 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::history::{History, Moment};
 use self::queue::Queue;
 use super::handle::Room;
+use crate::serializer::{DeserializeError, SerializerKind};
 use crate::session::{Session, SessionId};
 
 /// Numbers and times stay below this, so generated clients need no warning about JavaScript's integers.
@@ -65,19 +67,26 @@ pub struct Inputs<I> {
 
 /// Consecutive inputs of one client.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(bound = "I: schemars::JsonSchema"))]
+#[serde(bound(deserialize = "I: DeserializeOwned"))]
 #[non_exhaustive]
 pub struct InputBatch<I> {
     /// Number of the first input. Those of a member count from 1.
     #[cfg_attr(feature = "schema", schemars(range(max = EXACT_MAX)))]
     pub first: u64,
     /// One for each step.
-    pub inputs: Vec<I>,
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<I>"))]
+    inputs: Vec<Sent<I>>,
     /// For each input, the time on the room's clock that the player saw, in milliseconds.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(inner(range(max = EXACT_MAX))))]
     pub seen: Vec<u64>,
 }
+
+/// An input, or why it cannot be read. An error of the whole batch would stop the member for good, because
+/// its client sends the batch again until it is confirmed.
+#[derive(Debug, Clone, PartialEq)]
+struct Sent<I>(Result<I, DeserializeError>);
 
 /// One step of a member, from [`Inputs::take`].
 #[derive(Debug, Clone, PartialEq)]
@@ -107,7 +116,12 @@ pub struct Confirmation {
 impl<I> Inputs<I> {
     /// Queues the new inputs of a batch. It ignores repeated ones, those behind a gap, and those beyond 128
     /// waiting ones. The client sends again what is not confirmed.
+    ///
+    /// An input that cannot be read as `I` is logged, and becomes a step without an effect.
     pub fn push(&mut self, member: &Session, batch: InputBatch<I>) {
+        if let Some(error) = batch.inputs.iter().find_map(|input| input.0.as_ref().err()) {
+            member.app().call_log.unreadable_input(error, member);
+        }
         self.queues.entry(member.id()).or_insert_with(Queue::new).push(batch);
     }
 
@@ -147,7 +161,27 @@ impl<I> Default for Inputs<I> {
 impl<I> InputBatch<I> {
     /// A batch without times, for tests and bots.
     #[must_use]
-    pub const fn new(first: u64, inputs: Vec<I>) -> Self {
-        Self { first, inputs, seen: Vec::new() }
+    pub fn new(first: u64, inputs: Vec<I>) -> Self {
+        Self { first, inputs: inputs.into_iter().map(|input| Sent(Ok(input))).collect(), seen: Vec::new() }
+    }
+}
+
+impl<I: Serialize> Serialize for Sent<I> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match &self.0 {
+            Ok(input) => input.serialize(serializer),
+            Err(_) => serializer.serialize_unit(),
+        }
+    }
+}
+
+impl<'de, I: DeserializeOwned> Deserialize<'de> for Sent<I> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // A binary format may not be able to find the end of a value without its type.
+        if !deserializer.is_human_readable() {
+            return I::deserialize(deserializer).map(|input| Self(Ok(input)));
+        }
+        let text = serde_json::Value::deserialize(deserializer)?.to_string();
+        Ok(Self(SerializerKind::Json.deserialize(text.as_bytes())))
     }
 }

@@ -48,7 +48,10 @@ namespace Dunlin
         /// <param name="room">The handle of the room.</param>
         /// <param name="state">Reads the room's state of the player. While it returns <c>null</c>, nothing is predicted.</param>
         /// <param name="step">Returns the state after one input, as the room's tick does. It runs again for replays.</param>
-        /// <param name="mix">Blends two states by a share from 0 to 1, as <c>Vector3.Lerp</c> does. The step also gets its results.</param>
+        /// <param name="mix">
+        /// Blends two states by a share from 0 to 1, as <c>Vector3.Lerp</c> does. The step also gets its results. If the second
+        /// state affects the result at 0, as NaN does, a correction is shown at once.
+        /// </param>
         /// <param name="send">Sends the fields <c>first</c>, <c>inputs</c> and <c>seen</c> of a batch. Lost ones are sent again.</param>
         public Prediction(
             Synced room, Func<TState?> state, Func<TState, TInput, TimeSpan, TState> step, Func<TState, TState, float, TState> mix,
@@ -101,7 +104,12 @@ namespace Dunlin
             (_base, _confirmed, _periodMs) = (_room.Time, applied, Confirmation.Current["period_ms"].AsDouble());
             foreach (var input in _pending) state = _step(state.GetValueOrDefault(), input, Period);
             State = state;
+            if (state is TState predicted && IsPictureBroken(predicted)) _shown = (predicted, predicted, _shown.EndsAt);
         }
+
+        /// <summary>Whether the picture has a number that is not finite. Only such a one affects a blend in which its share is zero.</summary>
+        private bool IsPictureBroken(TState state) =>
+            !EqualityComparer<TState>.Default.Equals(_mix(state, _shown.To, 0), _mix(state, state, 0));
 
         /// <summary>Begins the steps that are due. Without an input no step begins, so the next input does not wait for the end of one.</summary>
         private TState Advance(TState state, double now, Func<TState, TInput?> read)

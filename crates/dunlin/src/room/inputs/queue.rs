@@ -29,8 +29,8 @@ const DRIFT_PARTS: u32 = 1_000;
 pub(super) struct Queue<I> {
     /// Number of the last input that was taken.
     applied: u64,
-    /// Each with the time that its member saw.
-    waiting: VecDeque<(I, Option<u64>)>,
+    /// Each with the time that its member saw. `None`: it could not be read.
+    waiting: VecDeque<(Option<I>, Option<u64>)>,
     /// For how long ticks have found inputs without a pause, up to [`BUFFER`].
     buffered: Duration,
     /// The room's clock up to which steps were taken. The clock stands still during a move while clients
@@ -55,13 +55,13 @@ impl<I> Queue<I> {
         };
         let seen = seen.into_iter().map(Some).chain(std::iter::repeat(None));
         let free = WAITING_MAX.saturating_sub(self.waiting.len());
-        self.waiting.extend(inputs.into_iter().zip(seen).skip(known).take(free));
+        self.waiting.extend(inputs.into_iter().map(|input| input.0.ok()).zip(seen).skip(known).take(free));
     }
 
     /// Removes the inputs of one tick.
     pub(super) fn take(&mut self, tick: TickTime) -> impl Iterator<Item = (I, Option<u64>)> {
         let count = self.count_due(tick);
-        self.waiting.drain(..count)
+        self.waiting.drain(..count).filter_map(|(input, seen)| Some((input?, seen)))
     }
 
     /// The number of inputs for this tick, which count as applied from now on.

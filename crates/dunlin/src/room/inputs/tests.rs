@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::queue::{Queue, WAITING_MAX};
 use super::{History, InputBatch};
 use crate::room::handle::TickTime;
+use crate::serializer::exact;
 
 /// A queue whose inputs are their own numbers.
 struct Member {
@@ -122,6 +123,26 @@ fn a_history_blends_between_ticks_and_reaches_no_further_than_its_bound() {
 
     history.add(10, 99);
     assert_eq!(history.at(925).unwrap().before, &99);
+}
+
+#[test]
+fn waiting_inputs_that_are_null_in_json_stay_apart_from_unreadable_ones_when_a_room_moves() {
+    let mut queue = Queue::<()>::new();
+    queue.push(serde_json::from_str(r#"{"first":1,"inputs":[null,7,null]}"#).unwrap());
+    let mut queue: Queue<()> = exact::read(exact::write(&queue).unwrap().as_bytes()).unwrap();
+    let tick = |number: u64| TickTime { time: number * 50, period: Duration::from_millis(50) };
+    let taken: usize = (0..9).map(|number| queue.take(tick(number)).count()).sum();
+    assert_eq!((taken, queue.applied()), (2, 3));
+}
+
+#[cfg(feature = "schema")]
+#[test]
+fn the_schema_of_a_batch_has_plain_inputs() {
+    let schema = schemars::schema_for!(InputBatch<bool>).to_value();
+    let inputs = &schema["properties"]["inputs"];
+    assert_eq!(inputs["items"], serde_json::json!({ "type": "boolean" }));
+    assert_eq!(schema["title"], "InputBatch");
+    assert_eq!(schema["required"], serde_json::json!(["first", "inputs"]));
 }
 
 /// Rooms are stored with these values, so later versions have to read them.

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::resumable;
 use super::viewer::{Viewer, pause};
+use crate::logs::Lines;
 
 /// Defines a room in which a target moves by one in each tick.
 macro_rules! range {
@@ -122,6 +123,22 @@ async fn a_room_finds_what_a_member_saw_within_the_bound() {
     assert_eq!((exact, ((between - seen) * 3.0).round()), (seen, -1.0));
     let reach_ms = (value["target"].as_f64().unwrap() - early) * 33.0;
     assert!((500.0..600.0).contains(&reach_ms), "{reach_ms}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_input_is_confirmed_and_logged_and_costs_no_other() {
+    let (lines, _guard) = Lines::caught();
+    let app = ranges();
+    let ann = app.connect().await.unwrap();
+    let mut range = ann.sync::<Value>("Range.join", "pond");
+    range.wait_for(|value| value["target"] != 0).await.unwrap();
+    for _ in 0..3 {
+        let batch = json!({ "first": 1, "inputs": [1, null, { "run": [] }, 4] });
+        ann.request::<()>("Range.shoot", batch).await.unwrap();
+    }
+    let value = range.wait_for(|value| value["inputs"]["applied"] == 4).await.unwrap();
+    assert!(value["shots"].as_array().unwrap().iter().map(|shot| &shot[0]).eq(&[json!(1), json!(4)]));
+    assert_eq!(lines.with("an unreadable input is skipped").len(), 1);
 }
 
 #[cfg(feature = "cluster")]
