@@ -40,7 +40,7 @@ impl Room {
     ///
     /// # Errors
     ///
-    /// As [`later`](Self::later). The earlier timer remains then.
+    /// As [`later`](Self::later), and code 500 if the service has no such route. The earlier timer remains then.
     pub fn set_timer(
         &self,
         name: &str,
@@ -68,12 +68,14 @@ impl Room {
         encode: &dyn Fn(&SerializerKind) -> Result<Bytes>,
     ) -> Result<u64> {
         if service_name(route) != &*self.0.table.name {
-            return Err(
-                Error::internal("internal error").with_cause(format!("`{route}` is not a route of the room"))
-            );
+            return Err(self.foreign_route(route));
         }
         let app = self.app()?;
-        let entry = app.own_routes().ok().and_then(|routes| routes.own(route));
+        let entry = app.own_routes().ok().map(|routes| routes.own(route));
+        if name.is_some() && matches!(entry, Some(None)) {
+            return Err(self.foreign_route(route));
+        }
+        let entry = entry.flatten();
         let body = encode(entry.as_ref().map_or(&app.serializer, |entry| entry.serializer()))?;
         let due =
             Instant::now().checked_add(delay).ok_or_else(|| Error::internal("the delay is too long"))?;
@@ -83,6 +85,12 @@ impl Room {
         }
         self.wake();
         Ok(self.time_at(due))
+    }
+
+    fn foreign_route(&self, route: &str) -> Error {
+        let service = self.service();
+        let cause = format!("`{route}` is not a route of the room: name a handler as `{service}.method`");
+        Error::internal("internal error").with_cause(cause)
     }
 
     /// The work of a scheduled call that is due. The call goes through the layers and the mailbox like all others, so it needs a task of its own.
@@ -144,7 +152,8 @@ impl DueCall {
         };
         self.room.wake();
         if let (Err(error), false) = (outcome, stays) {
-            tracing::error!(route, error = %chain(&error), "a scheduled call of a room failed");
+            let key = self.room.key();
+            tracing::error!(route, key, error = %chain(&error), "a scheduled call of a room failed");
         }
     }
 }

@@ -38,6 +38,12 @@ impl Clock {
         Ok(room.cancel_timer("turn"))
     }
 
+    #[request]
+    async fn misspell(&mut self, room: Room) -> Result<u64> {
+        room.later(Duration::ZERO, "Clock.rnig", &0)?;
+        room.set_timer("turn", Duration::ZERO, "Clock.rign", &0)
+    }
+
     /// Keeps the call of a timer on its way for a second.
     async fn delay(_session: Session) -> Result<u64> {
         pause(1_000).await;
@@ -95,6 +101,18 @@ async fn a_timer_that_is_due_already_can_be_cancelled_or_replaced_without_an_err
     pause(60_000).await;
     assert_eq!(clock.get().unwrap()["rung"], json!([]));
     assert_eq!(lines.with("a scheduled call"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_misspelled_route_fails_a_timer_at_once_and_a_later_call_with_the_key_of_its_room() {
+    let (lines, _guard) = Lines::caught();
+    let app = App::new().rooms::<Clock>();
+    let ann = app.connect().await.unwrap();
+    ann.request::<()>("Clock.join", "pond").await.unwrap();
+    ann.request::<u64>("Clock.misspell", ()).await.unwrap_err();
+    pause(10).await;
+    assert_eq!(lines.with("`Clock.rign` is not a route of the room").len(), 1);
+    assert_eq!(lines.with(r#"failed route="Clock.rnig" key="pond""#).len(), 1);
 }
 
 #[cfg(feature = "cluster")]
