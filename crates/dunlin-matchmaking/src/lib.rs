@@ -21,7 +21,7 @@ mod matchmaker;
 mod queue;
 mod ticket;
 
-pub use self::lineup::{Lineup, LineupCall, LineupState};
+pub use self::lineup::{Lineup, LineupCall, LineupStart, LineupState};
 pub use self::matchmaker::Matchmaker;
 pub use self::queue::{Queue, Stage, Status};
 pub use self::ticket::{Party, Player, Teams, Ticket, fill_teams};

@@ -2,11 +2,15 @@
 //!
 //! Invariant: a match either starts or is cancelled. Both are decided in the turn of its room.
 
-use dunlin::{Error, Result, Room, Session};
+use dunlin::{Error, Result, Room, RoomRef, Rooms, Session};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::SEAT_TIME;
+use crate::calls::reason;
+use crate::limits::{GATHER_TIME, SEAT_TIME};
 use crate::ticket::Player;
+
+/// Name of the timer that ends a match which does not start.
+const TIMER: &str = "$lineup";
 
 /// The teams that a [`Queue`](crate::Queue) has formed for a match: a field of the match's room.
 #[derive(Debug, Serialize, Deserialize)]
@@ -24,12 +28,18 @@ pub struct LineupCall<T>(pub(crate) Step<T>);
 pub(crate) enum Step<T> {
     Open {
         queue: String,
+        /// The route of this call.
+        route: String,
         teams: Vec<Vec<Player<T>>>,
     },
     /// Cancels a match that has not started and lacks one of these users.
-    Check {
-        due: Vec<String>,
-    },
+    Check { due: Vec<String> },
+}
+
+/// The notice of a match to its queue that it has started, for [`Queue::handle`](crate::Queue::handle).
+#[derive(Debug, Serialize, Deserialize)]
+pub struct LineupStart {
+    pub(crate) key: String,
 }
 
 /// The answer to a [`LineupCall`].
@@ -46,16 +56,19 @@ pub(crate) enum Progress {
 impl<T> Lineup<T> {
     /// Answers the queue. The match needs a `#[request(internal, open)]` that does only this.
     ///
-    /// The first call reserves the seats. A later one ends the room if a player has not come.
+    /// The first call reserves the seats. A later one ends the room if a player has not come. If the
+    /// queue is lost, a timer does so after 20 seconds.
     ///
     /// # Errors
     ///
     /// Code 409 if the room is too small for the players; 404 if the match has ended or was lost.
     pub fn handle(&mut self, room: &Room, call: LineupCall<T>) -> Result<LineupState> {
         let progress = match call.0 {
-            Step::Open { queue, teams } => {
+            Step::Open { queue, route, teams } => {
                 (self.queue, self.teams) = (queue, teams);
-                room.reserve(&self.users().collect::<Vec<_>>(), SEAT_TIME)?;
+                let due: Vec<String> = self.users().map(str::to_owned).collect();
+                room.reserve(&due, SEAT_TIME)?;
+                room.set_timer(TIMER, GATHER_TIME, &route, &LineupCall::<()>(Step::Check { due }))?;
                 Progress::Gathering
             }
             Step::Check { .. } if self.teams.is_empty() => return Err(Error::not_found("no such match")),
@@ -66,23 +79,30 @@ impl<T> Lineup<T> {
     }
 
     /// Admits a user, as the last check of the match's entering handler. Returns `true` once: when all
-    /// players are there, and the match starts.
+    /// players are there, and the match starts. The queue then gets a notice at `route`, which calls
+    /// [`Queue::handle`](crate::Queue::handle).
     ///
     /// # Errors
     ///
     /// Code 403 for a user of no team.
-    pub fn enter(&mut self, room: &Room, user: &str) -> Result<bool> {
+    pub fn enter(&mut self, room: &Room, rooms: &Rooms, route: &str, user: &str) -> Result<bool> {
         if self.team_of(user).is_none() {
             return Err(Error::forbidden("the match is for other players"));
         }
         let members = room.members();
         let starts =
             !self.has_started && self.users().all(|other| other == user || has_user(&members, other));
-        self.has_started |= starts;
+        if starts {
+            self.has_started = true;
+            room.cancel_timer(TIMER);
+            // The queue may be waiting for this room, and the room may end before the notice arrives.
+            let start = LineupStart { key: room.key().to_owned() };
+            tokio::spawn(report_start(rooms.room(self.queue.as_str()), route.to_owned(), start));
+        }
         Ok(starts)
     }
 
-    /// Whether all players have come. It stays `true` when they leave.
+    /// Whether all players have come. It stays `true` when they leave, so it does not mean that they are there.
     #[must_use]
     pub const fn has_started(&self) -> bool {
         self.has_started
@@ -94,7 +114,7 @@ impl<T> Lineup<T> {
         &self.queue
     }
 
-    /// The teams, in the order of the rule.
+    /// The teams in the order of the rule, each a list of its players.
     #[must_use]
     pub fn teams(&self) -> &[Vec<Player<T>>] {
         &self.teams
@@ -114,6 +134,16 @@ impl<T> Lineup<T> {
 impl<T> Default for Lineup<T> {
     fn default() -> Self {
         Self { queue: String::new(), teams: Vec::new(), has_started: false }
+    }
+}
+
+/// If this fails, the queue learns of the start in its next tick, unless the match has ended by then.
+async fn report_start(queue: RoomRef, route: String, start: LineupStart) {
+    if let Err(error) = queue.call::<()>(&route, &start).await
+        && reason(&error) != Some("no_room")
+    {
+        let remedy = "the route has to be that of the queue which calls `Queue::handle`";
+        tracing::warn!(route, key = start.key, %error, remedy, "cannot report the start of a match");
     }
 }
 

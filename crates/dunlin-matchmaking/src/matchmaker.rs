@@ -9,8 +9,8 @@ use dunlin::{Error, Msg, Result, Room, Rooms, service};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::vacancies::Vacancies;
-use crate::calls::{in_time, new_key};
+use self::vacancies::{Vacancies, fits};
+use crate::calls::{explain_opening, in_time, is_unknown_route, mistake, new_key};
 use crate::limits::SEAT_TIME;
 
 /// Finds seats in any fitting room of a service, or opens a new one. Add it with
@@ -41,7 +41,7 @@ impl Matchmaker {
     /// # Errors
     ///
     /// The error of `open_route`; code 409 with the reason `full` if a new room is too small for the users;
-    /// otherwise as of [`Rooms::call`].
+    /// code 500 with the remedy as its cause for a mistake in the setup; otherwise as of [`Rooms::call`].
     ///
     /// # Cancel safety
     ///
@@ -55,7 +55,12 @@ impl Matchmaker {
         let service = open_route.rsplit_once('.').map_or(open_route, |(service, _)| service);
         let users = users.iter().map(|user| user.as_ref().to_owned()).collect();
         let request = Request { open_route: open_route.to_owned(), wish, users };
-        rooms.room(service).call("$matchmaker.seat", &request).await
+        match rooms.room(service).call("$matchmaker.seat", &request).await {
+            Err(error) if is_unknown_route(&error) => Err(mistake(format!(
+                "no node has the matchmaker for `{open_route}`: add `.rooms::<Matchmaker>()` to the `App`"
+            ))),
+            outcome => outcome,
+        }
     }
 }
 
@@ -75,20 +80,27 @@ impl Matchmaker {
             let Some(key) = earlier.take().or_else(|| self.vacancies.best(&wish, users.len())) else { break };
             let reserved = in_time(rooms.reserve_listed(room.key(), &key, &users, SEAT_TIME)).await;
             match reserved {
-                Ok(()) => return Ok(self.vacancies.handle_reserved(room.age(), key, &users, wish)),
+                Ok(_) => return Ok(self.vacancies.handle_reserved(room.age(), key, &users, wish)),
                 Err(error) => self.vacancies.handle_refused(room.age(), &key, users.len(), error.code()),
             }
         }
         let key = new_key();
-        in_time(rooms.room(key.as_str()).call::<()>(&open_route, &wish)).await?;
+        let opened = in_time(rooms.room(key.as_str()).call::<()>(&open_route, &wish)).await;
+        opened.map_err(|error| explain_opening(&open_route, error))?;
         let reserved = in_time(rooms.reserve_listed(room.key(), &key, &users, SEAT_TIME)).await;
-        reserved.map_err(|error| match error.code() {
+        let info = reserved.map_err(|error| match error.code() {
             Error::NOT_FOUND => {
-                let cause = format!("the room that `{open_route}` has opened is unlisted, or has ended");
-                Error::internal("internal error").with_cause(cause)
+                mistake(format!("the room that `{open_route}` has opened is unlisted, or has ended"))
             }
             _ => error,
         })?;
+        // Otherwise each player would get a room of their own.
+        if let Some(info) = info.filter(|info| !fits(info, &wish)) {
+            return Err(mistake(format!(
+                "`{open_route}` has opened a room whose information {info} does not fit the wish: \
+                 call `room.set_info` there with each field of the wish"
+            )));
+        }
         Ok(self.vacancies.handle_reserved(room.age(), key, &users, wish))
     }
 }

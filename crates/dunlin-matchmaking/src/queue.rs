@@ -11,16 +11,17 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use self::entries::Entries;
-use crate::calls::{in_time, new_key};
+use crate::calls::{explain_opening, in_time, mistake, new_key, reason};
 use crate::limits::MATCHES_PER_TICK_MAX;
-use crate::lineup::{LineupCall, LineupState, Progress, Step};
+use crate::lineup::{LineupCall, LineupStart, LineupState, Progress, Step};
 use crate::ticket::{Party, Player, Teams, Ticket};
 
 /// Players who wait for a match: a field of a room, which moves with it. `T` is the application's data about
 /// a player, such as a rating.
 ///
-/// The room calls [`add`](Self::add) when a player enters and [`tick`](Self::tick) periodically, and has
-/// [`status`](Self::status) as a part. A player waits while a session of the user is a member.
+/// The room calls [`add`](Self::add) when a player enters, [`tick`](Self::tick) periodically and
+/// [`handle`](Self::handle) when a match starts, and has [`status`](Self::status) as a part. A player waits
+/// while a session of the user is a member.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Queue<T>(Entries<T>);
@@ -36,6 +37,8 @@ pub struct Status {
     pub room: Option<String>,
     /// Seconds from the entry to the last tick.
     pub waited_secs: u32,
+    /// Number of players for whom the player's party still waits.
+    pub party_missing: u16,
 }
 
 /// The stages of a player in a queue.
@@ -61,9 +64,20 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     ///
     /// # Errors
     ///
-    /// Code 400 for a party without players or with a long ID; 409 if the party is complete without the user.
+    /// Code 400 for a party without players or with a long ID; 409 with the reason `party_complete` if the
+    /// party is complete without the user.
     pub fn add(&mut self, room: &Room, user: &str, data: T, party: Option<Party>) -> Result<()> {
-        self.0.add(room.age(), user, data, party)
+        let missing =
+            party.as_ref().map(|party| self.0.count_missing(user, party, &users(room.members().iter())));
+        self.0.add(room.age(), user, data, party.zip(missing.transpose()?));
+        Ok(())
+    }
+
+    /// Removes the players of a match that has started. The queue needs a `#[request(internal)]` that does
+    /// only this, and whose route the match passes to [`Lineup::enter`](crate::Lineup::enter).
+    pub fn handle(&mut self, room: &Room, start: &LineupStart) {
+        self.0.handle_progress(&start.key, &Progress::Started);
+        self.remove_finished(room);
     }
 
     /// The status of a member, for a `#[synced]` method.
@@ -81,7 +95,8 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     /// # Errors
     ///
     /// An error of `route`; the players of a match that could not be opened continue to wait. Code 500 if
-    /// `rule` returns a match without tickets, or with one ticket twice.
+    /// `rule` returns a match without tickets, or with one ticket twice, and with the remedy as its cause
+    /// for a mistake in the setup.
     ///
     /// # Cancel safety
     ///
@@ -95,13 +110,20 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     ) -> Result<()> {
         self.0.handle_members(room.age(), &users(room.members().iter()));
         let checked = self.check_matches(rooms, route).await;
+        let members = self.remove_finished(room);
+        let connected = users(members.iter().filter(|member| !member.is_detached()));
+        self.0.count_parties(&connected);
+        let matches = form_matches(self.0.tickets(&connected), rule)?;
+        checked.and(self.open_matches(room, rooms, route, matches).await)
+    }
+
+    /// Removes the members that have played or missed their match, and returns the others.
+    fn remove_finished(&self, room: &Room) -> Vec<Session> {
         let mut members = room.members();
         for member in members.extract_if(.., |member| self.0.has_finished(member.uid().as_deref())) {
             room.remove(&member);
         }
-        let connected = users(members.iter().filter(|member| !member.is_detached()));
-        let matches = form_matches(self.0.tickets(&connected), rule)?;
-        checked.and(self.open_matches(room, rooms, route, matches).await)
+        members
     }
 
     async fn check_matches(&mut self, rooms: &Rooms, route: &str) -> Result<()> {
@@ -111,7 +133,7 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         for (key, answer) in keys.iter().zip(answers) {
             match answer {
                 Ok(progress) => self.0.handle_progress(key, &progress),
-                Err(error) if error.code() == Error::NOT_FOUND => self.0.handle_lost(key),
+                Err(error) if error.code() == Error::NOT_FOUND => self.0.handle_missing(key),
                 Err(error) => outcome = Err(error),
             }
         }
@@ -129,13 +151,18 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         for teams in matches {
             keys.push(new_key());
             users.push(teams.iter().flatten().map(|player| player.user.clone()).collect());
-            steps.push(Step::Open { queue: room.key().to_owned(), teams });
+            steps.push(Step::Open { queue: room.key().to_owned(), route: route.to_owned(), teams });
         }
         let (answers, mut outcome) = (call_all(rooms, route, &keys, steps).await, Ok(()));
         for ((key, users), answer) in keys.into_iter().zip(users).zip(answers) {
             match answer {
                 Ok(_) => self.0.handle_opened(room.age(), key, users),
-                Err(error) => outcome = Err(error),
+                Err(error) if reason(&error) == Some("full") => {
+                    let count = Vec::len(&users);
+                    let cause = format!("`{route}` has no room for {count} players: raise its `members_max`");
+                    outcome = Err(mistake(cause));
+                }
+                Err(error) => outcome = Err(explain_opening(route, error)),
             }
         }
         outcome
@@ -182,7 +209,7 @@ fn form_matches<T: Clone>(
         let users: BTreeSet<&String> = teams.iter().flatten().map(|player| &player.user).collect();
         if users.is_empty() || users.len() < teams.iter().flatten().count() {
             let cause = "the rule of a queue has returned a match without tickets, or with one ticket twice";
-            return Err(Error::internal("internal error").with_cause(cause));
+            return Err(mistake(cause.to_owned()));
         }
         tickets.retain(|ticket| !ticket.players.iter().any(|player| users.contains(&player.user)));
         matches.push(teams);

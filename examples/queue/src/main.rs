@@ -3,8 +3,10 @@
 //! The queue of each mode is a room, and so is each match. In a cluster they are spread over the nodes, and
 //! move when their node stops. `docs/matchmaking.md` has the code of a page.
 
-use dunlin::{App, Msg, Result, Room, Rooms, ServeError, Session, Uid, service};
-use dunlin_matchmaking::{Lineup, LineupCall, LineupState, Party, Queue, Status, Teams, Ticket, fill_teams};
+use dunlin::{App, Error, Msg, Result, Room, Rooms, ServeError, Session, Uid, service};
+use dunlin_matchmaking::{
+    Lineup, LineupCall, LineupStart, LineupState, Party, Queue, Status, Teams, Ticket, fill_teams,
+};
 use serde::{Deserialize, Serialize};
 
 /// Ranks may differ by 50 from that of a waiting ticket, and by 10 more for each second of its wait.
@@ -31,12 +33,23 @@ struct Ranked(Queue<u32>);
 impl Ranked {
     #[request(enter = mode)]
     async fn wait(&mut self, room: Room, Uid(user): Uid, Msg(wish): Msg<Wish>) -> Result<()> {
+        // A larger party fits no team, and would wait for ever.
+        if wish.party.as_ref().is_some_and(|party| party.size > 2) {
+            return Err(Error::bad_request("a party has at most two players"));
+        }
         self.0.add(&room, &user, wish.rank, wish.party)
     }
 
     #[every("1s")]
     async fn tick(&mut self, room: Room, rooms: Rooms) -> Result<()> {
         self.0.tick(&room, &rooms, "Match.line_up", rule).await
+    }
+
+    /// A match reports its start with this route.
+    #[request(internal)]
+    async fn started(&mut self, room: Room, Msg(start): Msg<LineupStart>) -> Result<()> {
+        self.0.handle(&room, &start);
+        Ok(())
     }
 
     #[synced]
@@ -57,8 +70,14 @@ impl Match {
 
     /// Enters the match with the key of the queue's status. Returns whether all players are there now.
     #[request(join)]
-    async fn join(&mut self, room: Room, Uid(user): Uid, Msg(_key): Msg<String>) -> Result<bool> {
-        self.0.enter(&room, &user)
+    async fn join(
+        &mut self,
+        room: Room,
+        rooms: Rooms,
+        Uid(user): Uid,
+        Msg(_key): Msg<String>,
+    ) -> Result<bool> {
+        self.0.enter(&room, &rooms, "Ranked.started", &user)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dunlin::{App, LocalClient, Synced};
-use dunlin_matchmaking::Status;
+use dunlin_matchmaking::{Party, Status};
 use serde::Deserialize;
 use tokio::time::sleep;
 
@@ -51,4 +51,14 @@ async fn the_longer_players_wait_the_more_their_ranks_may_differ() {
     assert!(rooms(&players).iter().all(Option::is_none));
     sleep(Duration::from_secs(2)).await;
     assert!(rooms(&players).iter().all(Option::is_some));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_party_that_fits_no_team_is_refused() {
+    let app = app();
+    let players = wait(&app, &[0]).await;
+    for (size, fits) in [(2, true), (3, false)] {
+        let wish = Wish { mode: "duel".to_owned(), rank: 0, party: Some(Party::new("ducks", size)) };
+        assert_eq!(players[0].0.request::<()>("Ranked.wait", wish).await.is_ok(), fits);
+    }
 }

@@ -97,7 +97,7 @@ impl Vacancies {
     }
 }
 
-fn fits(info: &Value, wish: &Value) -> bool {
+pub(super) fn fits(info: &Value, wish: &Value) -> bool {
     match wish.as_object() {
         Some(fields) => fields.iter().all(|(name, value)| value.is_null() || info.get(name) == Some(value)),
         None => wish.is_null() || info == wish,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use dunlin::{Error, Result};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::{Stage, Status};
 use crate::limits::{PARTY_ID_LEN_MAX, RETURN_TIME, SEAT_TIME};
@@ -27,6 +28,7 @@ pub(super) struct Entries<T> {
 struct Entry<T> {
     data: T,
     party: Option<Party>,
+    party_missing: u16,
     entered_at: Duration,
     /// When the user was last a member.
     seen_at: Duration,
@@ -39,6 +41,8 @@ struct Match {
     users: Vec<String>,
     /// When all of them have to be there.
     due_at: Duration,
+    /// Whether a check has not found its room.
+    is_missing: bool,
 }
 
 impl<T> Entry<T> {
@@ -48,34 +52,58 @@ impl<T> Entry<T> {
 }
 
 impl<T: Clone> Entries<T> {
-    pub(super) fn add(&mut self, now: Duration, user: &str, data: T, party: Option<Party>) -> Result<()> {
-        if let Some(party) = &party {
-            self.check_party(user, party)?;
-        }
+    /// Adds a user. A party comes with the number of players that it lacks.
+    pub(super) fn add(&mut self, now: Duration, user: &str, data: T, party: Option<(Party, u16)>) {
         let earlier = self.by_user.remove(user).filter(|entry| !entry.has_finished());
         let (entered_at, stage, room) =
             earlier.map_or((now, Stage::Waiting, None), |entry| (entry.entered_at, entry.stage, entry.room));
-        self.by_user.insert(user.to_owned(), Entry { data, party, entered_at, seen_at: now, stage, room });
-        Ok(())
+        let (party, party_missing) = party.map_or((None, 0), |(party, missing)| (Some(party), missing));
+        let entry = Entry { data, party, party_missing, entered_at, seen_at: now, stage, room };
+        self.by_user.insert(user.to_owned(), entry);
     }
 
-    fn check_party(&self, user: &str, party: &Party) -> Result<()> {
+    /// The players that a party lacks once this user is in it. Only members keep their places.
+    pub(super) fn count_missing(&self, user: &str, party: &Party, members: &BTreeSet<String>) -> Result<u16> {
         if party.size == 0 || party.id.len() > PARTY_ID_LEN_MAX {
             let message = format!("a party has players, and an ID of up to {PARTY_ID_LEN_MAX} bytes");
             return Err(Error::bad_request(message));
         }
-        let others = self.by_user.iter().filter(|(other, entry)| *other != user && !entry.has_finished());
-        if others.filter(|(_, entry)| entry.party.as_ref() == Some(party)).count() >= usize::from(party.size)
-        {
-            return Err(Error::conflict("the party is complete"));
+        let mut friends = self.in_parties(members).filter(|(other, own)| *other != user && *own == party);
+        let missing = friends.try_fold(party.size - 1, |missing, _| missing.checked_sub(1));
+        missing.ok_or_else(|| {
+            Error::conflict("the party is complete").with_details(json!({ "reason": "party_complete" }))
+        })
+    }
+
+    /// Notes for each waiting player how many of the party are not among these users.
+    pub(super) fn count_parties(&mut self, connected: &BTreeSet<String>) {
+        let mut missing = BTreeMap::new();
+        for (_, party) in self.in_parties(connected) {
+            let count = missing.entry(party.clone()).or_insert(party.size);
+            *count = count.saturating_sub(1);
         }
-        Ok(())
+        for entry in self.by_user.values_mut() {
+            let party = entry.party.as_ref().filter(|_| entry.stage == Stage::Waiting);
+            entry.party_missing = party.and_then(|party| missing.get(party)).copied().unwrap_or(0);
+        }
+    }
+
+    /// Those of these users who are in a party, each with it.
+    fn in_parties<'a>(&'a self, users: &'a BTreeSet<String>) -> impl Iterator<Item = (&'a str, &'a Party)> {
+        let entries = self.by_user.iter().filter(|(_, entry)| !entry.has_finished());
+        let parties = entries.filter_map(|(user, entry)| Some((user.as_str(), entry.party.as_ref()?)));
+        parties.filter(move |(user, _)| users.contains(*user))
     }
 
     pub(super) fn status(&self, user: &str) -> Option<Status> {
         let entry = self.by_user.get(user)?;
         let waited_secs = self.now.saturating_sub(entry.entered_at).as_secs().try_into().unwrap_or(u32::MAX);
-        Some(Status { stage: entry.stage, room: entry.room.clone(), waited_secs })
+        Some(Status {
+            stage: entry.stage,
+            room: entry.room.clone(),
+            waited_secs,
+            party_missing: entry.party_missing,
+        })
     }
 
     pub(super) fn has_finished(&self, user: Option<&str>) -> bool {
@@ -105,7 +133,7 @@ impl<T: Clone> Entries<T> {
             self.by_user.get(user).is_none_or(|entry| entry.seen_at + RETURN_TIME <= self.now)
         };
         let mut checks = Vec::new();
-        for (key, Match { users, due_at }) in &self.matches {
+        for (key, Match { users, due_at, .. }) in &self.matches {
             let due = users.iter().filter(|user| *due_at <= self.now || has_left(user));
             checks.push((key.clone(), due.cloned().collect()));
         }
@@ -138,7 +166,7 @@ impl<T: Clone> Entries<T> {
         for user in &users {
             self.set(user, Stage::Found, Some(&key));
         }
-        self.matches.insert(key, Match { users, due_at: now + SEAT_TIME });
+        self.matches.insert(key, Match { users, due_at: now + SEAT_TIME, is_missing: false });
     }
 
     pub(super) fn handle_progress(&mut self, key: &str, progress: &Progress) {
@@ -152,8 +180,16 @@ impl<T: Clone> Entries<T> {
         }
     }
 
+    /// A check has not found a match. It is lost only after the second one, because it may have been played,
+    /// with the notice of its start still on the way.
+    pub(super) fn handle_missing(&mut self, key: &str) {
+        if self.matches.get_mut(key).is_some_and(|found| std::mem::replace(&mut found.is_missing, true)) {
+            self.handle_lost(key);
+        }
+    }
+
     /// The players of a match wait again.
-    pub(super) fn handle_lost(&mut self, key: &str) {
+    fn handle_lost(&mut self, key: &str) {
         self.finish(key, Stage::Waiting, None);
     }
 

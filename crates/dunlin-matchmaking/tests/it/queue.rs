@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use dunlin::{App, Msg, Result, Room, Rooms, Session, Uid, service};
 use dunlin_client::{Client, StayEnd, Synced};
 use dunlin_matchmaking::{
-    Lineup, LineupCall, LineupState, Matchmaker, Party, Queue, Stage, Status, Teams, Ticket, fill_teams,
+    Lineup, LineupCall, LineupStart, LineupState, Matchmaker, Party, Queue, Stage, Status, Teams, Ticket,
+    fill_teams,
 };
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,12 @@ impl Ranked {
         self.0.tick(&room, &rooms, "Match.line_up", rule).await
     }
 
+    #[request(internal)]
+    async fn started(&mut self, room: Room, Msg(start): Msg<LineupStart>) -> Result<()> {
+        self.0.handle(&room, &start);
+        Ok(())
+    }
+
     #[synced]
     fn status(&self, session: &Session) -> Status {
         self.0.status(session)
@@ -56,8 +63,20 @@ impl Match {
 
     /// Returns whether the match starts, and the team of the player.
     #[request(join)]
-    async fn join(&mut self, room: Room, Uid(user): Uid, Msg(_key): Msg<String>) -> Result<(bool, usize)> {
-        Ok((self.0.enter(&room, &user)?, self.0.team_of(&user).unwrap()))
+    async fn join(
+        &mut self,
+        room: Room,
+        rooms: Rooms,
+        Uid(user): Uid,
+        Msg(_key): Msg<String>,
+    ) -> Result<(bool, usize)> {
+        Ok((self.0.enter(&room, &rooms, "Ranked.started", &user)?, self.0.team_of(&user).unwrap()))
+    }
+
+    #[request]
+    async fn surrender(&mut self, room: Room) -> Result<()> {
+        room.end();
+        Ok(())
     }
 }
 
@@ -139,7 +158,7 @@ async fn a_party_waits_for_all_friends_and_is_one_team() {
     let zoe = Player::new(&site, "zoe", party()).await;
     let wish = json!({ "mode": "duel", "party": party() });
     let refused = singles[2].client.request::<_, Value>("Ranked.wait", &wish).await.unwrap_err();
-    assert!(format!("{refused:?}").contains("the party is complete"), "{refused:?}");
+    assert!(format!("{refused:?}").contains("party_complete"), "{refused:?}");
     pause(1.5).await;
     assert_eq!(stages(&singles), [Stage::Found, Stage::Found, Stage::Waiting]);
     let teams = [ann.join().await, zoe.join().await, singles[0].join().await, singles[1].join().await];
@@ -237,4 +256,57 @@ async fn players_get_another_match_after_a_crash_of_its_node_or_that_of_the_queu
         assert!(players.iter().all(has_other_match), "{service}: {:?}", stages(&players));
         assert!(join_all(players.iter().map(Player::join)).await.iter().any(|(starts, _)| *starts));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_party_shows_how_many_it_lacks_and_replaces_a_friend_who_cancels_at_once() {
+    let site = Site::new(app).await;
+    let party = || Some(Party::new("ducks", 2));
+    let ann = Player::new(&site, "ann", party()).await;
+    assert_eq!(ann.status().party_missing, 1);
+    let Player { client: _in_menu, queue } = Player::new(&site, "bob", party()).await;
+    pause(1.5).await;
+    assert_eq!(ann.status().party_missing, 0);
+    drop(queue);
+    pause(1.5).await;
+    assert_eq!(ann.status().party_missing, 1);
+    assert_eq!(Player::new(&site, "cat", party()).await.status().party_missing, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_match_that_ends_before_the_next_tick_is_not_played_again() {
+    let site = Site::new(app).await;
+    let players = players(&site, 0..4).await;
+    pause(1.5).await;
+    join_all(players.iter().map(Player::join)).await;
+    players[0].client.request::<_, Value>("Match.surrender", &()).await.unwrap();
+    pause(5.0).await;
+    assert_eq!(stages(&players), [Stage::Started; 4]);
+    assert!(players.iter().all(|player| player.queue.end() == Some(StayEnd::Removed)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_its_queue_a_match_can_start_and_otherwise_ends_by_itself() {
+    for (count, matches) in [(4, 1), (3, 0)] {
+        let site = Site::new(app).await;
+        let players = players(&site, 0..4).await;
+        pause(1.5).await;
+        site.rooms("Ranked")[0].end();
+        join_all(players[..count].iter().map(Player::join)).await;
+        pause(21.0).await;
+        assert_eq!(site.rooms("Match").len(), matches);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_player_who_reloads_enters_the_running_match_with_its_key() {
+    let site = Site::new(app).await;
+    let players = players(&site, 0..4).await;
+    pause(1.5).await;
+    let (key, team) = (players[0].status().room.unwrap(), players[0].join().await.1);
+    join_all(players[1..].iter().map(Player::join)).await;
+    players[0].client.close().await;
+    pause(30.0).await;
+    let again: (bool, usize) = site.connect("player0").await.request("Match.join", &key).await.unwrap();
+    assert_eq!(again, (false, team));
 }

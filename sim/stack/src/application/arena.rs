@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dunlin::{App, Msg, Result, Room, Rooms, Session, Uid, service};
 use dunlin_matchmaking::{
-    Lineup, LineupCall, LineupState, Matchmaker, Queue, Status, Teams, Ticket, fill_teams,
+    Lineup, LineupCall, LineupStart, LineupState, Matchmaker, Queue, Status, Teams, Ticket, fill_teams,
 };
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +37,12 @@ impl Ranked {
         self.0.tick(&room, &rooms, "Duel.line_up", rule).await
     }
 
+    #[request(internal)]
+    async fn started(&mut self, room: Room, Msg(start): Msg<LineupStart>) -> Result<()> {
+        self.0.handle(&room, &start);
+        Ok(())
+    }
+
     #[synced]
     fn status(&self, session: &Session) -> Status {
         self.0.status(session)
@@ -54,8 +60,14 @@ impl Duel {
     }
 
     #[request(join)]
-    async fn join(&mut self, room: Room, Uid(user): Uid, Msg(_key): Msg<String>) -> Result<bool> {
-        self.0.enter(&room, &user)
+    async fn join(
+        &mut self,
+        room: Room,
+        rooms: Rooms,
+        Uid(user): Uid,
+        Msg(_key): Msg<String>,
+    ) -> Result<bool> {
+        self.0.enter(&room, &rooms, "Ranked.started", &user)
     }
 }
 

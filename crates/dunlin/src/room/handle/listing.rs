@@ -74,6 +74,11 @@ impl Room {
         self.update_entry(locked);
     }
 
+    /// The information, as JSON.
+    pub(in crate::room) fn info(&self) -> Arc<str> {
+        self.lock().listing.info.clone()
+    }
+
     pub(in crate::room) fn is_listed(&self) -> bool {
         self.lock().listing.is_listed
     }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::context::CallOptions;
 use crate::error::{Error, Result};
@@ -13,6 +15,7 @@ use crate::room::handle::Room;
 use crate::room::job::Work;
 use crate::room::refusal;
 use crate::room::rooms::Rooms;
+use crate::serializer::exact;
 use crate::service::{BoxFuture, Call, Reply, RouteKind, RouteSpec, route_fn};
 
 /// Method that reserves seats. Its payload is a [`Reservation`] as JSON.
@@ -35,11 +38,13 @@ impl Reservation {
         Self { key: key.to_owned(), users, time, needs_listing: false }
     }
 
-    fn apply(&self, room: &Room) -> Result<()> {
+    /// Returns the answer: the room's information if it has to be listed, and otherwise nothing.
+    fn apply(&self, room: &Room) -> Result<Bytes> {
         if self.needs_listing && !room.is_listed() {
             return Err(refusal::no_room());
         }
-        room.reserve(&self.users, self.time)
+        room.reserve(&self.users, self.time)?;
+        Ok(if self.needs_listing { Bytes::copy_from_slice(room.info().as_bytes()) } else { Bytes::new() })
     }
 }
 
@@ -64,11 +69,13 @@ impl Rooms {
         users: &[U],
         time: Duration,
     ) -> Result<()> {
-        self.reserve_boxed(service, Reservation::new(key, users, time)).await
+        self.reserve_boxed(service, Reservation::new(key, users, time)).await.map(drop)
     }
 
     /// Like [`reserve`](Self::reserve), for a room from a [list](Self::list), which may have ended or left
     /// the list since. It opens no new room.
+    ///
+    /// Returns the room's current [information](Room::set_info); `None` from a node of an earlier version.
     ///
     /// # Errors
     ///
@@ -83,13 +90,17 @@ impl Rooms {
         key: &str,
         users: &[U],
         time: Duration,
-    ) -> Result<()> {
+    ) -> Result<Option<Value>> {
         let reservation = Reservation { needs_listing: true, ..Reservation::new(key, users, time) };
-        self.reserve_boxed(service, reservation).await
+        Ok(exact::read(&self.reserve_boxed(service, reservation).await?).ok())
     }
 
     #[inline(never)]
-    fn reserve_boxed<'a>(&'a self, service: &'a str, reservation: Reservation) -> BoxFuture<'a, Result<()>> {
+    fn reserve_boxed<'a>(
+        &'a self,
+        service: &'a str,
+        reservation: Reservation,
+    ) -> BoxFuture<'a, Result<Bytes>> {
         Box::pin(async move {
             if let Some(room) =
                 own_room().filter(|room| **room.service() == *service && room.key() == reservation.key)
@@ -100,7 +111,7 @@ impl Rooms {
             let body = serde_json::to_vec(&reservation);
             let body = body.map_err(|error| Error::internal("internal error").with_cause(error))?;
             let route = format!("{service}.{METHOD}");
-            self.cluster().call_raw(&route, body, &CallOptions::default()).await.map(drop)
+            self.cluster().call_raw(&route, body, &CallOptions::default()).await
         })
     }
 }
@@ -119,6 +130,6 @@ async fn reserve(call: Call) -> Result<Reply> {
     let key = room_key(&reservation.key)?;
     let target = if reservation.needs_listing { RoomTarget::Join(key) } else { RoomTarget::Enter(key) };
     let work: Work =
-        Box::new(move |_, room, _| Box::pin(async move { reservation.apply(room).map(|()| Reply::empty()) }));
+        Box::new(move |_, room, _| Box::pin(async move { reservation.apply(room).map(Reply::raw) }));
     call_room(call, target, work).await
 }
