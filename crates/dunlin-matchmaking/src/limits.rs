@@ -14,7 +14,7 @@ pub(crate) const LIST_LAG: Duration = Duration::from_secs(2);
 pub(crate) const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 /// Time after which a user without a session in the queue has given up. A reconnect takes less.
 pub(crate) const RETURN_TIME: Duration = Duration::from_secs(5);
-/// Time after which a match that has not started ends by itself. Its queue ends it earlier, unless it is lost.
+/// Time after which a match that has not started ends by itself. A queue that runs ends it earlier.
 pub(crate) const GATHER_TIME: Duration = Duration::from_secs(20);
 /// Matches that a queue opens in one tick, all at the same time.
 pub(crate) const MATCHES_PER_TICK_MAX: usize = 256;

@@ -102,7 +102,7 @@ impl<T> Lineup<T> {
         Ok(starts)
     }
 
-    /// Whether all players have come. It stays `true` when they leave, so it does not mean that they are there.
+    /// Whether all players have come. It stays `true` when they leave, so they may not be there.
     #[must_use]
     pub const fn has_started(&self) -> bool {
         self.has_started

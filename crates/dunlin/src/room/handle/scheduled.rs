@@ -40,7 +40,7 @@ impl Room {
     ///
     /// # Errors
     ///
-    /// As [`later`](Self::later), and code 500 if the service has no such route. The earlier timer remains then.
+    /// As [`later`](Self::later), and code 500 for an unknown route. The earlier timer remains then.
     pub fn set_timer(
         &self,
         name: &str,
