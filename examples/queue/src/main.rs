@@ -33,7 +33,7 @@ struct Ranked(Queue<u32>);
 impl Ranked {
     #[request(enter = mode)]
     async fn wait(&mut self, room: Room, Uid(user): Uid, Msg(wish): Msg<Wish>) -> Result<()> {
-        // A larger party fits no team, and would wait for ever.
+        // A larger party fits no team, and would wait permanently.
         if wish.party.as_ref().is_some_and(|party| party.size > 2) {
             return Err(Error::bad_request("a party has at most two players"));
         }

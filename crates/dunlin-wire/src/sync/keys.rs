@@ -28,7 +28,7 @@ pub(super) fn normalize(buffer: &mut Buffer<'_>, start: usize) -> Result<u64, Fa
 }
 
 /// The text of a value as a key: a text is itself, and any other value its JSON. `null` is refused, because
-/// `None` could not be told from `Some("null")`.
+/// `None` would have the same name as `Some("null")`.
 fn text_of(value: &[u8]) -> Option<String> {
     match *value {
         [tag::TEXT, ..] => String::from_utf8(layout::text(value).to_vec()).ok(),
