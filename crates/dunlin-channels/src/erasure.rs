@@ -129,14 +129,21 @@ impl OfUser {
             names.extend(keys.iter().map(|key| namespace.channel(key)));
         }
         let mut count = self.erase_in(cluster, None, names).await?;
-        while let Some(store) = store_of(own).filter(|_| self.searches_store) {
+        let Some(store) = store_of(own).filter(|_| self.searches_store) else { return Ok(count) };
+        // The last search, if it led to no erasure. Another node can have been faster, but not twice.
+        let mut fruitless = Vec::new();
+        loop {
             let names = limited(store.channels_of(&self.uid)).await?;
             if names.is_empty() {
-                break;
+                return Ok(count);
             }
-            count += self.erase_in(cluster, Some((own, store)), names).await?;
+            if names == fruitless {
+                return Err(refusal::unconfirmed("erasure", "the database still has items of the user"));
+            }
+            let erased = self.erase_in(cluster, Some((own, store)), names.clone()).await?;
+            fruitless = if erased == 0 { names } else { Vec::new() };
+            count += erased;
         }
-        Ok(count)
     }
 
     /// `found_in`: the store that has named the channels.

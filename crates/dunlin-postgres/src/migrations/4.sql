@@ -4,6 +4,7 @@
 -- READ COMMITTED, so they cause no serialization failure either.
 
 -- Publishers lock the tables in this order. Behind a long transaction the migration gives up, and is repeated.
+-- The time is longer than the second after which an automatic vacuum yields.
 PERFORM set_config('lock_timeout', '2s', true);
 LOCK TABLE dunlin.channels, dunlin.items;
 
