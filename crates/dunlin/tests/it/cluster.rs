@@ -6,6 +6,7 @@ mod fitness;
 mod forwarding;
 mod health;
 mod internal;
+mod joining;
 mod keys;
 mod lobby;
 mod logins;
