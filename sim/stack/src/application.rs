@@ -11,6 +11,7 @@ pub(crate) mod parlor;
 pub(crate) mod probed;
 mod rooms;
 pub(crate) mod secrets;
+pub(crate) mod track;
 
 use std::fmt;
 use std::time::Duration;
@@ -199,7 +200,8 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: 
     };
     if role.is_backend {
         app = rooms::add_to(app).service(feed::Feed).service(feed::Work).room_store(store.clone());
-        app = chat::add_to(desk::add_to(app.rooms::<parlor::Parlor>()), plan, store, bans);
+        app = app.rooms::<parlor::Parlor>().rooms::<track::Track>();
+        app = chat::add_to(desk::add_to(app), plan, store, bans);
     }
     if role.is_backend && plan.has_queue {
         app = arena::add_to(app);

@@ -61,6 +61,8 @@ pub enum Bug {
     LogoutSkipped,
     /// A queue loses its players when it moves.
     QueueNotMoved,
+    /// A room loses its numbered inputs when it moves.
+    InputsNotMoved,
     /// A service without state waits for the slow room.
     EchoWaitsForMill,
     /// A room or a permission check stays slow long after the end of its trouble.
@@ -116,6 +118,7 @@ impl Bug {
             Self::ErasureSkipped => "after their erasure",
             Self::LogoutSkipped => "after the logout",
             Self::QueueNotMoved => "has lost its waiting time",
+            Self::InputsNotMoved => "other inputs than it confirms",
             Self::EchoWaitsForMill => "does not use the broken part",
             Self::SlownessStays => "after the trouble",
             Self::AlarmsLost => "no metric and no readiness",

@@ -17,14 +17,15 @@
 //! moves fails no call, keeps their order and loses no member. With `App::logins`, a push to a user who is online arrives once. The channel fails no
 //! publish, loses no item, causes no reset, and has no event of presence for a user who stays.
 //!
-//! `checker/trouble.rs` has the promises for a part that is slow or half broken, and `checker/queue.rs`
-//! those of matchmaking.
+//! `checker/trouble.rs` has the promises for a part that is slow or half broken, `checker/queue.rs` those
+//! of matchmaking, and `checker/track.rs` those of numbered inputs.
 
 mod channel;
 mod queue;
 mod room;
 #[cfg(test)]
 mod tests;
+mod track;
 mod trouble;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,7 @@ use serde_json::Value;
 use self::channel::ChannelHistory;
 use self::queue::QueueHistory;
 use self::room::{Known, RoomHistory};
+use self::track::TrackHistory;
 pub(crate) use self::trouble::RECOVERY;
 use self::trouble::TroubleHistory;
 use crate::application::secrets::{LOGGED_IN, hand_of, side_of};
@@ -154,6 +156,7 @@ pub(crate) struct Checker {
     mails_received: BTreeSet<(usize, u64)>,
     channel: ChannelHistory,
     queue: QueueHistory,
+    track: TrackHistory,
     trouble: Option<TroubleHistory>,
     totals: Totals,
 }
@@ -178,6 +181,7 @@ impl Checker {
             mails_received: BTreeSet::new(),
             channel: ChannelHistory::new(plan),
             queue: QueueHistory::new(plan),
+            track: TrackHistory::new(plan),
             trouble: TroubleHistory::new(plan),
             totals: Totals::default(),
         }
@@ -225,6 +229,7 @@ impl Checker {
             Observation::Contender(user, seen) => {
                 self.queue.handle(self.phase, *user, seen).map_err(|error| format!("user {user}: {error}"))
             }
+            Observation::Track(seen) => self.track.handle(self.phase, *seen),
             Observation::Parlor(InParlor::StaleTimer) => Err("a replaced timer has run".to_owned()),
             Observation::Parlor(InParlor::Visited(outcome)) => {
                 self.totals.visits += u64::from(outcome.is_ok());
@@ -275,7 +280,8 @@ impl Checker {
     }
 
     pub(crate) fn all_have_played(&self) -> Result<(), String> {
-        self.queue.all_have_played()
+        self.queue.all_have_played()?;
+        self.track.has_advanced()
     }
 
     fn is_deployment(&self) -> bool {

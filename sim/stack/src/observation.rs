@@ -27,6 +27,8 @@ pub(crate) enum Observation {
     Contender(usize, InQueue),
     /// By the guests of the parlor.
     Parlor(InParlor),
+    /// By the runner.
+    Track(OnTrack),
     /// A node has ended after it was asked to stop.
     Stopped(Stopped),
     /// The node of the channel reports that a user has joined or left.
@@ -121,6 +123,17 @@ pub(crate) enum InParlor {
     Visited(Result<(), String>),
     /// The room reports a timer that has run after it was replaced or cancelled.
     StaleTimer,
+}
+
+/// The runner's state of the track.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OnTrack {
+    /// Number of the last input that the state confirms.
+    pub(crate) applied: u64,
+    /// How many inputs the room has had.
+    pub(crate) count: u64,
+    /// The value of the last one, which is its number.
+    pub(crate) last: u64,
 }
 
 /// An observation of a client.

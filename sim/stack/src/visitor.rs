@@ -53,7 +53,7 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
 }
 
 /// Returns a client with its pushes `onSeated`.
-async fn connect(balancer: &Balancer) -> Result<(Client, Pushes), ConnectError> {
+pub(crate) async fn connect(balancer: &Balancer) -> Result<(Client, Pushes), ConnectError> {
     let uplink = Uplink::new(None, balancer.clone());
     let mut builder = Client::builder("ws://balancer/")
         .dial_with(move || ready(uplink.dial()))
