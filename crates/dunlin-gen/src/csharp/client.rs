@@ -15,8 +15,9 @@ const OF_CLIENT: &str = "AddListener ApiOutdated CheckAsync Dispose Dropped Erro
     OnBytes PingAsync ReadyAsync Reason Reconnected RemoveListener RequestAsync RequestBytesAsync RoundTrip RunAsync State StateChanged Stay Subscribe \
     Sync SyncRoot Update Version";
 const OF_SYNCED: &str = "Dispose IsLive Now Status StatusChanged Time Updated Value";
-const OF_CHANNEL: &str = "AddListener Dispose HistoryAsync IsLive MembersAsync Name On OnClient Position Presence Received RemoveListener Reset \
-    SendAsync SetInfo Status StatusChanged HistoryAfterAsync HistoryCut ItemsErased PassAsync UpdateInfo";
+const OF_CHANNEL: &str = "AddListener Dispose HistoryAfterAsync HistoryAsync HistoryCut IsLive ItemsErased \
+    MembersAsync Name On OnClient PassAsync Position Presence Received RemoveListener Reset SendAsync \
+    SetInfo Status StatusChanged UpdateInfo";
 
 /// The client, followed by the classes that it returns.
 pub(super) fn client(document: &Document, model: &mut Model<'_>) -> Vec<String> {
