@@ -153,7 +153,7 @@ impl<T: Clone> Entries<T> {
             ticket.waited = ticket.waited.max(self.now.saturating_sub(entry.entered_at));
             match &entry.party {
                 Some(party) if ticket.players.len() < usize::from(party.size) => {
-                    drop(parties.insert(party, ticket))
+                    drop(parties.insert(party, ticket));
                 }
                 _ => tickets.push(ticket),
             }
