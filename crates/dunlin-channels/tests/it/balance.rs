@@ -205,6 +205,8 @@ async fn the_first_node_gives_at_most_a_tenth_in_each_round_and_fills_no_new_nod
     for name in ["b", "c", "d"] {
         world.start(name).await;
     }
+    // Counts are taken between the rounds. During one, they would include its first clients but not the rest.
+    pause(1.0).await;
     for _ in 0..25 {
         let before = world.load();
         pause(2.0).await;
