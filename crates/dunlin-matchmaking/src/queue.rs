@@ -37,7 +37,7 @@ pub struct Status {
     pub room: Option<String>,
     /// Seconds from the entry to the last tick.
     pub waited_secs: u32,
-    /// Number of players for whom the player's party still waits.
+    /// Number of players that the player's party still lacks.
     pub party_missing: u16,
 }
 

@@ -188,7 +188,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Without `minItems` all `items` are required, and without a schema for the `rest` there is none.
+    /// Without `minItems` all `items` are required, and a `rest` exists only if it has a schema.
     fn tuple(self, items: &[Value], rest: Option<&Value>, schema: &Map<String, Value>) -> Result<Shape> {
         let count = u32::try_from(items.len()).map_or(f64::INFINITY, f64::from);
         let mut len = bounds(schema, "minItems", "maxItems", count);

@@ -62,7 +62,7 @@ impl Schedule {
         true
     }
 
-    /// Removes a timer. `false`: there is none with this name.
+    /// Removes a timer. `false`: no timer has this name.
     pub(super) fn cancel(&mut self, name: &str) -> bool {
         let found = self.calls.iter().find(|(_, (call, _))| call.name.as_deref() == Some(name));
         let Some((&id, &(_, stage))) = found else { return false };

@@ -51,7 +51,7 @@ impl Room {
         self.schedule(Some(name), delay, route, &|serializer| encode(serializer, body))
     }
 
-    /// Cancels a timer, even if it is due already. `false`: there is none with this name, or its handler has
+    /// Cancels a timer, even if it is due already. `false`: no timer has this name, or its handler has
     /// started.
     pub fn cancel_timer(&self, name: &str) -> bool {
         let was_set = self.lock().schedule.cancel(name);
