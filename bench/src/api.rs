@@ -14,9 +14,9 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The server API.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct ApiPlan {
-    /// Address of the server API.
-    #[arg(long)]
-    pub(crate) api: SocketAddr,
+    /// Address of the server API, or those of its nodes.
+    #[arg(long, required = true)]
+    pub(crate) api: Vec<SocketAddr>,
     /// Its key.
     #[arg(long)]
     pub(crate) key: String,
@@ -32,9 +32,17 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    /// Connects to the server whose clients have this transport.
+    /// Connects to the first node of the server whose clients have this transport.
     pub(crate) fn open(plan: &ApiPlan, transport: Transport) -> Result<Self> {
-        let ApiPlan { api, key } = plan;
+        Self::connect(plan.api[0], &plan.key, transport)
+    }
+
+    /// Connects to each node.
+    pub(crate) fn open_all(plan: &ApiPlan, transport: Transport) -> Result<Vec<Self>> {
+        plan.api.iter().map(|api| Self::connect(*api, &plan.key, transport)).collect()
+    }
+
+    fn connect(api: SocketAddr, key: &str, transport: Transport) -> Result<Self> {
         let stream = TcpStream::connect(api).context("cannot connect to the server API")?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;

@@ -100,7 +100,8 @@ struct Conn {
 #[derive(Debug)]
 pub struct Engine {
     poll: Poll,
-    target: SocketAddr,
+    /// Addresses of the server, at least one. Connections take them in turn, as behind a load balancer.
+    pub targets: Vec<SocketAddr>,
     /// Protocol of the server.
     pub dialect: Dialect,
     /// Whether the clients can resume their sessions, so that both sides count messages.
@@ -133,7 +134,7 @@ impl Engine {
     pub fn new(target: SocketAddr, dialect: Dialect, limit: Duration) -> Result<Self> {
         Ok(Self {
             poll: Poll::new().context("no poll")?,
-            target,
+            targets: vec![target],
             dialect,
             resumes: false,
             tls: None,
@@ -281,14 +282,19 @@ impl Engine {
         }
     }
 
+    fn target_of(&self, index: usize) -> SocketAddr {
+        self.targets[index % self.targets.len()]
+    }
+
     fn start_one(&mut self) -> io::Result<()> {
+        let target = self.target_of(self.conns.len());
         let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;
         socket.set_nonblocking(true)?;
         socket.set_tcp_nodelay(true)?;
         if let Some(source) = &mut self.source {
             source.bind(&socket)?;
         }
-        if let Err(error) = socket.connect(&self.target.into()) {
+        if let Err(error) = socket.connect(&target.into()) {
             // EINPROGRESS: the connect continues.
             if error.raw_os_error() != Some(115) && error.kind() != ErrorKind::WouldBlock {
                 return Err(error);
@@ -297,7 +303,7 @@ impl Engine {
         let mut stream = TcpStream::from_std(socket.into());
         let token = Token(self.conns.len());
         self.poll.registry().register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
-        let tls = self.tls.clone().map(|config| ClientTls::new(config, self.target.ip())).transpose()?;
+        let tls = self.tls.clone().map(|config| ClientTls::new(config, target.ip())).transpose()?;
         let path = self.paths.pop_front();
         self.conns.push(Conn { tls: tls.map(Box::new), path, ..Conn::new(Some(stream), Stage::Connecting) });
         self.connecting_count += 1;
@@ -320,7 +326,7 @@ impl Engine {
     }
 
     fn connected(&mut self, index: usize) -> io::Result<()> {
-        let (target, dialect) = (self.target, self.dialect);
+        let (target, dialect) = (self.target_of(index), self.dialect);
         let conn = &mut self.conns[index];
         match conn.stream.as_ref().map(TcpStream::take_error) {
             Some(Ok(None)) => {}

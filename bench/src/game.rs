@@ -1,9 +1,11 @@
 //! Loads of a game server, which are the same for dunlin and its peers: calls, ticking rooms, and pushes to groups. Each message is a small object.
 //!
 //! - `game/services.rs`: dunlin's side. The peers in `bench/peers` have the same routes.
+//! - `game/arena.rs`: a room with synchronized state, whose load is in JavaScript.
 //! - `game/payload.rs`: the object. `game/clients.rs`: how clients connect, join and call, in the protocol of each server.
 //! - `game/calls.rs`, `game/ticks.rs` and `game/pushes.rs`: the loads.
 
+mod arena;
 mod calls;
 mod clients;
 mod payload;

@@ -1,10 +1,11 @@
-// The Colyseus peer of the area `game`, with messages in MessagePack and without synchronized state.
+// The Colyseus peer of the area `game`, with messages in MessagePack. Only `Arena` has synchronized state.
 //
-// Each client is in a room, which it gets from the matchmaker before it connects. This version has no requests, so the response is the message `answer`.
+// Each client is in a room, which it gets from the matchmaker before it connects. The response to a call is the message `answer`.
 import { Room, Server } from "@colyseus/core";
 import { WebSocketTransport } from "@colyseus/ws-transport";
 
 import { HOST, Match, TICK_MS, options } from "../game.mjs";
+import { Arena } from "./arena.mjs";
 
 class Table extends Room {
   calls = 0;
@@ -34,7 +35,7 @@ class MatchRoom extends Room {
     this.onMessage("input", (_, move) => match.input(move));
     // Ticks begin with the first join, as on the other servers: after all clients have connected.
     this.onMessage("join", (client) => {
-      if (!this.isTicking) this.setSimulationInterval(() => this.broadcast("onMove", match.tick()), TICK_MS);
+      if (!this.isTicking) this.setTimestep(() => this.broadcast("onMove", match.tick()), TICK_MS);
       this.isTicking = true;
       client.send("answer");
     });
@@ -42,7 +43,7 @@ class MatchRoom extends Room {
 }
 
 const server = new Server({ transport: new WebSocketTransport(), greet: false });
-for (const [name, room] of Object.entries({ Plain: Table, Table, Hall, Match: MatchRoom, Busy: MatchRoom })) {
+for (const [name, room] of Object.entries({ Plain: Table, Table, Hall, Match: MatchRoom, Busy: MatchRoom, Arena })) {
   server.define(name, room).filterBy(["key"]);
 }
 await server.listen(Number(options.port), HOST);

@@ -1,4 +1,4 @@
-//! Publishes by the server API. Each channel has a publisher with a thread and a connection of its own.
+//! Publishes by the server API. Each channel has a publisher with a thread and connections of its own.
 
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::{self, ScopedJoinHandle};
@@ -30,6 +30,9 @@ pub struct PublishPlan {
     /// A publisher waits until all subscribers have its item, so that no server can write several items at once.
     #[arg(long)]
     paced: bool,
+    /// Time between two publishes to a channel. The channels are spread evenly over it.
+    #[arg(long, default_value_t = 0)]
+    period_ms: u64,
     /// Duration of the measurement. A quarter of it is spent before, to warm up.
     #[arg(long)]
     duration_ms: u64,
@@ -37,8 +40,12 @@ pub struct PublishPlan {
 
 #[derive(Debug)]
 struct Publisher {
-    api: Api,
+    /// A connection to each node. Publishes take them in turn, as behind a load balancer.
+    apis: Vec<Api>,
     channel: usize,
+    period: Duration,
+    /// Time of the publish within each period.
+    phase: Duration,
     published: u64,
     /// Reports each item that all subscribers have.
     deliveries: Option<Receiver<()>>,
@@ -54,12 +61,15 @@ pub fn run(engine: &mut Engine, meters: &Meters, plan: &PublishPlan) -> Result<R
     let mut subscribers = Subscribers::new(plan.channels, plan.subscribers)?;
     engine.open(count)?;
     subscribers.subscribe(engine, 0..count, None)?;
-    let mut publishers = Vec::new();
+    let (mut publishers, period) = (Vec::new(), Duration::from_millis(plan.period_ms));
     for channel in 0..plan.channels {
         let (sender, deliveries) = plan.paced.then(|| sync_channel(1)).unzip();
         subscribers.waiting.extend(sender);
-        let api = Api::open(&plan.api, engine.dialect.transport)?;
-        publishers.push(Publisher { api, channel, published: 0, deliveries });
+        let mut apis = Api::open_all(&plan.api, engine.dialect.transport)?;
+        let first = channel % apis.len();
+        apis.rotate_left(first);
+        let phase = period * u32::try_from(channel)? / u32::try_from(plan.channels)?;
+        publishers.push(Publisher { apis, channel, period, phase, published: 0, deliveries });
     }
     let duration = Duration::from_millis(plan.duration_ms);
     let (before, _) = play(engine, &mut subscribers, &mut publishers, duration / 4)?;
@@ -83,7 +93,7 @@ fn play(
     let end = thread::scope(|scope| {
         let threads: Vec<_> = publishers
             .iter_mut()
-            .map(|publisher| scope.spawn(move || publisher.run(origin, begin + duration)))
+            .map(|publisher| scope.spawn(move || publisher.run(origin, begin, begin + duration)))
             .collect();
         while !threads.iter().all(ScopedJoinHandle::is_finished) {
             engine.turn(subscribers, TURN_TIME)?;
@@ -100,11 +110,16 @@ fn play(
 }
 
 impl Publisher {
-    /// Publishes until `end`, or until an item is lost. Returns the time at which it has finished.
-    fn run(&mut self, origin: Instant, end: Instant) -> Result<Instant> {
-        while Instant::now() < end {
+    /// Publishes from `begin` until `end`, or until an item is lost. Returns the time at which it has finished.
+    fn run(&mut self, origin: Instant, begin: Instant, end: Instant) -> Result<Instant> {
+        let mut due = begin + self.phase;
+        while due.max(Instant::now()) < end {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            due += self.period;
             self.published += 1;
-            self.api.publish(self.channel, &item::body(self.channel, self.published, origin.elapsed()))?;
+            let body = item::body(self.channel, self.published, origin.elapsed());
+            self.apis[0].publish(self.channel, &body)?;
+            self.apis.rotate_left(1);
             if self.deliveries.as_ref().is_some_and(|deliveries| deliveries.recv_timeout(PATIENCE).is_err()) {
                 break;
             }

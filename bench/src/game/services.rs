@@ -7,6 +7,7 @@ use dunlin::{App, Error, Event, Groups, Msg, Result, Room, Session, service};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
+use super::arena::Arena;
 use super::payload::Stamp;
 
 /// Processor time of a tick of a busy room.
@@ -147,5 +148,5 @@ fn compute(time: Duration) {
 /// The application. The service `Web` is a web application, which the settings of the node add.
 #[must_use]
 pub fn app() -> App {
-    App::new().service(Plain).service(Hall).rooms::<Table>().rooms::<Match>().rooms::<Busy>()
+    App::new().service(Plain).service(Hall).rooms::<Table>().rooms::<Match>().rooms::<Busy>().rooms::<Arena>()
 }

@@ -18,9 +18,9 @@ use dunlin_bench::work::{broadcast, churn, detect, echo, idle, members, who};
 /// The server and its load.
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// Address of the server.
-    #[arg(long)]
-    target: SocketAddr,
+    /// Address of the server, or those of its nodes, which connections take in turn.
+    #[arg(long, required = true)]
+    target: Vec<SocketAddr>,
     /// Transport of the packets.
     #[arg(long, value_enum, default_value = "ws")]
     transport: Transport,
@@ -74,8 +74,9 @@ enum Work {
 pub(super) fn run(arguments: &Arguments) -> Result<()> {
     let dialect = Dialect { transport: arguments.transport, is_raw: arguments.raw };
     let backends = if arguments.forwards { arguments.pid.get(1..).unwrap_or_default() } else { &[] };
-    who::wait_for(arguments.target, dialect, backends)?;
-    let mut engine = Engine::new(arguments.target, dialect, Duration::from_secs(arguments.limit_s))?;
+    who::wait_for(arguments.target[0], dialect, backends)?;
+    let mut engine = Engine::new(arguments.target[0], dialect, Duration::from_secs(arguments.limit_s))?;
+    engine.targets.clone_from(&arguments.target);
     engine.resumes = arguments.resume;
     if let Some(certificate) = &arguments.tls {
         engine.tls = Some(Arc::new(tls::trust(Some(certificate))?));

@@ -1,0 +1,39 @@
+// Processor time and context switches of processes, from Linux's /proc.
+import { readFileSync, readdirSync } from "node:fs";
+
+/**
+ * The counters of all threads of these processes, by the directory of the thread.
+ * @param {string[]} pids
+ */
+function sample(pids) {
+  const threads = pids.flatMap((pid) => readdirSync(`/proc/${pid}/task`).map((id) => `/proc/${pid}/task/${id}`));
+  /** @type {Map<string, { cpuUs: number, switches: number }>} */
+  const counters = new Map();
+  for (const thread of threads) {
+    try {
+      // The fields are nanoseconds on a core, nanoseconds of waiting for one, and the times on a core.
+      const [runNs, , switches] = readFileSync(`${thread}/schedstat`, "utf8").split(" ").map(Number);
+      counters.set(thread, { cpuUs: runNs / 1000, switches });
+    } catch {
+      // The thread has ended since the listing.
+    }
+  }
+  return counters;
+}
+
+/**
+ * Returns a function that reads what the processes have used since this call. A thread that ends meanwhile
+ * does not count; the servers end only threads that have been idle for longer than a measurement.
+ * @param {string[]} pids
+ */
+export function startMeter(pids) {
+  const before = sample(pids);
+  return () => {
+    const used = { cpuUs: 0, switches: 0 };
+    for (const [thread, now] of sample(pids)) {
+      used.cpuUs += now.cpuUs - (before.get(thread)?.cpuUs ?? 0);
+      used.switches += now.switches - (before.get(thread)?.switches ?? 0);
+    }
+    return used;
+  };
+}

@@ -1,0 +1,57 @@
+// A player of the load: numbers its inputs, and measures when patches show them. It depends on no client.
+
+/**
+ * @typedef {{ number: number, dx: number, dy: number }} Input
+ * @typedef {{ input: number, gaps: number }} Entry The player's own entry in the state of its room.
+ * @typedef {(url: string, key: string, player: Player) => Promise<(input: Input) => void>} Join
+ *   Enters the room with this key, and reports to the player. Returns the function that sends an input.
+ */
+
+export class Player {
+  /** @type {(input: Input) => void} */
+  send = () => {};
+  /** Whether the player has lost its connection, session or seat. */
+  hasFailed = false;
+  /** Inputs that the room received out of sequence. */
+  gaps = 0;
+  /** Patches since the measurement began. */
+  patches = 0;
+  longestPauseMs = 0;
+  /** For each measured input, the time until the first patch that showed it. @type {number[]} */
+  delaysMs = [];
+  /** Times of the inputs that no patch has shown yet. @type {number[]} */
+  #pending = [];
+  #sent = 0;
+  #measuredFrom = Infinity;
+  #patchedAt = 0;
+
+  /** Number of inputs that no patch has shown. */
+  get missing() {
+    return this.#pending.length;
+  }
+
+  beginMeasurement() {
+    this.#measuredFrom = performance.now();
+    this.patches = 0;
+    this.longestPauseMs = 0;
+  }
+
+  steer() {
+    this.#sent += 1;
+    this.#pending.push(performance.now());
+    this.send({ number: this.#sent, dx: 0.37, dy: -0.21 });
+  }
+
+  /** @param {Entry | undefined} entry */
+  handlePatch(entry) {
+    if (!entry) return;
+    const now = performance.now();
+    this.patches += 1;
+    this.longestPauseMs = Math.max(this.longestPauseMs, now - this.#patchedAt);
+    this.#patchedAt = now;
+    this.gaps = entry.gaps;
+    for (const sentAt of this.#pending.splice(0, this.missing - (this.#sent - entry.input))) {
+      if (sentAt >= this.#measuredFrom) this.delaysMs.push(now - sentAt);
+    }
+  }
+}

@@ -1,0 +1,42 @@
+// Colyseus' side of the game with synchronized state. bench/src/game/arena.rs is dunlin's side.
+import { Room } from "@colyseus/core";
+import { schema, t } from "@colyseus/schema";
+
+import { TICK_MS } from "../game.mjs";
+
+const Player = schema(
+  { x: t.float32(), y: t.float32(), dx: t.float32(), dy: t.float32(), input: t.uint32(), gaps: t.uint32() },
+  "Player",
+);
+const State = schema({ players: t.map(Player) }, "State");
+
+export class Arena extends Room {
+  state = new State();
+
+  onCreate() {
+    this.onMessage("steer", (client, input) => {
+      const player = this.state.players.get(client.sessionId);
+      if (!player) return;
+      if (input.number !== player.input + 1) player.gaps += 1;
+      player.input = input.number;
+      player.dx = input.dx;
+      player.dy = input.dy;
+    });
+    this.setTimestep(() => {
+      this.state.players.forEach((player) => {
+        player.x += player.dx;
+        player.y += player.dy;
+      });
+    }, TICK_MS);
+  }
+
+  /** @param {import("@colyseus/core").Client} client */
+  onJoin(client) {
+    this.state.players.set(client.sessionId, new Player({ x: 0, y: 0, dx: 0, dy: 0, input: 0, gaps: 0 }));
+  }
+
+  /** @param {import("@colyseus/core").Client} client */
+  onLeave(client) {
+    this.state.players.delete(client.sessionId);
+  }
+}
