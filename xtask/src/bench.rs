@@ -12,8 +12,11 @@ mod channels;
 mod cluster;
 mod edge;
 mod game;
+mod haproxy;
 mod http;
 mod nginx;
+mod node_js;
+mod nodes;
 mod postgres;
 mod programs;
 mod proxy;
@@ -49,7 +52,7 @@ pub(crate) struct BenchArguments {
 enum AreaName {
     /// Servers for clients: idle memory, echo, broadcast, churn.
     Edge(AreaArguments),
-    /// A game server with JSON: requests, rooms, ticks, broadcasts, the server API, TLS.
+    /// A game server with JSON: requests, rooms, ticks, broadcasts, the server API, TLS; a game on a cluster.
     Game(AreaArguments),
     /// A gate with backends: forwarded echo, broadcast, loss of a backend.
     Cluster(AreaArguments),
@@ -61,7 +64,7 @@ enum AreaName {
     Registry(AreaArguments),
     /// Synchronized state of rooms beside Colyseus: bytes, and processor time of server and JavaScript client.
     State(AreaArguments),
-    /// Channels compared with Centrifugo: publishes with history, recovery, memory, PostgreSQL.
+    /// Channels compared with Centrifugo: publishes with history, recovery, memory, PostgreSQL, three nodes.
     Channels(AreaArguments),
     /// Costs at 1, 10 and 100 times a common size.
     Scale(scale::ScaleArguments),

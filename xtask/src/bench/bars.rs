@@ -152,9 +152,8 @@ mod tests {
     }
 
     #[test]
-    fn each_goal_of_the_game_has_a_figure_in_a_trial_with_bun() {
+    fn each_goal_of_the_game_has_a_figure() {
         let trials = Game::trials(false);
-        assert!(trials.iter().all(|trial| trial.sides.contains(&Side::Bun)));
         for bar in Game::BARS {
             let mut figures = trials.iter().flat_map(|trial| &trial.figures);
             let is_about = |name: &str| name.starts_with(bar.begin) && name.ends_with(bar.end);

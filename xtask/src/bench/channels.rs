@@ -1,11 +1,15 @@
 //! The area `channels`: publishes with history, recovery and memory compared with Centrifugo, and publishes to PostgreSQL also with `pgbench`.
+//!
+//! `channels/cluster.rs` starts three nodes, or three processes of Centrifugo with Redis.
+
+mod cluster;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::bars::{Bar, Bound, bar};
@@ -14,7 +18,7 @@ use super::programs::{Programs, Server, run_load};
 use super::results::Reading;
 use super::sides::Side;
 use super::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
-use super::{Area, centrifugo};
+use super::{Area, centrifugo, nginx};
 use crate::lab::free_addrs;
 
 const COST: Metric = ("server_cpu_us_per_op", "us");
@@ -34,6 +38,8 @@ pub(crate) struct Channels;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Store {
     Memory,
+    /// On three nodes: in their memory, or for Centrifugo in Redis.
+    Cluster,
     /// With the concurrency and the duration of the load, which `pgbench` repeats.
     Postgres {
         publishers: usize,
@@ -48,6 +54,7 @@ impl Area for Channels {
     const BINARIES: &[&str] = &["edge"];
     const BARS: &[Bar] = &[
         bar(("channels/publish/", ""), COST.0, Bound::Ratio(Side::Centrifugo, 0.5)),
+        bar(("channels/3-nodes/", ""), COST.0, Bound::Ratio(Side::Centrifugo, 0.6)),
         bar(("channels/recover/", ""), COST.0, Bound::Ratio(Side::Centrifugo, 0.5)),
         bar(("channels/recover/", ""), TOTAL.0, Bound::Ours(2_000.0)),
         bar(("channels/memory/", ""), MEMORY.0, Bound::Ours(3_000.0)),
@@ -57,12 +64,12 @@ impl Area for Channels {
 
     fn trials(is_quick: bool) -> Vec<Trial<Store>> {
         let (seconds, clients) = if is_quick { (1, 1_000) } else { (2, 10_000) };
-        let publish = |channels: usize, subscribers: usize| {
+        let publish = |channels: usize, subscribers: usize, seconds: u64| {
             format!("publish --channels {channels} --subscribers {subscribers} --duration-ms {seconds}000")
         };
         let mut trials = Vec::new();
         for (channels, subscribers) in [(16, 1), (16, 100), (1, clients)] {
-            let load = publish(channels, subscribers) + " --paced";
+            let load = publish(channels, subscribers, seconds) + " --paced";
             trials.push(trial(&format!("publish/{channels}x{subscribers}"), &load, &[COST, RATE, LOST]));
         }
         let load = format!("recover --clients {clients}");
@@ -72,8 +79,18 @@ impl Area for Channels {
         trials.push(Trial {
             setting: Store::Postgres { publishers, seconds },
             sides: vec![Side::Ours, Side::Centrifugo, Side::Pgbench],
-            ..trial(&format!("postgres/{publishers}"), &publish(publishers, 1), &[RATE, COST, P50, P99, LOST])
+            ..trial(
+                &format!("postgres/{publishers}"),
+                &publish(publishers, 1, seconds),
+                &[RATE, COST, P50, P99, LOST],
+            )
         });
+        for (channels, subscribers, period_ms) in [(100, 1, 100), (100, 10, 200), (16, 100, 200)] {
+            let load = format!("{} --period-ms {period_ms}", publish(channels, subscribers, 2 * seconds));
+            let name = format!("3-nodes/{channels}x{subscribers}");
+            let metrics = [COST, RATE, P50, P99, LOST];
+            trials.push(Trial { setting: Store::Cluster, runs: 5, ..trial(&name, &load, &metrics) });
+        }
         trials
     }
 
@@ -85,20 +102,26 @@ impl Area for Channels {
     }
 
     fn drop_impossible(programs: &mut Programs, trials: &mut Vec<Trial<Store>>) {
-        if trials.iter().any(|trial| trial.setting != Store::Memory)
-            && let Err(error) = postgres::bin_dir()
-        {
-            programs.missing.push(("all trials with PostgreSQL", format!("{error:#}")));
-            trials.retain(|trial| trial.setting == Store::Memory);
+        let has_database = |trial: &Trial<Store>| matches!(trial.setting, Store::Postgres { .. });
+        programs
+            .require("all trials with PostgreSQL", trials, has_database, |_| postgres::bin_dir().map(drop));
+        if programs.has(Side::Centrifugo) {
+            let has_redis = |trial: &Trial<Store>| trial.setting == Store::Cluster;
+            programs.require("all trials with Redis", trials, has_redis, |_| {
+                nginx::install_package("redis-server")
+            });
         }
     }
 
     fn measure_once(programs: &Programs, trial: &Trial<Store>, side: Side) -> Result<Reading> {
+        if trial.setting == Store::Cluster {
+            return cluster::measure(programs, trial, side);
+        }
         let database = (trial.setting != Store::Memory).then(|| Postgres::start(programs)).transpose()?;
         let (url, [api]) = (database.as_ref().map(Postgres::url), free_addrs()?);
-        let (server, transport) = match side {
-            Side::Centrifugo => (start_centrifugo(programs, api, url)?, "centrifugo"),
-            _ => (start_ours(programs, api, url)?, "ws"),
+        let server = match side {
+            Side::Centrifugo => start_centrifugo(programs, api, url)?,
+            _ => start_ours(programs, api, url)?,
         };
         if let (Side::Pgbench, Some(database), Store::Postgres { publishers, seconds }) =
             (side, &database, trial.setting)
@@ -109,14 +132,26 @@ impl Area for Channels {
             let rate = database.rate(programs, STATEMENT, publishers, seconds)?;
             return Ok(serde_json::from_value(json!({ "rate": rate }))?);
         }
-        let mut load = programs.command(programs.binary("edge"));
-        load.args(["load", "--transport", transport, "--target", &server.addr.to_string()]);
-        load.args(["--pid", &server.pid().to_string()]);
-        load.args(["--limit-s", &trial.limit.as_secs().to_string()]).args(&trial.load);
-        load.args(["--api", &api.to_string(), "--key", KEY]);
-        let line = run_load(load, trial.limit)?;
-        serde_json::from_str(&line).with_context(|| format!("the load printed {line:?}"))
+        run(programs, trial, side, &[(&server, api)], None)
     }
+}
+
+/// Runs the load on these servers, each with the address of its API. The processor time of Redis counts.
+fn run(
+    programs: &Programs,
+    trial: &Trial<Store>,
+    side: Side,
+    servers: &[(&Server, SocketAddr)],
+    redis: Option<&Server>,
+) -> Result<Reading> {
+    let mut load = programs.command(programs.binary("edge"));
+    load.args(["load", "--transport", if side == Side::Centrifugo { "centrifugo" } else { "ws" }]);
+    load.args(servers.iter().flat_map(|(server, _)| server.load_arguments()));
+    load.args(redis.map(|redis| format!("--pid={}", redis.pid())));
+    load.args(["--limit-s", &trial.limit.as_secs().to_string()]).args(&trial.load);
+    load.args(servers.iter().map(|(_, api)| format!("--api={api}"))).args(["--key", KEY]);
+    let line = run_load(load, trial.limit)?;
+    serde_json::from_str(&line).with_context(|| format!("the load printed {line:?}"))
 }
 
 fn trial(name: &str, load: &str, metrics: &[Metric]) -> Trial<Store> {
@@ -147,10 +182,13 @@ fn start_ours(programs: &Programs, api: SocketAddr, database: Option<String>) ->
     programs.start(command, "channel-server")
 }
 
-/// Starts Centrifugo with one address for clients and its API. The history is that of our server.
+/// Centrifugo has one address for clients and its API. The history is that of our server.
+fn centrifugo_config(addr: SocketAddr) -> Value {
+    centrifugo::config(addr, json!({ "history_size": 100, "history_ttl": "1h", "force_recovery": true }))
+}
+
 fn start_centrifugo(programs: &Programs, addr: SocketAddr, database: Option<String>) -> Result<Server> {
-    let namespace = json!({ "history_size": 100, "history_ttl": "1h", "force_recovery": true });
-    let mut config = centrifugo::config(addr, namespace);
+    let mut config = centrifugo_config(addr);
     if let Some(url) = database {
         config["broker"] = json!({ "enabled": true, "type": "postgres", "postgres": { "dsn": url } });
     }

@@ -1,19 +1,23 @@
 //! The area `game`: the work of a game server, with JSON, on a node as users run it. `game/servers.rs` starts the servers.
+//!
+//! `game/arena.rs` has the game with synchronized state and the real clients, also on clusters.
 
+mod arena;
 mod servers;
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use self::arena::{Layout, PAUSE_P99};
 use self::servers::Setup;
-use super::Area;
 use super::bars::{Bar, Bound, bar};
 use super::channels::KEY;
 use super::programs::{Programs, run_load};
 use super::results::Reading;
-use super::sides::Side::{self, Centrifugo, Colyseus, SocketIo};
+use super::sides::Side::{self, Centrifugo, Colyseus, SocketIo, Unconnected};
 use super::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
+use super::{Area, haproxy, node_js};
 
 const COST: Metric = ("server_cpu_us_per_op", "us");
 /// The figures of a row. Ticks have no percentile.
@@ -32,12 +36,14 @@ pub(crate) struct Setting {
     has_tls: bool,
     /// Whether a web application runs.
     has_application: bool,
+    /// The servers, if the trial is the game with synchronized state.
+    arena: Option<Layout>,
 }
 
 impl Area for Game {
     type Setting = Setting;
     const NAME: &str = "game";
-    const PEERS: &[Side] = &[Side::Bun, Centrifugo, SocketIo, Colyseus];
+    const PEERS: &[Side] = &[Side::Bun, Centrifugo, SocketIo, Colyseus, Unconnected];
     const BINARIES: &[&str] = &["edge"];
     const BARS: &[Bar] = &[
         bar(("game/request/", ""), COST.0, Bound::Ratio(Side::Bun, 0.95)),
@@ -48,6 +54,9 @@ impl Area for Game {
         bar(("game/tls/request/", ""), COST.0, Bound::Ratio(Side::Bun, 0.9)),
         bar(("game/broadcast/", ""), COST.0, Bound::Ratio(Side::Bun, 0.85)),
         bar(("game/busy/", ""), RATE.0, Bound::OursAtLeast(BUSY_TICKS_MIN)),
+        bar(("game/arena/3-nodes", ""), COST.0, Bound::Ratio(Colyseus, 1.0)),
+        bar(("game/arena/3-nodes", ""), COST.0, Bound::Ratio(Unconnected, 1.3)),
+        bar(("game/restart/", ""), PAUSE_P99.0, Bound::Ours(150.0)),
         bar(("game/", ""), LOST.0, Bound::Ours(0.0)),
     ];
 
@@ -92,16 +101,26 @@ impl Area for Game {
             row("push/10", "push --members 10", 3, &[Centrifugo]),
             application,
         ];
-        plain.into_iter().chain(tls).collect()
+        plain.into_iter().chain(tls).chain(arena::trials(is_quick)).collect()
     }
 
     fn prepare(programs: &Programs, side: Side) -> Result<()> {
         servers::prepare(programs, side)
     }
 
+    fn drop_impossible(programs: &mut Programs, trials: &mut Vec<Trial<Setting>>) {
+        let has_players = |trial: &Trial<Setting>| trial.setting.arena.is_some();
+        programs.require("all trials with the real clients", trials, has_players, node_js::install);
+        let has_restart = |trial: &Trial<Setting>| trial.setting.arena == Some(Layout::Restart);
+        programs.require("the rolling restart", trials, has_restart, |_| haproxy::install());
+    }
+
     fn measure_once(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {
+        if let Some(layout) = trial.setting.arena {
+            return arena::measure(programs, trial, layout, side);
+        }
         let setup = Setup::new(programs, trial.setting, side)?;
-        let server = setup.start()?;
+        let server = setup.start(side.name())?;
         let mut load = programs.command(programs.binary("edge"));
         load.args(["load", "--target", &setup.clients.to_string(), "--pid", &server.pid().to_string()]);
         load.args(["--transport", servers::transport(side), "--limit-s", &trial.limit.as_secs().to_string()]);

@@ -128,13 +128,8 @@ impl Area for Http {
             programs.missing.push(("TLS", format!("{error:#}")));
             trials.retain(|trial| !trial.setting.protocol.is_secure());
         }
-        if trials.iter().all(|trial| trial.setting.target != Target::Nginx) {
-            return;
-        }
-        if let Err(error) = nginx::install() {
-            programs.missing.push(("all trials with nginx", format!("{error:#}")));
-            trials.retain(|trial| trial.setting.target != Target::Nginx);
-        }
+        let has_nginx = |trial: &Trial<Setting>| trial.setting.target == Target::Nginx;
+        programs.require("all trials with nginx", trials, has_nginx, |_| nginx::install());
     }
 
     fn measure_once(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {

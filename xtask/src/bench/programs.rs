@@ -8,12 +8,17 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use rustix::process::Signal;
 
 use super::sides::Side;
+use crate::http::Client;
 use crate::lab::{self, Process, Program};
 
 /// Time in which a server must listen.
 const START_TIME: Duration = Duration::from_secs(20);
+
+/// Time in which a node must exit after SIGTERM, as the manual says.
+const STOP_TIME: Duration = Duration::from_secs(20);
 
 /// Time that the load gets after its own time limit.
 const GRACE_TIME: Duration = Duration::from_secs(10);
@@ -42,6 +47,27 @@ impl Server {
     pub(crate) fn pid(&self) -> u32 {
         self.process.pid()
     }
+
+    /// The arguments that make a load connect to this server and count its processor time.
+    pub(crate) fn load_arguments(&self) -> [String; 2] {
+        [format!("--target={}", self.addr), format!("--pid={}", self.pid())]
+    }
+
+    /// Waits until the node with this admin port is ready.
+    pub(crate) fn wait_ready(&mut self, admin: SocketAddr) -> Result<()> {
+        let admin = Client::new(admin);
+        let check = || admin.request("GET", "/readyz", "").ok().filter(|response| response.status == 200);
+        self.process.wait_ready("become ready", START_TIME, check).map(drop)
+    }
+
+    /// Sends SIGTERM, and waits for a clean exit.
+    pub(crate) fn stop(&mut self) -> Result<()> {
+        self.process.signal(Signal::TERM)?;
+        match self.process.wait(STOP_TIME)? {
+            Some(true) => Ok(()),
+            _ => Err(self.process.error("did not stop cleanly")),
+        }
+    }
 }
 
 impl Programs {
@@ -62,6 +88,22 @@ impl Programs {
         match prepare(self, side) {
             Ok(()) => self.present.push(side),
             Err(error) => self.missing.push((side.name(), format!("{error:#}"))),
+        }
+    }
+
+    /// Installs what some trials need. If that fails, it removes them, and records them as `name`.
+    pub(crate) fn require<T>(
+        &mut self,
+        name: &'static str,
+        trials: &mut Vec<T>,
+        needs: impl Fn(&T) -> bool,
+        install: impl FnOnce(&Self) -> Result<()>,
+    ) {
+        if trials.iter().any(&needs)
+            && let Err(error) = install(self)
+        {
+            self.missing.push((name, format!("{error:#}")));
+            trials.retain(|trial| !needs(trial));
         }
     }
 
@@ -162,7 +204,8 @@ impl Programs {
         Ok(Server { process: self.spawn(command, name)?, addr })
     }
 
-    fn spawn(&self, command: Command, name: &str) -> Result<Process> {
+    /// Starts a process whose output is read by lines.
+    pub(crate) fn spawn(&self, command: Command, name: &str) -> Result<Process> {
         let log = self.file(name).with_extension("log");
         // Logs of earlier runs are not kept.
         drop(fs::remove_file(&log));

@@ -36,6 +36,7 @@ impl Reading {
             "rate",
             "p50_us",
             "p99_us",
+            "pause_p99_ms",
             "total_ms",
             "detect_ms",
             "refused",

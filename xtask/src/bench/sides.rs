@@ -19,6 +19,8 @@ pub(crate) enum Side {
     Calm,
     /// `edge`: the same server with clients that do not use resume or TLS, or with a serial service instead of a room.
     Plain,
+    /// `game`: as many nodes without a cluster; players connect to the node of their room.
+    Unconnected,
     /// `http`: hyper's connections without a pool.
     Hyper,
     /// `http`: hyper-util's legacy client.
@@ -42,7 +44,7 @@ pub(crate) enum Side {
 impl Side {
     /// Whether the measured program is dunlin, with any settings.
     pub(crate) const fn is_dunlin(self) -> bool {
-        matches!(self, Self::Ours | Self::Calm | Self::Plain)
+        matches!(self, Self::Ours | Self::Calm | Self::Plain | Self::Unconnected)
     }
 
     /// Name in arguments, tables and JSON lines.
@@ -56,6 +58,7 @@ impl Side {
             Self::Nginx => "nginx",
             Self::Calm => "calm",
             Self::Plain => "plain",
+            Self::Unconnected => "unconnected",
             Self::Hyper => "hyper",
             Self::HyperUtil => "hyper-util",
             Self::Reqwest => "reqwest",

@@ -1,7 +1,7 @@
 //! The servers of the area `game`. Each has its defaults, except for what is set here.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
@@ -11,7 +11,7 @@ use super::Setting;
 use crate::bench::channels::{KEY, write_keys};
 use crate::bench::programs::{Programs, Server};
 use crate::bench::sides::Side;
-use crate::bench::{bun, centrifugo};
+use crate::bench::{bun, centrifugo, node_js, nodes};
 use crate::lab::{free_addrs, install_npm};
 
 /// Builds or installs a side.
@@ -19,7 +19,10 @@ pub(super) fn prepare(programs: &Programs, side: Side) -> Result<()> {
     match side {
         Side::Bun => bun::install(programs),
         Side::Centrifugo => centrifugo::build(programs),
-        _ => node_package(side).map_or(Ok(()), |name| install_npm(&programs.peer_dir(name))),
+        _ => node_package(side).map_or(Ok(()), |name| {
+            node_js::install(programs)?;
+            install_npm(&programs.peer_dir(name))
+        }),
     }
 }
 
@@ -62,11 +65,11 @@ impl<'a> Setup<'a> {
         Ok(Self { programs, side, clients, api, admin, tls, application })
     }
 
-    /// Starts the server, and waits for its API, which it opens last.
-    pub(super) fn start(&self) -> Result<Server> {
+    /// Starts the server, and waits for its API, which it opens last. `name` is that of its log.
+    pub(super) fn start(&self, name: &str) -> Result<Server> {
         let command = match (self.side, node_package(self.side)) {
             (_, Some(package)) => {
-                let mut node = self.programs.tied_command(Path::new("node"));
+                let mut node = self.programs.tied_command(&node_js::binary(self.programs));
                 node.arg(self.programs.peer_dir(package).join("game.mjs")).env("NODE_ENV", "production");
                 self.with_options(node)
             }
@@ -74,7 +77,7 @@ impl<'a> Setup<'a> {
             (Side::Centrifugo, _) => self.centrifugo()?,
             _ => self.ours()?,
         };
-        self.programs.start_at(command, self.side.name(), self.api)
+        self.programs.start_at(command, name, self.api)
     }
 
     fn ours(&self) -> Result<Command> {
@@ -96,9 +99,7 @@ impl<'a> Setup<'a> {
             settings.push(format!("http_services.Web.url=http://{}", application.addr));
             settings.push(format!("http_services.Web.secret_file={}", secret.display()));
         }
-        let mut command = self.programs.tied_command(self.programs.binary("edge"));
-        command.args(["game-server", "serve"]).args(settings.iter().flat_map(|setting| ["--set", setting]));
-        Ok(command)
+        Ok(nodes::command(self.programs, &settings))
     }
 
     fn centrifugo(&self) -> Result<Command> {

@@ -1,0 +1,117 @@
+//! The game with synchronized state and the real clients, on one node and on clusters.
+//!
+//! The load is `bench/arena/load.mjs`. It measures from its first line of output until it reads a line.
+
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use super::servers::Setup;
+use super::{COST, Setting};
+use crate::bench::nodes::{self, Node};
+use crate::bench::programs::{Programs, Server};
+use crate::bench::results::Reading;
+use crate::bench::sides::Side::{self, Colyseus, Ours, Unconnected};
+use crate::bench::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
+use crate::bench::{haproxy, node_js};
+
+const IDLE_COST: Metric = ("idle_cpu_us_per_s", "us");
+const SWITCHES: Metric = ("switches_per_op", "switches");
+/// Percentiles, over the players, of the longest pause between two patches.
+const PAUSE_P50: Metric = ("pause_p50_ms", "ms");
+pub(super) const PAUSE_P99: Metric = ("pause_p99_ms", "ms");
+
+/// Time in which the inputs of each player meet every phase of the tick once.
+const DURATION: Duration = Duration::from_secs(5);
+
+/// The servers of a trial.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// This many processes. Players take the nodes of a cluster in turn, and else connect to that of their room.
+    Steady(usize),
+    /// A cluster of three nodes behind HAProxy, which restart one after the other.
+    Restart,
+}
+
+pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 5] {
+    let row = |name: &str, layout, rooms: usize, sides: &[Side]| {
+        let name = format!("game/{name}");
+        let load =
+            if is_quick { "--rooms 3 --warm-up-ms 200".to_owned() } else { format!("--rooms {rooms}") };
+        let (metrics, runs): (&[Metric], _) = match layout {
+            Layout::Steady(_) => {
+                (&[COST, IDLE_COST, SWITCHES, RATE, P50, P99, PAUSE_P50, PAUSE_P99, LOST], 5)
+            }
+            Layout::Restart => (&[PAUSE_P50, PAUSE_P99, LOST], 3),
+        };
+        Trial {
+            setting: Setting { arena: Some(layout), ..Setting::default() },
+            sides: sides.to_vec(),
+            load: words(&load),
+            figures: figures(&name, metrics),
+            name,
+            runs,
+            limit: Duration::from_secs(60),
+        }
+    };
+    // The rooms divide evenly among the nodes, and are few enough for two cores.
+    [
+        row("arena/1-node", Layout::Steady(1), 30, &[Ours, Colyseus]),
+        row("arena/3-nodes", Layout::Steady(3), 30, &[Ours, Colyseus, Unconnected]),
+        row("arena/6-nodes", Layout::Steady(6), 24, &[Ours, Unconnected]),
+        row("arena/12-nodes", Layout::Steady(12), 24, &[Ours, Unconnected]),
+        row("restart/3-nodes", Layout::Restart, 10, &[Ours]),
+    ]
+}
+
+/// Measures once, with new processes.
+pub(super) fn measure(
+    programs: &Programs,
+    trial: &Trial<Setting>,
+    layout: Layout,
+    side: Side,
+) -> Result<Reading> {
+    let Layout::Steady(count) = layout else {
+        let mut nodes = start_nodes(programs, 3, true)?;
+        let balancer = haproxy::start(programs, &nodes)?;
+        let restart = || nodes.iter_mut().try_for_each(|node| node.restart(programs));
+        return run_load(programs, trial, &[format!("--target={}", balancer.addr)], restart);
+    };
+    let is_cluster = side == Ours && count > 1;
+    let servers: Vec<Server> = if side == Colyseus {
+        let start = |number| Setup::new(programs, trial.setting, side)?.start(&format!("colyseus-{number}"));
+        (1..=count).map(start).collect::<Result<_>>()?
+    } else {
+        start_nodes(programs, count, is_cluster)?.into_iter().map(|node| node.server).collect()
+    };
+    let mut arguments: Vec<String> = servers.iter().flat_map(Server::load_arguments).collect();
+    arguments.extend(is_cluster.then(|| "--round-robin".to_owned()));
+    arguments.extend((side == Colyseus).then(|| "--colyseus".to_owned()));
+    run_load(programs, trial, &arguments, || {
+        thread::sleep(DURATION);
+        Ok(())
+    })
+}
+
+fn start_nodes(programs: &Programs, count: usize, is_cluster: bool) -> Result<Vec<Node>> {
+    let settings = vec![words("clients.resume_grace=60s"); count];
+    if is_cluster { nodes::start_cluster(programs, settings) } else { nodes::start(programs, settings) }
+}
+
+/// Runs the load, which measures while `meanwhile` runs.
+fn run_load(
+    programs: &Programs,
+    trial: &Trial<Setting>,
+    arguments: &[String],
+    meanwhile: impl FnOnce() -> Result<()>,
+) -> Result<Reading> {
+    let mut command = programs.command(&node_js::binary(programs));
+    command.arg("bench/arena/load.mjs").args(arguments).args(&trial.load);
+    let mut load = programs.spawn(command, "arena-load")?;
+    load.next_line(trial.limit)?.ok_or_else(|| load.error("did not begin to measure"))?;
+    meanwhile()?;
+    load.write_line("")?;
+    let line = load.next_line(trial.limit)?.ok_or_else(|| load.error("did not report"))?;
+    serde_json::from_str(&line).with_context(|| format!("the load printed {line:?}"))
+}
