@@ -55,10 +55,8 @@ impl Clients {
         for index in 0..self.count {
             matchmaker.send(&path, &format!(r#"{{"key":"{}"}}"#, index % self.rooms))?;
             let seat: Value = serde_json::from_str(&matchmaker.receive()?)?;
-            let text =
-                |at| seat.pointer(at).and_then(Value::as_str).with_context(|| format!("no seat in {seat}"));
-            let (process, room, session) =
-                (text("/room/processId")?, text("/room/roomId")?, text("/sessionId")?);
+            let text = |field: &str| seat[field].as_str().with_context(|| format!("no seat in {seat}"));
+            let (process, room, session) = (text("processId")?, text("roomId")?, text("sessionId")?);
             engine.paths.push_back(format!("/{process}/{room}?sessionId={session}"));
             if engine.paths.len() == SEATS_AT_ONCE {
                 engine.open(SEATS_AT_ONCE)?;

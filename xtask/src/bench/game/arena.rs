@@ -28,7 +28,7 @@ const DURATION: Duration = Duration::from_secs(5);
 /// The servers of a trial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
-    /// This many processes. Players take the nodes of a cluster in turn, and else connect to that of their room.
+    /// This many processes. Players take those of a cluster in turn, or else connect to that of their room.
     Steady(usize),
     /// A cluster of three nodes behind HAProxy, which restart one after the other.
     Restart,
