@@ -243,7 +243,10 @@ impl Lease<'_> {
             // Polls would continue on them, and hide that nothing can be written.
             lock(&self.pool.queue).idle.clear();
         }
-        if let Some(connection) = self.connection.take().filter(|_| !is_suspect) {
+        // An error arrives before the end of its transaction. PgBouncer 1.18 gives the server away at that end,
+        // also in the middle of a long next statement, which then never gets an answer.
+        let is_ready = result.is_ok() || (!is_suspect && client.check_connection().await.is_ok());
+        if let Some(connection) = self.connection.take().filter(|_| is_ready) {
             self.pool.release(connection);
         }
         result

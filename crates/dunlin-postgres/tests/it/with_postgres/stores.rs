@@ -36,6 +36,25 @@ async fn postgres_passes_the_suite_behind_pgbouncer() {
 
 #[tokio::test]
 #[ignore = "slow: runs in CI"]
+async fn a_long_statement_directly_after_a_refused_one_passes_pgbouncer() {
+    let server = Server::new(Way::Pooled);
+    let (store, token) = (server.store().await, RoomToken::new(1, 1));
+    // The server reports the error first, and then takes some time to drop the tables.
+    server.sql(
+        "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            FOR n IN 1..200 LOOP EXECUTE format('CREATE TEMPORARY TABLE t%s (a text PRIMARY KEY)', n); END LOOP;
+            RAISE 'refused';
+        END $$;
+        CREATE TRIGGER refuse BEFORE INSERT ON dunlin.rooms FOR EACH ROW WHEN (NEW.key = 'bad') EXECUTE FUNCTION refuse()",
+    );
+    // More than the buffers of the sockets hold.
+    let value = vec![0; 8 << 20];
+    store.save("Table", "bad", token, "1".into()).await.unwrap_err();
+    store.save("Table", "long", token, value.into()).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn a_long_transaction_delays_only_its_own_channels() {
     let server = Server::new(Way::Direct);
     let (store, application, item) = (server.store().await, server.connect("dunlin").await, line(1));
