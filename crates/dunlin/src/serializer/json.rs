@@ -45,8 +45,13 @@ pub(crate) fn to_value(value: &dyn erased_serde::Serialize) -> Option<serde_json
 pub(super) fn deserialize<T: DeserializeOwned>(payload: &[u8]) -> Result<T, DeserializeError> {
     // A client may send an empty payload instead of `null`.
     let payload = if payload.is_empty() { b"null".as_slice() } else { payload };
-    // A zero-sized type is an empty object, see above.
-    let payload = if size_of::<T>() == 0 && payload == b"{}" { b"null".as_slice() } else { payload };
+    // A zero-sized type that would be `null` is an empty object, see above.
+    if size_of::<T>() == 0
+        && payload == b"{}"
+        && let Ok(unit) = dunlin_wire::parse_json(b"null")
+    {
+        return Ok(unit);
+    }
     let read_erased = |tree: Tree<'_>| {
         erased_serde::deserialize::<T>(&mut <dyn erased_serde::Deserializer<'_>>::erase(tree))
             .map_err(serde_json::Error::custom)
@@ -90,6 +95,17 @@ mod tests {
     fn the_unit_value_is_an_empty_object_and_none_is_null() {
         assert_eq!(json(&()), "{}");
         assert_eq!(json(&None::<u8>), "null");
+    }
+
+    #[test]
+    fn an_empty_object_reads_as_any_type_without_fields() {
+        #[derive(serde::Deserialize)]
+        struct Unit;
+        #[derive(serde::Deserialize)]
+        struct Braces {}
+        deserialize::<()>(b"{}").unwrap();
+        deserialize::<Unit>(b"{}").unwrap();
+        deserialize::<Braces>(b"{}").unwrap();
     }
 
     #[test]
