@@ -97,8 +97,10 @@ impl Channels {
         {
             return result;
         }
-        let At { position } =
-            Box::pin(self.call(namespace, "publish", &Publish { key: key.to_owned(), item: &item })).await?;
+        let publish = Publish { key: key.to_owned(), item: &item };
+        // With the key, this node remembers where the channel is.
+        let options = CallOptions::default().key(key);
+        let At { position } = Box::pin(call(&self.cluster, namespace, "publish", &publish, &options)).await?;
         Ok(position)
     }
 

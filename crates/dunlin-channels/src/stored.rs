@@ -37,7 +37,7 @@ impl Namespace {
             )
         {
             let append = Append { key: key.to_owned(), previous, item };
-            let options = CallOptions::default().timeout(APPEND_TIMEOUT);
+            let options = CallOptions::default().timeout(APPEND_TIMEOUT).key(key);
             // After a failure the next poll brings the item.
             call::<IgnoredAny>(cluster, &self.name, "append", &append, &options).await.ok();
         }

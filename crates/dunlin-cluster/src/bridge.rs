@@ -72,6 +72,7 @@ pub struct LocalNode {
     pub stop: CancellationToken,
     /// Tasks that the node waits for when it stops.
     pub tasks: TaskTracker,
+    pub(crate) started_at: tokio::time::Instant,
 }
 
 impl LocalNode {

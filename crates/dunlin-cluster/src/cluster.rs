@@ -30,7 +30,7 @@ use crate::fitness::{Monitor, Observed};
 use crate::frame::Hello;
 use crate::host::Host;
 use crate::limits::STOP_TIMEOUT;
-use crate::link::{Dialer, IncomingLinks, KnownGroup, Peer, service};
+use crate::link::{Dialer, FRAMED_FEATURE, IncomingLinks, KnownGroup, Peer, service};
 use crate::missing::Reporter;
 use crate::net::{Connector, Listening};
 use crate::peers::{PeerUpdater, SharedPeers};
@@ -151,6 +151,7 @@ impl Cluster {
             connector: Connector::with_tls(config, tls.clone()),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
+            started_at: Instant::now(),
         };
         let stop_guard = node.stop.clone().drop_guard();
         let (me, group) = (hello(&node), KnownGroup::default());
@@ -159,6 +160,7 @@ impl Cluster {
         let incoming = IncomingLinks::new(me.clone(), group.clone(), node.clone());
         follow_files(tls.as_ref(), &node);
         let port = Port {
+            links: Some(incoming.clone()),
             routes: routes(incoming.clone(), bridge.as_deref(), voter.as_ref()),
             raft: voter.as_ref().map(|voter| voter.transport().clone()),
             tls: tls.clone(),
@@ -424,7 +426,7 @@ impl Drop for Cluster {
 
 fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {
     let Offer { services, idempotent_routes, is_gate, mut features, rooms } = offer;
-    features.push(NodeRecord::FITNESS.to_owned());
+    features.extend([NodeRecord::FITNESS, FRAMED_FEATURE].map(str::to_owned));
     let addr = config.advertise.as_deref().unwrap_or(addr);
     let roles = [
         (NodeRole::Backend, !services.is_empty()),

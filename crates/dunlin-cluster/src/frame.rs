@@ -26,7 +26,7 @@ use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
 pub use self::calls::{
-    Alive, Altered, Answer, Attributes, Call, Client, Close, Ended, Outcome, Push, Refusal, Reply,
+    Alive, Altered, Answer, Attributes, Call, Client, Close, Ended, Hurry, Outcome, Push, Refusal, Reply,
 };
 pub use self::handover::{
     Claim, ClaimStatus, Claimed, Installed, Late, QueuedPacket, Rehome, Revoke, SessionState,
@@ -84,7 +84,7 @@ pub struct Frame {
     /// The message. `None` means a type from a newer version; it is ignored.
     #[prost(
         oneof = "Said",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63"
     )]
     pub said: Option<Said>,
 }
@@ -221,6 +221,9 @@ pub enum Said {
     /// The sender stops in order.
     #[prost(message, tag = "62")]
     Parting(Parting),
+    /// A session waits for the answer to a patient call.
+    #[prost(message, tag = "63")]
+    Hurry(Hurry),
 }
 
 impl From<Said> for Frame {
@@ -238,7 +241,7 @@ macro_rules! said {
         })*
     };
 }
-said!(Hello, Call, Answer, Push, Close, Ended, Altered, Ping, Alive, Pong);
+said!(Hello, Call, Answer, Push, Close, Ended, Altered, Ping, Alive, Pong, Hurry);
 said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, BindResult);
 said!(Claim, Claimed, Installed, Late, Rehome, Revoke);
 said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, Carried, List, Listed);
@@ -293,6 +296,7 @@ impl Frame {
                 Said::Hello(_)
                 | Said::Ping(_)
                 | Said::Pong(_)
+                | Said::Hurry(_)
                 | Said::LoginResult(_)
                 | Said::Installed(_)
                 | Said::ClaimKey(_)

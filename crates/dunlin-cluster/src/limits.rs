@@ -11,6 +11,12 @@ pub const ACK_LEN: usize = 256 * 1024;
 /// Approximate bytes of frames in one batch: large compared to the overhead of a batch, small compared to the windows of HTTP/2.
 pub const BATCH_LEN_MAX: usize = 256 * 1024;
 
+/// How long a notification waits for others on a busy link: little beside a tick, or the way to a client.
+pub(crate) const CALL_HOLD_TIME: Duration = Duration::from_millis(2);
+
+/// How long its answer waits for other frames: less than the time between two inputs at 60 a second.
+pub(crate) const ANSWER_HOLD_TIME: Duration = Duration::from_millis(10);
+
 /// Batches that a link reads before it waits until the host has handled them: about 4 MiB.
 pub(crate) const BATCHES_AHEAD_MAX: usize = 16;
 

@@ -3,7 +3,8 @@
 //! - `link/peer.rs`: the other node for the node that dials. `link/dial.rs`: dials, and dials again.
 //! - `link/incoming.rs`: links that other nodes have dialed.
 //! - `link/exchange.rs`: frames and health checks while a link is connected, the same at both ends.
-//! - `link/sender.rs`: the send queue of either end. `link/codec.rs`: batches as gRPC messages.
+//! - `link/sender.rs`: the send queue of either end.
+//! - `link/framed.rs`: batches on a connection of their own. `link/codec.rs`: batches as gRPC messages.
 //! - `link/sequence.rs`: frames for clients, which the next link sends again.
 //! - `link/group.rs`: checks that both nodes use the same registry.
 //! - `link/ask.rs`: requests without a link.
@@ -16,6 +17,7 @@ mod ask;
 mod codec;
 mod dial;
 mod exchange;
+mod framed;
 mod group;
 mod incoming;
 mod peer;
@@ -38,6 +40,7 @@ pub use self::ask::{AskError, NodeClient};
 pub(crate) use self::codec::BatchCodec;
 pub use self::dial::redial_backoff;
 pub(crate) use self::dial::{Dialer, keep_connected, send_alive};
+pub(crate) use self::framed::{FRAMED_FEATURE, FRAMED_FIRST_BYTE};
 pub(crate) use self::group::KnownGroup;
 pub use self::incoming::IncomingLink;
 pub(crate) use self::incoming::{IncomingLinks, service};

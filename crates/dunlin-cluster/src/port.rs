@@ -1,4 +1,5 @@
-//! The port of a node. Links and the registry use gRPC, Raft uses HTTP/1.1; the path of a request tells them apart.
+//! The port of a node. Links have a protocol of their own, which their first byte shows. The registry and links
+//! of earlier versions use gRPC, Raft uses HTTP/1.1; the path of a request tells them apart.
 
 mod counted;
 
@@ -16,8 +17,9 @@ use dunlin_registry::grpc::LateFlush;
 use http::{Extensions, Request, Response};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::runtime::Handle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::body::Body;
@@ -28,12 +30,15 @@ use self::counted::{CountedIo, PREFACE_LEN};
 use crate::bridge::ForeignNodes;
 use crate::host::Host;
 use crate::limits::{CONNECTIONS_MAX, HELLO_TIMEOUT, STREAMS_MAX, STREAMS_PENDING_RESET_MAX, WINDOW_LEN};
+use crate::link::{FRAMED_FIRST_BYTE, IncomingLinks};
 use crate::net::{Io, Listening};
 use crate::tls::Tls;
 
 /// The services of the port.
 #[derive(Clone)]
 pub(crate) struct Port {
+    /// `None` while a voter starts.
+    pub(crate) links: Option<Arc<IncomingLinks>>,
     pub(crate) routes: Routes,
     pub(crate) raft: Option<Transport>,
     pub(crate) tls: Option<Tls>,
@@ -96,6 +101,17 @@ impl Port {
                 }
             },
         };
+        // Longer reads bypass the buffer.
+        let (mut io, deadline) = (Box::new(BufReader::with_capacity(1, io)), Instant::now() + HELLO_TIMEOUT);
+        match (timeout_at(deadline, io.fill_buf()).await, self.links.clone()) {
+            (Ok(Ok([FRAMED_FIRST_BYTE])), Some(links)) => links.serve(io).await,
+            (Ok(Ok([_])), _) => self.serve_http(io, deadline).await,
+            _ => tracing::debug!("closed a connection without a request"),
+        }
+    }
+
+    /// Serves a connection, unless its protocol is still unknown at the deadline.
+    async fn serve_http(self, io: Box<dyn Io>, deadline: Instant) {
         let mut extensions = Extensions::new();
         if let Some(bridge) = &self.bridge {
             bridge.handle_connection(&mut extensions);
@@ -117,7 +133,7 @@ impl Port {
             .initial_connection_window_size(WINDOW_LEN);
         let (io, received) = CountedIo::new(io);
         let mut serving = pin!(builder.serve_connection(TokioIo::new(LateFlush::new(io)), service));
-        let served = match timeout(HELLO_TIMEOUT, &mut serving).await {
+        let served = match timeout_at(deadline, &mut serving).await {
             Ok(served) => served,
             Err(_) if received.load(Ordering::Relaxed) < PREFACE_LEN => {
                 return tracing::debug!("closed a connection without a request");

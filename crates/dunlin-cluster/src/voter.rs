@@ -227,7 +227,8 @@ impl Starting<'_> {
         routes.add_service(waiting_service(status));
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let tls = self.node.connector.tls.clone();
-        let port = Port { routes: routes.routes(), raft: None, tls, bridge: None, stop: stop.clone(), tasks };
+        let routes = routes.routes();
+        let port = Port { links: None, routes, raft: None, tls, bridge: None, stop: stop.clone(), tasks };
         // Its connections end with this function, and the other voters connect again.
         let _stop = stop.drop_guard();
         tokio::select! {

@@ -23,45 +23,76 @@ pub(crate) struct FrameQueue {
     len: usize,
     len_max: usize,
     is_closed: bool,
+    /// Whether the frames have to be taken now. Otherwise all are patient, and a timer takes them.
+    is_due: bool,
+    has_timer: bool,
+    /// Patient frames since the last [`take_patient_count`](Self::take_patient_count).
+    patient_count: u32,
 }
 
 impl Default for FrameQueue {
     fn default() -> Self {
-        Self { frames: VecDeque::new(), len: 0, len_max: LINK_QUEUE_LEN_MAX, is_closed: false }
+        Self {
+            frames: VecDeque::new(),
+            len: 0,
+            len_max: LINK_QUEUE_LEN_MAX,
+            is_closed: false,
+            is_due: false,
+            has_timer: false,
+            patient_count: 0,
+        }
     }
 }
 
 impl FrameQueue {
-    /// Appends a frame, and returns whether it is the only one. An empty queue accepts a frame of any size. For frames that must arrive the limit is
-    /// twice as high.
-    pub(crate) fn push(&mut self, frame: Frame) -> Result<bool, QueueError> {
+    /// Appends a frame, and returns whether the queue has become due. An empty queue accepts a frame of any
+    /// size. For frames that must arrive the limit is twice as high.
+    pub(crate) fn push(&mut self, frame: Frame, is_patient: bool) -> Result<bool, QueueError> {
         if self.is_closed {
             return Err(QueueError::Closed);
         }
         let len = frame.size();
         let over = |len_max: usize| self.len + len > len_max && !self.frames.is_empty();
         if frame.must_arrive() && over(2 * self.len_max) {
-            self.is_closed = true;
+            self.close();
             return Err(QueueError::Overflowed);
         }
         if !frame.must_arrive() && over(self.len_max) {
             return Err(QueueError::Full);
         }
-        self.append(frame)
+        self.append(frame, is_patient)
     }
 
     /// Like [`push`](Self::push), for a frame to which the caller has applied a limit of its own.
-    pub(crate) fn append(&mut self, frame: Frame) -> Result<bool, QueueError> {
+    pub(crate) fn append(&mut self, frame: Frame, is_patient: bool) -> Result<bool, QueueError> {
         if self.is_closed {
             return Err(QueueError::Closed);
         }
         self.len += frame.size();
         self.frames.push_back(frame);
-        Ok(self.frames.len() == 1)
+        self.patient_count = self.patient_count.saturating_add(is_patient.into());
+        Ok(!(is_patient && self.has_timer) && self.make_due())
     }
 
-    /// Takes the frames of the next batch; `None` if the queue is empty.
+    /// Ends the wait of patient frames. Returns whether the queue has become due.
+    pub(crate) fn make_due(&mut self) -> bool {
+        !self.frames.is_empty() && !std::mem::replace(&mut self.is_due, true)
+    }
+
+    /// Whether patient frames wait for [`make_due`](Self::make_due) from now on.
+    pub(crate) const fn set_timer(&mut self, has_timer: bool) {
+        self.has_timer = has_timer;
+    }
+
+    pub(crate) fn take_patient_count(&mut self) -> u32 {
+        std::mem::take(&mut self.patient_count)
+    }
+
+    /// Takes the frames of the next batch; `None` if none is due.
     pub(crate) fn pop_batch(&mut self) -> Option<Batch> {
+        if !self.is_due {
+            return None;
+        }
         let (mut count, mut len) = (0, 0);
         for frame in &self.frames {
             let next = len + frame.size();
@@ -70,11 +101,9 @@ impl FrameQueue {
             }
             (count, len) = (count + 1, next);
         }
-        if count == 0 {
-            return None;
-        }
         self.len -= len;
         let frames = self.frames.drain(..count).collect();
+        self.is_due = !self.frames.is_empty();
         debug_assert!(!self.frames.is_empty() || self.len == 0, "the length is that of the frames");
         Some(Batch { frames })
     }
@@ -85,8 +114,9 @@ impl FrameQueue {
     }
 
     /// Accepts no more frames. Those that are queued can still be taken.
-    pub(crate) const fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.is_closed = true;
+        self.make_due();
     }
 
     /// Whether the queue is closed and empty.
@@ -128,7 +158,7 @@ mod tests {
                     let popped: Vec<(u64, usize)> = frames.iter().map(|frame| (id(frame), frame.size())).collect();
                     let expected: Vec<(u64, usize)> = waiting.drain(..popped.len()).collect();
                     prop_assert_eq!(popped, expected);
-                } else if let Ok(is_first) = queue.push(call(next, len)) {
+                } else if let Ok(is_first) = queue.push(call(next, len), false) {
                     prop_assert_eq!(is_first, waiting.is_empty());
                     waiting.push_back((next, len + FRAME_OVERHEAD));
                     next += 1;
@@ -144,7 +174,7 @@ mod tests {
     fn a_batch_is_bounded_and_a_longer_frame_is_a_batch_of_its_own() {
         let mut queue = FrameQueue::default();
         for (id, len) in [(1, 10), (2, 2 * BATCH_LEN_MAX), (3, 10), (4, 10)] {
-            queue.push(call(id, len)).unwrap();
+            queue.push(call(id, len), false).unwrap();
         }
         let mut ids = Vec::new();
         while let Some(batch) = queue.pop_batch() {
@@ -156,20 +186,37 @@ mod tests {
     #[test]
     fn frames_that_must_arrive_fit_into_a_full_queue_and_close_it_when_they_do_not() {
         let mut queue = FrameQueue { len_max: 10_000, ..FrameQueue::default() };
-        while queue.push(call(1, 100)).is_ok() {}
+        while queue.push(call(1, 100), false).is_ok() {}
         let ended = || Frame::from(Ended { session: 7, ..Ended::default() });
-        assert_eq!(queue.push(call(1, 100)), Err(QueueError::Full));
-        let queued = (0..10_000).take_while(|_| queue.push(ended()).is_ok()).count();
+        assert_eq!(queue.push(call(1, 100), false), Err(QueueError::Full));
+        let queued = (0..10_000).take_while(|_| queue.push(ended(), false).is_ok()).count();
         assert!(queued > 200, "{queued}");
-        assert_eq!(queue.push(ended()), Err(QueueError::Closed));
+        assert_eq!(queue.push(ended(), false), Err(QueueError::Closed));
+    }
+
+    #[test]
+    fn patient_frames_leave_with_the_timer_the_next_other_frame_or_the_end() {
+        let ends: [fn(&mut FrameQueue); 3] = [
+            |queue| assert!(queue.make_due()),
+            |queue| assert_eq!(queue.push(call(3, 1), false), Ok(true)),
+            FrameQueue::close,
+        ];
+        for end in ends {
+            let mut queue = FrameQueue::default();
+            queue.set_timer(true);
+            assert_eq!([1, 2].map(|id| queue.push(call(id, 1), true)), [Ok(false); 2]);
+            assert_eq!(queue.pop_batch(), None);
+            end(&mut queue);
+            assert_eq!(queue.pop_batch().unwrap().frames.iter().map(id).take(2).collect::<Vec<_>>(), [1, 2]);
+        }
     }
 
     #[test]
     fn a_closed_queue_still_returns_its_frames_and_accepts_no_more() {
         let mut queue = FrameQueue::default();
-        queue.push(call(1, 1)).unwrap();
+        queue.push(call(1, 1), false).unwrap();
         queue.close();
-        assert_eq!(queue.push(call(2, 1)), Err(QueueError::Closed));
+        assert_eq!(queue.push(call(2, 1), false), Err(QueueError::Closed));
         assert!(!queue.is_done());
         assert_eq!(queue.pop_batch().unwrap().frames.len(), 1);
         assert!(queue.is_done());

@@ -52,6 +52,17 @@ pub struct Call {
     /// Whether the client follows the synchronized state of the room that the call enters.
     #[prost(bool, tag = "13")]
     pub is_followed: bool,
+    /// Whether the call and its answer may wait for other frames, until a [`Hurry`].
+    #[prost(bool, tag = "14")]
+    pub is_patient: bool,
+}
+
+/// A session waits for the answer to a [patient](Call::is_patient) call.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Hurry {
+    /// The answers to this call and to all earlier ones do not wait for other frames.
+    #[prost(uint64, tag = "1")]
+    pub call: u64,
 }
 
 /// Description of a session.

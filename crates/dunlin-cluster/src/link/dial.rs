@@ -5,20 +5,22 @@ use std::sync::Arc;
 use dunlin_files::chain;
 use dunlin_net::Backoff;
 use dunlin_registry::nodes::NodeState;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tonic::transport::Channel;
-use tonic::{Request, Status, Streaming};
 
-use super::exchange::{LinkEnd, exchange_frames, introduction};
+use super::exchange::{Batches, Cause, LinkEnd, exchange_frames, introduction};
+use super::framed::{self, FRAMED_FEATURE};
 use super::generated::link_client::LinkClient;
 use super::group::KnownGroup;
 use super::peer::Peer;
-use super::sender::FrameSender;
+use super::sender::{BatchStream, FrameSender};
 use crate::bridge::LocalNode;
 use crate::core::Receipt;
-use crate::frame::{Alive, Batch, Frame, Hello, Position, Said};
+use crate::frame::{Alive, Frame, Hello, Position, Said};
 use crate::host::{Host, Loss, settled};
-use crate::limits::{FRAME_SESSIONS_MAX, HELLO_TIMEOUT, MESSAGE_LEN_MAX, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN};
+use crate::limits::{
+    CALL_HOLD_TIME, FRAME_SESSIONS_MAX, HELLO_TIMEOUT, MESSAGE_LEN_MAX, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN,
+};
 
 /// What all links need that this node dials.
 #[derive(Debug)]
@@ -34,11 +36,13 @@ enum LinkError {
     #[error("the node has no address")]
     NoAddress,
     #[error("cannot connect to the node")]
-    Dial(#[source] tonic::transport::Error),
+    Dial(#[source] Cause),
     #[error("the node does not answer in time")]
     TimedOut,
     #[error("the node refused the link")]
-    Refused(#[source] Box<Status>),
+    Refused(#[source] Cause),
+    #[error("the answer is not a link, so the next attempt uses gRPC, which a proxy may pass on")]
+    NotFramed(#[source] Cause),
     #[error("the node did not send its name and ID")]
     NoHello,
     #[error("the node uses the registry of another Raft group")]
@@ -50,7 +54,7 @@ enum LinkError {
 /// A link whose other end has introduced itself.
 struct Opened {
     sender: Arc<FrameSender>,
-    stream: Streaming<Batch>,
+    stream: Batches,
     /// ID of the sequence of replayed frames; 0 if the node has a version without them.
     sequence: u64,
     /// The rest of the first batch.
@@ -84,10 +88,12 @@ pub fn redial_backoff() -> Backoff {
 impl Links<'_> {
     async fn keep(mut self) {
         let (dialer, peer, mut backoff) = (self.dialer, self.peer, redial_backoff());
+        let mut has_proxy = false;
         while !peer.is_gone() {
+            let is_framed = !has_proxy && peer.record().can(FRAMED_FEATURE);
             let opening = timeout(
                 HELLO_TIMEOUT * dialer.node.config.timing.slowness(),
-                open(dialer, peer, self.receipt.position()),
+                open(dialer, peer, self.receipt.position(), is_framed),
             );
             let Some(opened) = self.or_give_up(opening).await else { continue };
             match opened.unwrap_or(Err(LinkError::TimedOut)) {
@@ -95,7 +101,10 @@ impl Links<'_> {
                     self.run(opened).await;
                     backoff.reset();
                 }
-                Err(error) => log_failure(peer, &error),
+                Err(error) => {
+                    has_proxy |= matches!(error, LinkError::NotFramed(_));
+                    log_failure(peer, &error);
+                }
             }
             self.or_give_up(sleep(backoff.pause(fastrand::f64()))).await;
         }
@@ -200,18 +209,28 @@ fn log_failure(peer: &Peer, error: &LinkError) {
 }
 
 /// Opens a link that continues at `position` if the node can do that.
-async fn open(dialer: &Dialer, peer: &Peer, position: Position) -> Result<Opened, LinkError> {
-    let mut client = LinkClient::new(channel(dialer, peer).await?)
-        .max_decoding_message_size(MESSAGE_LEN_MAX)
-        .max_encoding_message_size(MESSAGE_LEN_MAX);
+async fn open(
+    dialer: &Dialer,
+    peer: &Peer,
+    position: Position,
+    is_framed: bool,
+) -> Result<Opened, LinkError> {
     let sender = Arc::new(FrameSender::default());
     sender.append(Hello { to: peer.node_id().0, group: dialer.group.get(), ..dialer.me.clone() }.into());
     sender.append(position.into());
-    let request = Request::new(sender.clone().batches());
-    let refused = |status| LinkError::Refused(Box::new(status));
-    let mut stream = client.open(request).await.map_err(refused)?.into_inner();
-    let first = stream.message().await.map_err(refused)?;
-    let (hello, position, early) = first.and_then(introduction).ok_or(LinkError::NoHello)?;
+    let batches = sender.clone().timed_batches(dialer.node.started_at, CALL_HOLD_TIME);
+    let mut stream = connect(&dialer.node, peer, batches, is_framed).await?;
+    let first = match stream.try_next().await {
+        Ok(first) => first.unwrap_or_default(),
+        Err(cause) if is_framed && framed::is_other_protocol(&cause) => {
+            return Err(LinkError::NotFramed(cause));
+        }
+        Err(cause) => return Err(LinkError::Refused(cause)),
+    };
+    if let Some(reason) = framed::refusal(&first) {
+        return Err(LinkError::Refused(reason.into()));
+    }
+    let (hello, position, early) = introduction(first).ok_or(LinkError::NoHello)?;
     if !dialer.group.matches(hello.group, &hello.name, &hello.url) {
         return Err(LinkError::OtherGroup);
     }
@@ -221,10 +240,27 @@ async fn open(dialer: &Dialer, peer: &Peer, position: Position) -> Result<Opened
     Ok(Opened { sender, stream, sequence: position.map_or(0, |position| position.sequence), early })
 }
 
-async fn channel(dialer: &Dialer, peer: &Peer) -> Result<Channel, LinkError> {
+/// Connects to a node. Sends `batches`, and returns those of the node.
+async fn connect(
+    node: &LocalNode,
+    peer: &Peer,
+    batches: BatchStream,
+    is_framed: bool,
+) -> Result<Batches, LinkError> {
     let record = peer.record();
     let url = record.urls.first().ok_or(LinkError::NoAddress)?;
-    dialer.node.connector.channel(url).await.map_err(LinkError::Dial)
+    if is_framed {
+        let io = node.connector.dial(url).await.map_err(|error| LinkError::Dial(error.into()))?;
+        let (stream, writer) = framed::split(io);
+        tokio::spawn(writer.send(batches));
+        return Ok(stream);
+    }
+    let channel = node.connector.channel(url).await.map_err(|error| LinkError::Dial(error.into()))?;
+    let mut client = LinkClient::new(channel)
+        .max_decoding_message_size(MESSAGE_LEN_MAX)
+        .max_encoding_message_size(MESSAGE_LEN_MAX);
+    let response = client.open(batches).await.map_err(|status| LinkError::Refused(status.into()))?;
+    Ok(response.into_inner().err_into().boxed())
 }
 
 /// Sends the list of sessions that are alive, as the first frames of a link.

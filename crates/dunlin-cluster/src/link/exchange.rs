@@ -2,9 +2,10 @@
 
 use std::pin::pin;
 
+use futures_util::StreamExt as _;
 use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _};
+use futures_util::stream::BoxStream;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
-use tonic::{Status, Streaming};
 
 use super::sender::FrameSender;
 use crate::bridge::LocalNode;
@@ -13,13 +14,19 @@ use crate::frame::{Batch, Frame, Hello, Ping, Pong, Position, Said};
 use crate::host::settled;
 use crate::limits::BATCHES_AHEAD_MAX;
 
+/// A failure of a connection, of gRPC, or of a batch.
+pub(super) type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// The batches that arrive on a link.
+pub(super) type Batches = BoxStream<'static, Result<Batch, Cause>>;
+
 /// Why a link has ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkEnd {
     #[error("the node closed the link")]
     Closed,
     #[error("the connection failed")]
-    Failed(#[source] Box<Status>),
+    Failed(#[source] Cause),
     #[error("no sign of life from the node for too long")]
     Silent,
     #[error("the node does not read what it is sent")]
@@ -44,7 +51,7 @@ pub(super) fn introduction(first: Batch) -> Option<(Hello, Option<Position>, Vec
 pub(super) async fn exchange_frames(
     node: &LocalNode,
     sender: &FrameSender,
-    stream: &mut Streaming<Batch>,
+    stream: &mut Batches,
     mut handle: impl FnMut(Frame),
 ) -> LinkEnd {
     let (timing, started_at) = (&node.config.timing, Instant::now());
@@ -63,11 +70,13 @@ pub(super) async fn exchange_frames(
     let mut pings = interval(timing.heartbeat);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut settling, mut batches) = (pin!(Fuse::terminated()), 0_usize);
+    // These outlive the rounds of the loop, each of which would register them again.
+    let (mut silence, mut overflowed) = (pin!(sleep_until(started_at)), pin!(sender.overflowed()));
     loop {
         let is_reading = settling.is_terminated();
         tokio::select! {
-            message = stream.message(), if is_reading => match message {
-                Ok(Some(batch)) => {
+            batch = stream.next(), if is_reading => match batch {
+                Some(Ok(batch)) => {
                     liveness.handle_received(Instant::now().into_std());
                     batch.frames.into_iter().for_each(&mut handle_frame);
                     batches = (batches + 1) % BATCHES_AHEAD_MAX;
@@ -75,14 +84,17 @@ pub(super) async fn exchange_frames(
                         settling.set(settled(&*node.host).fuse());
                     }
                 }
-                Ok(None) => return LinkEnd::Closed,
-                Err(status) => return LinkEnd::Failed(Box::new(status)),
+                Some(Err(cause)) => return LinkEnd::Failed(cause),
+                None => return LinkEnd::Closed,
             },
             () = &mut settling, if !is_reading => liveness.handle_received(Instant::now().into_std()),
             // A full queue proves as much as a ping.
             _ = pings.tick() => drop(sender.send(Ping { sent_us: now_us() }.into())),
-            () = sleep_until(Instant::from_std(liveness.expires_at())), if is_reading => return LinkEnd::Silent,
-            () = sender.overflowed() => return LinkEnd::Overflowed,
+            () = &mut silence, if is_reading => match Instant::from_std(liveness.expires_at()) {
+                later if later > silence.deadline() => silence.as_mut().reset(later),
+                _ => return LinkEnd::Silent,
+            },
+            () = &mut overflowed => return LinkEnd::Overflowed,
         }
     }
 }

@@ -2,27 +2,30 @@
 
 use std::collections::HashMap;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::exchange::{exchange_frames, introduction};
+use super::exchange::{Batches, exchange_frames, introduction};
+use super::framed;
 use super::generated::link_server::{Link, LinkServer};
 use super::group::KnownGroup;
-use super::sender::FrameSender;
+use super::sender::{BatchStream, FrameSender};
 use super::sequence::Sequence;
 use crate::bridge::LocalNode;
 use crate::error::SendError;
 use crate::frame::{Answer, Batch, Frame, Hello, Parting, Position, Said};
 use crate::host::settled;
-use crate::limits::{HELLO_TIMEOUT, MESSAGE_LEN_MAX};
+use crate::limits::{ANSWER_HOLD_TIME, HELLO_TIMEOUT, MESSAGE_LEN_MAX};
+use crate::net::Io;
 
 /// A link that another node has dialed. It is about sessions of that node.
 #[derive(Debug)]
@@ -32,12 +35,14 @@ pub struct IncomingLink {
     sender: Arc<FrameSender>,
     /// `None` for nodes of earlier versions and of other protocols.
     sequence: Option<Arc<Sequence>>,
+    /// The last call in a [`Hurry`](crate::frame::Hurry). The lock of the queue orders it with the answers.
+    hurried: AtomicU64,
 }
 
 impl IncomingLink {
     /// A link from the node with this ID and name.
     pub(crate) fn new(node: NodeId, name: String, sender: Arc<FrameSender>) -> Self {
-        Self { node, name, sender, sequence: None }
+        Self { node, name, sender, sequence: None, hurried: AtomicU64::new(0) }
     }
 
     /// ID of the node that dialed.
@@ -83,6 +88,17 @@ impl IncomingLink {
             Some(sequence) if frame.is_replayed() => sequence.send(frame),
             _ => self.sender.send(frame),
         }
+    }
+
+    /// Sends the answer to a [patient](crate::frame::Call::is_patient) call. On a busy link it waits for other
+    /// frames, unless the node has asked for it.
+    ///
+    /// # Errors
+    ///
+    /// As [`send`](Self::send).
+    pub fn send_patient(&self, answer: Answer) -> Result<(), SendError> {
+        let id = answer.id;
+        self.sender.send_as(answer.into(), || id > self.hurried.load(Ordering::Relaxed))
     }
 
     /// Notifies the node that this one stops in order, and waits until it has all replayed frames. Later ones are refused.
@@ -204,6 +220,39 @@ impl IncomingLinks {
         }
     }
 
+    /// Serves a link without gRPC until it ends.
+    pub(crate) async fn serve(self: Arc<Self>, io: Box<dyn Io>) {
+        let (stream, writer) = framed::split(io);
+        match self.accept(stream).await {
+            Ok(batches) => writer.send(batches).await,
+            Err(status) => writer.refuse(status.message()).await,
+        }
+    }
+
+    /// Begins a link with the batches of another node, and returns those for that node.
+    async fn accept(self: Arc<Self>, mut stream: Batches) -> Result<BatchStream, Status> {
+        let first = timeout(HELLO_TIMEOUT, stream.try_next())
+            .await
+            .map_err(|_| Status::deadline_exceeded("no `Hello` in time"))?
+            .map_err(Status::from_error)?;
+        let first = first.ok_or_else(|| Status::cancelled("the link has ended"))?;
+        let (hello, position, early) =
+            introduction(first).ok_or_else(|| Status::invalid_argument("the first frame is not `Hello`"))?;
+        // Before the turn: a refused link must not end the current one.
+        self.check(&hello)?;
+        let node = NodeId(hello.node);
+        let mut turn = self.take_turn(node).await;
+        let sender = Arc::new(FrameSender::default());
+        sender.append(Hello { group: self.group.get(), ..self.me.clone() }.into());
+        let sequence = match position {
+            Some(position) => Some(self.sequence(&mut turn, position, &sender).await),
+            None => None,
+        };
+        let link = Arc::new(IncomingLink { sequence, ..IncomingLink::new(node, hello.name, sender.clone()) });
+        self.node.tasks.spawn(run(self.clone(), link, stream, early, turn));
+        Ok(sender.timed_batches(self.node.started_at, ANSWER_HOLD_TIME))
+    }
+
     /// Checks that a node may open a link with this one.
     fn check(&self, hello: &Hello) -> Result<(), Status> {
         if hello.cluster != self.me.cluster {
@@ -235,28 +284,8 @@ impl Link for Service {
     type OpenStream = Pin<Box<dyn Stream<Item = Result<Batch, Status>> + Send>>;
 
     async fn open(&self, request: Request<Streaming<Batch>>) -> Result<Response<Self::OpenStream>, Status> {
-        let mut stream = request.into_inner();
-        let first = timeout(HELLO_TIMEOUT, stream.message())
-            .await
-            .map_err(|_| Status::deadline_exceeded("no `Hello` in time"))??;
-        let first = first.ok_or_else(|| Status::cancelled("the link has ended"))?;
-        let (hello, position, early) =
-            introduction(first).ok_or_else(|| Status::invalid_argument("the first frame is not `Hello`"))?;
-        // Before the turn: a refused link must not end the current one.
-        self.0.check(&hello)?;
-        let links = self.0.clone();
-        let node = NodeId(hello.node);
-        let mut turn = links.take_turn(node).await;
-        let sender = Arc::new(FrameSender::default());
-        sender.append(Hello { group: links.group.get(), ..links.me.clone() }.into());
-        let sequence = match position {
-            Some(position) => Some(links.sequence(&mut turn, position, &sender).await),
-            None => None,
-        };
-        let link = Arc::new(IncomingLink { node, name: hello.name, sender: sender.clone(), sequence });
-        let tasks = links.node.tasks.clone();
-        tasks.spawn(run(links, link, stream, early, turn));
-        Ok(Response::new(Box::pin(sender.batches().map(Ok))))
+        let batches = self.0.clone().accept(request.into_inner().err_into().boxed()).await?;
+        Ok(Response::new(Box::pin(batches.map(Ok))))
     }
 
     async fn ask(&self, request: Request<Batch>) -> Result<Response<Batch>, Status> {
@@ -280,7 +309,7 @@ async fn answer(node: &LocalNode, request: Batch) -> Result<Batch, Status> {
 async fn run(
     links: Arc<IncomingLinks>,
     link: Arc<IncomingLink>,
-    mut stream: Streaming<Batch>,
+    mut stream: Batches,
     early: Vec<Frame>,
     turn: Turn,
 ) {
@@ -289,6 +318,10 @@ async fn run(
     links.opened.send_replace(());
     let mut handle = |frame: Frame| match (&frame.said, &link.sequence) {
         (Some(Said::Position(position)), Some(sequence)) => sequence.handle_ack(*position),
+        (Some(Said::Hurry(hurry)), _) => {
+            link.hurried.store(hurry.call, Ordering::Relaxed);
+            link.sender.hurry();
+        }
         (Some(Said::Ping(_)), _) => {}
         _ => handler.handle_frame(frame),
     };
@@ -298,6 +331,7 @@ async fn run(
     let reason =
         end.map_or_else(|| "the node opened another link, or this node stops".to_owned(), |end| chain(&end));
     link.sender.close();
+    drop(stream);
     drop(handler);
     // The next link may have another runtime.
     settled(&*links.node.host).await;

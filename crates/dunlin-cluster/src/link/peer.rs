@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use super::sender::FrameSender;
 use crate::core::Candidate;
 use crate::error::SendError;
-use crate::frame::{Answer, Call, Frame, Outcome};
+use crate::frame::{Answer, Call, Frame, Hurry, Outcome};
 use crate::limits::WAITING_CALLS_MAX;
 
 /// The link ended before the answer to a call arrived. It is unknown whether the call was handled.
@@ -63,6 +63,10 @@ pub struct Peer {
 #[derive(Debug, Default)]
 struct PendingCalls {
     last_id: u64,
+    /// Session of the last call.
+    last_session: u64,
+    /// The last patient call, unless a [`Hurry`] has followed it.
+    last_patient: Option<u64>,
     by_id: HashMap<u64, oneshot::Sender<Result<Outcome, Lost>>>,
 }
 
@@ -82,7 +86,7 @@ impl Peer {
             is_gone: AtomicBool::new(false),
             is_lost: AtomicBool::new(true),
             takes_new: AtomicBool::new(false),
-            pending: Mutex::new(PendingCalls { last_id, by_id: HashMap::new() }),
+            pending: Mutex::new(PendingCalls { last_id, ..PendingCalls::default() }),
             in_flight: AtomicUsize::new(0),
             links: AtomicU64::new(0),
         }
@@ -267,12 +271,25 @@ impl Peer {
             pending.last_id += 1;
             call.id = pending.last_id;
             pending.by_id.insert(call.id, sender);
+            // A link that only one session uses is never busy: that session would wait for itself.
+            call.is_patient &= std::mem::replace(&mut pending.last_session, call.session) != call.session;
+            if call.is_patient {
+                pending.last_patient = Some(call.id);
+            }
         }
         self.in_flight.fetch_add(1, Ordering::Relaxed);
         // If sending fails, this is dropped and removes the call.
         let answer = PendingAnswer { peer: self.clone(), id: call.id, receiver };
-        self.send(call)?;
+        let (sender, is_patient) = (self.sender().clone(), call.is_patient);
+        sender.ok_or(SendError::Unreachable)?.send_as(call.into(), || is_patient)?;
         Ok(answer)
+    }
+
+    /// Ends the wait of all [patient](Call::is_patient) calls so far, and of their answers.
+    pub fn hurry(&self) {
+        let call = self.pending().last_patient.take();
+        // Without a link the calls have failed, and a full queue is due anyway.
+        call.and_then(|call| self.send(Hurry { call }).ok());
     }
 
     /// Whether a call waits for its answer.

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use futures_util::task::AtomicWaker;
+use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use crate::core::{FrameQueue, QueueError};
+use crate::core::{Batching, FrameQueue, QueueError};
 use crate::error::SendError;
 use crate::frame::{Batch, Frame};
 
@@ -35,10 +36,16 @@ impl FrameSender {
     ///
     /// [`SendError`]; [`SendError::Unreachable`] once the link has ended.
     pub fn send(&self, frame: Frame) -> Result<(), SendError> {
-        let pushed = self.queue().push(frame);
+        self.send_as(frame, || false)
+    }
+
+    /// The same for a frame that may wait for others. `is_patient` runs under the lock of the queue, so no
+    /// [`hurry`](Self::hurry) comes between it and the frame.
+    pub(super) fn send_as(&self, frame: Frame, is_patient: impl FnOnce() -> bool) -> Result<(), SendError> {
+        let pushed = self.queue().push(frame, is_patient());
         match pushed {
-            Ok(is_first) => {
-                if is_first {
+            Ok(has_become_due) => {
+                if has_become_due {
                     self.waker.wake();
                 }
                 Ok(())
@@ -54,8 +61,16 @@ impl FrameSender {
 
     /// Appends a frame to which the caller has applied a limit of its own. It is dropped if the link has ended.
     pub(super) fn append(&self, frame: Frame) {
-        let appended = self.queue().append(frame);
+        let appended = self.queue().append(frame, false);
         if appended == Ok(true) {
+            self.waker.wake();
+        }
+    }
+
+    /// Sends the patient frames that wait.
+    pub(super) fn hurry(&self) {
+        let has_become_due = self.queue().make_due();
+        if has_become_due {
             self.waker.wake();
         }
     }
@@ -99,44 +114,74 @@ impl FrameSender {
     /// The queued frames, and those that follow. There may be one such stream; dropping it closes the queue.
     #[must_use]
     pub const fn batches(self: Arc<Self>) -> BatchStream {
-        BatchStream(self)
+        BatchStream { sender: self, timer: None }
+    }
+
+    /// The same, with patient frames that wait for up to `hold_time` while the link is busy. `origin` is the
+    /// same for all links of the node.
+    pub(super) fn timed_batches(self: Arc<Self>, origin: Instant, hold_time: Duration) -> BatchStream {
+        let batching = Batching::new(origin.into_std(), hold_time);
+        let timer = Timer { batching, sleep: Box::pin(sleep_until(origin)), is_set: false };
+        BatchStream { sender: self, timer: Some(timer) }
     }
 }
 
 /// The frames of a [`FrameSender`], in batches.
 #[derive(Debug)]
-pub struct BatchStream(Arc<FrameSender>);
+pub struct BatchStream {
+    sender: Arc<FrameSender>,
+    timer: Option<Timer>,
+}
 
-impl BatchStream {
-    fn poll(&self, cx: &Context<'_>) -> Poll<Option<Batch>> {
-        let take = || {
-            let mut queue = self.0.queue();
-            match queue.pop_batch() {
-                Some(batch) => Poll::Ready(Some(batch)),
-                None if queue.is_done() => Poll::Ready(None),
-                None => Poll::Pending,
+/// Ends the wait of patient frames.
+#[derive(Debug)]
+struct Timer {
+    batching: Batching,
+    sleep: Pin<Box<Sleep>>,
+    is_set: bool,
+}
+
+impl Timer {
+    /// Takes the next batch, and decides how long the frames after it wait.
+    fn pop_batch(&mut self, queue: &mut FrameQueue, cx: &mut Context<'_>) -> Option<Batch> {
+        loop {
+            let has_fired = self.is_set && self.sleep.as_mut().poll(cx).is_ready();
+            if has_fired {
+                queue.make_due();
             }
-        };
-        let taken = take();
-        if taken.is_ready() {
-            return taken;
+            let batch = queue.pop_batch();
+            if batch.is_none() && !has_fired {
+                return None;
+            }
+            let due = self.batching.handle_batch(Instant::now().into_std(), queue.take_patient_count());
+            self.is_set = due.is_some();
+            queue.set_timer(self.is_set);
+            due.into_iter().for_each(|due| self.sleep.as_mut().reset(due.into()));
+            // Without a batch, the next round registers the waker with the timer.
+            if batch.is_some() {
+                return batch;
+            }
         }
-        self.0.waker.register(cx.waker());
-        // A frame may have been queued before the waker was registered.
-        take()
     }
 }
 
 impl Stream for BatchStream {
     type Item = Batch;
 
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Batch>> {
-        self.poll(cx)
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Batch>> {
+        let Self { sender, timer } = &mut *self;
+        sender.waker.register(cx.waker());
+        let mut queue = sender.queue();
+        let batch = match timer {
+            Some(timer) => timer.pop_batch(&mut queue, cx),
+            None => queue.pop_batch(),
+        };
+        if batch.is_some() || queue.is_done() { Poll::Ready(batch) } else { Poll::Pending }
     }
 }
 
 impl Drop for BatchStream {
     fn drop(&mut self) {
-        self.0.close();
+        self.sender.close();
     }
 }

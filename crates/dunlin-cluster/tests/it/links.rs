@@ -1,5 +1,6 @@
 //! Links between nodes.
 
+mod grpc;
 mod replay;
 
 use std::time::Duration;
@@ -136,17 +137,6 @@ async fn a_draining_node_takes_no_new_sessions_and_a_stopped_one_is_gone_at_once
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_another_cluster_is_refused() {
-    let rig = Rig::new();
-    let backend = rig.node("backend", &["Echo"]).await;
-    let mut config = rig.config("foreign");
-    "other".clone_into(&mut config.cluster);
-    let foreign = rig.start(&config, &[]).await;
-    let peer = foreign.cluster.peer(backend.cluster.node_id()).unwrap();
-    assert!(timeout(Duration::from_secs(30), peer.wait_up()).await.is_err());
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_queue_for_a_node_that_does_not_read_is_bounded() {
     let rig = Rig::new();
     let (backend, gate) = (rig.node("backend", &["Echo"]).await, rig.node("gate", &[]).await);
@@ -197,7 +187,8 @@ async fn a_client_that_sends_nothing_or_half_a_request_is_disconnected() {
     let rig = Rig::new();
     let node = rig.node("node", &["Echo"]).await;
     let addr = node.cluster.record().urls[0].trim_start_matches("http://").to_owned();
-    for bytes in [&b""[..], b"P", b"PRI * HTTP/2.0\r\n\r\nSM\r\n", b"GET / HTTP/1.1\r\nHost: x\r\n"] {
+    let http = [&b""[..], b"P", b"PRI * HTTP/2.0\r\n\r\nSM\r\n", b"GET / HTTP/1.1\r\nHost: x\r\n"];
+    for bytes in http.into_iter().chain([&b"\0"[..], b"\0\xff\xff\xff", b"\0\0\0\x02\xff\xff"]) {
         let mut client = rig.network.dial("client", &addr).await.unwrap();
         client.write_all(bytes).await.unwrap();
         let started_at = Instant::now();

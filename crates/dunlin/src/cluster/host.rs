@@ -31,7 +31,7 @@ use super::handover::Handovers;
 use super::keys::Keys;
 use super::kicks::Kicks;
 use super::operators;
-use super::rooms::{self, Leaves, NextAddresses, RoomNode};
+use super::rooms::{self, Hints, Leaves, NextAddresses, RoomNode};
 use super::subsystem::{SUBSYSTEMS, SessionEvent};
 use super::threads::{Lane, LinkThreads};
 use crate::context::AppContext;
@@ -71,6 +71,7 @@ pub(crate) struct ClusterHost {
     pub(super) has_reached_all: AtomicBool,
     /// The directory of rooms. Unset while the node joins, and on a node without rooms.
     pub(super) rooms: OnceLock<Arc<RoomNode>>,
+    pub(super) hints: Hints,
     pub(super) leaves: Leaves,
     pub(super) next_addresses: NextAddresses,
     notices: Notices,
@@ -108,6 +109,7 @@ impl ClusterHost {
             routes: RwLock::default(),
             has_reached_all: AtomicBool::new(false),
             rooms: OnceLock::new(),
+            hints: Hints::default(),
             leaves: Leaves::default(),
             next_addresses: NextAddresses::default(),
             notices: Notices::default(),

@@ -2,7 +2,7 @@
 //!
 //! - `rooms/node.rs`: the directory, which decides where rooms run. `rooms/frames.rs`: its messages as frames.
 //! - `rooms/lists.rs`: lists of rooms. `rooms/subsystem.rs`: connects all this to links and rooms.
-//! - `rooms/calls.rs`: sends calls to the nodes that have their rooms.
+//! - `rooms/calls.rs`: sends calls to the nodes that have their rooms. `rooms/hints.rs`: where those were last.
 //! - `rooms/moves.rs`: moves rooms to other nodes. `rooms/follow.rs`: their members follow them. `rooms/followers.rs`: whether they have.
 //! - `rooms/stays.rs`: the rooms of a gate's sessions on other nodes. `rooms/leaves.rs`: how a gate removes a session from such a room.
 //! - `rooms/routing.rs`: which gate has the rooms of a session that moves. `rooms/unfit.rs`: nodes that are
@@ -15,6 +15,7 @@ mod calls;
 mod follow;
 mod followers;
 mod frames;
+mod hints;
 mod holder;
 mod leaves;
 mod lists;
@@ -28,6 +29,7 @@ mod unfit;
 pub(super) use self::calls::{TakesAddress, distribute, forward_fn};
 pub(super) use self::follow::NextAddresses;
 pub(crate) use self::followers::FOLLOWERS_FEATURE;
+pub(super) use self::hints::Hints;
 pub(super) use self::leaves::Leaves;
 pub(crate) use self::leaves::logout_feature;
 pub(super) use self::node::RoomNode;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Length of a room's key in bytes. A key is a name that clients choose, not a document.
-pub(super) const KEY_LEN_MAX: usize = 128;
+pub(crate) const KEY_LEN_MAX: usize = 128;
 /// Default limit on the rooms of one service on a node: about 300 MB without the data of the application.
 pub(super) const ROOMS_MAX_DEFAULT: usize = 100_000;
 /// Default limit on the members of a room.

@@ -77,6 +77,8 @@ pub(crate) use host::{HostsRooms, OnStopped};
 pub use inputs::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 #[cfg(feature = "cluster")]
 pub(crate) use job::EnteredRoom;
+#[cfg(feature = "cluster")]
+pub(crate) use limits::KEY_LEN_MAX;
 pub use lobby::{ListedRoom, RoomList};
 pub use mount::{Leaver, LeftHook, RoomHook, RoomMount, RoomService};
 pub use outside::{AdmitFn, Deferred, admit, copy_call, deferral};

@@ -152,6 +152,11 @@ impl Session {
         self.state().as_ref()?.copies.as_deref().map(read)
     }
 
+    /// Ends the wait of the session's notifications on links, because another call waits for them.
+    pub(crate) fn hurry_calls(&self) {
+        self.with_copies(|copies| copies.peers().for_each(|peer| peer.hurry()));
+    }
+
     /// Whether all nodes with copies can follow the session to another gate.
     pub(crate) fn can_move(&self) -> bool {
         self.with_copies(|copies| copies.peers().all(|peer| peer.record().can(NodeRecord::MOVE)))

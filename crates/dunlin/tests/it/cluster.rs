@@ -1,10 +1,12 @@
 //! Several nodes in one process that work as one server.
 
 mod balance;
+mod batching;
 mod blocking;
 mod fitness;
 mod forwarding;
 mod health;
+mod hints;
 mod internal;
 mod joining;
 mod keys;

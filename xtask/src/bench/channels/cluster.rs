@@ -28,6 +28,8 @@ pub(super) fn measure(programs: &Programs, trial: &Trial<Store>, side: Side) -> 
         vec![
             format!("api.listen={api}"),
             format!("api.keys_file={}", keys.display()),
+            // Centrifugo logs no publish either.
+            "log.level=info,dunlin::audit=off".to_owned(),
             "channels.bench.allow=anyone".to_owned(),
             "channels.bench.history=100".to_owned(),
         ]

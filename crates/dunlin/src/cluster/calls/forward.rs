@@ -166,6 +166,7 @@ impl ClusterHost {
                 timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
                 client,
                 is_notify: call.kind() == CallKind::Notify,
+                is_patient: call.kind() == CallKind::Notify && !session.is_remote(),
                 trace: traceparent(),
                 waited_ms: call.wait.ms,
                 is_followed: call.is_followed,

@@ -160,6 +160,12 @@ impl GateLink {
         }
     }
 
+    /// Sends the result of a notification together with later frames.
+    pub(super) fn answer_patiently(&self, id: u64, reply: Reply) {
+        // If the queue is full, the call times out at the gate, which logs that.
+        self.link().send_patient(Answer { id, outcome: Some(convert::outcome(Ok(reply))) }).ok();
+    }
+
     pub(in crate::cluster) fn begin_call(&self) {
         self.running.fetch_add(1, Ordering::AcqRel);
     }

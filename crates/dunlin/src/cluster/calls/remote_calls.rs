@@ -47,6 +47,8 @@ struct JobContext {
     trace: String,
     /// Whether the client follows the state of the room that the call enters.
     is_followed: bool,
+    /// Whether the answer may wait for other frames.
+    is_patient: bool,
 }
 
 impl RemoteSession {
@@ -66,6 +68,7 @@ struct Label {
     reply_to: ReplyTo,
     channel: Option<ChannelCall>,
     deadline: Instant,
+    is_patient: bool,
 }
 
 impl Label {
@@ -74,7 +77,8 @@ impl Label {
         let Job { entry, reply_to, body, channel, wait, context } = job;
         let mut call = Call::new(session.clone(), entry.clone(), reply_to.kind, body);
         (call.wait, call.is_followed) = (wait, context.is_followed);
-        (Self { entry, reply_to, channel, deadline: context.arrival + context.timeout }, call, context.trace)
+        let (deadline, is_patient) = (context.arrival + context.timeout, context.is_patient);
+        (Self { entry, reply_to, channel, deadline, is_patient }, call, context.trace)
     }
 }
 
@@ -103,6 +107,7 @@ impl Runner {
             key,
             waited_ms,
             is_followed,
+            is_patient,
         } = call;
         let session = SessionId::of(session);
         let is_of_node = session == SessionId::NONE;
@@ -151,7 +156,7 @@ impl Runner {
         let timeout = Duration::from_millis(timeout_ms.into());
         let wait = Wait::within(timeout).of_kind(kind).plus(waited_ms);
         let channel = if is_of_node { None } else { ChannelCall::of(&entry, &body) };
-        let context = JobContext { arrival: Instant::now(), timeout, trace, is_followed };
+        let context = JobContext { arrival: Instant::now(), timeout, trace, is_followed, is_patient };
         let job = Job { entry, reply_to: ReplyTo { kind, id }, body, channel, wait, context };
         self.start_or_queue(&session, job, starters);
     }
@@ -285,7 +290,13 @@ impl Runner {
         if is_ordered && session.is_holding() {
             self.gate.send_entered(session, reply_to.id);
         }
-        self.gate.answer(reply_to.id, result);
+        match result {
+            // The answer to a call that enters a room ends the wait of pushes, and an address leads to a new call.
+            Ok(reply) if label.is_patient && !session.is_holding() && reply.host().is_none() => {
+                self.gate.answer_patiently(reply_to.id, reply);
+            }
+            result => self.gate.answer(reply_to.id, result),
+        }
         if is_ordered {
             session.release_pushes();
         }

@@ -19,7 +19,7 @@ use crate::cluster::calls::own::{self, Sent};
 use crate::cluster::calls::target::Target;
 use crate::context::{AppContext, OwnCall};
 use crate::error::{Error, Result};
-use crate::room::{RoomAddress, Stay, refusal as room_refusal, synced_room, with_session_rooms};
+use crate::room::{KEY_LEN_MAX, RoomAddress, Stay, refusal as room_refusal, synced_room, with_session_rooms};
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, Reply, Router, service_name};
 use crate::session::{Home, Session};
@@ -153,7 +153,28 @@ impl ClusterHost {
         app: &Arc<AppContext>,
         call: &OwnCall<'_>,
     ) -> Result<Reply> {
-        let mut node = self.node_of(app, call)?;
+        let key = call.key.filter(|key| key.len() <= KEY_LEN_MAX);
+        let hint = key.map(|key| self.hints.get(self.nodes().revision(), service_name(call.route), key));
+        let is_usable = |node: &NodeId| self.reached(*node).is_ok_and(|peer| peer.takes_new());
+        let first = match hint.as_ref().and_then(|hint| hint.host).filter(is_usable) {
+            Some(node) => node,
+            None if app.serves(call.route) => self.id(),
+            None => self.node_of(app, call)?,
+        };
+        let answered = self.call_from(app, call, first).await;
+        if let Some(hint) = hint {
+            hint.set(answered.as_ref().ok().map(|(_, node)| *node).filter(|node| *node != self.id()));
+        }
+        answered.map(|(reply, _)| reply)
+    }
+
+    /// Sends a call of the application to a node, and on to the host of its room. Also returns that host.
+    async fn call_from(
+        &self,
+        app: &Arc<AppContext>,
+        call: &OwnCall<'_>,
+        mut node: NodeId,
+    ) -> Result<(Reply, NodeId)> {
         for _ in 0..HOPS_MAX {
             let reply = if node == self.id() {
                 app.call_here(call).await?
@@ -162,7 +183,7 @@ impl ClusterHost {
             };
             match reply.host() {
                 Some(host) => node = host,
-                None => return Ok(reply),
+                None => return Ok((reply, node)),
             }
         }
         Err(room_refusal::moved())

@@ -95,6 +95,16 @@ impl Agent {
             ctx.wake_by(expiry);
         }
         self.backlog.get_or_insert_default().calls.push(call);
+        #[cfg(feature = "cluster")]
+        self.hurry_notifies();
+    }
+
+    /// Lets no notification wait for a batch on a link while another call may be waiting for it.
+    #[cfg(feature = "cluster")]
+    pub(super) fn hurry_notifies(&self) {
+        if self.running_notifies > 0 && self.load().waiting() > 0 {
+            self.session.iter().for_each(crate::session::Session::hurry_calls);
+        }
     }
 
     /// Takes waiting calls.

@@ -117,6 +117,8 @@ impl Agent {
                 self.unanswered += 1;
                 self.running_notifies += u16::from(reply_to.kind == CallKind::Notify);
                 #[cfg(feature = "cluster")]
+                self.hurry_notifies();
+                #[cfg(feature = "cluster")]
                 if let Some(running) = self.running_calls() {
                     running.begin(reply_to, entry.is_concurrent());
                 }

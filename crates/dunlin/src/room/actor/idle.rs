@@ -16,7 +16,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::{Actor, OWN_ROOM};
 use crate::error::Result;
-use crate::room::handle::Room;
+use crate::room::handle::{Room, is_of_node};
 use crate::room::job::RoomCall;
 use crate::room::parking::{Parked, Returned};
 use crate::service::{AnyValue, BoxFuture, Reply};
@@ -110,7 +110,7 @@ impl<'a> Turn<'a> {
             Borrower::TryWith(id) => table.value_type == id,
             Borrower::Call(RoomCall { call, access, due, .. }) => {
                 // A new member and a change of the schedule are work for the room's task in any case.
-                access.role().is_none()
+                (access.role().is_none() || is_of_node(call.session()))
                     && due.is_none()
                     && call.entry().pace.is_quick()
                     // Turns of rooms that call each other would pile up on one stack.

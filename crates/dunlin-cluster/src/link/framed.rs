@@ -1,0 +1,94 @@
+//! A link without gRPC: each batch follows its length on the connection. Nodes of `84bf08c` know only gRPC.
+//!
+//! For the small batches of a game, HTTP/2 and its tasks cost as much as the kernel does.
+
+use std::io;
+
+use futures_util::{Stream, StreamExt as _, stream};
+use prost::Message as _;
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use tokio_util::codec::LengthDelimitedCodec;
+
+use super::exchange::{Batches, Cause};
+use crate::frame::{Answer, Batch, Outcome, Refusal, Said};
+use crate::limits::{BATCH_LEN_MAX, HELLO_TIMEOUT, MESSAGE_LEN_MAX};
+use crate::net::Io;
+
+/// The feature of nodes that accept such links.
+pub(crate) const FRAMED_FEATURE: &str = "framed/1";
+
+/// The first byte of such a link: the highest one of a short length. No HTTP request begins with it.
+pub(crate) const FRAMED_FIRST_BYTE: u8 = 0;
+
+/// The sending half of a connection.
+pub(super) struct Writer {
+    io: tokio::io::WriteHalf<Box<dyn Io>>,
+    /// Closed when the receiving half is dropped.
+    reader: oneshot::Receiver<()>,
+}
+
+/// The batches that arrive on a connection, and its sending half.
+pub(super) fn split(io: Box<dyn Io>) -> (Batches, Writer) {
+    let ((reader, writer), (alive, ended)) = (tokio::io::split(io), oneshot::channel());
+    let messages = LengthDelimitedCodec::builder().max_frame_length(MESSAGE_LEN_MAX).new_read(reader);
+    let batches = messages.map(move |message| {
+        let _alive = &alive;
+        Ok(Batch::read(message?.freeze())?)
+    });
+    (Box::pin(batches), Writer { io: writer, reader: ended })
+}
+
+/// Whether bytes have arrived that are no batch, such as the refusal of a proxy for HTTP.
+pub(super) fn is_other_protocol(cause: &Cause) -> bool {
+    let kind = cause.downcast_ref().map(io::Error::kind);
+    // The codec reports a length over the limit, and an end in the middle of a batch, with these kinds.
+    matches!(kind, None | Some(io::ErrorKind::InvalidData | io::ErrorKind::Other))
+}
+
+impl Writer {
+    /// Sends batches until they end, or the receiving half is dropped.
+    pub(super) async fn send(self, batches: impl Stream<Item = Batch> + Unpin) {
+        let Self { io, reader } = self;
+        tokio::select! {
+            biased;
+            _ = reader => {}
+            // The receiving half notices a broken connection, or its silence.
+            _ = write_all(io, batches) => {}
+        }
+    }
+
+    /// Sends the reason for which this node refuses the link.
+    pub(super) async fn refuse(self, reason: &str) {
+        let refusal = Refusal { message: reason.to_owned(), ..Refusal::default() };
+        let frames = vec![Answer { id: 0, outcome: Some(Outcome::Refusal(refusal)) }.into()];
+        // The other node may have gone.
+        timeout(HELLO_TIMEOUT, write_all(self.io, stream::iter([Batch { frames }]))).await.ok();
+    }
+}
+
+/// The reason, if the first batch of a link refuses it.
+pub(super) fn refusal(first: &Batch) -> Option<&str> {
+    let Some(Said::Answer(answer)) = &first.frames.first()?.said else { return None };
+    let Some(Outcome::Refusal(refusal)) = &answer.outcome else { return None };
+    Some(&refusal.message)
+}
+
+async fn write_all(
+    mut io: impl AsyncWrite + Unpin,
+    mut batches: impl Stream<Item = Batch> + Unpin,
+) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    while let Some(batch) = batches.next().await {
+        let len = u32::try_from(batch.encoded_len()).map_err(io::Error::other)?;
+        bytes.extend(len.to_be_bytes());
+        batch.encode_raw(&mut bytes);
+        drop(batch);
+        io.write_all(&bytes).await?;
+        io.flush().await?;
+        bytes.clear();
+        bytes.shrink_to(2 * BATCH_LEN_MAX);
+    }
+    io.shutdown().await
+}

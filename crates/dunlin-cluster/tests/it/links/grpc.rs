@@ -1,0 +1,80 @@
+//! Links with gRPC: to a node whose record offers nothing else, as that of `84bf08c`, and through a proxy.
+
+use dunlin_cluster::Network as _;
+use dunlin_cluster::frame::{Push, Said};
+use dunlin_registry::nodes::{NodeRecord, key_of};
+use dunlin_registry::{Consistency, RegistryExt as _};
+use prost::Message as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
+
+use super::call;
+use crate::rig::{Node, Rig, until};
+
+async fn earlier_backend(rig: &Rig) -> Node {
+    let backend = rig.node("backend", &["Echo"]).await;
+    let key = key_of(backend.cluster.record().id);
+    let entry = rig.registry.get(key.clone(), Consistency::Linearizable).await.unwrap().unwrap();
+    let mut record = NodeRecord::decode(entry.value).unwrap();
+    record.features.clear();
+    rig.registry.put(key, record.encode_to_vec(), entry.lease).await.unwrap();
+    backend
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_and_pushes_pass_and_a_new_link_continues_the_last_one() {
+    let rig = Rig::new();
+    let (backend, gate) = (earlier_backend(&rig).await, rig.node("gate", &[]).await);
+    let peer = gate.peer(&backend).await;
+    assert!(peer.record().features.is_empty());
+    peer.call(call("Echo.say", 1)).unwrap().await.unwrap();
+    let (link, push) = (backend.notes.link.lock().unwrap().clone().unwrap(), Push::default());
+    rig.network.cut("backend", "gate");
+    link.send(push.clone()).unwrap();
+    rig.network.reset("backend", "gate");
+    rig.network.heal();
+    until(|| gate.notes.frames.lock().unwrap().contains(&Said::Push(push.clone())).then_some(())).await;
+    assert_eq!((peer.links(), gate.notes.losses.lock().unwrap().len()), (2, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_has_its_reason_with_and_without_grpc() {
+    for has_only_grpc in [true, false] {
+        let rig = Rig::new();
+        let backend =
+            if has_only_grpc { earlier_backend(&rig).await } else { rig.node("backend", &["Echo"]).await };
+        let mut config = rig.config("foreign");
+        "other".clone_into(&mut config.cluster);
+        let foreign = rig.start(&config, &[]).await;
+        let peer = foreign.cluster.peer(backend.cluster.node_id()).unwrap();
+        assert!(!peer.linked().await);
+        let cause = peer.outage().unwrap().cause;
+        assert!(cause.starts_with("the node refused the link: "), "{cause}");
+        assert!(cause.contains("this node belongs to the cluster `"), "{cause}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_behind_a_proxy_that_passes_only_http_gets_its_link() {
+    let empty_settings = b"\0\0\0\x04\0\0\0\0\0";
+    let settings = b"\0\0\x06\x04\0\0\0\0\0\0\x03\0\0\0\x80";
+    for refusal in [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], empty_settings, settings] {
+        let rig = Rig::new();
+        let (mut config, proxy) = (rig.config("backend"), rig.network.addr_of("proxy"));
+        let mut listening = rig.network.listen(&proxy).await.unwrap();
+        let (network, addr) = (rig.network.clone(), config.listen.clone());
+        tokio::spawn(async move {
+            while let Ok(mut client) = listening.accept().await {
+                if client.read_u8().await.unwrap() != b'P' {
+                    client.write_all(refusal).await.unwrap();
+                    continue;
+                }
+                let mut node = network.dial("proxy", &addr).await.unwrap();
+                node.write_u8(b'P').await.unwrap();
+                tokio::spawn(async move { copy_bidirectional(&mut client, &mut node).await });
+            }
+        });
+        config.advertise = Some(proxy);
+        let (backend, gate) = (rig.start(&config, &["Echo"]).await, rig.node("gate", &[]).await);
+        gate.peer(&backend).await.call(call("Echo.say", 1)).unwrap().await.unwrap();
+    }
+}
