@@ -15,6 +15,7 @@ use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use futures_util::future::BoxFuture;
 use http::Extensions;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::RoutesBuilder;
@@ -28,6 +29,7 @@ pub use crate::link::{BatchStream, FrameSender, redial_backoff};
 use crate::link::{IncomingLink, Peer, send_alive};
 pub use crate::net::Connector;
 use crate::net::host_and_port;
+use crate::tls::Tls;
 
 /// Starts the bridge of a node.
 pub type StartBridge = fn(LocalNode) -> Arc<dyn ForeignNodes>;
@@ -72,10 +74,27 @@ pub struct LocalNode {
     pub stop: CancellationToken,
     /// Tasks that the node waits for when it stops.
     pub tasks: TaskTracker,
-    pub(crate) started_at: tokio::time::Instant,
+    pub(crate) started_at: Instant,
 }
 
 impl LocalNode {
+    pub(crate) fn new(
+        config: &ClusterConfig,
+        record: NodeRecord,
+        host: Arc<dyn Host>,
+        tls: Option<Tls>,
+    ) -> Self {
+        Self {
+            record,
+            config: config.clone(),
+            host,
+            connector: Connector::with_tls(config, tls),
+            stop: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+            started_at: Instant::now(),
+        }
+    }
+
     /// Address for other nodes, as `host:port`.
     #[must_use]
     pub fn addr(&self) -> &str {

@@ -32,7 +32,7 @@ use crate::host::Host;
 use crate::limits::STOP_TIMEOUT;
 use crate::link::{Dialer, FRAMED_FEATURE, IncomingLinks, KnownGroup, Peer, service};
 use crate::missing::Reporter;
-use crate::net::{Connector, Listening};
+use crate::net::Listening;
 use crate::peers::{PeerUpdater, SharedPeers};
 use crate::port::Port;
 use crate::quorum;
@@ -144,15 +144,7 @@ impl Cluster {
         let bind_error = |source| StartError::Bind { addr: config.listen.clone(), source: Arc::new(source) };
         let mut listening = config.network.listen(&config.listen).await.map_err(bind_error)?;
         warn_of_plain_text(config, &listening.addr());
-        let node = LocalNode {
-            record: record(config, offer, &listening.addr()),
-            config: config.clone(),
-            host,
-            connector: Connector::with_tls(config, tls.clone()),
-            stop: CancellationToken::new(),
-            tasks: TaskTracker::new(),
-            started_at: Instant::now(),
-        };
+        let node = LocalNode::new(config, record(config, offer, &listening.addr()), host, tls.clone());
         let stop_guard = node.stop.clone().drop_guard();
         let (me, group) = (hello(&node), KnownGroup::default());
         let voter = start_voter(&node, &group, &mut *listening).await?;

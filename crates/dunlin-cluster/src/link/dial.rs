@@ -41,7 +41,7 @@ enum LinkError {
     TimedOut,
     #[error("the node refused the link")]
     Refused(#[source] Cause),
-    #[error("the answer is not a link, so the next attempt uses gRPC, which a proxy may pass on")]
+    #[error("a proxy or another program has answered, so the next attempts use gRPC")]
     NotFramed(#[source] Cause),
     #[error("the node did not send its name and ID")]
     NoHello,

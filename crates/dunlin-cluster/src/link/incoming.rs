@@ -319,7 +319,7 @@ async fn run(
     let mut handle = |frame: Frame| match (&frame.said, &link.sequence) {
         (Some(Said::Position(position)), Some(sequence)) => sequence.handle_ack(*position),
         (Some(Said::Hurry(hurry)), _) => {
-            link.hurried.store(hurry.call, Ordering::Relaxed);
+            link.hurried.fetch_max(hurry.call, Ordering::Relaxed);
             link.sender.hurry();
         }
         (Some(Said::Ping(_)), _) => {}

@@ -167,6 +167,13 @@ impl Peer {
         *self.is_up.borrow()
     }
 
+    /// Like [`is_up`](Self::is_up), but already `true` during [`Host::linked`](crate::Host::linked). A part of
+    /// the host that begins to follow links reads this, or it could miss a link that is just beginning.
+    #[must_use]
+    pub fn has_link(&self) -> bool {
+        self.sender().is_some()
+    }
+
     /// Cause and duration of a missing link; `None` while connected.
     #[must_use]
     pub fn outage(&self) -> Option<Outage> {

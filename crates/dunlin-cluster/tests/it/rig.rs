@@ -49,6 +49,14 @@ impl Host for EchoHost {
 
     fn leave(&self, _peer: &Peer) {}
 
+    fn linked(&self, peer: &Peer) {
+        assert!(peer.has_link());
+    }
+
+    fn unlinked(&self, peer: &Peer) {
+        assert!(!peer.has_link());
+    }
+
     fn lost(&self, _peer: &Peer, loss: Loss) {
         self.0.losses.lock().unwrap().push((loss, self.0.frames.lock().unwrap().len()));
     }

@@ -222,7 +222,7 @@ impl ClusterHost {
     /// Nodes to which this one has a link.
     pub(super) fn linked_peers(&self) -> Vec<NodeId> {
         let peers = self.links().map(Links::peers).unwrap_or_default();
-        peers.iter().filter(|peer| peer.is_up()).map(|peer| peer.node_id()).collect()
+        peers.iter().filter(|peer| peer.has_link()).map(|peer| peer.node_id()).collect()
     }
 
     /// Nodes that have a link to this one, or had one a moment ago.
