@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 use crate::client::Etcd;
 use crate::cluster::{Cluster, RequestOptions};
 use crate::error::EtcdError;
-use crate::limits::{RANGE_STEPS, REQUEST_TIMEOUT};
+use crate::limits::{PAUSE, RANGE_STEPS, REQUEST_TIMEOUT};
 use crate::member::configure;
 use crate::messages::{LeaseGrantRequest, LeaseRequest};
 use crate::outcome::RequestSummary;
@@ -288,7 +288,12 @@ impl EtcdRegistry {
             is_repeatable: true,
             ..self.commanding(RequestSummary { lease, ..RequestSummary::default() })
         };
-        let done = self.cluster.ask(options, keep).await?;
+        let mut done = self.cluster.ask(options, keep).await?;
+        if done.ttl <= 0 {
+            // Renewals bypass the log of etcd, so a busy cluster can miss a lease that it has just granted.
+            tokio::time::sleep(PAUSE).await;
+            done = self.cluster.ask(options, keep).await?;
+        }
         if done.ttl <= 0 {
             return Err(StoreError::LeaseUnknown { lease }.into());
         }
