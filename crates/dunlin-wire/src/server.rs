@@ -108,6 +108,13 @@ impl ServerProtocol {
         }
     }
 
+    /// A connection of another protocol, whose own handshake is complete.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn working(now: Millis) -> Self {
+        Self { state: ServerState::Working, ..Self::new(now) }
+    }
+
     /// Processes a packet from the client. Any packet shows that the client is alive. `None` if the owner has nothing to do.
     ///
     /// Heartbeats are allowed at any time. After the end of the connection all packets are ignored.

@@ -149,6 +149,8 @@ mod capacity;
 mod cluster;
 mod context;
 mod edge;
+#[doc(hidden)]
+pub mod entrance;
 mod error;
 mod event;
 mod group;

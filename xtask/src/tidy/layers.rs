@@ -7,7 +7,7 @@ const SOURCES: &str = "crates/dunlin/src/";
 /// The layers, from the bottom. The modules of one layer may import each other.
 const LAYERS: [&[&str]; 7] = [
     &["capacity", "event", "growth", "ordered_set", "serializer", "striped_map"],
-    &["context", "error", "group", "service", "session", "timer"],
+    &["context", "entrance", "error", "group", "service", "session", "timer"],
     &["login", "room"],
     &["edge"],
     &["cluster"],

@@ -70,13 +70,10 @@ impl Cursor {
     /// they may be of a channel that has started again.
     pub(super) fn handle_push(&mut self, position: ChannelPosition, item: Option<ChannelItem>) -> Next {
         let Some(newest) = self.newest.filter(|_| !self.is_behind) else { return Next::Continue };
-        let is_older = position.number < newest.number && position.time_us < newest.time_us;
-        if is_older || position == newest {
+        if newest.covers(position) {
             return Next::Continue;
         }
-        let follows =
-            position.number.checked_sub(1) == Some(newest.number) && position.time_us > newest.time_us;
-        let Some(item) = item.filter(|_| follows) else { return Next::Subscribe };
+        let Some(item) = item.filter(|_| position.follows(newest)) else { return Next::Subscribe };
         if self.takes_more() {
             self.advance(position, [item]);
         }

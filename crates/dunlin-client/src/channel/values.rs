@@ -196,6 +196,22 @@ impl<'de> Deserialize<'de> for ChannelItem {
     }
 }
 
+/// The rules by which a subscriber notices a gap. Also for `dunlin-entrances`.
+#[doc(hidden)]
+impl ChannelPosition {
+    /// Whether a subscriber at this position has had the other one.
+    #[must_use]
+    pub fn covers(self, other: Self) -> bool {
+        other == self || (other.number < self.number && other.time_us < self.time_us)
+    }
+
+    /// Whether this is the position of the item after the other one.
+    #[must_use]
+    pub fn follows(self, other: Self) -> bool {
+        self.number.checked_sub(1) == Some(other.number) && self.time_us > other.time_us
+    }
+}
+
 impl fmt::Display for ChannelPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.number, self.time_us)

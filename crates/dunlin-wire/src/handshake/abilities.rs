@@ -71,6 +71,10 @@ impl ClientAbilities {
     /// Capabilities of a client that sends none.
     pub const PLAIN: Self = Self(DICTIONARY | ASCII_TEXT);
 
+    /// Capabilities of a session whose packets the server translates to another protocol. No handshake gives these.
+    #[doc(hidden)]
+    pub const ENTRANCE: Self = Self(ERROR_FLAG);
+
     /// The capabilities as bits, for other nodes of the server.
     #[must_use]
     pub const fn to_bits(self) -> u8 {

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use dunlin_wire::ws::OriginPolicy;
 use dunlin_wire::{ClientConfig, HandshakeRequest, RouteDictionary};
 use tokio::sync::OnceCell;
 
@@ -14,6 +15,7 @@ use super::node::Node;
 use super::{ConnectError, LocalClient, ServeError, StartError, start};
 use crate::context::{Admission, ApiVersions, GateConfig, Hooks, Pages, Resumed, Validate};
 use crate::edge::Listen;
+use crate::entrance::{Entrance, EntrancePath};
 use crate::error::Error;
 use crate::group::Group;
 use crate::login::Logins;
@@ -55,6 +57,7 @@ pub(crate) struct Parts {
     pub(crate) api_versions: ApiVersions,
     pub(super) on_started: Vec<OnStarted>,
     pub(super) pages: Pages,
+    pub(super) entrances: Vec<EntrancePath>,
     pub(super) dictionary: Vec<(String, u16)>,
     /// Checks that run before `validators`.
     pub(super) first_checks: Vec<Arc<dyn Validate>>,
@@ -83,6 +86,7 @@ impl App {
             api_versions: ApiVersions::new(),
             on_started: Vec::new(),
             pages: Pages::default(),
+            entrances: Vec::new(),
             dictionary: Vec::new(),
             first_checks: Vec::new(),
             validators: Vec::new(),
@@ -404,6 +408,21 @@ impl App {
     #[must_use]
     pub fn content_security_policy<'a>(self, policy: impl Into<Option<&'a str>>) -> Self {
         self.with(|parts| parts.pages.set_policy(policy.into()))
+    }
+
+    /// Gives the requests for a path to another protocol; with a slash at its end, all below it. `origin` replaces
+    /// [`GateConfig::origin`]. Only for `dunlin-entrances`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn entrance(
+        self,
+        path: &str,
+        origin: Option<OriginPolicy>,
+        open: impl Fn() -> Box<dyn Entrance> + Send + Sync + 'static,
+    ) -> Self {
+        self.with(|parts| {
+            parts.entrances.push(EntrancePath { path: path.to_owned(), origin, open: Box::new(open) });
+        })
     }
 
     /// Changes limits and times.

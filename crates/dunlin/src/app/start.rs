@@ -245,6 +245,7 @@ fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartErro
             api_versions: parts.api_versions,
             logins: parts.logins.map(LoginDirectory::new),
             pages: parts.pages,
+            entrances: parts.entrances,
             sessions: Arc::new(Sessions::default()),
             groups,
             session_ids: SessionIds::new(parts.config.node, started_at_ms),

@@ -62,11 +62,11 @@ impl ClientLog {
 
     /// Logs a browser that is refused because of the origin of its page. Often a proxy has replaced the `Host` header.
     #[cold]
-    pub(crate) fn refused_origin(&self, origin: Option<&str>, host: Option<&str>) {
+    pub(crate) fn refused_origin(&self, origin: Option<&str>, host: Option<&str>, setting: &str) {
         let Some(left_out) = self.refused_origins.admit() else { return };
         let text = |header: Option<&str>| header.map(|text| display(printable(text.as_bytes())));
         let (origin, host) = (text(origin), text(host));
-        tracing::warn!(origin, host, left_out, "a page of another origin is refused; see `clients.origins`");
+        tracing::warn!(origin, host, left_out, "a page of another origin is refused; see `{setting}`");
     }
 
     /// Logs a refused handshake, with the code and the message that the client gets.

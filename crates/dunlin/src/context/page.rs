@@ -35,6 +35,10 @@ impl Pages {
         self.pages.insert(path.to_owned(), Page { content_type: content_type.to_owned(), body });
     }
 
+    pub(crate) fn contains(&self, path: &str) -> bool {
+        self.pages.contains_key(path)
+    }
+
     /// Sets the policy, which may be written in several lines.
     pub(crate) fn set_policy(&mut self, policy: Option<&str>) {
         self.policy = policy.map(|policy| policy.split_whitespace().collect::<Vec<_>>().join(" "));

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use dunlin_wire::ws::{OriginPolicy, RequestHead};
 use dunlin_wire::{ClientAbilities, EncodeError, MessageHead, RouteDictionary};
 
 use super::{
@@ -13,6 +14,7 @@ use super::{
 #[cfg(feature = "cluster")]
 use crate::cluster::ClusterHost;
 use crate::edge::Inbox;
+use crate::entrance::EntrancePath;
 use crate::error::{ClientForm, Error, ErrorEncoder};
 use crate::group::Groups;
 use crate::login::LoginDirectory;
@@ -37,6 +39,7 @@ pub(crate) struct AppContext {
     /// The directory of logins; `None` without [`App::logins`](crate::App::logins).
     pub(crate) logins: Option<Arc<LoginDirectory>>,
     pub(crate) pages: Pages,
+    pub(crate) entrances: Vec<EntrancePath>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) groups: Groups,
     pub(crate) session_ids: SessionIds,
@@ -61,6 +64,23 @@ pub(crate) struct Body<'a> {
 }
 
 impl AppContext {
+    /// The entrance that gets a request. The pages of the application come first.
+    pub(crate) fn entrance_for(&self, request: &RequestHead<'_>) -> Option<&EntrancePath> {
+        let entrance = self.entrances.iter().find(|entrance| entrance.takes(request.path_only()))?;
+        (request.is_upgrade || !self.pages.contains(request.path_only())).then_some(entrance)
+    }
+
+    /// Checks the origin of a request, by default with the policy of the gate. A refusal is counted and logged.
+    pub(crate) fn allows_origin(&self, policy: Option<&OriginPolicy>, request: &RequestHead<'_>) -> bool {
+        let is_allowed = policy.unwrap_or(&self.gate.origin).allows(request.origin, request.host);
+        if !is_allowed {
+            self.stats.origins_refused.add(1);
+            let setting = if policy.is_some() { "pusher.origins" } else { "clients.origins" };
+            self.client_log.refused_origin(request.origin, request.host, setting);
+        }
+        is_allowed
+    }
+
     /// The dictionary code of a route.
     pub(crate) fn code_of(&self, route: &str) -> Option<u16> {
         self.dictionary.as_ref().and_then(|dictionary| dictionary.code(route))

@@ -81,6 +81,9 @@ pub(crate) trait Net: Send {
     /// Accepts the next connection, if there is one.
     fn accept(&mut self, now_ms: u64) -> Option<Accepted<Self::Conn>>;
 
+    /// Lets `accept` also try the listeners that have had no event.
+    fn check_listeners(&mut self) {}
+
     /// Stops accepting permanently.
     fn stop_accepting(&mut self);
 

@@ -42,7 +42,7 @@ use crate::error::Result;
 use crate::event::Event;
 use crate::group::{BroadcastError, Delivery, Group};
 use crate::service::{Mailbox, RouteInfo};
-use crate::session::{Home, Session};
+use crate::session::{Home, Session, SessionId};
 
 /// One room of a service with `#[service(room)]`: its members, and its end. Handlers, ticks and hooks of the
 /// room take it as an argument.
@@ -160,6 +160,13 @@ impl Room {
     #[must_use]
     pub fn members(&self) -> Vec<Session> {
         self.lock().state.members()
+    }
+
+    /// The member with this ID. Only for `dunlin-channels`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn member(&self, id: SessionId) -> Option<Session> {
+        self.lock().state.member(id.get()).cloned()
     }
 
     /// Whether a session is a member.

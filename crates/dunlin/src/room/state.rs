@@ -177,6 +177,10 @@ impl<M: Member> RoomState<M> {
         self.members.contains_key(&id)
     }
 
+    pub(super) fn member(&self, id: u64) -> Option<&M> {
+        self.members.get(&id)
+    }
+
     /// The members, ordered by ID.
     pub(super) fn members(&self) -> Vec<M> {
         let mut members: Vec<M> = self.members.values().cloned().collect();

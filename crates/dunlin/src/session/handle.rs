@@ -453,10 +453,13 @@ impl Session {
         }
     }
 
-    /// The directory of logins, if this node logs the session in: a gate does that for its own clients.
+    /// The directory of logins, if this node logs the session in: a gate does that for its own clients. Those of
+    /// entrances take no slot, because each tab of a user has its own.
     pub(super) fn own_logins(&self) -> Option<&Arc<LoginDirectory>> {
         match *self.home() {
-            Home::Shard { .. } => self.app().logins.as_ref(),
+            Home::Shard { .. } => {
+                self.app().logins.as_ref().filter(|_| self.abilities() != ClientAbilities::ENTRANCE)
+            }
             Home::Gate(_) | Home::NoClient(_) => None,
         }
     }

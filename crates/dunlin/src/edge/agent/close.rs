@@ -24,8 +24,10 @@ impl Agent {
         if self.is_detached() || self.detach(reason, ctx) {
             return self.close_detached(reason, was_websocket, ctx);
         }
+        let own_code = self.run_entrance(ctx, |entrance, effects| entrance.handle_close(reason, effects));
         let mut packet = Vec::new();
         let encoded = match reason {
+            _ if self.entered.is_some() => Ok(()),
             CloseReason::Kicked { reason } => dunlin_wire::encode_kick(reason, &mut packet),
             CloseReason::Replaced => encode_kick_code(KickReason::REPLACED, &reason.to_string(), &mut packet),
             CloseReason::Expired => encode_kick_code(KickReason::EXPIRED, &reason.to_string(), &mut packet),
@@ -41,7 +43,12 @@ impl Agent {
             self.write_packet(&packet, ctx);
         }
         if self.state == ConnState::WebSocket {
-            ws::encode_close(&mut ctx.out.bytes, code, &reason.to_string(), None);
+            ws::encode_close(
+                &mut ctx.out.bytes,
+                own_code.flatten().unwrap_or(code),
+                &reason.to_string(),
+                None,
+            );
         }
         // A client that does not read would not receive the rest either.
         let next = if *reason == CloseReason::TooSlow { ConnState::Closed } else { ConnState::Closing };
@@ -80,8 +87,8 @@ impl Agent {
     pub(super) fn handle_close_frame(&mut self, frame: Option<&CloseFrame>, ctx: &mut AgentContext<'_>) {
         let reason = self.session_end_reason(&CloseReason::ByClient);
         // Browsers send other codes when a page is closed or loses its network. A program that is done sends
-        // 1000.
-        let is_final = frame.is_some_and(|frame| frame.code == 1000);
+        // 1000. No client of an entrance returns to its session.
+        let is_final = frame.is_some_and(|frame| frame.code == 1000) || self.entered.is_some();
         if is_final {
             self.note_client_left();
         }
@@ -119,6 +126,9 @@ impl Agent {
         }
         if self.drain_phase != DrainPhase::Inactive {
             return self.close(&CloseReason::Shutdown, ctx);
+        }
+        if self.state == ConnState::HttpIdle {
+            return self.linger(ctx);
         }
         ctx.app().stats.handshakes_timed_out.add(1);
         if self.state == ConnState::HttpHead {

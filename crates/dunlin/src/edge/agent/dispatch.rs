@@ -11,13 +11,14 @@ use dunlin_wire::{EncodeError, Incoming, MessageError, MessageHead, Route, Route
 use super::super::ShardHandle;
 use super::super::pending::{Completed, RunResult};
 use super::backlog::ClientCall;
+use super::entrance::encode_error;
 use super::{Agent, AgentContext, CallLabel, ConnState, UserCode};
 use crate::context::{AppContext, who};
 use crate::error::{Error, Result};
 use crate::service::{
     Call, CallKind, CallOrder, ChannelCall, QueuedCall, Reply, ReplyTo, RouteEntry, Started, expired,
 };
-use crate::session::{CloseReason, Session};
+use crate::session::{CloseReason, Session, SessionId};
 
 /// Length from which the answer of a channel is a page of items or members, which a client can request again.
 const PAGE_LEN_MIN: usize = 1024;
@@ -57,6 +58,32 @@ impl Agent {
         } else {
             Bytes::copy_from_slice(payload)
         };
+        self.submit(entry, reply_to, payload, ctx);
+    }
+
+    /// Makes a call of an entrance, which may be for an internal route.
+    pub(super) fn call_for_entrance(
+        &mut self,
+        route: RouteBytes<'_>,
+        reply_to: ReplyTo,
+        payload: Bytes,
+        ctx: &mut AgentContext<'_>,
+    ) {
+        match resolve_name(route, ctx.shard) {
+            Some(entry) => self.submit(&entry, reply_to, payload, ctx),
+            None => self.answer_unknown_route(route, reply_to, ctx),
+        }
+    }
+
+    /// Starts a call, or queues it.
+    #[inline]
+    fn submit(
+        &mut self,
+        entry: &Arc<RouteEntry>,
+        reply_to: ReplyTo,
+        payload: Bytes,
+        ctx: &mut AgentContext<'_>,
+    ) {
         let (channel, arrival) = (ChannelCall::of(entry, &payload), self.arrival(ctx.now));
         let wait = ctx.app().gate.wait.of_kind(reply_to.kind);
         let call =
@@ -163,7 +190,9 @@ impl Agent {
     #[inline]
     fn end_wait(&mut self, queued: ClientCall, ctx: &mut AgentContext<'_>) -> Option<Call> {
         let QueuedCall { entry, reply_to, body, wait, context: arrival, .. } = queued;
-        let mut call = Call::new(self.session.clone()?, entry, reply_to.kind, body);
+        let of_node =
+            || self.entered.as_ref().map(|_| Session::without_client(SessionId::NONE, ctx.shard.app.clone()));
+        let mut call = Call::new(self.session.clone().or_else(of_node)?, entry, reply_to.kind, body);
         call.wait = wait;
         if ctx.now > arrival
             && let Err(error) = call.end_wait(Duration::from_millis(ctx.now.since(arrival)))
@@ -214,9 +243,7 @@ impl Agent {
         let dunlin_cluster::frame::Call { id, route, body, is_notify, waited_ms, .. } = call;
         let reply_to = ReplyTo::new(Some(id).filter(|_| !is_notify));
         let name = RouteBytes::Name(route.as_bytes());
-        let entry = resolve(name, ctx.shard).cloned();
-        let entry = entry.or_else(|| resolve_slowly(name, ctx.shard).ok().flatten());
-        match entry.filter(|entry| !entry.is_internal()) {
+        match resolve_name(name, ctx.shard).filter(|entry| !entry.is_internal()) {
             Some(entry) => {
                 let channel = ChannelCall::of(&entry, &body);
                 let wait = ctx.app().gate.wait.of_kind(reply_to.kind).plus(waited_ms);
@@ -288,10 +315,14 @@ impl Agent {
     }
 
     fn write_error(&mut self, id: u64, error: &Error, ctx: &mut AgentContext<'_>) {
-        let Some(session) = &self.session else { return };
-        let body = ctx.app().error_body(error, session);
-        let head = MessageHead::Response { id, is_error: self.protocol.abilities().takes_error_flag() };
-        if self.write_answer(&head, false, &body, ctx).is_err() {
+        let (body, is_error) = match (&self.entered, &self.session) {
+            (Some(_), _) => (encode_error(error), true),
+            (None, Some(session)) => {
+                (ctx.app().error_body(error, session), self.protocol.abilities().takes_error_flag())
+            }
+            (None, None) => return,
+        };
+        if self.write_answer(&MessageHead::Response { id, is_error }, false, &body, ctx).is_err() {
             tracing::error!(
                 id,
                 bytes = body.len(),
@@ -310,7 +341,7 @@ impl Agent {
         ctx: &mut AgentContext<'_>,
     ) -> Result<(), EncodeError> {
         ctx.shard.stats.answers_out.add(1);
-        if ctx.is_blocked {
+        if ctx.is_blocked && self.session.is_some() {
             return self.queue_answer(head, is_compressed, body, ctx.app());
         }
         // All pushes of the handler come before its answer; the queue that they are in is bounded. If the handler has
@@ -320,6 +351,10 @@ impl Agent {
         }
         if self.resume_state.is_some() {
             return self.write_kept_answer(head, is_compressed, body, ctx);
+        }
+        if let Some(entered) = &mut self.entered {
+            entered.handle_answer(head, body, ctx);
+            return Ok(());
         }
         let body_len_max = ctx.app().gate.packet_body_out_max;
         let out = &mut ctx.out.bytes;
@@ -371,6 +406,11 @@ fn resolve<'a>(route: RouteBytes<'_>, shard: &'a ShardHandle) -> Option<&'a Arc<
         RouteBytes::Name(name) => shard.router.lookup(name),
         RouteBytes::Code(code) => shard.routes_by_code.get(code),
     }
+}
+
+/// Finds the entry of a route that a node has named.
+fn resolve_name(route: RouteBytes<'_>, shard: &ShardHandle) -> Option<Arc<RouteEntry>> {
+    resolve(route, shard).cloned().or_else(|| resolve_slowly(route, shard).ok().flatten())
 }
 
 /// Finds the entry of a route that [`resolve`] does not find: the name has to be converted from CESU-8 or taken from

@@ -27,7 +27,7 @@ use super::{Agent, AgentContext};
 use crate::session::{CloseReason, Session};
 
 /// How long the gate waits for the next message of a client, to close its connection right after the answer.
-const NEXT_MESSAGE_WAIT_MS: u64 = 1_000;
+pub(super) const NEXT_MESSAGE_WAIT_MS: u64 = 1_000;
 
 /// Time within which a client leaves a gate that has too many. It is short, because the session is lost if a handler
 /// gives it something meanwhile that cannot move.
@@ -97,6 +97,9 @@ impl Agent {
         if self.is_leaving() {
             // A call that starts late in the stop would be cut off half-way.
             return self.start_calls_within(patience_ms / 2, ctx);
+        }
+        if self.entered.is_some() || (self.awaits_request() && !ctx.app().entrances.is_empty()) {
+            return self.drain_entrance(patience_ms, ctx);
         }
         // The agent ends with the last call that began here. The session's next gate waits for that, and for the answers.
         #[cfg(feature = "cluster")]
@@ -251,7 +254,7 @@ impl Agent {
         if is_drained { CloseReason::Shutdown } else { reason.clone() }
     }
 
-    fn enter_drain_phase(&mut self, phase: DrainPhase, time_ms: u64, ctx: &mut AgentContext<'_>) {
+    pub(super) fn enter_drain_phase(&mut self, phase: DrainPhase, time_ms: u64, ctx: &mut AgentContext<'_>) {
         self.drain_phase = phase;
         self.deadline = ctx.now.plus(time_ms);
         ctx.wake_by(self.deadline);

@@ -10,6 +10,7 @@ use super::super::pending::RunResult;
 use super::output::begin_frame;
 use super::{Agent, AgentContext, ConnState, Output};
 use crate::context::{Admitted, Refusal, UpgradeHeaders, Validate, Verdict, Wanted};
+use crate::error::Error;
 use crate::service::{BoxFuture, Started};
 use crate::session::{CloseReason, Endpoint, Home, Session, SessionSeed, Transport};
 
@@ -30,22 +31,11 @@ impl Agent {
     /// Starts a new session, if the application's validator accepts the client.
     pub(super) fn begin_session(&mut self, request: HandshakeRequest, ctx: &mut AgentContext<'_>) {
         ctx.app().api_versions.count_handshake(&request.sys);
-        let kind = ClientKind::of(&request.sys);
-        let abilities = ClientAbilities::from(&request.sys);
-        self.protocol.set_abilities(abilities);
-        let Endpoint { remote_addr, transport } = self.endpoint(ctx);
-        let session = Session::new(SessionSeed {
-            id: ctx.app().session_ids.next(),
-            home: Home::Shard { shard: ctx.shard.clone(), slot: ctx.key },
-            remote_addr,
-            transport,
-            abilities,
-            is_pitaya: kind == ClientKind::Pitaya,
-        });
+        let is_pitaya = ClientKind::of(&request.sys) == ClientKind::Pitaya;
+        let session = self.new_session(ClientAbilities::from(&request.sys), is_pitaya, ctx);
         if ctx.app().logins.is_some() {
             self.note_client(&session, &request.sys);
         }
-        self.session = Some(session.clone());
         match ctx.app().validator.clone() {
             None => {
                 let wanted = ctx.app().wanted_by(&request.sys);
@@ -53,6 +43,20 @@ impl Agent {
             }
             Some(validator) => self.validate(validator, session, request, ctx),
         }
+    }
+
+    pub(super) fn new_session(
+        &mut self,
+        abilities: ClientAbilities,
+        is_pitaya: bool,
+        ctx: &AgentContext<'_>,
+    ) -> Session {
+        self.protocol.set_abilities(abilities);
+        let Endpoint { remote_addr, transport } = self.endpoint(ctx);
+        let (id, home) =
+            (ctx.app().session_ids.next(), Home::Shard { shard: ctx.shard.clone(), slot: ctx.key });
+        let seed = SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya };
+        self.session.insert(Session::new(seed)).clone()
     }
 
     /// Where the client of this connection connects from, and how.
@@ -63,7 +67,7 @@ impl Agent {
     }
 
     /// Starts the application's validator for a new session.
-    fn validate(
+    pub(super) fn validate(
         &mut self,
         validator: Arc<dyn Validate>,
         session: Session,
@@ -134,6 +138,9 @@ impl Agent {
     }
 
     fn admit(&mut self, admitted: Admitted, wanted: Wanted, ctx: &mut AgentContext<'_>) {
+        if self.entered.is_some() {
+            return self.admit_entrance(ctx);
+        }
         let Some(session) = self.session.clone() else { return };
         let resume = self.grant_resume(ctx);
         session.note_admitted_user();
@@ -148,6 +155,10 @@ impl Agent {
 
     /// Sends the refusal, and closes the connection.
     pub(super) fn refuse(&mut self, refusal: &Refusal, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
+        if self.entered.is_some() {
+            let error = Error::new(refusal.code().into(), refusal.message().to_owned());
+            return self.refuse_entrance(refusal.user().into_iter().fold(error, Error::with_details), ctx);
+        }
         ctx.app().stats.handshakes_refused.add(1);
         ctx.app().client_log.refused_login(refusal, ctx.peer());
         let is_pitaya = self.session.as_ref().is_some_and(Session::is_pitaya);

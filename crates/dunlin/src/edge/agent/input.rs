@@ -15,7 +15,12 @@ impl Agent {
         match self.state {
             ConnState::Sniffing => self.sniff(input, ctx),
             ConnState::HttpHead => self.handle_head(input, ctx),
-            ConnState::Tcp | ConnState::WebSocket => {
+            ConnState::Tcp
+            | ConnState::WebSocket
+            | ConnState::HttpBody
+            | ConnState::Responding
+            | ConnState::HttpIdle
+            | ConnState::Streaming => {
                 let remainder = self.process_input(input, ctx);
                 self.keep_input(input, remainder);
             }
@@ -25,19 +30,25 @@ impl Agent {
 
     /// Processes `input` until it is used up or the agent is blocked. Returns how much of its end remains.
     pub(super) fn process_input(&mut self, input: &mut [u8], ctx: &mut AgentContext<'_>) -> Remainder {
-        if self.state == ConnState::WebSocket {
-            return self.process_frames(input, ctx);
+        match self.state {
+            ConnState::WebSocket => self.process_frames(input, ctx),
+            ConnState::HttpBody | ConnState::Responding | ConnState::HttpIdle | ConnState::Streaming => {
+                self.process_http(input, ctx)
+            }
+            _ => Remainder { unframed: self.process_packets(input, ctx).len(), raw: 0 },
         }
-        Remainder { unframed: self.process_packets(input, ctx).len(), raw: 0 }
     }
 
     fn process_frames(&mut self, mut input: &mut [u8], ctx: &mut AgentContext<'_>) -> Remainder {
-        let limits = ctx.app().gate.ws_limits;
+        let limits = self.ws_limits(ctx.app());
         while !self.is_closing() {
             if self.is_input_blocked(ctx) {
                 return Remainder { unframed: 0, raw: input.len() };
             }
             match self.frames.decode_bytes(&mut input, Role::Server, &limits) {
+                Ok(Some(WsEvent::Data { bytes, is_end, .. })) if self.entered.is_some() => {
+                    self.handle_piece(bytes, is_end, ctx);
+                }
                 Ok(Some(WsEvent::Data { bytes, .. })) => {
                     let unframed = self.process_packets(bytes, ctx).len();
                     if unframed > 0 {

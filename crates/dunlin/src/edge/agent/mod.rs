@@ -5,6 +5,7 @@
 //! [`AgentContext::out`]. In the order of a connection's life:
 //!
 //! - `upgrade.rs` detects whether the client uses TCP or WebSocket, `handshake.rs` admits it.
+//! - `entrance.rs` drives the state machine of another protocol instead.
 //! - `input.rs` decodes packets, `dispatch.rs` makes calls of messages and answers them, `output.rs` writes.
 //! - `backlog.rs` keeps input and calls that have to wait, `capacity.rs` limits how many, `flood.rs` how fast the client sends.
 //! - `timers.rs` sends heartbeats and checks deadlines.
@@ -23,6 +24,7 @@ mod capacity;
 mod close;
 mod dispatch;
 mod drain;
+mod entrance;
 mod flood;
 #[cfg(feature = "cluster")]
 mod handover;
@@ -47,6 +49,7 @@ use dunlin_wire::{Millis, PacketDecoder, ServerProtocol};
 use self::backlog::Backlog;
 pub(crate) use self::drain::DrainLimits;
 use self::drain::DrainPhase;
+use self::entrance::Entered;
 pub(crate) use self::flood::FloodLimit;
 use self::flood::FloodMeter;
 #[cfg(feature = "cluster")]
@@ -62,6 +65,7 @@ use super::{ShardHandle, SlotKey};
 #[cfg(feature = "cluster")]
 use crate::cluster::ClaimOutcome;
 use crate::context::{ApiLabel, AppContext, Verdict, Wanted};
+use crate::entrance::Translations;
 use crate::error::Error;
 use crate::service::{CallOrder, ChannelCall, Reply, ReplyTo, RouteEntry, Starters};
 use crate::session::Session;
@@ -79,6 +83,7 @@ pub(crate) struct UserCode {
     /// Sessions that are claimed from other gates, each with the handshake of its client.
     #[cfg(feature = "cluster")]
     pub(crate) claims: PendingSet<ClaimOutcome, Option<ResumeClaim>>,
+    pub(crate) translations: Translations,
 }
 
 /// What the outcome of a pending call belongs to.
@@ -135,6 +140,14 @@ enum ConnState {
     Sniffing,
     /// An HTTP request is being received.
     HttpHead,
+    /// The body of a request for an entrance is being received.
+    HttpBody,
+    /// An entrance has a whole request. Further input waits for its response.
+    Responding,
+    /// An entrance has ended its response, and the connection waits for another request.
+    HttpIdle,
+    /// The response of an entrance lasts as long as its session.
+    Streaming,
     Tcp,
     WebSocket,
     /// The connection is lost, and the session waits for its client to reconnect.
@@ -157,6 +170,8 @@ pub(crate) struct Agent {
     backlog: Option<Box<Backlog>>,
     /// Set for clients that can resume their sessions.
     resume_state: Option<Box<ResumeState>>,
+    /// Set for clients of other protocols.
+    entered: Option<Box<Entered>>,
     /// Deadline of the current phase: the handshake, a phase of the drain, the last output of a session that is to
     /// end, or the linger time of a closing connection.
     deadline: Millis,
@@ -193,6 +208,7 @@ impl Agent {
             session: None,
             backlog: None,
             resume_state: None,
+            entered: None,
             deadline: now.plus(app.gate.handshake_timeout_ms),
             flood: FloodMeter::default(),
             unanswered: 0,
@@ -248,7 +264,7 @@ impl Agent {
     fn has_capacity(&self, app: &AppContext) -> bool {
         // A client that resumes its session is read until it has acknowledged the handshake, however much is
         // unanswered.
-        !self.is_detached()
+        !matches!(self.state, ConnState::Detached | ConnState::Leaving | ConnState::Responding)
             && !self.is_replaced
             && (self.is_output_held() || (!self.is_paused && self.is_within_limits(app)))
     }

@@ -20,6 +20,9 @@ impl Agent {
         if self.is_leaving() {
             return self.continue_leaving(ctx);
         }
+        if self.entered.is_some() {
+            return self.flush_entrance(ctx);
+        }
         if self.session.as_ref().is_some_and(Session::is_closed) && self.yield_to_new_login(ctx) {
             return;
         }
@@ -57,7 +60,10 @@ impl Agent {
         let replay_bytes_max = ctx.shard.app.gate.replay_bytes_max();
         let mut resume_state = self.resume_state.as_deref_mut();
         let reason = session.take_output(|queued| {
-            write_framed(state, &queued.packet, ctx.out);
+            match &mut self.entered {
+                None => write_framed(state, &queued.packet, ctx.out),
+                Some(entered) => entered.handle_packet(&queued.packet, ctx),
+            }
             if let Some(ResumeState::Active(resumable)) = &mut resume_state {
                 resumable.record(queued.packet, queued.kind != QueuedKind::Answer, replay_bytes_max);
             }

@@ -56,6 +56,7 @@ impl Harness {
             validators: PendingSet::new(timeout),
             #[cfg(feature = "cluster")]
             claims: PendingSet::new(timeout),
+            translations: Translations::default(),
         };
         let agent = Agent::new(Millis(0), &shard.app);
         Self {
@@ -412,7 +413,7 @@ fn an_idle_agent_is_small_and_has_no_buffer() {
     let mut harness = Harness::open(App::new());
     harness.feed(&request(1, "Echo.now", &"x".repeat(16_000)));
     assert!(harness.agent.backlog.is_none());
-    assert!(size_of::<Agent>() <= 104, "{}", size_of::<Agent>());
+    assert!(size_of::<Agent>() <= 112, "{}", size_of::<Agent>());
 }
 
 #[tokio::test(start_paused = true)]

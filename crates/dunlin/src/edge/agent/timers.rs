@@ -53,7 +53,8 @@ impl Agent {
         if ctx.now >= self.deadline && self.drain_phase.has_deadline() {
             self.handle_drain_deadline();
         }
-        let next_tick = self.keep_alive(interval_ms, ctx);
+        let has_heartbeats = self.entered.is_none() || self.tick_entrance(ctx);
+        let next_tick = if has_heartbeats { self.keep_alive(interval_ms, ctx) } else { Millis::MAX };
         let has_deadline = self.is_close_pending || self.drain_phase.has_deadline();
         if has_deadline { next_tick.min(self.deadline) } else { next_tick }
     }
@@ -78,7 +79,7 @@ impl Agent {
                 return self.deadline;
             }
             Some(Liveness::SendHeartbeat) => {
-                self.write_packet(&dunlin_wire::HEARTBEAT_PACKET, ctx);
+                self.write_heartbeat(ctx);
                 self.acknowledge(ctx);
             }
             None => {}

@@ -1,10 +1,12 @@
-//! Detects the transport of a connection by its first byte, and serves HTTP: the upgrade to WebSocket, and
-//! pages.
+//! Detects the transport of a connection by its first byte, and serves HTTP: the upgrade to WebSocket,
+//! pages, and the choice of an entrance.
 
 use dunlin_wire::ws::{self, HEAD_LEN_MAX, RequestHead};
 
+use super::drain::DrainPhase;
 use super::{Agent, AgentContext, ConnState};
 use crate::context::UpgradeHeaders;
+use crate::session::CloseReason;
 
 /// End of an HTTP head. Some clients leave out the carriage returns.
 const HEAD_END: &[u8] = b"\n\r\n";
@@ -19,6 +21,9 @@ impl Agent {
     pub(super) fn sniff(&mut self, input: &mut [u8], ctx: &mut AgentContext<'_>) {
         let Some(first) = input.first() else { return };
         self.state = if first.is_ascii_uppercase() { ConnState::HttpHead } else { ConnState::Tcp };
+        if self.state == ConnState::Tcp && self.drain_phase != DrainPhase::Inactive {
+            return self.close(&CloseReason::Shutdown, ctx);
+        }
         self.handle_bytes(input, ctx);
     }
 
@@ -51,14 +56,25 @@ impl Agent {
         };
         self.free_empty_backlog();
         let rest = head.get_mut(consumed..).unwrap_or_default();
-        if self.state == ConnState::WebSocket && !rest.is_empty() {
+        if !rest.is_empty() {
             self.handle_bytes(rest, ctx);
         }
     }
 
     fn handle_request(&mut self, request: &RequestHead<'_>, head: &[u8], ctx: &mut AgentContext<'_>) {
+        if let Some(path) = ctx.shard.app.entrance_for(request) {
+            return match request.check_upgrade() {
+                Err(error) if request.is_upgrade => {
+                    self.refuse_request(Some(request.path_only()), error.status(), &error.to_string(), ctx);
+                }
+                _ => self.enter(path, request, head, ctx),
+            };
+        }
         if !request.is_upgrade {
             return self.serve_page(request, ctx);
+        }
+        if self.drain_phase != DrainPhase::Inactive {
+            return self.refuse_http(503, "the node stops", ctx);
         }
         if ctx.conn.as_mut().is_some_and(|conn| !conn.admit_upgrade(head)) {
             return self.refuse_http(429, "too many connections from this address", ctx);
@@ -70,9 +86,7 @@ impl Agent {
         if gate.websocket_path.as_deref().is_some_and(|path| path != request.path_only()) {
             return self.refuse_request(Some(request.path_only()), 404, "no WebSocket at this path", ctx);
         }
-        if !gate.origin.allows(request.origin, request.host) {
-            ctx.app().stats.origins_refused.add(1);
-            ctx.app().client_log.refused_origin(request.origin, request.host);
+        if !ctx.app().allows_origin(None, request) {
             return self.refuse_http(403, "origin not allowed", ctx);
         }
         let Some(key) = request.websocket_key else {

@@ -55,6 +55,7 @@ use super::pending::PendingSet;
 use super::resume::DetachedSessions;
 use super::wheel::{Tick, Wheel};
 use super::{ShardHandle, SlotKey};
+use crate::entrance::Translations;
 use crate::session::{CloseReason, Session};
 
 /// Socket events handled in one turn: at about 4 us each, a turn takes about half a millisecond.
@@ -141,6 +142,7 @@ impl<N: Net> EventLoop<N> {
                 validators: PendingSet::new(timeout),
                 #[cfg(feature = "cluster")]
                 claims: PendingSet::new(timeout),
+                translations: Translations::default(),
             },
             shard,
             detached: DetachedSessions::new(tombstones_max, grace_ms),
@@ -215,6 +217,11 @@ impl<N: Net> EventLoop<N> {
             self.handle_message(message, now);
         }
         if shutdown.is_accept_stopped {
+            if !self.shard.app.entrances.is_empty() {
+                // A listener that closes resets the connections that wait, and no proxy repeats their POSTs.
+                self.net.check_listeners();
+                self.accept(now);
+            }
             self.net.stop_accepting();
         }
         if let Some(deadline) = shutdown.stop_by {
@@ -285,8 +292,11 @@ impl<N: Net> EventLoop<N> {
             }
         }
         self.write_held(now);
-        if self.flush_queue.is_empty() && self.flush_queue.capacity() > 16 * FLUSHES_MAX {
-            self.flush_queue = VecDeque::new();
+        if self.flush_queue.is_empty() {
+            self.user.translations.clear();
+            if self.flush_queue.capacity() > 16 * FLUSHES_MAX {
+                self.flush_queue = VecDeque::new();
+            }
         }
         if count > 0 { Turn::Done } else { Turn::Idle }
     }

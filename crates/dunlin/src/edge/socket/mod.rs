@@ -192,6 +192,10 @@ impl Net for SocketNet {
         None
     }
 
+    fn check_listeners(&mut self) {
+        self.listeners.iter_mut().for_each(|listener| listener.may_accept = true);
+    }
+
     fn stop_accepting(&mut self) {
         self.listeners.clear();
     }

@@ -1,0 +1,325 @@
+//! A connection of another protocol: the agent passes its inputs to an [`Entrance`], and carries out the
+//! actions of that.
+//!
+//! ```text
+//! HttpHead ─▶ (HttpBody) ─▶ Responding ─▶ HttpIdle ─▶ HttpHead
+//!    ├─ a session ─▶ Streaming
+//!    └─ an upgrade ─▶ WebSocket
+//! ```
+//!
+//! Invariants: actions wait until the input that caused them is handled, so an entrance is never called from
+//! within itself; its session cannot be resumed or moved, and takes no slot of a login.
+
+use bytes::Bytes;
+use dunlin_wire::ws::{self, Control, RequestHead, WsLimits};
+use dunlin_wire::{
+    ClientAbilities, HandshakeRequest, Message, MessageHead, Millis, PACKET_HEADER_LEN, Route, RouteBytes,
+    ServerProtocol,
+};
+use serde_json::Value;
+
+use super::backlog::Remainder;
+use super::drain::{DrainPhase, NEXT_MESSAGE_WAIT_MS};
+use super::{Agent, AgentContext, ConnState, OUT_LEN_SOFT_MAX};
+use crate::context::{AppContext, UpgradeHeaders, unix_ms};
+use crate::entrance::{Action, Effects, Entrance, EntrancePath, Push, Request};
+use crate::error::Error;
+use crate::service::ReplyTo;
+use crate::session::{CloseReason, Session};
+
+/// Time for which a connection waits for another request: longer than the 60 s for which proxies and load
+/// balancers keep theirs.
+const IDLE_MS: u64 = 75_000;
+
+/// An entrance, and what its agent keeps for it.
+pub(super) struct Entered {
+    entrance: Box<dyn Entrance>,
+    actions: Vec<Action>,
+    /// The begin of a message or body that arrives in pieces.
+    message: Vec<u8>,
+    /// Bytes that the body still lacks.
+    missing: usize,
+}
+
+impl Entered {
+    fn run<T>(
+        &mut self,
+        ctx: &mut AgentContext<'_>,
+        input: impl FnOnce(&mut dyn Entrance, &mut Effects<'_>) -> T,
+    ) -> T {
+        let AgentContext { now, out, wake_at, .. } = ctx;
+        let mut effects = Effects { now: *now, out: &mut out.bytes, actions: &mut self.actions, wake_at };
+        input(&mut *self.entrance, &mut effects)
+    }
+
+    /// Passes on a push or an answer that has waited in the queue of the session.
+    pub(super) fn handle_packet(&mut self, packet: &Bytes, ctx: &mut AgentContext<'_>) {
+        let message = dunlin_wire::decode_message(packet.get(PACKET_HEADER_LEN..).unwrap_or_default());
+        let Ok(Message { head, payload, .. }) = message else { return };
+        let MessageHead::Push { route: Route::Name(route) } = &head else {
+            return self.handle_answer(&head, payload, ctx);
+        };
+        let AgentContext { now, out, wake_at, user, .. } = ctx;
+        let mut effects = Effects { now: *now, out: &mut out.bytes, actions: &mut self.actions, wake_at };
+        let push = Push { route, body: payload, packet, translations: &mut user.translations };
+        self.entrance.handle_push(push, &mut effects);
+    }
+
+    pub(super) fn handle_answer(&mut self, head: &MessageHead<'_>, body: &[u8], ctx: &mut AgentContext<'_>) {
+        let MessageHead::Response { id, is_error } = *head else { return };
+        let answer = if is_error { Err(decode_error(body)) } else { Ok(body) };
+        self.run(ctx, |entrance, effects| entrance.handle_answer(id, answer, effects));
+    }
+}
+
+/// An error as it waits in the queue. The application's own form of errors may lack the code.
+pub(super) fn encode_error(error: &Error) -> Vec<u8> {
+    serde_json::to_vec(&(error.code(), error.message(), error.details())).unwrap_or_default()
+}
+
+fn decode_error(body: &[u8]) -> Error {
+    match serde_json::from_slice::<(u32, String, Option<Value>)>(body) {
+        Ok((code, message, details)) => {
+            details.into_iter().fold(Error::new(code, message), Error::with_details)
+        }
+        Err(cause) => Error::internal("internal error").with_cause(cause),
+    }
+}
+
+impl Agent {
+    /// Gives an input to the entrance, while the connection has one and its client is there.
+    pub(super) fn run_entrance<T>(
+        &mut self,
+        ctx: &mut AgentContext<'_>,
+        input: impl FnOnce(&mut dyn Entrance, &mut Effects<'_>) -> T,
+    ) -> Option<T> {
+        let is_connected = !self.is_closing() && !self.is_leaving();
+        Some(self.entered.as_mut().filter(|_| is_connected)?.run(ctx, input))
+    }
+
+    pub(super) fn enter(
+        &mut self,
+        path: &EntrancePath,
+        head: &RequestHead<'_>,
+        bytes: &[u8],
+        ctx: &mut AgentContext<'_>,
+    ) {
+        let refusal = if ctx.conn.as_mut().is_some_and(|conn| !conn.admit_upgrade(bytes)) {
+            Some(Error::rate_limited("too many connections from this address"))
+        } else {
+            let is_allowed = ctx.app().allows_origin(path.origin.as_ref(), head);
+            (!is_allowed).then(|| Error::forbidden("origin not allowed"))
+        };
+        // It costs a system call, which a request with a body is spared.
+        let address = (!head.has_body).then(|| ctx.peer()).flatten().map(|peer| peer.ip());
+        let request = Request { head, bytes, address, unix_ms: unix_ms(), refusal };
+        let (entrance, actions, message) = ((path.open)(), Vec::new(), Vec::new());
+        self.entered = Some(Box::new(Entered { entrance, actions, message, missing: 0 }));
+        (self.state, self.deadline) = (ConnState::Responding, Millis::MAX);
+        self.run_entrance(ctx, |entrance, effects| entrance.handle_request(&request, effects));
+        if self.drain_phase != DrainPhase::Inactive {
+            self.run_entrance(ctx, |entrance, effects| entrance.handle_stop(effects));
+        }
+        self.act(ctx);
+    }
+
+    /// Carries out the actions that wait, but not those that they cause. Returns whether there were any.
+    fn act(&mut self, ctx: &mut AgentContext<'_>) -> bool {
+        let Some(entered) = self.entered.as_mut().filter(|entered| !entered.actions.is_empty()) else {
+            return false;
+        };
+        for action in std::mem::take(&mut entered.actions) {
+            match action {
+                _ if self.is_closing() || self.is_leaving() => break,
+                Action::Upgrade => self.state = ConnState::WebSocket,
+                Action::ReadBody(len) => {
+                    self.entered.iter_mut().for_each(|entered| entered.missing = len);
+                    self.wait_in(ConnState::HttpBody, ctx.app().gate.handshake_timeout_ms, ctx);
+                }
+                Action::Admit => self.begin_entrance_session(None, ctx),
+                Action::Validate { user, head } => self.begin_entrance_session(Some((user, &head)), ctx),
+                Action::Call { id, route, body } => {
+                    self.call_for_entrance(
+                        RouteBytes::Name(route.as_bytes()),
+                        ReplyTo::new(Some(id)),
+                        body,
+                        ctx,
+                    );
+                }
+                Action::NextRequest => {
+                    self.entered = None;
+                    self.wait_in(ConnState::HttpIdle, IDLE_MS, ctx);
+                }
+                Action::Refuse(error) => {
+                    let code = u16::try_from(error.code()).unwrap_or(500);
+                    ctx.app().stats.handshakes_refused.add(1);
+                    ctx.app().client_log.refused_request(code, error.message(), None, ctx.peer());
+                    self.close(&CloseReason::Refused { code }, ctx);
+                }
+                Action::Close(reason) => self.close(&reason, ctx),
+            }
+        }
+        true
+    }
+
+    fn wait_in(&mut self, state: ConnState, time_ms: u64, ctx: &mut AgentContext<'_>) {
+        (self.state, self.deadline) = (state, ctx.now.plus(time_ms));
+        ctx.wake_by(self.deadline);
+    }
+
+    fn begin_entrance_session(&mut self, login: Option<(Value, &[u8])>, ctx: &mut AgentContext<'_>) {
+        if self.state == ConnState::Responding {
+            self.state = ConnState::Streaming;
+        }
+        self.protocol = ServerProtocol::working(ctx.now);
+        let session = self.new_session(ClientAbilities::ENTRANCE, false, ctx);
+        let (Some(validator), Some((user, head))) = (ctx.app().validator.clone(), login) else {
+            return self.admit_entrance(ctx);
+        };
+        let gate = &ctx.app().gate;
+        let Some(headers) = UpgradeHeaders::of(head, &gate.upgrade_headers, gate.upgrade_headers_len_max)
+        else {
+            let error = Error::new(431, "the headers for the login exceed upgrade_headers_len_max");
+            return self.refuse_entrance(error, ctx);
+        };
+        self.backlog.get_or_insert_default().upgrade_headers = Some(headers);
+        self.validate(validator, session, HandshakeRequest { user, ..HandshakeRequest::default() }, ctx);
+    }
+
+    pub(super) fn admit_entrance(&mut self, ctx: &mut AgentContext<'_>) {
+        let Some(session) = self.session.clone() else { return };
+        self.take_upgrade_headers();
+        self.is_opened = true;
+        ctx.app().hooks.opened(&session, &ctx.app().stats);
+        if self.state == ConnState::WebSocket {
+            ctx.wake_by(self.protocol.next_tick(ctx.app().gate.heartbeat_interval_ms));
+        }
+        self.run_entrance(ctx, |entrance, effects| entrance.handle_admission(Ok(session.id()), effects));
+    }
+
+    pub(super) fn refuse_entrance(&mut self, error: Error, ctx: &mut AgentContext<'_>) {
+        self.run_entrance(ctx, |entrance, effects| entrance.handle_admission(Err(error), effects));
+    }
+
+    /// Processes input in the states of HTTP that only entrances have.
+    pub(super) fn process_http(&mut self, input: &mut [u8], ctx: &mut AgentContext<'_>) -> Remainder {
+        let mut taken = input.len();
+        match (self.state, self.entered.as_mut()) {
+            (ConnState::HttpIdle, _) => {
+                self.state = ConnState::HttpHead;
+                if self.drain_phase == DrainPhase::Inactive {
+                    self.wait_in(ConnState::HttpHead, ctx.app().gate.handshake_timeout_ms, ctx);
+                }
+                self.handle_head(input, ctx);
+            }
+            (ConnState::HttpBody, Some(entered)) => {
+                taken = taken.min(entered.missing);
+                entered.missing -= taken;
+                let is_end = entered.missing == 0;
+                if is_end {
+                    (self.state, self.deadline) = (ConnState::Responding, Millis::MAX);
+                }
+                self.handle_piece(input.get(..taken).unwrap_or_default(), is_end, ctx);
+            }
+            // A stream is read only to notice its end.
+            (ConnState::Streaming, _) => {
+                self.count_packet(ctx);
+            }
+            // The next request waits for this response.
+            _ => taken = 0,
+        }
+        Remainder { unframed: 0, raw: input.len() - taken }
+    }
+
+    /// Handles a piece of a message or of a body. Their lengths are checked before their first pieces.
+    pub(super) fn handle_piece(&mut self, piece: &[u8], is_end: bool, ctx: &mut AgentContext<'_>) {
+        self.protocol.handle_life(ctx.now);
+        let Some(entered) = self.entered.as_mut() else { return };
+        if !is_end || !entered.message.is_empty() {
+            entered.message.extend_from_slice(piece);
+        }
+        if !is_end {
+            return;
+        }
+        let collected = std::mem::take(&mut entered.message);
+        let message = if collected.is_empty() { piece } else { &collected };
+        *ctx.budget = ctx.budget.saturating_sub(1);
+        // A body has a signature, and its sender waits for each response.
+        if self.state != ConnState::WebSocket || self.count_packet(ctx) {
+            ctx.shard.stats.messages_in.add(1);
+            self.run_entrance(ctx, |entrance, effects| entrance.handle_message(message, effects));
+            self.act(ctx);
+        }
+    }
+
+    /// The limits for the frames of this connection. An entrance gets whole messages, and its clients may
+    /// send nothing but pongs.
+    #[inline]
+    pub(super) fn ws_limits(&self, app: &AppContext) -> WsLimits {
+        if self.entered.is_none() {
+            return app.gate.ws_limits;
+        }
+        let message_len_max = u64::try_from(app.gate.packet_body_in_max).unwrap_or(u64::MAX);
+        WsLimits { message_len_max, control_frames_max: u32::MAX, ..app.gate.ws_limits }
+    }
+
+    /// Passes the output of the session to the entrance and carries out its actions, until both have ended.
+    pub(super) fn flush_entrance(&mut self, ctx: &mut AgentContext<'_>) {
+        loop {
+            let ending = if self.is_opened { self.take_output(OUT_LEN_SOFT_MAX, ctx) } else { None };
+            if let Some(reason) = ending {
+                return self.close(&reason, ctx);
+            }
+            // The budgets of calls end this loop.
+            if !self.act(ctx) {
+                break;
+            }
+        }
+        if (ctx.is_blocked || !self.is_opened) && self.session.as_ref().is_some_and(Session::is_closed) {
+            self.close_when_written(ctx);
+        }
+    }
+
+    /// Runs the timers of an entrance with a session. Returns whether the connection needs heartbeats.
+    pub(super) fn tick_entrance(&mut self, ctx: &mut AgentContext<'_>) -> bool {
+        if self.drain_phase == DrainPhase::ReadsStopped {
+            self.close(&CloseReason::Shutdown, ctx);
+        }
+        self.run_entrance(ctx, |entrance, effects| entrance.handle_tick(effects));
+        if self.state == ConnState::Streaming {
+            // Its client never sends, so only a write can fail.
+            self.protocol.handle_life(ctx.now);
+        }
+        self.state == ConnState::WebSocket
+    }
+
+    /// Appends a heartbeat. All WebSocket libraries answer a ping.
+    pub(super) fn write_heartbeat(&self, ctx: &mut AgentContext<'_>) {
+        match self.entered {
+            Some(_) => ws::encode_ping(&mut ctx.out.bytes, &Control::default(), None),
+            None => self.write_packet(&dunlin_wire::HEARTBEAT_PACKET, ctx),
+        }
+    }
+
+    /// Whether the connection has no request yet, or none after its last response.
+    pub(super) const fn awaits_request(&self) -> bool {
+        matches!(self.state, ConnState::Sniffing | ConnState::HttpHead | ConnState::HttpIdle)
+    }
+
+    /// Begins the drain of an entrance, or of a connection whose next request may be for one.
+    pub(super) fn drain_entrance(&mut self, patience_ms: u64, ctx: &mut AgentContext<'_>) {
+        if self.is_closing() || self.is_close_pending || self.drain_phase != DrainPhase::Inactive {
+            return;
+        }
+        if self.awaits_request() {
+            // The request may be on its way, and its sender would not know whether it has had its effect.
+            self.enter_drain_phase(DrainPhase::AwaitingMessage, patience_ms.min(NEXT_MESSAGE_WAIT_MS), ctx);
+        } else if self.session.is_some() {
+            self.enter_drain_phase(DrainPhase::AwaitingAnswers, patience_ms, ctx);
+        } else {
+            // The call of a request has its own deadline.
+            self.drain_phase = DrainPhase::AwaitingAnswers;
+        }
+        self.run_entrance(ctx, |entrance, effects| entrance.handle_stop(effects));
+    }
+}
