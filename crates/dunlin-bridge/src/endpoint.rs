@@ -1,5 +1,6 @@
 //! A URL of a web application, with the connections to it and the secrets that sign requests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use crate::exchanges::Observer;
-use crate::request::{Attempt, Kind};
+use crate::request::{Attempt, EventFormat, Kind};
 use crate::secret::Secrets;
 use crate::settings::{EmptyValues, HttpService, SetupError};
 use crate::transport::transport;
@@ -25,10 +26,17 @@ pub(crate) struct Endpoint {
     pub(crate) url: Url,
     observer: Option<Observer>,
     transport: Transport,
-    secrets: Renewed<Secrets>,
+    signer: Signer,
     fixed_headers: Renewed<HeaderMap>,
     response_max: usize,
     began: Instant,
+}
+
+/// What signs the requests of an endpoint.
+#[derive(Debug)]
+enum Signer {
+    Secrets(Renewed<Secrets>),
+    Format(Arc<dyn EventFormat>),
 }
 
 /// Why there is no response, with the reason for logs.
@@ -46,13 +54,24 @@ pub(crate) enum Failure {
 
 impl Endpoint {
     pub(crate) fn new(name: &str, settings: &HttpService) -> Result<Self, SetupError> {
+        Self::with_format(name, settings, None)
+    }
+
+    /// An endpoint whose requests `format` signs, if there is one.
+    pub(crate) fn with_format(
+        name: &str,
+        settings: &HttpService,
+        format: Option<Arc<dyn EventFormat>>,
+    ) -> Result<Self, SetupError> {
         let url = settings.url()?;
         let runtime = Handle::try_current().map_err(|_| SetupError::NoRuntime)?;
-        let path = settings.secret_path()?.to_owned();
-        let secrets =
-            Renewed::read(format!("secrets of {name}"), vec![path.clone()], LOOK_INTERVAL, move || {
-                Secrets::read(&path)
-            })?;
+        let signer = if let Some(format) = format {
+            Signer::Format(format)
+        } else {
+            let path = settings.secret_path()?.to_owned();
+            let (subject, paths) = (format!("secrets of {name}"), vec![path.clone()]);
+            Signer::Secrets(Renewed::read(subject, paths, LOOK_INTERVAL, move || Secrets::read(&path))?)
+        };
         let (subject, headers) = (format!("fixed headers of {name}"), settings.fixed_headers.clone());
         let fixed_headers = Renewed::read(subject, headers.paths(), LOOK_INTERVAL, move || headers.read())?;
         Ok(Self {
@@ -60,7 +79,7 @@ impl Endpoint {
             url,
             observer: Observer::current(),
             transport: transport(settings, runtime)?,
-            secrets,
+            signer,
             fixed_headers,
             response_max: settings.response_max,
             began: Instant::now(),
@@ -84,9 +103,12 @@ impl Endpoint {
     }
 
     async fn send(&self, attempt: &Attempt<'_>) -> Result<Response<Bytes>, Failure> {
-        let (secrets, fixed_headers) = (self.secrets.get().await, self.fixed_headers.get().await);
-        let request =
-            attempt.request(&secrets, &fixed_headers).map_err(|error| Failure::Unreadable(chain(&error)))?;
+        let fixed_headers = self.fixed_headers.get().await;
+        let request = match &self.signer {
+            Signer::Secrets(secrets) => attempt.request(&*secrets.get().await, &fixed_headers),
+            Signer::Format(format) => attempt.request_in(&**format, &fixed_headers),
+        };
+        let request = request.map_err(|error| Failure::Unreadable(chain(&error)))?;
         let (head, body) = match self.transport.round_trip(request).await {
             Ok(response) => response.into_parts(),
             Err(error) if !error.has_sent_bytes() => return Err(Failure::Unreachable(chain(&error))),

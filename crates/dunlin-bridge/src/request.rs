@@ -150,7 +150,44 @@ pub(crate) struct Attempt<'a> {
     pub(crate) is_idempotent: bool,
 }
 
+/// How another protocol writes and signs the requests of its webhooks. Only for `dunlin-entrances`.
+#[doc(hidden)]
+pub trait EventFormat: std::fmt::Debug + Send + Sync {
+    /// The body with these events. `None` stands for events that were lost.
+    fn body(&self, events: &[Option<&str>]) -> String;
+
+    /// The headers that sign a body.
+    fn signature(&self, body: &[u8]) -> Vec<(&'static str, String)>;
+}
+
 impl Attempt<'_> {
+    /// The HTTP request with the signature of another protocol.
+    pub(crate) fn request_in(
+        &self,
+        format: &dyn EventFormat,
+        fixed: &HeaderMap,
+    ) -> Result<Request<RequestBody>> {
+        let mut request = self.unsigned(fixed);
+        for (name, value) in format.signature(self.body) {
+            request.headers_mut().insert(name, HeaderValue::try_from(value).map_err(internal)?);
+        }
+        Ok(request)
+    }
+
+    fn unsigned(&self, fixed: &HeaderMap) -> Request<RequestBody> {
+        let mut headers = HeaderMap::with_capacity(HEADERS + fixed.len());
+        headers.insert(ACCEPT, JSON);
+        headers.insert(CONTENT_TYPE, JSON);
+        for (name, value) in fixed {
+            headers.insert(name, value.clone());
+        }
+        let mut request = Request::new(RequestBody::from(self.body.clone()));
+        *request.method_mut() = Method::POST;
+        request.uri_mut().clone_from(self.url.uri());
+        *request.headers_mut() = headers;
+        request
+    }
+
     /// The HTTP request, signed now.
     pub(crate) fn request(&self, secrets: &Secrets, fixed: &HeaderMap) -> Result<Request<RequestBody>> {
         let timestamp = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
@@ -163,12 +200,8 @@ impl Attempt<'_> {
         secrets.sign(&mut text, self.body);
         let text = Bytes::from(text);
         let value = |range: Range<usize>| HeaderValue::from_maybe_shared(text.slice(range)).map_err(internal);
-        let mut headers = HeaderMap::with_capacity(HEADERS + fixed.len());
-        headers.insert(ACCEPT, JSON);
-        headers.insert(CONTENT_TYPE, JSON);
-        for (name, value) in fixed {
-            headers.insert(name, value.clone());
-        }
+        let mut request = self.unsigned(fixed);
+        let headers = request.headers_mut();
         headers.insert(ID, value(0..id_end)?);
         headers.insert(TIMESTAMP, value(id_end + 1..signed - 1)?);
         headers.insert(SIGNATURE, value(signed..text.len())?);
@@ -179,10 +212,6 @@ impl Attempt<'_> {
         if !trace.is_empty() {
             headers.insert(TRACEPARENT, HeaderValue::try_from(trace).map_err(internal)?);
         }
-        let mut request = Request::new(RequestBody::from(self.body.clone()));
-        *request.method_mut() = Method::POST;
-        request.uri_mut().clone_from(self.url.uri());
-        *request.headers_mut() = headers;
         Ok(request)
     }
 }

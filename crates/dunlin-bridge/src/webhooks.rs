@@ -4,6 +4,7 @@
 //! - `events.rs` encodes events, and gives them to the applications that want them.
 //! - `watch.rs` observes groups and nodes, with `occupancy.rs`, `backups.rs` and `nodes.rs`, which read no clock. `followers.rs` fills the backups of other nodes.
 //! - `delivery.rs` sends events to one application, from a `queue.rs` with a limit; `retry.rs` decides what follows a failure.
+//! - `formatted.rs` lends that to the webhooks of another protocol.
 //!
 //! Invariants: events of a node reach an application in order, each at least once while the node runs, or `events.lost` reports them; no event
 //! blocks later ones permanently; clients never wait for an application.
@@ -12,6 +13,7 @@ mod backups;
 mod delivery;
 mod events;
 mod followers;
+mod formatted;
 mod nodes;
 mod occupancy;
 mod queue;
@@ -29,6 +31,7 @@ use tokio::task::JoinSet;
 
 use self::events::{Events, NodeData};
 use self::followers::BACKUP_ROUTE;
+pub use self::formatted::EventQueue;
 use self::watch::{ADOPT_ROUTE, GROUP_ROUTE, OCCUPIED_ROUTE, Watch};
 use crate::settings::{HttpService, SetupError};
 

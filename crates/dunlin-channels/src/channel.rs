@@ -1,10 +1,12 @@
 //! The room of one channel: its routes, hooks and parts. In `channel/`: `subscribing.rs` admits members,
 //! `items.rs` gets and pushes items, `erasing.rs` erases them, `presence.rs` shows the members, and `packed.rs`
-//! is what moves and is saved. `rechecks.rs` and `renewals.rs` check permissions again.
+//! is what moves and is saved. `rechecks.rs` and `renewals.rs` check permissions again. `entrances.rs` serves
+//! clients of other protocols.
 //!
 //! Invariants: only the room's turn adds items, so a subscriber gets each one either in its answer or as a push; the sessions with a subscription
-//! are the members of the room.
+//! are the members of the room, unless they are parked.
 
+mod entrances;
 mod erasing;
 mod items;
 mod packed;
@@ -30,10 +32,11 @@ use self::rechecks::Rechecks;
 pub(crate) use self::renewals::report_renewal;
 use self::renewals::{Granted, Rounds};
 use self::subscribing::Permit;
+use crate::bookmarks::Bookmarks;
 use crate::channels::{Channels, MembersPage};
 use crate::history::History;
 use crate::host::{Namespace, Namespaces};
-use crate::limits::{DOUBT_CHECK, POSITION_DELAY};
+use crate::limits::{BOOKMARK_TIME, DOUBT_CHECK, POSITION_DELAY};
 use crate::members::Members;
 use crate::open::{SharedHistory, lock};
 use crate::payloads::{
@@ -66,6 +69,9 @@ pub(crate) struct Channel {
     rounds: Rounds,
     /// Set while it stays without items and members.
     quiet: Option<OwnedSemaphorePermit>,
+    bookmarks: Option<Box<Bookmarks>>,
+    /// Its whole name, if the key is a hash of that.
+    alias: Option<Arc<str>>,
 }
 
 /// A channel's name and namespace on this node.
@@ -97,11 +103,15 @@ impl Channel {
             lock(&namespace.host.open.behind).insert(name.clone());
         }
         self.members.resume(now + namespace.rules.linger);
+        self.bookmarks.iter_mut().for_each(|bookmarks| bookmarks.resume(now + BOOKMARK_TIME));
         let is_due = self.position_due.is_some() && self.members.session_count() > 0;
         self.position_due = is_due.then_some(now + POSITION_DELAY);
         self.place = Some(Place { name, namespace, cluster });
         if has_begun {
             self.keep_position(&room);
+        }
+        if self.is_for_entrance() {
+            self.announce(&room, &[])?;
         }
         self.settle(&room)
     }
@@ -135,6 +145,12 @@ impl Channel {
             self.members.handle_closed_page(session.id());
         }
         if room.remove(&session) { Ok(()) } else { Err(refusal::not_subscribed()) }
+    }
+
+    /// Ends the subscription of an entrance, and keeps a bookmark for the next connection of its client.
+    #[request(to = key)]
+    async fn park(&mut self, room: Room, session: Session, Msg(_ask): Msg<Key>) -> Result<()> {
+        self.park_with(&room, &session)
     }
 
     /// Changes what presence shows of the user.
@@ -215,6 +231,11 @@ impl Channel {
 
     #[request(internal, enter = key, deferred)]
     async fn publish(&mut self, room: Room, Msg(ask): Msg<Publish>) -> Result<Deferred<At>> {
+        self.publish_item(&room, ask.item)
+    }
+
+    #[request(internal, to = key, deferred)]
+    async fn publish_if_open(&mut self, room: Room, Msg(ask): Msg<Publish>) -> Result<Deferred<At>> {
         self.publish_item(&room, ask.item)
     }
 
@@ -326,6 +347,7 @@ impl Channel {
     async fn alarm(&mut self, room: Room) -> Result<()> {
         let now = Instant::now();
         self.alarm_at.take_if(|at| *at <= now);
+        self.expire_bookmarks(Some(now));
         self.members.handle_time(Some(now));
         if self.position_due.take_if(|due| *due <= now).is_some() {
             let json = format!("{{\"position\":\"{}\"}}", lock(&self.history).last());
@@ -337,6 +359,11 @@ impl Channel {
 
     #[left]
     async fn left(&mut self, room: Room, session: Session, why: Left) -> Result<()> {
+        match &mut self.bookmarks {
+            Some(bookmarks) if bookmarks.is_parked(session.id()) => return Ok(()),
+            Some(bookmarks) => bookmarks.remove(session.id()),
+            None => {}
+        }
         let leaves_at = Instant::now() + self.place()?.namespace.rules.linger;
         let lingers = self.members.subscription(session.id()).is_some_and(|of| of.lingers);
         self.members.handle_left(session.id(), (lingers || may_return(&session, why)).then_some(leaves_at));
@@ -362,6 +389,7 @@ impl Channel {
     /// A channel that is saved has no `shutdown`.
     #[before_shutdown]
     async fn stop(&mut self, room: Room) -> Result<()> {
+        self.expire_bookmarks(None);
         self.members.handle_time(None);
         self.report_changes(&room).map(drop)
     }

@@ -86,6 +86,41 @@ impl Channels {
     ///
     /// As of [`publish`](Self::publish).
     pub async fn publish_item(&self, channel: &str, item: Item) -> Result<Position> {
+        self.publish_by("publish", channel, item).await
+    }
+
+    /// Like [`publish_item`](Self::publish_item), but drops the item unless the channel is open or stored. Only for
+    /// `dunlin-entrances`.
+    #[doc(hidden)]
+    pub async fn publish_if_open(&self, channel: &str, item: Item) -> Result<()> {
+        match self.publish_by("publish_if_open", channel, item).await {
+            Err(error) if !refusal::is(&error, "no_room") => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Up to `count` channels for an entrance on this node that have subscriptions, with their numbers of users.
+    /// Only for `dunlin-entrances`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn occupied_here(&self, is_meant: &dyn Fn(&str) -> bool, count: usize) -> Vec<(Arc<str>, usize)> {
+        let host = self.namespaces.as_deref().and_then(Namespaces::host);
+        let occupied = host.map(|host| host.open.occupied(is_meant, count)).unwrap_or_default();
+        occupied.into_iter().map(|occupied| (occupied.name, occupied.users)).collect()
+    }
+
+    /// Ends those channels, so that their clients get a reset, or the missing items from the store. Returns their
+    /// number. Only for `dunlin-entrances`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn end_occupied_here(&self) -> usize {
+        let host = self.namespaces.as_deref().and_then(Namespaces::host);
+        let rooms = host.map(|host| host.open.occupied_rooms()).unwrap_or_default();
+        rooms.iter().for_each(Room::end);
+        rooms.len()
+    }
+
+    async fn publish_by(&self, method: &str, channel: &str, item: Item) -> Result<Position> {
         let (namespace, key) = split_name(channel)?;
         item.check()?;
         if let Some((namespace, store)) = self.stored(namespace) {
@@ -100,7 +135,7 @@ impl Channels {
         let publish = Publish { key: key.to_owned(), item: &item };
         // With the key, this node remembers where the channel is.
         let options = CallOptions::default().key(key);
-        let At { position } = Box::pin(call(&self.cluster, namespace, "publish", &publish, &options)).await?;
+        let At { position } = Box::pin(call(&self.cluster, namespace, method, &publish, &options)).await?;
         Ok(position)
     }
 

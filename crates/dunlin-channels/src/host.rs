@@ -20,8 +20,8 @@ use crate::event::ChannelEvent;
 use crate::failures::Failures;
 use crate::history::Capacity;
 use crate::limits::{
-    DOUBT_CHECK, HISTORY_LEN_MAX, IDLE, OUTDATE_ATTEMPTS_MAX, PAGE_LEN_MAX, QUIET_CHANNELS_MAX, RECHECKS_MAX,
-    STORE_TIMEOUT,
+    BOOKMARK_TIME, DOUBT_CHECK, HISTORY_LEN_MAX, IDLE, OUTDATE_ATTEMPTS_MAX, PAGE_LEN_MAX,
+    QUIET_CHANNELS_MAX, RECHECKS_MAX, STORE_TIMEOUT,
 };
 use crate::name::{self, SERVICE_PREFIX};
 use crate::open::{OpenChannels, lock};
@@ -30,7 +30,7 @@ use crate::payloads::Outdate;
 use crate::position::Position;
 use crate::refusal;
 use crate::removal::RecentRemovals;
-use crate::rules::{ChannelRules, Grant};
+use crate::rules::{Basis, ChannelRules, Grant};
 use crate::stalls::Stalls;
 use crate::store::{ChannelLocked, HistoryStore, StoreFuture};
 
@@ -176,9 +176,11 @@ impl Namespace {
         self.rules.is_stored && self.store.is_none()
     }
 
-    /// Time after which a channel without members ends, unless it has to keep items. Its lingering users have left by then.
+    /// Time after which a channel without members ends, unless it has to keep items. Its lingering users and its bookmarks
+    /// have ended by then.
     pub(crate) fn idle(&self) -> Duration {
-        IDLE.max(2 * self.rules.linger)
+        let least = if self.rules.basis == Basis::Entrance { 2 * BOOKMARK_TIME } else { IDLE };
+        least.max(2 * self.rules.linger)
     }
 
     /// Items from before this time have expired.

@@ -20,7 +20,7 @@
 //! public interface of `dunlin`. The guide is `docs/channels.md` in the repository, the protocol `docs/protocol/channels.md`.
 //!
 //! - For programs: `rules.rs` with `patterns.rs`, `setup.rs`, `channels.rs`, `event.rs`; their values are in `item.rs`, `position.rs` and `name.rs`.
-//! - State machines without IO or clock: `history.rs` with `entry.rs`, `pages.rs`, `members.rs`, `info.rs`. `limits.rs` has all limits.
+//! - State machines without IO or clock: `history.rs` with `entry.rs`, `pages.rs`, `members.rs`, `info.rs`, `bookmarks.rs`. `limits.rs` has all limits.
 //! - `channel.rs`: the room. `payloads.rs`: its calls and pushes. `host.rs`: what the channels of a node share. `open.rs`: their histories.
 //! - `removal.rs`: removes a user from a channel on all nodes. `erasure.rs`: erases items. `failures.rs`: for operators.
 //! - `store.rs`: the interface of a database. `stored.rs`: its use. `follower.rs`: brings its items to the channels of this node.
@@ -36,6 +36,7 @@ mod guide {}
 #[doc = include_str!("../../../docs/types.md")]
 mod types_guide {}
 
+mod bookmarks;
 mod channel;
 mod channels;
 mod entry;

@@ -240,6 +240,10 @@ impl Members {
         self.subscriptions.get(&session)
     }
 
+    pub(crate) fn is_listed(&self, uid: &str) -> bool {
+        self.users.contains_key(uid)
+    }
+
     pub(crate) fn session_count(&self) -> usize {
         self.subscriptions.len()
     }

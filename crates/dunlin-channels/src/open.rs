@@ -19,8 +19,21 @@ pub(crate) fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
     value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// A channel for an entrance that has subscriptions.
+#[derive(Clone)]
+pub(crate) struct Occupied {
+    pub(crate) name: Arc<str>,
+    pub(crate) users: usize,
+}
+
+struct OpenChannel {
+    history: SharedHistory,
+    room: Room,
+    occupied: Option<Box<Occupied>>,
+}
+
 pub(crate) struct OpenChannels {
-    by_name: Mutex<HashMap<Arc<str>, (SharedHistory, Room)>>,
+    by_name: Mutex<HashMap<Arc<str>, OpenChannel>>,
     /// Channels that have to read their store.
     pub(crate) behind: Mutex<HashSet<Arc<str>>>,
     memory: AtomicUsize,
@@ -42,7 +55,8 @@ impl OpenChannels {
     }
 
     pub(crate) fn insert(&self, name: &Arc<str>, history: &SharedHistory, room: &Room) {
-        lock(&self.by_name).insert(name.clone(), (history.clone(), room.clone()));
+        let open = OpenChannel { history: history.clone(), room: room.clone(), occupied: None };
+        lock(&self.by_name).insert(name.clone(), open);
         self.change(history, History::restore);
     }
 
@@ -50,7 +64,7 @@ impl OpenChannels {
         self.change(history, |history| history.shorten(0));
         let mut by_name = lock(&self.by_name);
         // The next room with this name may be open already.
-        if by_name.get(name).is_some_and(|(open, _)| Arc::ptr_eq(open, history)) {
+        if by_name.get(name).is_some_and(|open| Arc::ptr_eq(&open.history, history)) {
             by_name.remove(name);
         }
         if by_name.len() <= by_name.capacity() / 8 {
@@ -85,9 +99,9 @@ impl OpenChannels {
         if self.memory.load(Ordering::Relaxed) <= self.memory_max {
             return;
         }
-        let memories = by_name.values().map(|(history, _)| lock(history).memory()).collect();
+        let memories = by_name.values().map(|open| lock(&open.history).memory()).collect();
         let (share, mut excess) = (fair_share(memories, self.memory_max / 8 * 7), usize::MAX);
-        for (history, _) in by_name.values() {
+        for OpenChannel { history, .. } in by_name.values() {
             if excess > 0 {
                 self.count(history, |history| history.shorten(share));
                 // Histories of one item would otherwise all become empty.
@@ -105,14 +119,36 @@ impl OpenChannels {
         }
     }
 
+    /// Updates the entry of the channel with this history in the list of occupied ones.
+    pub(crate) fn set_occupied(&self, name: &str, history: &SharedHistory, occupied: Option<Occupied>) {
+        if let Some(open) =
+            lock(&self.by_name).get_mut(name).filter(|open| Arc::ptr_eq(&open.history, history))
+        {
+            open.occupied = occupied.map(Box::new);
+        }
+    }
+
+    /// Up to `count` occupied channels for whose names `is_meant` returns `true`.
+    pub(crate) fn occupied(&self, is_meant: &dyn Fn(&str) -> bool, count: usize) -> Vec<Occupied> {
+        let by_name = lock(&self.by_name);
+        let occupied = by_name.values().filter_map(|open| open.occupied.as_deref());
+        occupied.filter(|occupied| is_meant(&occupied.name)).take(count).cloned().collect()
+    }
+
+    /// The rooms of the occupied channels.
+    pub(crate) fn occupied_rooms(&self) -> Vec<Room> {
+        let by_name = lock(&self.by_name);
+        by_name.values().filter(|open| open.occupied.is_some()).map(|open| open.room.clone()).collect()
+    }
+
     /// The room of a channel, if it is open.
     pub(crate) fn room(&self, name: &str) -> Option<Room> {
-        lock(&self.by_name).get(name).map(|(_, room)| room.clone())
+        lock(&self.by_name).get(name).map(|open| open.room.clone())
     }
 
     /// The history of a channel, if it is open.
     pub(crate) fn history(&self, name: &str) -> Option<SharedHistory> {
-        lock(&self.by_name).get(name).map(|(history, _)| history.clone())
+        lock(&self.by_name).get(name).map(|open| open.history.clone())
     }
 
     /// The names of the open channels for which `is_meant` returns `true`.
@@ -125,7 +161,7 @@ impl OpenChannels {
         let by_name = lock(&self.by_name);
         by_name
             .get_key_value(name)
-            .filter(|(_, (history, _))| is_meant(&lock(history)))
+            .filter(|(_, open)| is_meant(&lock(&open.history)))
             .map(|(name, _)| name.clone())
     }
 }

@@ -206,3 +206,35 @@ impl Event for Removed<'_> {
         SerializerKind::Json.serialize(self, out)
     }
 }
+
+/// A subscription of an entrance has become a bookmark.
+#[derive(Serialize)]
+pub(crate) struct Parked<'a> {
+    pub(crate) channel: &'a str,
+    pub(crate) position: Position,
+}
+
+impl Event for Parked<'_> {
+    const ROUTE: &'static str = "$channel.parked";
+
+    fn encode(&self, _: &SerializerKind, out: &mut Vec<u8>) -> Result<(), SerializeError> {
+        SerializerKind::Json.serialize(self, out)
+    }
+}
+
+/// A user has joined or left a channel for an entrance.
+#[derive(Serialize)]
+pub(crate) struct MemberChange<'a> {
+    pub(crate) channel: &'a str,
+    pub(crate) uid: &'a str,
+    pub(crate) has_left: bool,
+    pub(crate) info: Option<&'a RawValue>,
+}
+
+impl Event for MemberChange<'_> {
+    const ROUTE: &'static str = "$channel.member";
+
+    fn encode(&self, _: &SerializerKind, out: &mut Vec<u8>) -> Result<(), SerializeError> {
+        SerializerKind::Json.serialize(self, out)
+    }
+}

@@ -8,6 +8,7 @@ use dunlin::service::BoxFuture;
 use dunlin::{Error, Result, Session};
 use serde_json::Value;
 
+use crate::bookmarks::Client;
 use crate::limits::{
     CHANNELS_MAX_DEFAULT, HISTORY_AGE_DEFAULT, LINGER_DEFAULT, LINGER_MAX, MEMBERS_MAX_DEFAULT,
     SUBSCRIPTIONS_MAX_DEFAULT,
@@ -27,6 +28,8 @@ pub(crate) enum Basis {
     Patterns,
     /// A decision of the application, which can revoke it.
     Application,
+    /// A signature that an entrance has verified, which holds as long as the connection.
+    Entrance,
 }
 
 /// The rules of a namespace, for [`WithChannels::channels`](crate::WithChannels::channels). They begin with who may subscribe.
@@ -40,6 +43,8 @@ pub struct ChannelRules {
     pub(crate) info_claims: Vec<String>,
     pub(crate) history_count: usize,
     pub(crate) history_age: Duration,
+    /// Whether the channel with this key stays for the age of its history when it has no members.
+    pub(crate) stays_for_history: fn(&str) -> bool,
     pub(crate) has_presence: bool,
     pub(crate) linger: Duration,
     pub(crate) is_stored: bool,
@@ -59,6 +64,15 @@ pub struct Grant {
     pub(crate) info: Option<Value>,
     pub(crate) is_hidden: bool,
     pub(crate) may_send: Option<bool>,
+    pub(crate) entrant: Option<Box<Entrant>>,
+}
+
+/// What the check of an entrance adds to a [`Grant`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Entrant {
+    pub(crate) user: Option<Box<str>>,
+    pub(crate) client: Option<Client>,
+    pub(crate) alias: Option<Box<str>>,
 }
 
 impl ChannelRules {
@@ -95,6 +109,7 @@ impl ChannelRules {
             info_claims: Vec::new(),
             history_count: 0,
             history_age: HISTORY_AGE_DEFAULT,
+            stays_for_history: |_| true,
             has_presence: false,
             linger: LINGER_DEFAULT,
             is_stored: false,
@@ -150,6 +165,13 @@ impl ChannelRules {
     pub fn matching(patterns: &[&str]) -> Result<Self, PatternError> {
         let patterns = Some(Arc::new(Patterns::parse(patterns)?));
         Ok(Self { basis: Basis::Patterns, patterns, ..Self::anyone() })
+    }
+
+    /// Makes these the rules of a namespace whose check returns [`Grant::for_entrance`]. Without members, only the
+    /// channels with a key for which `stays` returns `true` keep their history. Only for `dunlin-entrances`.
+    #[doc(hidden)]
+    pub fn for_entrance(self, stays: fn(&str) -> bool) -> Self {
+        Self { basis: Basis::Entrance, stays_for_history: stays, ..self }
     }
 
     /// Also checks the permission of each subscriber again in this interval, of at least a second.
@@ -245,6 +267,16 @@ impl Grant {
     pub fn info(mut self, info: Value) -> Self {
         self.info = Some(info);
         self
+    }
+
+    /// The permission for a client of an entrance. Presence lists `user` instead of the user of the session.
+    /// `client` is its mark and the name of its connection, for bookmarks. `alias` is what the key of the channel
+    /// stands for. Only for `dunlin-entrances`.
+    #[doc(hidden)]
+    pub fn for_entrance(user: Option<&str>, client: Option<(u64, &str)>, alias: Option<&str>) -> Self {
+        let client = client.map(|(mark, socket)| Client { mark, socket: socket.into() });
+        let entrant = Entrant { user: user.map(Box::from), client, alias: alias.map(Box::from) };
+        Self { entrant: Some(Box::new(entrant)), ..Self::default() }
     }
 
     /// Presence does not list the user for this subscription.

@@ -111,6 +111,7 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
         .sync_every(PRESENCE_EVERY);
     let rooms = match rules.basis {
         Basis::Nothing => rooms.on_logout(report_logout),
+        Basis::Entrance => rooms,
         Basis::User => rooms.leaves_at_logout(),
         Basis::Patterns => rooms.leaves_at_logout().on_renewal(report_renewal, true),
         // Its check may set values itself.

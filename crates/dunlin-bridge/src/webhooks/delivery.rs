@@ -15,7 +15,7 @@ use super::queue::Queue;
 use super::retry::{Cause, Failures, Step};
 use crate::diagnosis::{explain, one_line};
 use crate::endpoint::{Endpoint, Failure};
-use crate::request::Attempt;
+use crate::request::{Attempt, EventFormat};
 use crate::response::retry_after;
 use crate::settings::{HttpService, SetupError};
 
@@ -41,6 +41,8 @@ struct Refusal {
 #[derive(Debug)]
 pub(super) struct Delivery {
     endpoint: Endpoint,
+    /// Set for the events of another protocol.
+    format: Option<Arc<dyn EventFormat>>,
     timeout: Duration,
     /// Names of the events that it wants; all if empty.
     wanted: Vec<String>,
@@ -54,9 +56,15 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    pub(super) fn new(name: &str, settings: &HttpService, wanted: Vec<String>) -> Result<Self, SetupError> {
+    pub(super) fn new(
+        name: &str,
+        settings: &HttpService,
+        wanted: Vec<String>,
+        format: Option<Arc<dyn EventFormat>>,
+    ) -> Result<Self, SetupError> {
         Ok(Self {
-            endpoint: Endpoint::new(name, settings)?,
+            endpoint: Endpoint::with_format(name, settings, format.clone())?,
+            format,
             timeout: settings.timeout,
             wanted,
             queue: Mutex::default(),
@@ -101,7 +109,7 @@ impl Delivery {
 
     /// Sends a batch until it is accepted, or the queue has another one in its place.
     async fn deliver(&self, batch: &[Arc<str>]) {
-        let (id, body) = request(batch);
+        let (id, body) = self.request(batch);
         let (mut failures, mut backoff) = (Failures::default(), Backoff::new(PAUSE_MIN, PAUSE_MAX));
         // Whether the application has just accepted a request without events.
         let mut is_working = false;
@@ -112,7 +120,7 @@ impl Delivery {
                 Step::Split => return self.queue().split(batch.len()),
                 Step::Suspect if is_working => return self.drop_event(&batch.concat(), &reason),
                 Step::Suspect => {
-                    let (id, body) = request(&[]);
+                    let (id, body) = self.request(&[]);
                     is_working = self.send(&id, &body).await.is_ok();
                 }
                 Step::Repeat => is_working = false,
@@ -227,9 +235,17 @@ impl Delivery {
         counter!("dunlin_webhook_events_total", "endpoint" => endpoint, "outcome" => outcome)
             .increment(u64::try_from(events).unwrap_or(u64::MAX));
     }
-}
 
-/// The id and the body of a request with these events.
-fn request(batch: &[Arc<str>]) -> (String, Bytes) {
-    (format!("events_{:016x}", fastrand::u64(..)), format!("{{\"events\":[{}]}}", batch.join(",")).into())
+    /// The id and the body of a request with these events.
+    fn request(&self, batch: &[Arc<str>]) -> (String, Bytes) {
+        let body = match &self.format {
+            None => format!("{{\"events\":[{}]}}", batch.join(",")),
+            Some(format) => {
+                let events =
+                    batch.iter().map(|event| Some(&**event).filter(|event| !is_report_of_loss(event)));
+                format.body(&events.collect::<Vec<_>>())
+            }
+        };
+        (format!("events_{:016x}", fastrand::u64(..)), body.into())
+    }
 }

@@ -90,7 +90,7 @@ impl Events {
         for (name, webhook) in webhooks {
             webhook.check_events()?;
             let names_moves = webhook.events.iter().any(|event| event == SESSION_MOVED);
-            let delivery = Arc::new(Delivery::new(&name, &webhook.endpoint, webhook.events)?);
+            let delivery = Arc::new(Delivery::new(&name, &webhook.endpoint, webhook.events, None)?);
             let follows_nodes = delivery.wants("node.lost") || delivery.wants("node.started");
             if !names_moves && follows_nodes && delivery.wants("session.opened") {
                 without_moves.push(delivery.clone());

@@ -34,7 +34,8 @@ impl Channel {
     /// open many empty channels, so their number is limited.
     pub(super) fn keep_position(&mut self, room: &Room) {
         let Some(Place { namespace, .. }) = &self.place else { return };
-        if namespace.rules.is_stored || namespace.rules.history_count == 0 {
+        let rules = &namespace.rules;
+        if rules.is_stored || rules.history_count == 0 || !(rules.stays_for_history)(room.key()) {
             return;
         }
         let (is_empty, place) = (lock(&self.history).is_empty(), self.quiet.take());

@@ -14,7 +14,7 @@ use crate::members::Members;
 use crate::open::lock;
 
 #[derive(Serialize, Deserialize)]
-struct Packed<H, M> {
+struct Packed<H, M, B> {
     history: H,
     /// Only of a channel that moves: presence is not stored.
     members: Option<M>,
@@ -27,6 +27,11 @@ struct Packed<H, M> {
     /// Time until the permissions of the members of a channel that moves are checked in any case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     round_wait: Option<Duration>,
+    /// Only of a channel for an entrance that moves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bookmarks: Option<B>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    alias: Option<String>,
 }
 
 impl Serialize for Channel {
@@ -40,20 +45,38 @@ impl Serialize for Channel {
         let len_max =
             PACKED_LEN_MAX.saturating_sub(members.map_or(0, Members::packed_len)).max(2 * PAGE_LEN_MAX);
         let history = lock(&self.history);
-        Packed { history: history.packed(len_max), members, is_quiet, is_in_doubt, round_wait }
-            .serialize(serializer)
+        let (bookmarks, alias) =
+            (self.bookmarks.as_ref().filter(|_| !is_saved), self.alias.as_deref().map(String::from));
+        Packed {
+            history: history.packed(len_max),
+            members,
+            is_quiet,
+            is_in_doubt,
+            round_wait,
+            bookmarks,
+            alias,
+        }
+        .serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Channel {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let Packed::<History, Members> { history, members, is_quiet, is_in_doubt, round_wait } =
-            Packed::deserialize(deserializer)?;
+        let Packed::<History, Members, _> {
+            history,
+            members,
+            is_quiet,
+            is_in_doubt,
+            round_wait,
+            bookmarks,
+            alias,
+        } = Packed::deserialize(deserializer)?;
         let mut channel = Self::default();
         (channel.history, channel.members) = (Arc::new(Mutex::new(history)), members.unwrap_or_default());
         channel.position_due = (!is_quiet).then(Instant::now);
         channel.checked_at = (!is_in_doubt).then(Instant::now);
         channel.rounds = Rounds::resume(round_wait);
+        (channel.bookmarks, channel.alias) = (bookmarks, alias.map(Arc::from));
         Ok(channel)
     }
 }

@@ -6,6 +6,7 @@ use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
 use super::{Channel, Place};
+use crate::bookmarks::Bookmarks;
 use crate::channels::MembersPage;
 use crate::event::ChannelEvent;
 use crate::host::call_if_open;
@@ -52,7 +53,13 @@ impl Channel {
             return Ok(false);
         }
         let changes = self.members.take_changes();
-        let Place { name, namespace, .. } = self.place()?;
+        if changes.is_empty() {
+            return Ok(true);
+        }
+        if self.is_for_entrance() {
+            self.announce(room, &changes)?;
+        }
+        let (Place { namespace, .. }, name) = (self.place()?, self.shown_name()?);
         for change in &changes {
             let event = match change {
                 Change::Occupied => ChannelEvent::Occupied,
@@ -70,7 +77,7 @@ impl Channel {
         let report_due = (!self.report_changes(room)?).then(|| Instant::now() + DOUBT_CHECK);
         let recheck_due = self.advance_rechecks(room)?;
         let due = [self.members.due(), self.position_due, report_due, recheck_due, self.next_round()];
-        let due = due.into_iter().flatten().min();
+        let due = due.into_iter().flatten().chain(self.bookmarks.as_deref().and_then(Bookmarks::due)).min();
         if let Some(due) = due.filter(|due| self.alarm_at.is_none_or(|at| *due < at)) {
             let route = name::route(&self.place()?.namespace.name, "alarm");
             // It fails only if many alarms are scheduled, each of which settles again.

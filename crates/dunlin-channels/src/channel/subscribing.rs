@@ -18,7 +18,7 @@ use crate::pages::{self, Older, Window};
 use crate::payloads::Subscribe;
 use crate::refusal;
 use crate::removal::Removal;
-use crate::rules::Basis;
+use crate::rules::{Basis, Entrant};
 
 /// The result of a permission check.
 pub(super) struct Permit {
@@ -29,6 +29,8 @@ pub(super) struct Permit {
     claims: Option<Claims>,
     /// The result of the read of older items, if the channel was known to lack some.
     window: Option<Option<Window>>,
+    /// Set by the check of an entrance.
+    entrant: Option<Box<Entrant>>,
 }
 
 impl Permit {
@@ -51,11 +53,17 @@ impl Permit {
         };
         let grant = namespace.check(session, &ask.key, ask.data.take()).await.map_err(refused)?;
         // The check may log a guest in.
-        let uid = user.or_else(|| session.uid()).map(|uid| Box::from(&*uid));
+        let uid = match &grant.entrant {
+            Some(entrant) => entrant.user.clone(),
+            None => user.or_else(|| session.uid()).map(|uid| Box::from(&*uid)),
+        };
         let is_listed = rules.has_presence && uid.is_some() && !grant.is_hidden;
         let info = grant.info.as_ref().filter(|_| is_listed).map(Info::new).transpose();
-        let info =
-            info.map_err(|error| refused(Error::internal("the granted info is invalid").with_cause(error)))?;
+        let info = info.map_err(|error| match grant.entrant {
+            // Its client has sent the info.
+            Some(_) => refused(error),
+            None => refused(Error::internal("the granted info is invalid").with_cause(error)),
+        })?;
         let may_send = grant.may_send.unwrap_or(rules.may_send);
         let subscription = Subscription { uid, is_listed, may_send, data, lingers: false };
 
@@ -64,7 +72,7 @@ impl Permit {
         if let Some(older) = history.and_then(|history| older(namespace, &lock(&history), &mut ask)) {
             window = Some(namespace.read_older(&ask, older).await?);
         }
-        Ok(Self { subscription, info, began, claims, window })
+        Ok(Self { subscription, info, began, claims, window, entrant: grant.entrant })
     }
 
     /// Fails if the permission may have ended since its check began.
@@ -72,7 +80,8 @@ impl Permit {
         if let Some(patterns) = &place.namespace.rules.patterns {
             patterns.check(session, &place.name)?;
         }
-        let Some(uid) = self.subscription.uid.as_deref() else { return Ok(()) };
+        let uid = self.subscription.uid.as_deref().filter(|_| self.entrant.is_none());
+        let Some(uid) = uid else { return Ok(()) };
         if session.uid().as_deref() != Some(uid) {
             return Err(refusal::again("the user logged out while the permission was checked"));
         }
@@ -100,6 +109,12 @@ impl Channel {
         mut permit: Permit,
     ) -> Result<Reply> {
         self.load().await?;
+        let client = permit.entrant.as_mut().and_then(|entrant| entrant.client.take());
+        let marked = client.as_ref().zip(self.bookmarks.as_ref()).filter(|_| ask.since.is_none());
+        let bookmark = marked.and_then(|(client, bookmarks)| bookmarks.find(session.id(), client.mark));
+        if let Some(bookmark) = &bookmark {
+            (ask.since, permit.window) = (Some(bookmark.position), None);
+        }
         if let Some(since) = ask.since {
             self.reach(room, since, CATCH_UP_PAGES_MAX).await?;
         }
@@ -117,6 +132,9 @@ impl Channel {
         if self.members.subscription(session.id()).is_some() && !room.contains(session) {
             return Err(refusal::again("the earlier subscription is ending"));
         }
+        if permit.entrant.is_some() {
+            self.check_list(&permit.subscription)?;
+        }
         result.into_iter().for_each(|result| namespace.count_subscription(result));
         self.checked_at = match self.members.session_count() {
             0 => Some(permit.began),
@@ -130,6 +148,13 @@ impl Channel {
         }
         self.members.handle_subscribe(session.id(), permit.subscription, permit.info);
         self.quiet = None;
+        let answer = match permit.entrant {
+            Some(entrant) => {
+                self.alias = entrant.alias.map(|key| namespace.channel(&key).into());
+                self.welcome(session.id(), (client, bookmark), &answer)?
+            }
+            None => answer,
+        };
         self.settle(room).map(|()| answer)
     }
 }
