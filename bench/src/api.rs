@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use ring::hmac;
 
 use crate::dialect::Transport;
 
@@ -24,9 +25,12 @@ pub(crate) struct ApiPlan {
 
 #[derive(Debug)]
 pub(crate) struct Api {
+    addr: SocketAddr,
     stream: BufReader<TcpStream>,
     /// The headers of a request, up to the value of its length.
     headers: String,
+    /// The key, with which a request of Pusher's protocol is signed.
+    pub(crate) secret: Box<hmac::Key>,
     /// Transport of the server's clients.
     pub(crate) transport: Transport,
 }
@@ -43,15 +47,26 @@ impl Api {
     }
 
     fn connect(api: SocketAddr, key: &str, transport: Transport) -> Result<Self> {
+        let key_header = if transport.is_of_centrifugo() { "x-api-key:" } else { "authorization: Bearer" };
+        let close = if transport == Transport::Pusher { "connection: close\r\n" } else { "" };
+        let headers = format!(
+            "host: {api}\r\n{close}{key_header} {key}\r\ncontent-type: application/json\r\ncontent-length: "
+        );
+        let secret = Box::new(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()));
+        Ok(Self { addr: api, stream: Self::dial(api)?, headers, secret, transport })
+    }
+
+    fn dial(api: SocketAddr) -> Result<BufReader<TcpStream>> {
         let stream = TcpStream::connect(api).context("cannot connect to the server API")?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;
-        let key_header =
-            if transport == Transport::Centrifugo { "x-api-key:" } else { "authorization: Bearer" };
-        let headers = format!(
-            "host: {api}\r\n{key_header} {key}\r\ncontent-type: application/json\r\ncontent-length: "
-        );
-        Ok(Self { stream: BufReader::new(stream), headers, transport })
+        Ok(BufReader::new(stream))
+    }
+
+    /// Replaces the connection.
+    pub(crate) fn reconnect(&mut self) -> Result<()> {
+        self.stream = Self::dial(self.addr)?;
+        Ok(())
     }
 
     /// Sends a request, without waiting for its response.

@@ -1,7 +1,7 @@
-//! Loads of channels, which are the same for dunlin and Centrifugo: items come from the server API, and subscribers read JSON over WebSocket.
+//! Loads of channels, which are the same for dunlin and its peers: items come from an HTTP API, and subscribers read JSON over WebSocket or as events.
 //!
 //! - `channels/item.rs`: the body of an item. `channels/api.rs`: a publish by the server API. `channels/subscribers.rs`: checks what arrives.
-//! - `channels/publish.rs`: publishes with their deliveries. This file has the two other loads: recovery, and memory.
+//! - `channels/publish.rs`: publishes with their deliveries. This file has the other loads: recovery, and memory.
 
 mod api;
 pub(crate) mod item;
@@ -31,7 +31,7 @@ const FIRST_CHANNELS: usize = 200;
 /// Pause before memory is read, in which the server finishes its work.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
 
-/// Options of [`recover`] and [`memory`].
+/// Options of [`recover`], [`memory`] and [`idle`].
 #[derive(Debug, Clone, clap::Args)]
 pub struct ClientsPlan {
     #[command(flatten)]
@@ -84,4 +84,24 @@ pub fn memory(engine: &mut Engine, meters: &Meters, plan: &ClientsPlan) -> Resul
     let (before, after) = (rss_with(0..FIRST_CHANNELS)?, rss_with(FIRST_CHANNELS..FIRST_CHANNELS + count)?);
     let bytes_per_channel = Some(growth_per(before, after, count as u64));
     Ok(Report { bytes_per_channel, ..subscribers.report(engine, 0) })
+}
+
+/// Clients connect and subscribe to one channel, which has no items.
+///
+/// # Errors
+///
+/// As of [`memory`].
+pub fn idle(engine: &mut Engine, meters: &Meters, plan: &ClientsPlan) -> Result<Report> {
+    let end = FIRST_CHANNELS + plan.clients;
+    let mut subscribers = Subscribers::new(1, end)?;
+    let mut rss_with = |conns: Range<usize>| {
+        for first in conns.clone().step_by(SUBSCRIBES_AT_ONCE) {
+            subscribers.connect(engine, first..conns.end.min(first + SUBSCRIBES_AT_ONCE))?;
+        }
+        engine.run_for(&mut subscribers, SETTLE_TIME)?;
+        anyhow::Ok(meters.rss()?)
+    };
+    let (before, after) = (rss_with(0..FIRST_CHANNELS)?, rss_with(FIRST_CHANNELS..end)?);
+    let bytes_per_member = Some(growth_per(before, after, plan.clients as u64));
+    Ok(Report { bytes_per_member, ..subscribers.report(engine, 0) })
 }

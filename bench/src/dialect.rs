@@ -58,6 +58,12 @@ pub enum Transport {
     SocketIo,
     /// The messages of Colyseus in binary WebSocket messages.
     Colyseus,
+    /// Pusher's protocol in WebSocket text messages.
+    Pusher,
+    /// Server-Sent Events of dunlin, which clients only read.
+    Events,
+    /// The same of Centrifugo.
+    CentrifugoEvents,
 }
 
 impl Transport {
@@ -67,13 +73,26 @@ impl Transport {
         matches!(self, Self::Tcp | Self::Ws)
     }
 
+    /// Whether the connection is the response to a GET, whose path names its channel.
+    #[must_use]
+    pub const fn is_event_stream(self) -> bool {
+        matches!(self, Self::Events | Self::CentrifugoEvents)
+    }
+
+    /// Whether the server is Centrifugo.
+    #[must_use]
+    pub const fn is_of_centrifugo(self) -> bool {
+        matches!(self, Self::Centrifugo | Self::CentrifugoEvents)
+    }
+
     /// Path of the upgrade request, unless each connection has its own.
     #[must_use]
     pub const fn path(self) -> &'static str {
         match self {
             Self::Centrifugo => "/connection/websocket",
             Self::SocketIo => "/socket.io/?EIO=4&transport=websocket",
-            Self::Tcp | Self::Ws | Self::Colyseus => "/",
+            Self::Pusher => "/app/bench?protocol=7",
+            Self::Tcp | Self::Ws | Self::Colyseus | Self::Events | Self::CentrifugoEvents => "/",
         }
     }
 }
@@ -140,7 +159,7 @@ impl Outbox<'_> {
             Transport::Centrifugo => self.put_text(r#"{"id":1,"connect":{}}"#),
             Transport::SocketIo => self.put_text("40"),
             // The server begins.
-            Transport::Colyseus => {}
+            Transport::Colyseus | Transport::Pusher | Transport::Events | Transport::CentrifugoEvents => {}
         }
     }
 
@@ -149,7 +168,7 @@ impl Outbox<'_> {
         match self.dialect.transport {
             Transport::Tcp | Transport::Ws => self.put_packet(kind::ACK, &[], &[]),
             Transport::Colyseus => self.put_frame(OPCODE_BINARY_FIN, &[COLYSEUS_JOIN]),
-            Transport::Centrifugo | Transport::SocketIo => {}
+            _ => {}
         }
     }
 
@@ -158,9 +177,9 @@ impl Outbox<'_> {
         match self.dialect.transport {
             Transport::Tcp | Transport::Ws => self.put_packet(kind::HEARTBEAT, &[], &[]),
             Transport::SocketIo => self.put_text("3"),
-            Transport::Colyseus => self.put_frame(OPCODE_PONG_FIN, &[]),
+            Transport::Colyseus | Transport::Pusher => self.put_frame(OPCODE_PONG_FIN, &[]),
             // Its pings are set to be rarer than a run is long.
-            Transport::Centrifugo => {}
+            Transport::Centrifugo | Transport::CentrifugoEvents | Transport::Events => {}
         }
     }
 

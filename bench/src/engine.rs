@@ -337,7 +337,11 @@ impl Engine {
             conn.stage = Stage::Upgrading;
             let mut bytes = Vec::new();
             let path = conn.path.as_deref().unwrap_or_else(|| dialect.transport.path());
-            put_upgrade_request(target, path, &mut bytes).map_err(io::Error::other)?;
+            if dialect.transport.is_event_stream() {
+                write!(bytes, "GET {path} HTTP/1.1\r\nhost: {target}\r\n\r\n")?;
+            } else {
+                put_upgrade_request(target, path, &mut bytes).map_err(io::Error::other)?;
+            }
             return conn.write(&bytes);
         }
         self.begin_handshake(index)
@@ -464,7 +468,9 @@ impl Engine {
             self.conns[index].tail.extend_from_slice(input);
             return Ok(false);
         };
-        head.check_response(UPGRADE_KEY).map_err(io::Error::other)?;
+        if head.status != 200 || !self.dialect.transport.is_event_stream() {
+            head.check_response(UPGRADE_KEY).map_err(io::Error::other)?;
+        }
         *input = input.get(head_len..).unwrap_or_default();
         self.begin_handshake(index)?;
         Ok(true)

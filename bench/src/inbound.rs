@@ -23,7 +23,7 @@ pub enum Inbound<'a> {
     },
     /// A push with any route.
     Push(&'a [u8]),
-    /// An acknowledgement from a server that can resume sessions, or the greeting of socket.io. The load ignores both.
+    /// An acknowledgement from a server that can resume sessions, the greeting of socket.io, or a comment in a stream. The load ignores them.
     Received,
     /// A returned control packet of a raw peer.
     Steered,
@@ -46,13 +46,15 @@ pub fn next_packet<'a>(dialect: Dialect, input: &mut &'a [u8]) -> Result<Option<
         Transport::SocketIo => {
             return next_frame(input, OPCODE_TEXT_FIN)?.map(understand_socket_io).transpose();
         }
+        Transport::Colyseus | Transport::Pusher if input.starts_with(&[OPCODE_PING_FIN, 0]) => {
+            *input = &input[2..];
+            return Ok(Some(Inbound::Heartbeat));
+        }
         Transport::Colyseus => {
-            if let Some(rest) = input.strip_prefix(&[OPCODE_PING_FIN, 0]) {
-                *input = rest;
-                return Ok(Some(Inbound::Heartbeat));
-            }
             return next_frame(input, OPCODE_BINARY_FIN)?.map(understand_colyseus).transpose();
         }
+        Transport::Pusher => return Ok(next_frame(input, OPCODE_TEXT_FIN)?.map(understand_pusher)),
+        Transport::Events | Transport::CentrifugoEvents => return Ok(next_event(input)),
     };
     // Old clients require this.
     if packet.is_some_and(|packet| packet_len(packet) != Some(packet.len())) {
@@ -108,6 +110,33 @@ fn understand_centrifugo(text: &[u8]) -> Inbound<'_> {
     } else {
         Inbound::Push(text)
     }
+}
+
+fn contains(text: &[u8], part: &str) -> bool {
+    str::from_utf8(text).is_ok_and(|text| text.contains(part))
+}
+
+fn understand_pusher(text: &[u8]) -> Inbound<'_> {
+    if text.contains(&b'#') {
+        Inbound::Push(text)
+    } else if contains(text, "pusher:connection_established") {
+        Inbound::Handshake(text)
+    } else {
+        Inbound::Reply { id: 0, body: text }
+    }
+}
+
+/// Removes one event from a stream. The sizes of chunks, which Centrifugo sends between events, stay in its text.
+fn next_event<'a>(input: &mut &'a [u8]) -> Option<Inbound<'a>> {
+    let event;
+    (event, *input) = input.split_at(input.windows(2).position(|end| end == b"\n\n")? + 2);
+    Some(if event.contains(&b'#') {
+        Inbound::Push(event)
+    } else if contains(event, "$open") || contains(event, r#""subs":"#) {
+        Inbound::Handshake(event)
+    } else {
+        Inbound::Received
+    })
 }
 
 /// Reads a message of socket.io. Bodies include the id or the name of the event.

@@ -64,7 +64,8 @@ enum AreaName {
     Registry(AreaArguments),
     /// Synchronized state of rooms beside Colyseus: bytes, and processor time of server and JavaScript client.
     State(AreaArguments),
-    /// Channels compared with Centrifugo: publishes with history, recovery, memory, PostgreSQL, three nodes.
+    /// Channels compared with Centrifugo and Sockudo: publishes, recovery, memory, PostgreSQL, three nodes,
+    /// Server-Sent Events, Pusher's protocol.
     Channels(AreaArguments),
     /// Costs at 1, 10 and 100 times a common size.
     Scale(scale::ScaleArguments),

@@ -1,6 +1,10 @@
-//! A publish by the server API of dunlin or Centrifugo.
+//! A publish by the server API of dunlin or Centrifugo, or by the HTTP API of Pusher's protocol.
+
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
+use md5::{Digest as _, Md5};
+use ring::hmac;
 use serde::Deserialize;
 
 use super::NAMESPACE;
@@ -19,7 +23,7 @@ pub(super) enum Position {
 impl Api {
     /// Publishes an item and waits for the answer.
     pub(super) fn publish(&mut self, channel: usize, body: &str) -> Result<Position> {
-        let (path, fields) = if self.transport == Transport::Centrifugo {
+        let (path, fields) = if self.transport.is_of_centrifugo() {
             ("/api/publish", r#""data":"#)
         } else {
             ("/v1/publish", r#""event":"onLine","body":"#)
@@ -28,4 +32,26 @@ impl Api {
         let answer = self.receive()?;
         serde_json::from_str(&answer).with_context(|| format!("a publish was answered with {answer}"))
     }
+
+    /// Like [`publish`](Self::publish), also for a server whose answer has no position.
+    pub(super) fn trigger(&mut self, channel: usize, body: &str) -> Result<()> {
+        if self.transport != Transport::Pusher {
+            return self.publish(channel, body).map(drop);
+        }
+        let json =
+            serde_json::json!({ "name": "onLine", "channel": channel.to_string(), "data": body }).to_string();
+        let (time, md5) = (SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs(), hex(&Md5::digest(&json)));
+        let path = format!("/apps/{NAMESPACE}/events");
+        let query = format!("auth_key={NAMESPACE}&auth_timestamp={time}&auth_version=1.0&body_md5={md5}");
+        let signature = hex(hmac::sign(&self.secret, format!("POST\n{path}\n{query}").as_bytes()).as_ref());
+        // Sockudo closes the connection after each response, so both servers get a new one.
+        self.reconnect()?;
+        self.send(&format!("{path}?{query}&auth_signature={signature}"), &json)?;
+        self.receive().map(drop)
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }

@@ -59,8 +59,7 @@ struct Publisher {
 pub fn run(engine: &mut Engine, meters: &Meters, plan: &PublishPlan) -> Result<Report> {
     let count = plan.channels * plan.subscribers;
     let mut subscribers = Subscribers::new(plan.channels, plan.subscribers)?;
-    engine.open(count)?;
-    subscribers.subscribe(engine, 0..count, None)?;
+    subscribers.connect(engine, 0..count)?;
     let (mut publishers, period) = (Vec::new(), Duration::from_millis(plan.period_ms));
     for channel in 0..plan.channels {
         let (sender, deliveries) = plan.paced.then(|| sync_channel(1)).unzip();
@@ -118,7 +117,7 @@ impl Publisher {
             due += self.period;
             self.published += 1;
             let body = item::body(self.channel, self.published, origin.elapsed());
-            self.apis[0].publish(self.channel, &body)?;
+            self.apis[0].trigger(self.channel, &body)?;
             self.apis.rotate_left(1);
             if self.deliveries.as_ref().is_some_and(|deliveries| deliveries.recv_timeout(PATIENCE).is_err()) {
                 break;

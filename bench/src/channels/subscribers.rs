@@ -55,6 +55,21 @@ impl Subscribers {
         })
     }
 
+    /// Opens these connections, and subscribes them.
+    pub(super) fn connect(&mut self, engine: &mut Engine, conns: Range<usize>) -> Result<()> {
+        let transport = engine.dialect.transport;
+        let path = |conn: usize| match (transport, conn / self.each) {
+            (Transport::Events, key) => Some(format!("/events?channel={NAMESPACE}:{key}")),
+            (Transport::CentrifugoEvents, key) => Some(format!(
+                "/connection/uni_sse?cf_connect=%7B%22subs%22:%7B%22{NAMESPACE}:{key}%22:%7B%7D%7D%7D"
+            )),
+            _ => None,
+        };
+        engine.paths = conns.clone().filter_map(path).collect();
+        engine.open(conns.len())?;
+        if transport.is_event_stream() { Ok(()) } else { self.subscribe(engine, conns, None) }
+    }
+
     /// Subscribes these connections at once, and waits for all answers.
     pub(super) fn subscribe(
         &mut self,
@@ -124,7 +139,12 @@ impl Job for Subscribers {
             Inbound::Push(body) => self.receive_items(conn, body, now),
             Inbound::Reply { body, .. } => {
                 self.answered += 1;
-                if !body.starts_with(br#"{"position":"#) && !body.starts_with(br#"{"id":2,"subscribe":"#) {
+                let starts = [
+                    r#"{"position":"#,
+                    r#"{"id":2,"subscribe":"#,
+                    r#"{"event":"pusher_internal:subscription_s"#,
+                ];
+                if !starts.iter().any(|start| body.starts_with(start.as_bytes())) {
                     self.refusal.get_or_insert_with(|| String::from_utf8_lossy(body).into_owned());
                 }
                 self.receive_items(conn, body, now);
@@ -146,6 +166,8 @@ fn put_subscribe(out: &mut Outbox<'_>, channel: usize, since: Option<&Position>)
     };
     if out.dialect.transport == Transport::Centrifugo {
         out.put_text(&format!(r#"{{"id":2,"subscribe":{{"channel":"{NAMESPACE}:{channel}"{since}}}}}"#));
+    } else if out.dialect.transport == Transport::Pusher {
+        out.put_text(&format!(r#"{{"event":"pusher:subscribe","data":{{"channel":"{channel}"}}}}"#));
     } else {
         let body = format!(r#"{{"key":"{channel}"{since}}}"#);
         out.put_request(0, &format!("$channel:{NAMESPACE}.subscribe"), body.as_bytes());

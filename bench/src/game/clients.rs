@@ -126,6 +126,8 @@ fn put_join(out: &mut Outbox<'_>, route: &str, key: usize) {
         }
         Transport::SocketIo => out.put_text(&format!(r#"420["{route}","{key}"]"#)),
         Transport::Colyseus => out.put_colyseus_message(method_of(route), &[]),
+        // Only the loads of channels have these.
+        Transport::Pusher | Transport::Events | Transport::CentrifugoEvents => {}
     }
 }
 
@@ -138,6 +140,8 @@ pub(super) fn put_call(out: &mut Outbox<'_>, route: &str, stamp: Stamp) {
         }
         Transport::SocketIo => out.put_text(&format!(r#"42{}["{route}",{}]"#, stamp.number, stamp.json())),
         Transport::Colyseus => out.put_colyseus_message(method_of(route), &stamp.message_pack()),
+        // Only the loads of channels have these.
+        Transport::Pusher | Transport::Events | Transport::CentrifugoEvents => {}
     }
 }
 
@@ -148,6 +152,8 @@ pub(super) fn put_notify(out: &mut Outbox<'_>, route: &str, stamp: Stamp) {
         Transport::Centrifugo => out.put_text(&format!(r#"{{"id":2,"publish":{}}}"#, publication(stamp))),
         Transport::SocketIo => out.put_text(&format!(r#"42["{route}",{}]"#, stamp.json())),
         Transport::Colyseus => out.put_colyseus_message(method_of(route), &stamp.message_pack()),
+        // Only the loads of channels have these.
+        Transport::Pusher | Transport::Events | Transport::CentrifugoEvents => {}
     }
 }
 

@@ -22,6 +22,8 @@
 //! | `jwt` | no | `clients.jwt` |
 //! | `otel` | no | `log.traces` |
 //! | `postgres` | no | `store.postgres_url_file`, `store.postgres_url`, `cluster.registry` |
+//! | `pusher` | no | `pusher` |
+//! | `sse` | no | `sse` |
 //!
 //! The feature `gen` adds the command `gen`, which writes typed clients.
 //!

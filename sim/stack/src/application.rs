@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use dunlin::service::MeterLayer;
 use dunlin::{Admitted, App, Event, HandshakeRequest, Logins, Resume, Session};
+use dunlin_entrances::Sse;
 use dunlin_jwt::Claims;
 use serde::{Deserialize, Serialize};
 
@@ -208,6 +209,9 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: 
     }
     if plan.trouble.is_some() {
         app = if role.is_backend { probed::add_to(app, load) } else { app }.layer(MeterLayer::new(role.name));
+    }
+    if role.is_gate && plan.has_kiosk {
+        app = Sse::new("/events").add_to(app);
     }
     if role.is_gate && role.is_backend {
         app = app.route("Account.show", |session: Session| async move {

@@ -9,6 +9,7 @@
 //! - No call reaches a strict room after a later room with its key has answered.
 //! - No item of the channel is repeated, reordered or missing without a reset. A removed user gets no later item. After the faults presence equals the
 //!   subscribed users within 6 s plus `linger`.
+//! - The same holds for the items of a reader of Server-Sent Events.
 //! - An item of `send` has its user and one position. A removed user sends none.
 //! - Each item and answer of a stored channel is in the store. With a long history it causes no reset.
 //! - After a logout, a session gets no later item and no history of the earlier user's channel.
@@ -43,7 +44,7 @@ pub(crate) use self::trouble::RECOVERY;
 use self::trouble::TroubleHistory;
 use crate::application::secrets::{LOGGED_IN, hand_of, side_of};
 use crate::application::{Cause, Receipt, RoomId, Snapshot};
-use crate::observation::{AtKiosk, InChannel, InParlor, Observation, Seen};
+use crate::observation::{AtKiosk, AtReader, InChannel, InParlor, Observation, Seen};
 use crate::plan::{LoginRule, Plan, Scenario};
 use crate::player::Phase;
 use crate::tokens::uid;
@@ -90,6 +91,8 @@ pub struct Totals {
     pub probes: u64,
     /// Memberships that were followed from their first state to their removal or release.
     pub visits: u64,
+    /// Items that the reader of Server-Sent Events has received.
+    pub events: u64,
 }
 
 impl AddAssign for Totals {
@@ -108,6 +111,7 @@ impl AddAssign for Totals {
         self.logouts += other.logouts;
         self.probes += other.probes;
         self.visits += other.visits;
+        self.events += other.events;
     }
 }
 
@@ -228,6 +232,10 @@ impl Checker {
             Observation::Kiosk(seen) => self.handle_kiosk(*seen),
             Observation::Contender(user, seen) => {
                 self.queue.handle(self.phase, *user, seen).map_err(|error| format!("user {user}: {error}"))
+            }
+            Observation::Reader(seen) => {
+                self.totals.events += u64::from(matches!(seen, AtReader::Item { .. }));
+                self.channel.handle_reader(seen).map_err(|error| format!("the reader {error}"))
             }
             Observation::Track(seen) => self.track.handle(self.phase, *seen),
             Observation::Parlor(InParlor::StaleTimer) => Err("a replaced timer has run".to_owned()),

@@ -4,8 +4,9 @@
 //! process. `world` runs the nodes and applies the faults; `player` is a user with `dunlin-client`, who has a `seat` in each of their rooms and is a `subscriber` of a channel. The `checker`
 //! gets only what clients, the store and an operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests
 //! Raft. In some runs the registry is a `log` in a database. Some also have a `kiosk`, a client whose user
-//! changes and keeps a `diary`, a `visitor` of a room with a timer, a tied handle and a spectator, and a
-//! `runner` with numbered inputs. Others have a few users who are a `contender` in matchmaking.
+//! changes and keeps a `diary`, a `visitor` of a room with a timer, a tied handle and a spectator, a `runner`
+//! with numbered inputs, and a `reader` of Server-Sent Events. Others have a few users who are a `contender` in
+//! matchmaking.
 //!
 //! A run with a *trouble* has one part that is slow or half broken, and no other fault. There a `witness` at
 //! each gate measures how long its calls take, and `monitoring` reports what the alerts would.
@@ -31,6 +32,7 @@ mod node;
 mod observation;
 mod plan;
 mod player;
+mod reader;
 mod run;
 mod runner;
 mod seat;

@@ -132,11 +132,11 @@ fn run_seeds(arguments: &Arguments) -> bool {
     });
     let (errors, Totals { answers, pushes, resumes, notices, saves, values, items, resets, .. }) =
         (errors.into_inner(), totals);
-    let Totals { appends, sent_items, logouts, probes, visits, .. } = totals;
+    let Totals { appends, sent_items, logouts, probes, visits, events, .. } = totals;
     println!(
         "{count} seeds in {:.1} s, {errors} with an error; {answers} answers, {pushes} pushes, {resumes} resumes, {notices} notices of a \
          loss, {saves} saves, {values} synchronized values, {items} items ({sent_items} of clients), \
-         {appends} stored items, {resets} resets, {logouts} logouts, {visits} visits and {probes} probes checked",
+         {appends} stored items, {events} events of readers, {resets} resets, {logouts} logouts, {visits} visits and {probes} probes checked",
         begin.elapsed().as_secs_f64()
     );
     errors == 0

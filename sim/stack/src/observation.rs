@@ -29,6 +29,8 @@ pub(crate) enum Observation {
     Parlor(InParlor),
     /// By the runner.
     Track(OnTrack),
+    /// By the reader of Server-Sent Events.
+    Reader(AtReader),
     /// A node has ended after it was asked to stop.
     Stopped(Stopped),
     /// The node of the channel reports that a user has joined or left.
@@ -97,6 +99,20 @@ pub(crate) enum AtKiosk {
     DiaryErased {
         left: usize,
     },
+}
+
+/// An observation of the reader of Server-Sent Events.
+#[derive(Debug, Clone)]
+pub(crate) enum AtReader {
+    /// An ID without an item.
+    At(ChannelPosition),
+    Item {
+        position: ChannelPosition,
+        line: u64,
+    },
+    Reset(ChannelPosition),
+    /// A status after which a browser would not return.
+    Refused(String),
 }
 
 /// An observation of a contender.

@@ -20,7 +20,7 @@ use crate::checker::{Checker, RECOVERY, Totals};
 use crate::plan::{Fault, Plan, Scenario};
 use crate::player::{Phase, Player};
 use crate::world::World;
-use crate::{contender, kiosk, monitoring, runner, trace, visitor, witness};
+use crate::{contender, kiosk, monitoring, reader, runner, trace, visitor, witness};
 
 /// Time limit for each recovery. The longest pause of `stay` is 30 s.
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -113,6 +113,7 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
         world.outside.handle().spawn(kiosk::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
         world.outside.handle().spawn(visitor::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
         world.outside.handle().spawn(runner::run(world.balancer.clone(), phase.subscribe()));
+        world.outside.handle().spawn(reader::run(world.balancer.clone(), phase.subscribe()));
     }
     for user in contender::CONTENDERS.filter(|_| plan.has_queue) {
         let contender = contender::run(user, world.balancer.clone(), rng.fork(), phase.subscribe());

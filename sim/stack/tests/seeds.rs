@@ -36,6 +36,7 @@ fn assert_clean(seeds: Range<u64>) {
         totals.sent_items,
         totals.appends,
         totals.logouts,
+        totals.events,
     ];
     assert!(!counts.contains(&0), "a kind of event has never occurred: {totals:?}");
 }

@@ -1,8 +1,10 @@
 //! The area `channels`: publishes with history, recovery and memory compared with Centrifugo, and publishes to PostgreSQL also with `pgbench`.
 //!
-//! `channels/cluster.rs` starts three nodes, or three processes of Centrifugo with Redis.
+//! `channels/cluster.rs` starts three nodes, or three processes of Centrifugo with Redis. `channels/entrances.rs` has the trials of
+//! Server-Sent Events and of Pusher's protocol.
 
 mod cluster;
+mod entrances;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -23,6 +25,7 @@ use crate::lab::free_addrs;
 
 const COST: Metric = ("server_cpu_us_per_op", "us");
 const TOTAL: Metric = ("total_ms", "ms");
+const IDLE: Metric = ("bytes_per_member", "B");
 const MEMORY: Metric = ("bytes_per_channel", "B");
 
 /// Key of the server API of all servers, which listen only on the loopback.
@@ -34,10 +37,14 @@ const STATEMENT: &str = r##"SELECT dunlin.publish('bench:' || :client_id, 'onLin
 #[derive(Debug)]
 pub(crate) struct Channels;
 
-/// Where the history is.
+/// Where the history is, and who reads it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Store {
     Memory,
+    /// In memory, and the subscribers read Server-Sent Events.
+    Events,
+    /// In memory, and the clients have Pusher's protocol.
+    Pusher,
     /// On three nodes: in their memory, or for Centrifugo in Redis.
     Cluster,
     /// With the concurrency and the duration of the load, which `pgbench` repeats.
@@ -50,7 +57,7 @@ pub(crate) enum Store {
 impl Area for Channels {
     type Setting = Store;
     const NAME: &str = "channels";
-    const PEERS: &[Side] = &[Side::Centrifugo, Side::Pgbench];
+    const PEERS: &[Side] = &[Side::Centrifugo, Side::Pgbench, Side::Sockudo];
     const BINARIES: &[&str] = &["edge"];
     const BARS: &[Bar] = &[
         bar(("channels/publish/", ""), COST.0, Bound::Ratio(Side::Centrifugo, 0.5)),
@@ -59,14 +66,14 @@ impl Area for Channels {
         bar(("channels/recover/", ""), TOTAL.0, Bound::Ours(2_000.0)),
         bar(("channels/memory/", ""), MEMORY.0, Bound::Ours(3_000.0)),
         bar(("channels/postgres/", ""), RATE.0, Bound::RatioAtLeast(Side::Pgbench, 0.8)),
+        bar(("channels/sse/", ""), COST.0, Bound::Ratio(Side::Centrifugo, 0.5)),
+        bar(("channels/pusher/", ""), COST.0, Bound::Ratio(Side::Sockudo, 0.8)),
+        bar(("channels/", ""), IDLE.0, Bound::Ours(1_500.0)),
         bar(("channels/", ""), LOST.0, Bound::Ours(0.0)),
     ];
 
     fn trials(is_quick: bool) -> Vec<Trial<Store>> {
         let (seconds, clients) = if is_quick { (1, 1_000) } else { (2, 10_000) };
-        let publish = |channels: usize, subscribers: usize, seconds: u64| {
-            format!("publish --channels {channels} --subscribers {subscribers} --duration-ms {seconds}000")
-        };
         let mut trials = Vec::new();
         for (channels, subscribers) in [(16, 1), (16, 100), (1, clients)] {
             let load = publish(channels, subscribers, seconds) + " --paced";
@@ -91,14 +98,16 @@ impl Area for Channels {
             let metrics = [COST, RATE, P50, P99, LOST];
             trials.push(Trial { setting: Store::Cluster, runs: 5, ..trial(&name, &load, &metrics) });
         }
+        trials.extend(entrances::trials(seconds, clients));
         trials
     }
 
     fn prepare(programs: &Programs, side: Side) -> Result<()> {
-        if side == Side::Centrifugo {
-            return centrifugo::build(programs);
+        match side {
+            Side::Centrifugo => centrifugo::build(programs),
+            Side::Sockudo => entrances::build_sockudo(programs),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     fn drop_impossible(programs: &mut Programs, trials: &mut Vec<Trial<Store>>) {
@@ -114,14 +123,16 @@ impl Area for Channels {
     }
 
     fn measure_once(programs: &Programs, trial: &Trial<Store>, side: Side) -> Result<Reading> {
-        if trial.setting == Store::Cluster {
-            return cluster::measure(programs, trial, side);
+        match trial.setting {
+            Store::Cluster => return cluster::measure(programs, trial, side),
+            Store::Events | Store::Pusher => return entrances::measure(programs, trial, side),
+            Store::Memory | Store::Postgres { .. } => {}
         }
         let database = (trial.setting != Store::Memory).then(|| Postgres::start(programs)).transpose()?;
         let (url, [api]) = (database.as_ref().map(Postgres::url), free_addrs()?);
         let server = match side {
             Side::Centrifugo => start_centrifugo(programs, api, url)?,
-            _ => start_ours(programs, api, url)?,
+            _ => start_ours(programs, api, url.map(|url| format!("--postgres={url}")))?,
         };
         if let (Side::Pgbench, Some(database), Store::Postgres { publishers, seconds }) =
             (side, &database, trial.setting)
@@ -145,13 +156,24 @@ fn run(
     redis: Option<&Server>,
 ) -> Result<Reading> {
     let mut load = programs.command(programs.binary("edge"));
-    load.args(["load", "--transport", if side == Side::Centrifugo { "centrifugo" } else { "ws" }]);
+    let transport = match (trial.setting, side) {
+        (Store::Pusher, _) => "pusher",
+        (Store::Events, Side::Centrifugo) => "centrifugo-events",
+        (Store::Events, _) => "events",
+        (_, Side::Centrifugo) => "centrifugo",
+        _ => "ws",
+    };
+    load.args(["load", "--transport", transport]);
     load.args(servers.iter().flat_map(|(server, _)| server.load_arguments()));
     load.args(redis.map(|redis| format!("--pid={}", redis.pid())));
     load.args(["--limit-s", &trial.limit.as_secs().to_string()]).args(&trial.load);
     load.args(servers.iter().map(|(_, api)| format!("--api={api}"))).args(["--key", KEY]);
     let line = run_load(load, trial.limit)?;
     serde_json::from_str(&line).with_context(|| format!("the load printed {line:?}"))
+}
+
+fn publish(channels: usize, subscribers: usize, seconds: u64) -> String {
+    format!("publish --channels {channels} --subscribers {subscribers} --duration-ms {seconds}000")
 }
 
 fn trial(name: &str, load: &str, metrics: &[Metric]) -> Trial<Store> {
@@ -174,11 +196,11 @@ pub(super) fn write_keys(programs: &Programs) -> Result<PathBuf> {
     programs.write("api-keys.toml", &format!("[bench]\nsha256 = \"{digest:x}\"\n{rights}\n"))
 }
 
-fn start_ours(programs: &Programs, api: SocketAddr, database: Option<String>) -> Result<Server> {
+fn start_ours(programs: &Programs, api: SocketAddr, argument: Option<String>) -> Result<Server> {
     let keys = write_keys(programs)?;
     let mut command = programs.command(programs.binary("edge"));
     command.args(["channel-server", "--api", &api.to_string(), "--keys"]).arg(keys);
-    command.args(database.map(|url| format!("--postgres={url}")));
+    command.args(argument);
     programs.start(command, "channel-server")
 }
 

@@ -22,11 +22,16 @@ pub(crate) fn install() -> Result<()> {
 
 /// Installs a package of Debian, unless there is a program of its name.
 pub(crate) fn install_package(name: &str) -> Result<()> {
+    install_program(name, name)
+}
+
+/// The same for a program whose package has another name.
+pub(crate) fn install_program(name: &str, package: &str) -> Result<()> {
     if is_there(name) {
         return Ok(());
     }
     ensure!(is_there("apt-get"), "{name} is missing, and apt-get to install it");
-    for arguments in ["update -q", &format!("install -q -y --no-install-recommends {name}")] {
+    for arguments in ["update -q", &format!("install -q -y --no-install-recommends {package}")] {
         let mut apt = Command::new("apt-get");
         apt.args(arguments.split(' ')).env("DEBIAN_FRONTEND", "noninteractive");
         output(apt, INSTALL_TIME).with_context(|| format!("cannot install {name}"))?;

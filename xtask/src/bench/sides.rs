@@ -39,6 +39,8 @@ pub(crate) enum Side {
     Centrifugo,
     /// `channels`: pgbench, which calls the SQL function for publishing without a node.
     Pgbench,
+    /// `channels`: Sockudo, a server of Pusher's protocol.
+    Sockudo,
 }
 
 impl Side {
@@ -68,6 +70,7 @@ impl Side {
             Self::SocketIo => "socket-io",
             Self::Centrifugo => "centrifugo",
             Self::Pgbench => "pgbench",
+            Self::Sockudo => "sockudo",
         }
     }
 }

@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 42] = [
+const ARROWS: [Arrows; 43] = [
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
     Arrows::of("dunlin-ids", &[], &[]),
@@ -92,6 +92,12 @@ const ARROWS: [Arrows; 42] = [
         ],
         &["dunlin-client"],
     ),
+    // Its tests have both features.
+    Arrows::of(
+        "dunlin-entrances",
+        &["dunlin", "dunlin-bridge", "dunlin-channels", "dunlin-reach", "dunlin-wire"],
+        &["dunlin-entrances"],
+    ),
     Arrows::of(
         "dunlin-admin",
         &[
@@ -129,6 +135,7 @@ const ARROWS: [Arrows; 42] = [
             "dunlin-bridge",
             "dunlin-channels",
             "dunlin-dev",
+            "dunlin-entrances",
             "dunlin-etcd",
             "dunlin-files",
             "dunlin-gen",
@@ -177,6 +184,7 @@ const ARROWS: [Arrows; 42] = [
             "dunlin-api",
             "dunlin-bridge",
             "dunlin-channels",
+            "dunlin-entrances",
             "dunlin-etcd",
             "dunlin-http",
             "dunlin-node",
@@ -197,6 +205,7 @@ const ARROWS: [Arrows; 42] = [
             "dunlin-channels",
             "dunlin-client",
             "dunlin-cluster",
+            "dunlin-entrances",
             "dunlin-jwt",
             "dunlin-matchmaking",
             "dunlin-registry",

@@ -11,6 +11,7 @@ use dunlin_api::{Api, ApiConfig, ServerApi as _};
 use dunlin_bench::channels::{HISTORY_AGE, HISTORY_COUNT, NAMESPACE};
 use dunlin_bench::serve;
 use dunlin_channels::{ChannelRules, WithChannels as _};
+use dunlin_entrances::{Pusher, Sse};
 use dunlin_postgres::Postgres;
 use tokio::runtime::Builder;
 
@@ -26,6 +27,9 @@ pub(super) struct Arguments {
     /// URL of the PostgreSQL database for the history. Without it the history is in memory.
     #[arg(long)]
     postgres: Option<String>,
+    /// Secret of Pusher's protocol. With it the clients' port also serves that, and Server-Sent Events.
+    #[arg(long)]
+    entrances: Option<String>,
 }
 
 /// Serves until standard input ends.
@@ -39,6 +43,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
             let postgres = Postgres::new(url)?;
             postgres.prepare(true).await?;
             (app, rules) = (app.history_store(postgres), rules.stored());
+        }
+        if let Some(secret) = &arguments.entrances {
+            app = Pusher::new(NAMESPACE, NAMESPACE, secret).add_to(Sse::new("/events").add_to(app))?;
         }
         let node = Arc::new(app.channels(NAMESPACE, rules).start().await.context("cannot start")?);
         admin.watch("channels", &node);

@@ -66,6 +66,8 @@ enum Work {
     Recover(ClientsPlan),
     /// Memory of channels with one member.
     Channels(ClientsPlan),
+    /// Memory of the subscribers of one channel, with their connections.
+    Subscribers(ClientsPlan),
     /// Calls, ticks and pushes of a game server.
     Game(GamePlan),
 }
@@ -92,6 +94,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
         Work::Publish(ref plan) => publish::run(&mut engine, &meters, plan),
         Work::Recover(ref plan) => channels::recover(&mut engine, &meters, plan),
         Work::Channels(ref plan) => channels::memory(&mut engine, &meters, plan),
+        Work::Subscribers(ref plan) => channels::idle(&mut engine, &meters, plan),
         Work::Game(ref plan) => plan.run(&mut engine, &meters),
     }?;
     report.print()

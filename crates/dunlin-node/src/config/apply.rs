@@ -140,6 +140,10 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
         app = apply(app, config)?;
     }
     app = super::channels::apply(app, config)?;
+    #[cfg(any(feature = "pusher", feature = "sse"))]
+    {
+        app = super::entrances::apply(app, config)?;
+    }
     let mut cluster =
         config.cluster.listen.as_deref().map(|listen| self::config(&name, listen, &config.cluster));
     app = super::store::apply(app, config, cluster.as_mut()).await?;

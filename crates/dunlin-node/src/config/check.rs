@@ -118,6 +118,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
         checker.problems.extend(problems(config));
     }
     checker.problems.extend(super::channels::problems(config));
+    checker.problems.extend(super::entrances::problems(config));
     checker.problems.extend(super::store::problems(config));
     let hiding = Hiding::of(config);
     for problem in &mut checker.problems {

@@ -4,7 +4,7 @@ use super::check::Problem;
 use super::sections::Config;
 
 /// The features, and whether the program has each.
-const FEATURES: [(&str, bool); 7] = [
+const FEATURES: [(&str, bool); 9] = [
     ("api", cfg!(feature = "api")),
     ("etcd", cfg!(feature = "etcd")),
     ("http-services", cfg!(feature = "http-services")),
@@ -12,6 +12,8 @@ const FEATURES: [(&str, bool); 7] = [
     ("nano", cfg!(feature = "nano")),
     ("otel", cfg!(feature = "otel")),
     ("postgres", cfg!(feature = "postgres")),
+    ("pusher", cfg!(feature = "pusher")),
+    ("sse", cfg!(feature = "sse")),
 ];
 
 /// Returns an error for each setting whose feature is off. Other code ignores such a setting.
@@ -31,6 +33,8 @@ fn problems_with(config: &Config, features: &[(&str, bool)]) -> Vec<Problem> {
         ("cluster.registry", cluster.registry.is_some(), "postgres"),
         ("http_services", !config.http_services.is_empty(), "http-services"),
         ("log.traces", log.traces.is_some(), "otel"),
+        ("pusher", config.pusher.is_some(), "pusher"),
+        ("sse", config.sse.is_some(), "sse"),
         ("store.postgres_url", store.postgres_url.is_some(), "postgres"),
         ("store.postgres_url_file", store.postgres_url_file.is_some(), "postgres"),
         ("webhooks", !config.webhooks.is_empty(), "http-services"),
@@ -94,6 +98,8 @@ mod tests {
             ("cluster.registry = 'postgres'", "postgres"),
             ("http_services.Chat = { url = 'a', secret_file = 'a' }", "http-services"),
             ("log.traces = 'a'", "otel"),
+            ("pusher = { app_id = 'a', key = 'a', secret_file = 'a' }", "pusher"),
+            ("sse = {}", "sse"),
             ("store.postgres_url = 'a'", "postgres"),
             ("store.postgres_url_file = 'a'", "postgres"),
             ("webhooks.app = { url = 'a', secret_file = 'a' }", "http-services"),

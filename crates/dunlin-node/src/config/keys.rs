@@ -46,7 +46,7 @@ impl Key {
     pub(super) fn names_secret_file(&self) -> bool {
         self.name().ends_with("_file")
             || self.name().ends_with("_files")
-            || matches!(self.name(), "key" | "keys")
+            || (matches!(self.name(), "key" | "keys") && self.path != "pusher.key")
     }
 
     /// Whether the operator chooses the name at this position of a path to the key or into its table.

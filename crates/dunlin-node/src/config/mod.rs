@@ -5,7 +5,7 @@
 //! - `keys.rs`: every key by itself, and the table in `docs/configuration.md`.
 //! - `secrets.rs`: keeps secrets in settings out of all output. `readers.rs`: files that a node may not be allowed to read.
 //! - `check.rs`: finds settings that cannot work. `apply.rs` applies settings to an application.
-//! - `api.rs`, `channels.rs`, `dev.rs`, `etcd.rs`, `http_services.rs`, `login.rs`, `registry.rs`, `store.rs`, `tokens.rs`, `webhooks.rs`: one section each, with its type, its
+//! - `api.rs`, `channels.rs`, `dev.rs`, `entrances.rs`, `etcd.rs`, `http_services.rs`, `login.rs`, `registry.rs`, `store.rs`, `tokens.rs`, `webhooks.rs`: one section each, with its type, its
 //!   check and its application. `endpoint.rs` has what the sections of web applications share. `features.rs` refuses a section whose feature is off.
 
 mod api;
@@ -15,6 +15,7 @@ mod channels;
 mod check;
 mod dev;
 mod endpoint;
+mod entrances;
 mod etcd;
 mod features;
 mod file;
@@ -43,6 +44,7 @@ pub use self::check::{Problem, Severity};
 pub(crate) use self::check::{missing_services, problems};
 pub use self::dev::DevSection;
 pub use self::endpoint::{EmptyValues, NullUid};
+pub use self::entrances::{PusherSection, SseSection};
 pub use self::etcd::{EtcdSection, EtcdTlsSection};
 pub use self::http_services::HttpServiceSection;
 pub(crate) use self::keys::{changed, table};

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::api::ApiSection;
 use super::channels::ChannelSection;
 use super::dev::DevSection;
+use super::entrances::{PusherSection, SseSection};
 use super::etcd::EtcdSection;
 use super::http_services::HttpServiceSection;
 use super::lists::{list, some_list};
@@ -46,6 +47,10 @@ pub struct Config {
     pub webhooks: BTreeMap<String, WebhookSection>,
     /// Namespaces of channels, by their names.
     pub channels: BTreeMap<String, ChannelSection>,
+    /// Server-Sent Events, by which pages read channels without a library.
+    pub sse: Option<SseSection>,
+    /// Pusher's protocol, for Laravel Echo and the libraries of Pusher. Each gate of a cluster needs the same.
+    pub pusher: Option<PusherSection>,
     /// The store of saved rooms and stored channels.
     pub store: StoreSection,
     /// The playground of the command `dev`.

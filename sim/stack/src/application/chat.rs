@@ -15,6 +15,7 @@ use crate::balancer::lock;
 use crate::bug::Bug;
 use crate::observation::Observation;
 use crate::plan::Plan;
+use crate::reader::READER;
 use crate::store::{Histories, Store};
 use crate::{tokens, trace};
 
@@ -83,6 +84,7 @@ pub(super) fn add_to(app: App, plan: &Plan, store: &Store, bans: &Bans) -> App {
             Some(uid) if Bug::UserNotListed.is_planted() && tokens::user_of(&uid) == 1 => {
                 Ok(Grant::new().may_send(true).hidden())
             }
+            Some(uid) if tokens::user_of(&uid) == READER => Ok(Grant::new().hidden()),
             Some(_) => Ok(Grant::new().may_send(true)),
         })
     });

@@ -12,7 +12,7 @@ use super::ensure;
 use crate::application::GRACE;
 use crate::application::chat::LINGER;
 use crate::balancer::HALF_OPEN;
-use crate::observation::InChannel;
+use crate::observation::{AtReader, InChannel};
 use crate::plan::{Chat, LoginRule, Plan, Scenario};
 
 /// Time after the faults, and after a user's last change, by which presence is right.
@@ -62,6 +62,9 @@ pub(super) struct ChannelHistory {
     answers: BTreeMap<u64, ChannelPosition>,
     /// The position of the channel after the last item.
     newest: Option<ChannelPosition>,
+    has_reader: bool,
+    /// The last ID of the reader of Server-Sent Events.
+    read: Option<ChannelPosition>,
 }
 
 impl Member {
@@ -83,6 +86,8 @@ impl ChannelHistory {
             items: BTreeMap::new(),
             answers: BTreeMap::new(),
             newest: None,
+            has_reader: plan.has_kiosk,
+            read: None,
         }
     }
 
@@ -137,9 +142,8 @@ impl ChannelHistory {
             InChannel::Failed(error) => return Err(format!("the subscription has ended: {error}")),
             InChannel::Banned => drop(member.forbidden.get_or_insert_default()),
             InChannel::Reset => {
-                ensure!(!self.is_deployment, "has a reset in a deployment");
-                ensure!(!(self.chat.is_stored && self.chat.keeps_all()), "has a reset of a stored channel");
                 (member.last, member.lines) = (None, BTreeSet::new());
+                self.check_reset()?;
             }
             InChannel::Item { position, line, from } => {
                 self.handle_item(user, *position, *line)?;
@@ -167,6 +171,35 @@ impl ChannelHistory {
                 self.check_presence(user, |other| self.is_presence_due(now, calm_at, user, other))?;
             }
         }
+        Ok(())
+    }
+
+    pub(super) fn handle_reader(&mut self, seen: &AtReader) -> Result<(), String> {
+        match *seen {
+            AtReader::At(position) => {
+                let last = self.read.replace(position).unwrap_or(position);
+                ensure!(last.number == position.number, "has the ID {position} after {last} without an item");
+            }
+            AtReader::Item { position, line } => {
+                let last = self.read.replace(position);
+                self.check_item(last, position, line)?;
+            }
+            AtReader::Reset(position) => {
+                self.read = Some(position);
+                self.check_reset()?;
+            }
+            // Otherwise a token can expire in a suspended gate, and all nodes with the channel can be gone.
+            AtReader::Refused(ref status) => {
+                let may_happen = !self.is_deployment && matches!(status.get(..3), Some("401" | "404"));
+                ensure!(may_happen, "was refused with {status}");
+            }
+        }
+        Ok(())
+    }
+
+    fn check_reset(&self) -> Result<(), String> {
+        ensure!(!self.is_deployment, "has a reset in a deployment");
+        ensure!(!(self.chat.is_stored && self.chat.keeps_all()), "has a reset of a stored channel");
         Ok(())
     }
 
@@ -217,6 +250,16 @@ impl ChannelHistory {
         // An ID is only recognized while its item is in the history.
         ensure!(member.lines.insert(line) || !self.chat.keeps_all(), "has line {line} twice");
         let last = member.last.replace(position);
+        self.check_item(last, position, line)
+    }
+
+    /// Checks that all agree on an item, and on the one before it.
+    fn check_item(
+        &mut self,
+        last: Option<ChannelPosition>,
+        position: ChannelPosition,
+        line: u64,
+    ) -> Result<(), String> {
         let (known, previous) = self.items.entry((position.number, position.time_us)).or_insert((line, last));
         ensure!(*known == line, "has line {line} at {position}, and another user has line {known}");
         if let Some(last) = last {
@@ -261,6 +304,11 @@ impl ChannelHistory {
     /// Whether each subscriber has all items and the right presence, and the banned user is out.
     pub(super) fn all_agree(&self) -> Result<(), String> {
         let newest = self.newest.ok_or("the channel has no position")?;
+        let read = self.read;
+        ensure!(
+            !self.has_reader || read == Some(newest),
+            "the reader is at {read:?} of a channel at {newest}"
+        );
         for (user, member) in self.members.iter().enumerate() {
             let is_out = member.membership == Membership::Out;
             ensure!(

@@ -1,0 +1,140 @@
+//! [`Feed`]: one subscription of an entrance. It decides which pushes its client gets, and when `subscribe`
+//! is due again, so the connection outlives a lost channel.
+//!
+//! Invariant: between its answers, the client gets each item after the position once, in order.
+
+use dunlin::entrance::Effects;
+use dunlin::{ChannelPosition, Error};
+use dunlin_channels::SERVICE_PREFIX;
+use dunlin_wire::Millis;
+use serde::Serialize;
+
+use crate::pushes::{Item, News, Page};
+
+/// Pause after the first failure of `subscribe`, and after many. Half of each is random.
+const PAUSE_MIN_MS: u64 = 100;
+const PAUSE_MAX_MS: u64 = 3_200;
+
+#[derive(Debug)]
+pub(crate) struct Feed {
+    /// Namespace, colon and key.
+    pub(crate) channel: Box<str>,
+    pub(crate) position: Option<ChannelPosition>,
+    state: State,
+    failures: u8,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// `subscribe` is to be called at this time.
+    Due(Millis),
+    /// The call with this ID runs. `is_stale`: the channel may have been lost after its answer.
+    Asking { id: u64, is_stale: bool },
+    /// The client gets the pushes.
+    Live,
+}
+
+#[derive(Serialize)]
+struct Subscribe<'a, T> {
+    key: &'a str,
+    since: Option<ChannelPosition>,
+    last: Option<u32>,
+    data: &'a T,
+    pages: bool,
+}
+
+/// Whether a call that has failed in this way may succeed later.
+pub(crate) fn is_temporary(error: &Error) -> bool {
+    error.code() == Error::RATE_LIMITED || error.code() >= Error::CLOSED
+}
+
+impl Feed {
+    pub(crate) fn new(channel: impl Into<Box<str>>, since: Option<ChannelPosition>) -> Self {
+        Self { channel: channel.into(), position: since, state: State::Due(Millis::ZERO), failures: 0 }
+    }
+
+    /// The route of a method of the channel, and its key.
+    pub(crate) fn route(&self, method: &str) -> (String, &str) {
+        let (namespace, key) = self.channel.split_once(':').unwrap_or_default();
+        ([SERVICE_PREFIX, namespace, ".", method].concat(), key)
+    }
+
+    pub(crate) fn is_live(&self) -> bool {
+        self.state == State::Live
+    }
+
+    /// Whether [`subscribe`](Self::subscribe) is to be called now. If that is later, it requests a tick.
+    pub(crate) fn is_due(&self, effects: &mut Effects<'_>) -> bool {
+        let State::Due(at) = self.state else { return false };
+        if at > effects.now {
+            effects.wake_by(at);
+        }
+        at <= effects.now
+    }
+
+    pub(crate) fn subscribe(
+        &mut self,
+        id: u64,
+        last: Option<u32>,
+        data: &impl Serialize,
+        effects: &mut Effects<'_>,
+    ) {
+        let (route, key) = self.route("subscribe");
+        let ask = Subscribe { key, since: self.position, last, data, pages: true };
+        effects.call(id, route, serde_json::to_vec(&ask).unwrap_or_default());
+        self.state = State::Asking { id, is_stale: false };
+    }
+
+    pub(crate) fn awaits(&self, answer: u64) -> bool {
+        matches!(self.state, State::Asking { id, .. } if id == answer)
+    }
+
+    /// The client has got the items of this answer.
+    pub(crate) fn handle_page(&mut self, page: &Page) {
+        let is_behind = page.more || matches!(self.state, State::Asking { is_stale: true, .. });
+        self.state = if is_behind { State::Due(Millis::ZERO) } else { State::Live };
+        (self.position, self.failures) = (Some(page.position), 0);
+    }
+
+    /// The call has failed, and is repeated after a pause.
+    pub(crate) fn handle_failure(&mut self, now: Millis, random: &mut fastrand::Rng) {
+        let pause_ms = (PAUSE_MIN_MS << self.failures.min(8)).min(PAUSE_MAX_MS);
+        self.state = State::Due(now.plus(random.u64(pause_ms / 2..=pause_ms)));
+        self.failures = self.failures.saturating_add(1);
+    }
+
+    /// Pushes may be missing.
+    pub(crate) fn handle_loss(&mut self) {
+        match &mut self.state {
+            State::Live => self.state = State::Due(Millis::ZERO),
+            State::Asking { is_stale, .. } => *is_stale = true,
+            State::Due(_) => {}
+        }
+    }
+
+    /// Handles a push. Returns its item or passing event, if that is the next one for the client.
+    pub(crate) fn handle_news<'a>(&mut self, news: &'a News) -> Option<&'a Item> {
+        let (item, is_passing) = match news {
+            News::Item(item) => (item, false),
+            News::Passing(item) => (item, true),
+            // During a call it is about an earlier subscription: what follows the entry also follows the
+            // answer.
+            News::Left if !self.is_live() => return None,
+            News::Lost | News::Left => {
+                self.handle_loss();
+                return None;
+            }
+            News::Removed | News::Parked(_) | News::Member(_) => return None,
+        };
+        let position = self.position.filter(|_| self.is_live())?;
+        let is_next = if is_passing { item.position == position } else { item.position.follows(position) };
+        if is_next && item.event.is_some() {
+            self.position = Some(item.position);
+            return Some(item);
+        }
+        if !position.covers(item.position) {
+            self.handle_loss();
+        }
+        None
+    }
+}

@@ -1,0 +1,216 @@
+//! [`ApiRequest`]: the entrance of one request to the HTTP API. It checks the request, and calls
+//! `service.rs`.
+//!
+//! Invariant: no byte of a body is kept before the signature of its request is verified.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use dunlin::entrance::{Action, Effects, Entrance, Request};
+use dunlin::{CloseReason, Error, Result};
+use md5::{Digest as _, Md5};
+use percent_encoding::percent_decode_str;
+use serde_json::json;
+
+use super::Account;
+use super::signature::hex;
+use crate::http::{check_refusal, headers, query, with_headers, write_json};
+
+pub(super) const PATH: &str = "/apps/";
+/// Length of a body: a hundred of Pusher's longest events.
+const BODY_LEN_MAX: usize = 1 << 20;
+/// Seconds by which the time of a request may differ from that of the gate.
+const CLOCK_SKEW_MAX: u64 = 600;
+
+pub(super) struct ApiRequest {
+    account: Arc<Account>,
+    /// Set from the check of the head until the body is there.
+    checked: Option<Checked>,
+    keeps_connection: bool,
+    is_answered: bool,
+}
+
+struct Checked {
+    route: &'static str,
+    /// The payload of the call, unless that is the body.
+    payload: Option<String>,
+    body_md5: Option<String>,
+}
+
+type Parameters<'a> = [(Cow<'a, str>, Cow<'a, str>)];
+
+fn get<'a>(parameters: &'a Parameters<'_>, name: &str) -> Option<&'a str> {
+    parameters.iter().find(|(known, _)| known == name).map(|(_, value)| &**value)
+}
+
+impl ApiRequest {
+    pub(super) const fn new(account: Arc<Account>) -> Self {
+        Self { account, checked: None, keeps_connection: false, is_answered: false }
+    }
+
+    /// Returns the length of the body.
+    fn check_head(&mut self, request: &Request<'_>) -> Result<usize> {
+        check_refusal(request)?;
+        let (method, path) = (request.head.method, request.head.path_only());
+        let segments = path.strip_prefix(PATH).unwrap_or_default().trim_end_matches('/').splitn(5, '/');
+        let segments: Vec<_> =
+            segments.map(|segment| percent_decode_str(segment).decode_utf8_lossy()).collect();
+        let segments: Vec<_> = segments.iter().map(|segment| &**segment).collect();
+        let Some((_, operation)) = segments.split_first().filter(|(id, _)| **id == self.account.app_id)
+        else {
+            return Err(Error::not_found("the ID in the path is not that of the setting pusher.app_id"));
+        };
+        let mut parameters: Vec<_> = query(request).collect();
+        parameters.sort_by(|one, other| one.0.cmp(&other.0));
+        self.authenticate(request, &parameters)?;
+
+        let info = get(&parameters, "info").unwrap_or_default();
+        let (route, payload) = match (method, operation) {
+            ("POST", ["events"]) => ("$pusher.events", None),
+            ("POST", ["batch_events"]) => ("$pusher.batch_events", None),
+            ("POST", ["users", id, "terminate_connections"]) => ("$pusher.terminate", Some(json!(id))),
+            ("GET", ["channels"]) => (
+                "$pusher.channels",
+                Some(json!([get(&parameters, "filter_by_prefix").unwrap_or_default(), info])),
+            ),
+            ("GET", ["channels", name]) => ("$pusher.channel", Some(json!([name, info]))),
+            ("GET", ["channels", name, "users"]) => ("$pusher.users", Some(json!(name))),
+            _ => return Err(Error::not_found("the API has no such method and path")),
+        };
+        let (len, body_md5) = (body_len(request)?, get(&parameters, "body_md5").map(str::to_owned));
+        if len > 0 && body_md5.is_none() {
+            return Err(Error::unauthenticated("a request with a body needs the parameter body_md5"));
+        }
+        self.checked = Some(Checked { route, payload: payload.map(|payload| payload.to_string()), body_md5 });
+        Ok(len)
+    }
+
+    /// The parameters are sorted. Path and values are signed as they are after decoding.
+    fn authenticate(&self, request: &Request<'_>, parameters: &Parameters<'_>) -> Result<()> {
+        if get(parameters, "auth_key") != Some(&self.account.key) {
+            return Err(Error::unauthenticated("auth_key is missing, or is not the setting pusher.key"));
+        }
+        let time = get(parameters, "auth_timestamp").and_then(|time| time.parse::<u64>().ok());
+        if time.is_none_or(|time| time.abs_diff(request.unix_ms / 1_000) > CLOCK_SKEW_MAX) {
+            let message =
+                format!("auth_timestamp is missing, or not within {CLOCK_SKEW_MAX} s of the server's clock");
+            return Err(Error::unauthenticated(message));
+        }
+        let path = percent_decode_str(request.head.path_only()).decode_utf8_lossy();
+        let mut signed = [request.head.method, "\n", &path, "\n"].concat();
+        for (name, value) in parameters.iter().filter(|(name, _)| name != "auth_signature") {
+            signed.extend([name, "=", value, "&"]);
+        }
+        signed.pop();
+        if self
+            .account
+            .secrets
+            .verify(signed.as_bytes(), get(parameters, "auth_signature").unwrap_or_default())
+        {
+            return Ok(());
+        }
+        Err(Error::unauthenticated(
+            "invalid auth_signature: the secret differs, or a proxy has changed the path",
+        ))
+    }
+
+    fn respond(&mut self, status: u32, body: &[u8], effects: &mut Effects<'_>) {
+        self.is_answered = true;
+        write_json(
+            status,
+            if self.keeps_connection { "" } else { "connection: close\r\n" },
+            body,
+            effects.out,
+        );
+    }
+
+    fn respond_error(&mut self, error: &Error, effects: &mut Effects<'_>) {
+        self.respond(error.code(), json!({ "error": error.message() }).to_string().as_bytes(), effects);
+    }
+
+    /// Refuses a request whose body may be unread, so the connection ends.
+    fn refuse(&mut self, error: Error, effects: &mut Effects<'_>) {
+        self.keeps_connection = false;
+        self.respond_error(&error, effects);
+        effects.actions.push(Action::Refuse(error));
+    }
+}
+
+/// The length that a request announces. Two parsers must not disagree on where it ends.
+fn body_len(request: &Request<'_>) -> Result<usize> {
+    with_headers(request, |headers| {
+        let named =
+            |name: &'static str| headers.iter().filter(move |header| header.name.eq_ignore_ascii_case(name));
+        if named("transfer-encoding").next().is_some() {
+            return Err(Error::new(411, "send the body with content-length instead of transfer-encoding"));
+        }
+        let mut lengths = named("content-length");
+        let Some(first) = lengths.next() else { return Ok(0) };
+        let digits =
+            str::from_utf8(first.value).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
+        match digits.filter(|_| lengths.next().is_none()).and_then(|digits| digits.parse().ok()) {
+            None => Err(Error::bad_request("malformed or repeated content-length")),
+            Some(len) if len > BODY_LEN_MAX => {
+                Err(Error::new(413, format!("the body has {len} bytes, and may have {BODY_LEN_MAX}")))
+            }
+            Some(len) => Ok(len),
+        }
+    })
+}
+
+impl Entrance for ApiRequest {
+    fn handle_request(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) {
+        let [connection, expect] = headers(request, ["connection", "expect"]);
+        let closes =
+            connection.unwrap_or_default().split(',').any(|token| token.trim().eq_ignore_ascii_case("close"));
+        self.keeps_connection = request.head.is_http_1_1 && !closes;
+        match self.check_head(request) {
+            Err(error) => self.refuse(error, effects),
+            Ok(0) => self.handle_message(&[], effects),
+            Ok(len) => {
+                if request.head.is_http_1_1
+                    && expect.is_some_and(|expect| expect.eq_ignore_ascii_case("100-continue"))
+                {
+                    effects.out.extend_from_slice(b"HTTP/1.1 100 Continue\r\n\r\n");
+                }
+                effects.actions.push(Action::ReadBody(len));
+            }
+        }
+    }
+
+    fn handle_message(&mut self, body: &[u8], effects: &mut Effects<'_>) {
+        let Some(Checked { route, payload, body_md5 }) = self.checked.take() else { return };
+        if body_md5.is_some_and(|signed| !signed.eq_ignore_ascii_case(&hex(&Md5::digest(body)))) {
+            return self.refuse(Error::unauthenticated("body_md5 is not that of the body"), effects);
+        }
+        effects.call(1, route, payload.map_or_else(|| body.to_vec(), String::into_bytes));
+    }
+
+    fn handle_answer(&mut self, _id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {
+        match answer {
+            Ok(body) => self.respond(200, body, effects),
+            Err(error) => self.respond_error(&error, effects),
+        }
+        effects.actions.push(if self.keeps_connection {
+            Action::NextRequest
+        } else {
+            Action::Close(CloseReason::ByServer)
+        });
+    }
+
+    fn handle_stop(&mut self, _effects: &mut Effects<'_>) {
+        self.keeps_connection = false;
+    }
+
+    fn handle_close(&mut self, reason: &CloseReason, effects: &mut Effects<'_>) -> Option<u16> {
+        if !self.is_answered {
+            self.keeps_connection = false;
+            let error = match reason {
+                CloseReason::HandshakeTimeout => Error::new(408, "the body took too long"),
+                _ => Error::unavailable(reason.to_string()),
+            };
+            self.respond_error(&error, effects);
+        }
+        None
+    }
+}

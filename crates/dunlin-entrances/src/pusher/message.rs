@@ -1,0 +1,142 @@
+//! The messages on a socket: JSON with `event`, `channel` and `data`.
+
+use std::borrow::Cow;
+
+use dunlin::{Error, Result};
+use dunlin_wire::ws::encode_text;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::permission::Member;
+use crate::pushes::{ERASED, Item, MemberChange};
+
+/// Length of a user's ID, as of a login.
+const USER_LEN_MAX: usize = 256;
+
+/// A message of a client.
+#[derive(Deserialize)]
+pub(super) struct Incoming<'a> {
+    #[serde(borrow)]
+    pub(super) event: Cow<'a, str>,
+    pub(super) channel: Option<String>,
+    pub(super) data: Option<&'a RawValue>,
+}
+
+/// The data of `pusher:subscribe` and `pusher:unsubscribe`.
+#[derive(Deserialize)]
+pub(super) struct Subscribe {
+    pub(super) channel: String,
+    pub(super) auth: Option<String>,
+    pub(super) channel_data: Option<String>,
+}
+
+/// The data of `pusher:signin`.
+#[derive(Deserialize)]
+pub(super) struct SignIn {
+    pub(super) auth: String,
+    pub(super) user_data: String,
+}
+
+impl Incoming<'_> {
+    /// Reads the data, which some clients send as a string with JSON.
+    pub(super) fn data<T: DeserializeOwned>(&self) -> Result<T> {
+        let json = self.data.map_or("null", RawValue::get);
+        let inner = serde_json::from_str::<String>(json).ok();
+        let data = serde_json::from_str(inner.as_deref().unwrap_or(json));
+        data.map_err(|error| Error::bad_request(format!("malformed data of {}: {error}", self.event)))
+    }
+}
+
+/// Reads a user from the JSON that the application has signed. `id_field` may be text or a number.
+pub(super) fn member_of(json: &str, id_field: &str) -> Result<Member> {
+    let mut fields: serde_json::Map<String, Value> = serde_json::from_str(json).unwrap_or_default();
+    let id = match fields.remove(id_field) {
+        Some(Value::String(id)) => id,
+        Some(Value::Number(id)) => id.to_string(),
+        _ => String::new(),
+    };
+    if !(1..=USER_LEN_MAX).contains(&id.len()) {
+        let message = format!("expected JSON with a `{id_field}` of 1 to {USER_LEN_MAX} bytes for the user");
+        return Err(Error::bad_request(message));
+    }
+    Ok(Member { id, info: fields.remove("user_info").unwrap_or_default() })
+}
+
+/// The `from` of an item: the socket that does not get it, and the user who has sent it.
+pub(super) fn sender(socket: &str, user: Option<&str>) -> String {
+    user.map_or_else(|| socket.to_owned(), |user| [socket, user].join(" "))
+}
+
+/// The reverse of [`sender`].
+pub(super) fn sender_of(item: &Item) -> (Option<&str>, Option<&str>) {
+    let from = item.from.as_deref();
+    from.and_then(|from| from.split_once(' '))
+        .map_or((from, None), |(socket, user)| (Some(socket), Some(user)))
+}
+
+/// A message of the server. Its data is a string, mostly with JSON.
+#[derive(Serialize)]
+struct Outgoing<'a> {
+    event: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    channel: Option<&'a str>,
+    data: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user_id: Option<&'a str>,
+}
+
+fn write_json(message: &impl Serialize, out: &mut Vec<u8>) {
+    encode_text(out, &serde_json::to_string(message).unwrap_or_default(), None);
+}
+
+pub(super) fn write(event: &str, channel: Option<&str>, data: &Value, out: &mut Vec<u8>) {
+    write_json(&Outgoing { event, channel, data: &data.to_string(), user_id: None }, out);
+}
+
+/// Appends `pusher:error`, whose data is an object.
+pub(super) fn write_error(code: Option<u32>, message: &str, out: &mut Vec<u8>) {
+    write_json(&json!({ "event": "pusher:error", "data": { "code": code, "message": message } }), out);
+}
+
+pub(super) fn write_subscription_error(name: &str, error: &Error, out: &mut Vec<u8>) {
+    let kind = if error.code() == Error::UNAUTHENTICATED { "AuthError" } else { "SubscriptionError" };
+    let data = json!({ "type": kind, "error": error.message(), "status": error.code() });
+    write("pusher:subscription_error", Some(name), &data, out);
+}
+
+/// Appends the confirmation of a subscription, with the infos of its users by their IDs.
+pub(super) fn write_succeeded(name: &str, members: Option<&RawValue>, out: &mut Vec<u8>) {
+    let hash = members.and_then(|members| serde_json::from_str::<serde_json::Map<_, _>>(members.get()).ok());
+    let presence = |hash: serde_json::Map<_, _>| json!({ "presence": { "ids": hash.keys().collect::<Vec<_>>(), "count": hash.len(), "hash": hash } });
+    write(
+        "pusher_internal:subscription_succeeded",
+        Some(name),
+        &hash.map_or_else(|| json!({}), presence),
+        out,
+    );
+}
+
+/// The frame of an item or of a client's event. It is empty for an erasure.
+pub(super) fn encode_item(name: &str, item: &Item) -> Vec<u8> {
+    let mut out = Vec::new();
+    if let Some(event) = item.event.as_deref().filter(|event| *event != ERASED) {
+        write_json(
+            &Outgoing { event, channel: Some(name), data: &item.text(), user_id: sender_of(item).1 },
+            &mut out,
+        );
+    }
+    out
+}
+
+pub(super) fn encode_member(name: &str, change: &MemberChange) -> Vec<u8> {
+    let (event, data) = if change.has_left {
+        ("pusher_internal:member_removed", json!({ "user_id": change.uid }))
+    } else {
+        ("pusher_internal:member_added", json!({ "user_id": change.uid, "user_info": change.info }))
+    };
+    let mut out = Vec::new();
+    write(event, Some(name), &data, &mut out);
+    out
+}

@@ -1,0 +1,274 @@
+//! [`Socket`]: the entrance of one client. It verifies what the application has signed for this connection.
+
+use std::sync::Arc;
+
+use dunlin::entrance::{Action, Effects, Entrance, Push, Request};
+use dunlin::{CloseReason, Error, Result, SessionId};
+use dunlin_channels::{Body, Item};
+use dunlin_wire::{Millis, ws};
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use super::Account;
+use super::message::{self, Incoming, SignIn, Subscribe, member_of};
+use super::name::{self, Kind, OF_USER};
+use super::permission::Member;
+use super::subscriptions::{CLIENT_EVENT, Client, SIGN_IN, Subscriptions, mark_of};
+use crate::http::{headers, query};
+
+pub(super) const PATH: &str = "/app/";
+/// Seconds of silence after which a client sends `pusher:ping`.
+const ACTIVITY_TIMEOUT: u32 = 30;
+/// Client events of a connection in one second, as with Pusher.
+const CLIENT_EVENTS_MAX: u64 = 10;
+
+/// Codes of errors and of Close frames. Clients stay away after those below 4100, and return after the
+/// others.
+const UNKNOWN_KEY: u32 = 4001;
+const UNSUPPORTED_VERSION: u32 = 4007;
+const UNAUTHORIZED: u32 = 4009;
+const RETURN_LATER: u32 = 4100;
+const RETURN_NOW: u32 = 4200;
+/// Never in a Close frame: pusher-js would stay away.
+const CLIENT_EVENT_REFUSED: u32 = 4301;
+
+pub(super) struct Socket {
+    subscriptions: Subscriptions,
+    user: Option<Box<User>>,
+    /// Time at which the client may send all its events of a second at once again.
+    rested_at: Millis,
+}
+
+struct User {
+    member: Member,
+    /// What the application has signed, until the session is bound.
+    pending_data: Option<String>,
+}
+
+impl Socket {
+    pub(super) fn new(account: Arc<Account>, seed: u64) -> Self {
+        Self { subscriptions: Subscriptions::new(account, seed), user: None, rested_at: Millis::ZERO }
+    }
+
+    fn check_request(&self, request: &Request<'_>) -> Result<()> {
+        if let Some(refusal) = &request.refusal {
+            let code = if refusal.code() == Error::FORBIDDEN { UNAUTHORIZED } else { RETURN_LATER };
+            return Err(Error::new(code, refusal.message().to_owned()));
+        }
+        let key = request.head.path_only().strip_prefix(PATH).unwrap_or_default().trim_end_matches('/');
+        if key != self.subscriptions.client.account.key {
+            return Err(Error::new(UNKNOWN_KEY, "the key in the URL is not that of the setting pusher.key"));
+        }
+        if query(request).any(|(name, version)| name == "protocol" && !matches!(&*version, "5" | "6" | "7")) {
+            return Err(Error::new(
+                UNSUPPORTED_VERSION,
+                "unsupported version of the protocol: use 5, 6 or 7",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks the `auth` for a text that follows the socket ID.
+    fn verify(&self, auth: Option<&str>, signed: &str) -> Result<()> {
+        let Client { account, socket, .. } = &self.subscriptions.client;
+        let signature = auth.and_then(|auth| auth.strip_prefix(&account.key)?.strip_prefix(':'));
+        let signature =
+            signature.ok_or_else(|| Error::unauthenticated("expected `auth` as KEY:SIGNATURE"))?;
+        if account.secrets.verify([socket, signed].join(":").as_bytes(), signature) {
+            return Ok(());
+        }
+        Err(Error::unauthenticated(
+            "invalid signature: it is for another socket, channel or data, or by another secret",
+        ))
+    }
+
+    fn signed_in(&self) -> Option<&Member> {
+        self.user.as_ref().filter(|user| user.pending_data.is_none()).map(|user| &user.member)
+    }
+
+    /// Checks the permission for a subscription, and returns the user that presence lists for it.
+    fn permit(&self, Subscribe { channel, auth, channel_data }: &Subscribe) -> Result<Option<Member>> {
+        let (kind, data) = (name::split(channel).0, channel_data.as_deref().filter(|data| !data.is_empty()));
+        match kind {
+            Kind::Public => {}
+            Kind::User
+                if self.signed_in().is_some_and(|user| channel.strip_prefix(OF_USER) == Some(&user.id)) => {}
+            Kind::User => {
+                return Err(Error::forbidden("the channel is not that of the user who has signed in"));
+            }
+            // A name that has a colon could otherwise take the signature of another name with its data.
+            Kind::Private | Kind::Encrypted | Kind::Presence if channel.contains(":{") => {
+                return Err(Error::bad_request(
+                    "the name of a channel with a signature must not contain `:{`",
+                ));
+            }
+            Kind::Private | Kind::Encrypted | Kind::Presence => {
+                self.verify(
+                    auth.as_deref(),
+                    &data.map_or_else(|| channel.clone(), |data| [channel, data].join(":")),
+                )?;
+            }
+        }
+        match data {
+            _ if kind != Kind::Presence => Ok(None),
+            Some(data) => member_of(data, "user_id").map(Some),
+            None => self
+                .signed_in()
+                .cloned()
+                .map(Some)
+                .ok_or_else(|| Error::bad_request("presence needs `channel_data`, or a sign-in")),
+        }
+    }
+
+    fn subscribe(&mut self, ask: &Subscribe, effects: &mut Effects<'_>) {
+        let added = self.permit(ask).and_then(|member| self.subscriptions.add(&ask.channel, member, effects));
+        if let Err(error) = added {
+            message::write_subscription_error(&ask.channel, &error, effects.out);
+        }
+    }
+
+    fn sign_in(&mut self, SignIn { auth, user_data }: SignIn, effects: &mut Effects<'_>) -> Result<()> {
+        self.verify(Some(&auth), &format!(":user::{user_data}"))?;
+        let member = member_of(&user_data, "id")?;
+        if self.user.as_ref().is_some_and(|user| user.member.id != member.id) {
+            return Err(Error::conflict("the connection has signed in as another user"));
+        }
+        effects.call(SIGN_IN, "$pusher.sign_in", json!(member.id).to_string());
+        self.user = Some(Box::new(User { member, pending_data: Some(user_data) }));
+        Ok(())
+    }
+
+    fn send_event(&mut self, message: &Incoming<'_>, effects: &mut Effects<'_>) -> Result<()> {
+        let (Client { account, socket, .. }, name) =
+            (&self.subscriptions.client, message.channel.as_deref().unwrap_or_default());
+        if !account.has_client_events {
+            return Err(Error::forbidden("client events are turned off by the setting pusher.client_events"));
+        }
+        let subscribed = self.subscriptions.confirmed(name);
+        let Some((channel, user)) =
+            subscribed.filter(|_| matches!(name::split(name).0, Kind::Private | Kind::Presence))
+        else {
+            return Err(Error::forbidden(
+                "client events need a subscription to a private or presence channel without encryption",
+            ));
+        };
+        let rested_at = self.rested_at.max(effects.now).plus(1_000 / CLIENT_EVENTS_MAX);
+        if rested_at.since(effects.now) > 1_000 {
+            return Err(Error::rate_limited(format!(
+                "a client may send {CLIENT_EVENTS_MAX} events a second"
+            )));
+        }
+        self.rested_at = rested_at;
+        let mut item =
+            Item::new(&*message.event, Body::Json(message.data.unwrap_or(RawValue::NULL).to_owned()));
+        item.from = Some(message::sender(socket, user));
+        effects.call(
+            CLIENT_EVENT,
+            "$pusher.client_event",
+            serde_json::to_vec(&(channel, item)).unwrap_or_default(),
+        );
+        Ok(())
+    }
+
+    fn handle_incoming(&mut self, message: &Incoming<'_>, effects: &mut Effects<'_>) -> Result<()> {
+        let coded = |code| move |error: Error| Error::new(code, error.message().to_owned());
+        match &*message.event {
+            "pusher:ping" => message::write("pusher:pong", None, &json!({}), effects.out),
+            "pusher:pong" => {}
+            "pusher:subscribe" => self.subscribe(&message.data()?, effects),
+            "pusher:unsubscribe" => self.subscriptions.remove(&message.data::<Subscribe>()?.channel, effects),
+            "pusher:signin" => self.sign_in(message.data()?, effects).map_err(coded(UNAUTHORIZED))?,
+            event if event.starts_with("client-") => {
+                self.send_event(message, effects).map_err(coded(CLIENT_EVENT_REFUSED))?;
+            }
+            _ => return Err(Error::bad_request("unknown event: those of a client begin with `client-`")),
+        }
+        Ok(())
+    }
+}
+
+impl Entrance for Socket {
+    fn handle_request(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) {
+        let Some(key) = request.head.websocket_key.filter(|_| request.head.is_upgrade) else {
+            let error = Error::new(426, "Pusher's protocol is served over WebSocket only");
+            ws::encode_refusal(426, error.message(), effects.out);
+            return effects.actions.push(Action::Refuse(error));
+        };
+        // Also for a refusal: pusher-js waits 15 s after a failed upgrade, and does not learn the cause.
+        ws::encode_accept(key, effects.out);
+        effects.actions.push(Action::Upgrade);
+        if let Err(error) = self.check_request(request) {
+            message::write_error(Some(error.code()), error.message(), effects.out);
+            return effects.actions.push(Action::Refuse(error));
+        }
+        let address = request.address.map(|address| address.to_string()).unwrap_or_default();
+        let [agent] = headers(request, ["user-agent"]);
+        self.subscriptions.client.mark =
+            mark_of(&[&*address, agent.unwrap_or_default(), request.head.path].map(str::as_bytes));
+        effects.actions.push(Action::Admit);
+    }
+
+    fn handle_admission(&mut self, session: Result<SessionId>, effects: &mut Effects<'_>) {
+        let Ok(session) = session else { return };
+        // Signatures do not expire, so the ID must never come again.
+        let socket = format!("{session}.{}", self.subscriptions.random.u32(..));
+        let data = json!({ "socket_id": socket, "activity_timeout": ACTIVITY_TIMEOUT });
+        message::write("pusher:connection_established", None, &data, effects.out);
+        (self.subscriptions.client.session, self.subscriptions.client.socket) = (session, socket.into());
+    }
+
+    fn handle_message(&mut self, message: &[u8], effects: &mut Effects<'_>) {
+        let message = serde_json::from_slice(message);
+        let message =
+            message.map_err(|error| Error::bad_request(format!("expected JSON with an `event`: {error}")));
+        if let Err(error) = message.and_then(|message| self.handle_incoming(&message, effects)) {
+            message::write_error(
+                Some(error.code()).filter(|code| *code >= 4000),
+                error.message(),
+                effects.out,
+            );
+        }
+    }
+
+    fn handle_answer(&mut self, id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {
+        match (id, answer) {
+            (SIGN_IN, Ok(_)) => {
+                if let Some(data) = self.user.as_mut().and_then(|user| user.pending_data.take()) {
+                    message::write("pusher:signin_success", None, &json!({ "user_data": data }), effects.out);
+                }
+            }
+            (SIGN_IN, Err(error)) => message::write_error(Some(UNAUTHORIZED), error.message(), effects.out),
+            (CLIENT_EVENT, Ok(_)) => {}
+            (CLIENT_EVENT, Err(error)) => {
+                message::write_error(Some(CLIENT_EVENT_REFUSED), error.message(), effects.out);
+            }
+            (id, answer) => self.subscriptions.handle_answer(id, answer, effects),
+        }
+    }
+
+    fn handle_push(&mut self, push: Push<'_>, effects: &mut Effects<'_>) {
+        self.subscriptions.handle_push(push, effects);
+    }
+
+    fn handle_tick(&mut self, effects: &mut Effects<'_>) {
+        self.subscriptions.advance_all(effects);
+    }
+
+    fn handle_stop(&mut self, effects: &mut Effects<'_>) {
+        self.subscriptions.stop(effects);
+    }
+
+    fn handle_close(&mut self, reason: &CloseReason, effects: &mut Effects<'_>) -> Option<u16> {
+        let code = match reason {
+            CloseReason::Refused { code } => return Some(*code),
+            CloseReason::Protocol { .. } => return None,
+            CloseReason::Kicked { reason } => {
+                message::write_error(Some(UNAUTHORIZED), reason, effects.out);
+                UNAUTHORIZED
+            }
+            CloseReason::Shutdown | CloseReason::Silent => RETURN_NOW,
+            _ => RETURN_LATER,
+        };
+        code.try_into().ok()
+    }
+}

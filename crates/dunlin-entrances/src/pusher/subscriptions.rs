@@ -1,0 +1,283 @@
+//! The channels of one socket: what its client gets of them, and their bookmarks when the gate stops.
+//!
+//! Invariant: between two events of a channel none is missing, unless the client gets `dunlin:reset`.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use dunlin::entrance::{Action, Effects, Push};
+use dunlin::{CloseReason, Error, Result, SessionId};
+use ring::digest::{Context, SHA256};
+use serde_json::json;
+
+use super::message::{self, encode_item, encode_member, sender_of};
+use super::permission::{self, Member, Vouched};
+use super::{Account, SUBSCRIPTIONS_MAX, name};
+use crate::feed::{Feed, is_temporary};
+use crate::pushes::{News, Page, Pushed, is_gap};
+
+/// IDs of calls whose answers need no subscription. Those of `subscribe` are greater.
+pub(super) const SIGN_IN: u64 = 1;
+pub(super) const CLIENT_EVENT: u64 = 2;
+const UNSUBSCRIBE: u64 = 3;
+const PARK: u64 = 4;
+
+/// The connection, as its channels know it.
+pub(super) struct Client {
+    pub(super) account: Arc<Account>,
+    pub(super) session: SessionId,
+    pub(super) socket: Box<str>,
+    /// By which a channel recognizes its next connection.
+    pub(super) mark: u64,
+}
+
+pub(super) struct Subscriptions {
+    pub(super) client: Client,
+    /// In the order of their channels.
+    list: Vec<Subscription>,
+    last_call: u64,
+    /// Set while the gate stops: the number of running calls of `park`.
+    parking: Option<u16>,
+    pub(super) random: fastrand::Rng,
+}
+
+struct Subscription {
+    feed: Feed,
+    /// The name of the channel, unless that is its key.
+    alias: Option<Box<str>>,
+    member: Option<Box<Member>>,
+    /// The connection whose bookmark it has taken, until it has caught up.
+    earlier_socket: Option<Box<str>>,
+    is_confirmed: bool,
+    is_parked: bool,
+}
+
+/// A hash of these parts that all versions agree on.
+pub(super) fn mark_of(parts: &[&[u8]]) -> u64 {
+    let mut hash = Context::new(&SHA256);
+    parts.iter().flat_map(|part| [*part, b"\n"]).for_each(|part| hash.update(part));
+    hash.finish().as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
+impl Subscription {
+    fn name(&self) -> &str {
+        self.alias.as_deref().or_else(|| Some(self.feed.channel.split_once(':')?.1)).unwrap_or_default()
+    }
+
+    fn call(&self, id: u64, method: &str, effects: &mut Effects<'_>) {
+        let (route, key) = self.feed.route(method);
+        effects.call(id, route, json!({ "key": key }).to_string());
+    }
+
+    fn write_reset(&self, out: &mut Vec<u8>) {
+        message::write("dunlin:reset", Some(self.name()), &json!({}), out);
+    }
+
+    fn handle_page(&mut self, mut page: Page, socket: &str, out: &mut Vec<u8>) {
+        let was_confirmed = std::mem::replace(&mut self.is_confirmed, true);
+        self.earlier_socket = self.earlier_socket.take().or(page.earlier_socket.take());
+        let name = self.name();
+        // Joins and leaves were not sent while the call ran, so the client gets the whole list again.
+        if !was_confirmed || (page.members.is_some() && !page.more) {
+            message::write_succeeded(name, page.members.as_deref(), out);
+        }
+        match page.recovered {
+            Some(false) => self.write_reset(out),
+            None if page.items.is_empty() && name::is_cache(name) => {
+                message::write("pusher:cache_miss", Some(name), &json!({}), out);
+            }
+            _ => {}
+        }
+        let is_own = |sender: &str| sender == socket || Some(sender) == self.earlier_socket.as_deref();
+        for item in page.items.iter().filter(|item| !sender_of(item).0.is_some_and(is_own)) {
+            out.extend_from_slice(&encode_item(name, item));
+        }
+        self.earlier_socket.take_if(|_| !page.more);
+        self.feed.handle_page(&page);
+    }
+}
+
+impl Subscriptions {
+    pub(super) fn new(account: Arc<Account>, seed: u64) -> Self {
+        let client = Client { account, session: SessionId::of(0), socket: Box::default(), mark: 0 };
+        Self {
+            client,
+            list: Vec::new(),
+            last_call: PARK,
+            parking: None,
+            random: fastrand::Rng::with_seed(seed),
+        }
+    }
+
+    fn find(&self, channel: &str) -> std::result::Result<usize, usize> {
+        self.list.binary_search_by(|subscription| (*subscription.feed.channel).cmp(channel))
+    }
+
+    /// Adds a subscription whose signature is valid. One that exists is confirmed again, and keeps its
+    /// position.
+    pub(super) fn add(
+        &mut self,
+        name: &str,
+        member: Option<Member>,
+        effects: &mut Effects<'_>,
+    ) -> Result<()> {
+        let (channel, member) = (name::channel_of(name)?, member.map(Box::new));
+        let index = match self.find(&channel) {
+            // The client subscribes again on its next connection.
+            _ if self.parking.is_some() => return Ok(()),
+            Ok(index) => {
+                let subscription = &mut self.list[index];
+                (subscription.member, subscription.is_confirmed) = (member, false);
+                subscription.feed.handle_loss();
+                index
+            }
+            Err(_) if self.list.len() >= SUBSCRIPTIONS_MAX => {
+                return Err(Error::conflict(format!(
+                    "a connection has at most {SUBSCRIPTIONS_MAX} channels"
+                )));
+            }
+            Err(index) => {
+                let alias = channel.split_once(':').is_none_or(|(_, key)| key != name).then(|| name.into());
+                let feed = Feed::new(channel, None);
+                // Most clients have a few channels, and there are very many clients.
+                self.list.reserve_exact(1);
+                let new = Subscription {
+                    feed,
+                    alias,
+                    member,
+                    earlier_socket: None,
+                    is_confirmed: false,
+                    is_parked: false,
+                };
+                self.list.insert(index, new);
+                index
+            }
+        };
+        self.advance(index, effects);
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self, name: &str, effects: &mut Effects<'_>) {
+        if let Some(index) = name::channel_of(name).ok().and_then(|channel| self.find(&channel).ok()) {
+            self.list.remove(index).call(UNSUBSCRIBE, "unsubscribe", effects);
+            self.close_if_parked(effects);
+        }
+    }
+
+    /// The channel of a confirmed subscription, and its user.
+    pub(super) fn confirmed(&self, name: &str) -> Option<(&str, Option<&str>)> {
+        let subscription = &self.list[self.find(&name::channel_of(name).ok()?).ok()?];
+        let user = subscription.member.as_ref().map(|member| &*member.id);
+        subscription.feed.position.map(|_| (&*subscription.feed.channel, user))
+    }
+
+    /// Makes the call that a subscription needs next: `subscribe`, or `park` when it has caught up during a
+    /// stop.
+    fn advance(&mut self, index: usize, effects: &mut Effects<'_>) {
+        let (Client { account, session, socket, mark }, subscription) = (&self.client, &mut self.list[index]);
+        if subscription.is_parked {
+            return;
+        }
+        if let Some(parking) = self.parking.as_mut().filter(|_| subscription.feed.is_live()) {
+            (*parking, subscription.is_parked) = (*parking + 1, true);
+            subscription.call(PARK, "park", effects);
+        } else if subscription.feed.is_due(effects) {
+            let last = name::is_cache(subscription.name()).then_some(1);
+            let Subscription { feed, alias, member, .. } = subscription;
+            let mark =
+                member.as_ref().map_or(*mark, |member| mark_of(&[&mark.to_be_bytes(), member.id.as_bytes()]));
+            let vouched = Vouched {
+                ticket: permission::ticket(account, *session),
+                socket: Cow::Borrowed(socket),
+                mark: account.has_bookmarks.then_some(mark),
+                member: member.as_deref().map(Cow::Borrowed),
+                alias: alias.as_deref().map(Cow::Borrowed),
+            };
+            self.last_call += 1;
+            feed.subscribe(self.last_call, last, &vouched, effects);
+        }
+    }
+
+    pub(super) fn advance_all(&mut self, effects: &mut Effects<'_>) {
+        (0..self.list.len()).for_each(|index| self.advance(index, effects));
+    }
+
+    pub(super) fn handle_answer(&mut self, id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {
+        if let Some(parking) = self.parking.as_mut().filter(|_| id == PARK) {
+            *parking = parking.saturating_sub(1);
+        } else if let Some(index) = self.list.iter().position(|subscription| subscription.feed.awaits(id)) {
+            let subscription = &mut self.list[index];
+            match Page::read(answer) {
+                Ok(page) => subscription.handle_page(page, &self.client.socket, effects.out),
+                // pusher-js does not repeat a subscription that has failed.
+                Err(error) if is_temporary(&error) && self.parking.is_none() => {
+                    subscription.feed.handle_failure(effects.now, &mut self.random);
+                }
+                Err(error) => {
+                    if !is_temporary(&error) {
+                        message::write_subscription_error(subscription.name(), &error, effects.out);
+                    }
+                    self.list.remove(index);
+                    return self.close_if_parked(effects);
+                }
+            }
+            self.advance(index, effects);
+        }
+        self.close_if_parked(effects);
+    }
+
+    pub(super) fn handle_push(&mut self, push: Push<'_>, effects: &mut Effects<'_>) {
+        if is_gap(&push) {
+            self.list.iter_mut().for_each(|subscription| subscription.feed.handle_loss());
+            return self.advance_all(effects);
+        }
+        let Some(Pushed { channel, news, encoded: [frame, _] }) = Pushed::of(push) else { return };
+        let Ok(index) = self.find(channel) else { return };
+        let subscription = &mut self.list[index];
+        match news {
+            // Another connection with this mark may have asked for it, so this one has to leave too.
+            News::Parked(position) => {
+                if subscription.feed.position != Some(*position) {
+                    subscription.write_reset(effects.out);
+                }
+                self.list.remove(index);
+                self.stop(effects);
+            }
+            News::Removed => {
+                let error = Error::forbidden("the application has ended the subscription");
+                message::write_subscription_error(self.list.remove(index).name(), &error, effects.out);
+                self.close_if_parked(effects);
+            }
+            News::Member(change) if subscription.feed.is_live() => {
+                effects
+                    .out
+                    .extend_from_slice(frame.get_or_init(|| encode_member(subscription.name(), change)));
+            }
+            _ => match subscription.feed.handle_news(news) {
+                Some(item) if sender_of(item).0 == Some(&self.client.socket) => {}
+                Some(item) => effects
+                    .out
+                    .extend_from_slice(frame.get_or_init(|| encode_item(subscription.name(), item))),
+                None => self.advance(index, effects),
+            },
+        }
+    }
+
+    /// Parks all subscriptions, and then closes the connection.
+    pub(super) fn stop(&mut self, effects: &mut Effects<'_>) {
+        if !self.client.account.has_bookmarks {
+            self.list.clear();
+        }
+        if self.parking.is_none() {
+            self.parking = Some(0);
+            self.advance_all(effects);
+        }
+        self.close_if_parked(effects);
+    }
+
+    fn close_if_parked(&self, effects: &mut Effects<'_>) {
+        if self.parking == Some(0) && self.list.iter().all(|subscription| subscription.is_parked) {
+            effects.actions.push(Action::Close(CloseReason::Shutdown));
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! What channels send to an entrance: the answer of `subscribe`, and pushes.
+
+use std::borrow::Cow;
+use std::cell::OnceCell;
+
+use dunlin::entrance::Push;
+use dunlin::{ChannelPosition, Error, Result};
+use dunlin_channels::SERVICE_PREFIX;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+/// The event of an erased item, and of the notice of an erasure.
+pub(crate) const ERASED: &str = "$erased";
+
+/// An item or a passing event; without an event, only the position of its channel.
+#[derive(Deserialize)]
+pub(crate) struct Item {
+    pub(crate) position: ChannelPosition,
+    pub(crate) event: Option<String>,
+    pub(crate) body: Option<Box<RawValue>>,
+    pub(crate) body_base64: Option<String>,
+    pub(crate) from: Option<String>,
+}
+
+impl Item {
+    /// The body as text: a JSON string without its quotes, other JSON as it is, bytes as base64.
+    pub(crate) fn text(&self) -> Cow<'_, str> {
+        let json = self.body.as_deref().map(RawValue::get);
+        let string =
+            json.filter(|json| json.starts_with('"')).and_then(|json| serde_json::from_str(json).ok());
+        string.map_or_else(|| json.or(self.body_base64.as_deref()).unwrap_or("null").into(), Cow::Owned)
+    }
+}
+
+/// The answer of `subscribe`.
+#[derive(Deserialize)]
+#[cfg_attr(
+    not(all(feature = "pusher", feature = "sse")),
+    expect(dead_code, reason = "of the other protocol")
+)]
+pub(crate) struct Page {
+    pub(crate) position: ChannelPosition,
+    pub(crate) items: Vec<Item>,
+    pub(crate) recovered: Option<bool>,
+    #[serde(default)]
+    pub(crate) more: bool,
+    #[serde(default)]
+    pub(crate) cut: bool,
+    /// The connection whose bookmark the subscription has taken.
+    pub(crate) earlier_socket: Option<Box<str>>,
+    pub(crate) members: Option<Box<RawValue>>,
+}
+
+impl Page {
+    pub(crate) fn read(answer: Result<&[u8]>) -> Result<Self> {
+        serde_json::from_slice(answer?).map_err(|cause| Error::internal("internal error").with_cause(cause))
+    }
+}
+
+/// A push about one channel.
+pub(crate) struct Pushed {
+    pub(crate) channel: String,
+    pub(crate) news: News,
+    /// What a protocol writes for it, in up to two forms. The first receiver of each encodes it.
+    pub(crate) encoded: [OnceCell<Vec<u8>>; 2],
+}
+
+#[cfg_attr(not(feature = "pusher"), expect(dead_code, reason = "of the other protocol"))]
+pub(crate) enum News {
+    Item(Item),
+    Passing(Item),
+    /// The channel has ended, or its node is lost.
+    Lost,
+    /// The session is no longer a member.
+    Left,
+    /// The application has ended the subscription.
+    Removed,
+    /// The subscription has become a bookmark at this position.
+    Parked(ChannelPosition),
+    Member(MemberChange),
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(not(feature = "pusher"), expect(dead_code, reason = "of the other protocol"))]
+pub(crate) struct MemberChange {
+    pub(crate) uid: String,
+    pub(crate) has_left: bool,
+    pub(crate) info: Option<Box<RawValue>>,
+}
+
+/// Whether the push says that the session has missed pushes of any channel.
+pub(crate) fn is_gap(push: &Push<'_>) -> bool {
+    push.route == "$session.gap"
+}
+
+impl Pushed {
+    /// `None` for a push that is not about a channel.
+    pub(crate) fn of(push: Push<'_>) -> Option<&Self> {
+        let route = push.route;
+        route.starts_with('$').then(|| push.translated(|body| Self::read(route, body)))??.as_ref()
+    }
+
+    fn read(route: &str, body: &[u8]) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct About {
+            channel: Option<String>,
+            service: Option<String>,
+            room: Option<String>,
+        }
+
+        let item = || serde_json::from_slice::<Item>(body).ok();
+        let news = match route {
+            "$channel.item" => News::Item(item()?),
+            "$channel.event" => News::Passing(item()?),
+            "$channel.removed" => News::Removed,
+            "$channel.parked" => News::Parked(item()?.position),
+            "$channel.member" => News::Member(serde_json::from_slice(body).ok()?),
+            "$room.lost" | "$room.ended" => News::Lost,
+            "$room.left" => News::Left,
+            _ => return None,
+        };
+        let About { channel, service, room } = serde_json::from_slice(body).ok()?;
+        let channel = channel.or_else(|| Some([service?.strip_prefix(SERVICE_PREFIX)?, &room?].join(":")))?;
+        Some(Self { channel, news, encoded: Default::default() })
+    }
+}

@@ -1,0 +1,84 @@
+//! The text of events.
+//!
+//! Invariant: no body and no name ends a line, so neither can add a field or an event.
+
+use std::io::Write as _;
+
+use dunlin::ChannelPosition;
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::pushes::{ERASED, Item};
+
+/// The event with which the application ends a stream.
+pub(super) const END: &str = "$end";
+
+/// An item as `$channel.item` has it.
+#[derive(Serialize)]
+struct Envelope<'a> {
+    channel: &'a str,
+    position: ChannelPosition,
+    event: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body_base64: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    passing: bool,
+}
+
+/// Appends the field `id`.
+pub(super) fn write_id(positions: impl Iterator<Item = ChannelPosition>, suffix: &str, out: &mut Vec<u8>) {
+    for (index, position) in positions.enumerate() {
+        // Writing to a vector cannot fail.
+        write!(out, "{}{position}", if index == 0 { "id: " } else { "," }).ok();
+    }
+    out.extend_from_slice(suffix.as_bytes());
+    out.push(b'\n');
+}
+
+/// Appends the other fields of an event, and its end.
+pub(super) fn write_event(name: &str, data: &str, out: &mut Vec<u8>) {
+    // htmx and Turbo insert the events without a name.
+    if name != "message" {
+        write_lines("event: ", name.split(['\r', '\n']).take(1), out);
+    }
+    write_lines("data: ", data.split("\r\n").flat_map(|part| part.split(['\r', '\n'])), out);
+    out.push(b'\n');
+}
+
+/// Appends a comment.
+pub(super) fn write_comment(text: &str, out: &mut Vec<u8>) {
+    write_lines(": ", text.split(['\r', '\n']), out);
+}
+
+fn write_lines<'a>(start: &str, lines: impl Iterator<Item = &'a str>, out: &mut Vec<u8>) {
+    for part in lines.flat_map(|line| [start, line, "\n"]) {
+        out.extend_from_slice(part.as_bytes());
+    }
+}
+
+/// The event of an item without its ID. It is empty for an item that the stream skips.
+pub(super) fn encode(channel: &str, item: &Item, is_passing: bool, has_envelope: bool) -> Vec<u8> {
+    let (mut out, event) = (Vec::new(), item.event.as_deref().unwrap_or_default());
+    if has_envelope && (!event.starts_with('$') || event == ERASED) {
+        let (body_base64, from) = (item.body_base64.as_deref(), item.from.as_deref());
+        let body = item.body.as_deref().or(body_base64.is_none().then_some(RawValue::NULL));
+        let envelope = Envelope {
+            channel,
+            position: item.position,
+            event,
+            body,
+            body_base64,
+            from,
+            passing: is_passing,
+        };
+        write_event("message", &serde_json::to_string(&envelope).unwrap_or_default(), &mut out);
+    } else if !event.starts_with('$') && item.from.is_none() {
+        // A page may insert this text as HTML, so it is never that of a user.
+        write_event(event, &item.text(), &mut out);
+    }
+    out
+}

@@ -1,0 +1,104 @@
+//! What a request for a stream asks for, and the IDs by which a client continues one.
+//!
+//! An ID has the positions of all channels in the order of the URL, with commas. So any gate can continue.
+
+use dunlin::entrance::Request;
+use dunlin::{ChannelPosition, Error, Result};
+use dunlin_channels::split_name;
+use serde_json::{Value, json};
+
+use crate::http::{headers, query};
+
+/// Channels of one stream. Each event has the positions of all.
+const CHANNELS_MAX: usize = 16;
+/// End of the ID of a stream that is complete.
+pub(super) const END_SUFFIX: &str = ".end";
+/// A position that no channel has, so that a subscription from it is a reset.
+pub(super) const UNKNOWN: ChannelPosition = ChannelPosition { number: 0, time_us: 1 };
+
+pub(super) struct Query {
+    /// Each with the position after which its items begin.
+    pub(super) channels: Vec<(String, Option<ChannelPosition>)>,
+    pub(super) options: Options,
+    pub(super) token: Option<String>,
+    /// Whether the client has had the whole stream.
+    pub(super) is_complete: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Options {
+    pub(super) last: Option<u32>,
+    pub(super) data: Option<Box<Value>>,
+    pub(super) is_from_start: bool,
+    pub(super) has_envelopes: bool,
+}
+
+impl Query {
+    pub(super) fn read(request: &Request<'_>) -> Result<Self> {
+        let (mut names, mut since, mut token, mut options) = (Vec::new(), None, None, Options::default());
+        for (name, value) in query(request) {
+            match &*name {
+                "channel" => add_channel(&mut names, &value)?,
+                "since" => since = Some(value).filter(|since| !since.is_empty()),
+                "token" => token = Some(value.into_owned()),
+                "last" => options.last = Some(value.parse().map_err(|_| invalid("last", "a number"))?),
+                "envelope" => {
+                    options.has_envelopes =
+                        value.parse().map_err(|_| invalid("envelope", "true or false"))?;
+                }
+                "data" => {
+                    options.data = Some(serde_json::from_str(&value).map_err(|_| invalid("data", "JSON"))?);
+                }
+                // Pages add their own, for example against caches.
+                _ => {}
+            }
+        }
+        if names.is_empty() {
+            return Err(Error::bad_request("name a channel in the URL, such as ?channel=orders:7"));
+        }
+        options.is_from_start = since.take_if(|since| since == "start").is_some();
+        if options.is_from_start && names.len() > 1 {
+            return Err(Error::bad_request("since=start is for a single channel"));
+        }
+        options.last = options.is_from_start.then_some(u32::MAX).or(options.last);
+
+        let [last_id, authorization] = headers(request, ["last-event-id", "authorization"]);
+        let id = last_id.or(since.as_deref());
+        let positions = id.map(|id| positions(id, names.len()));
+        let position = |index: usize| positions.as_ref()?.get(index).copied();
+        let bearer = authorization.and_then(|value| value.split_once(' '));
+        let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        Ok(Self {
+            channels: names.into_iter().enumerate().map(|(index, name)| (name, position(index))).collect(),
+            options,
+            token: token.or_else(|| bearer.map(|(_, token)| token.trim().to_owned())),
+            is_complete: id.is_some_and(|id| id.ends_with(END_SUFFIX)),
+        })
+    }
+}
+
+fn add_channel(names: &mut Vec<String>, name: &str) -> Result<()> {
+    split_name(name)?;
+    if names.len() == CHANNELS_MAX {
+        return Err(Error::bad_request(format!("a stream has at most {CHANNELS_MAX} channels")));
+    }
+    if names.iter().any(|other| other == name) {
+        return Err(
+            Error::bad_request("a channel is in the URL twice").with_details(json!({ "channel": name }))
+        );
+    }
+    names.push(name.to_owned());
+    Ok(())
+}
+
+fn invalid(parameter: &str, expected: &str) -> Error {
+    Error::bad_request(format!("expected {expected} in the parameter `{parameter}`"))
+}
+
+/// The positions of an ID. One that does not fit the URL resets all channels.
+fn positions(id: &str, count: usize) -> Vec<ChannelPosition> {
+    // The parser of channels has their limits.
+    let read = |text: &str| text.parse::<dunlin_channels::Position>().ok().and_then(|_| text.parse().ok());
+    let positions: Option<Vec<_>> = id.splitn(count + 1, ',').map(read).collect();
+    positions.filter(|positions| positions.len() == count).unwrap_or_else(|| vec![UNKNOWN; count])
+}

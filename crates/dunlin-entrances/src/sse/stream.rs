@@ -1,0 +1,315 @@
+//! [`Stream`]: the entrance of one reader.
+//!
+//! The response begins when all channels have permitted it. A browser gives up after any status but 200, so a
+//! failure that may pass is a stream that ends at once.
+//!
+//! Invariant: after any whole event, a request with its ID gets exactly the later ones, or `$reset`.
+
+use std::io::Write as _;
+use std::sync::Arc;
+
+use dunlin::entrance::{Action, Effects, Entrance, Push, Request};
+use dunlin::{ChannelPosition, CloseReason, Error, Result, SessionId};
+use dunlin_wire::Millis;
+use serde_json::{Value, json};
+
+use super::event::{END, encode, write_comment, write_event, write_id};
+use super::query::{END_SUFFIX, Options, Query, UNKNOWN};
+use crate::feed::{Feed, is_temporary};
+use crate::http::{check_refusal, headers, write_head, write_json};
+use crate::pushes::{Item, News, Page, Pushed, is_gap};
+
+/// Silence after which a comment is sent, so that proxies keep the connection.
+const SILENCE_MS: u64 = 15_000;
+/// Pause before a client connects again. It is random, so that the clients of a dead gate spread.
+const RETRY_MS: std::ops::RangeInclusive<u64> = 500..=1_500;
+/// The same when the gate stops, which spreads its clients itself.
+const STOP_RETRY_MS: u64 = 100;
+
+const COMMON_HEADERS: &str = "cache-control: no-store\r\nconnection: close\r\nvary: origin\r\n";
+/// nginx passes nothing on without the second one.
+const STREAM_HEADERS: &str = "content-type: text/event-stream\r\nx-accel-buffering: no\r\n";
+
+pub(super) struct Stream {
+    phase: Phase,
+    readers: Box<[Reader]>,
+    options: Options,
+    last_call: u64,
+    written_at: Millis,
+    random: fastrand::Rng,
+}
+
+enum Phase {
+    /// Nothing was written.
+    Opening(Box<Opening>),
+    Open,
+    Ended,
+}
+
+struct Opening {
+    token_at: Arc<str>,
+    /// Those of any response to this request.
+    headers: String,
+}
+
+struct Reader {
+    feed: Feed,
+    /// Its part of the next ID.
+    shown: ChannelPosition,
+    is_permitted: bool,
+}
+
+impl Stream {
+    pub(super) fn new(token_at: Arc<str>, seed: u64) -> Self {
+        Self {
+            phase: Phase::Opening(Box::new(Opening { token_at, headers: COMMON_HEADERS.to_owned() })),
+            readers: Box::default(),
+            options: Options::default(),
+            last_call: 0,
+            written_at: Millis::ZERO,
+            random: fastrand::Rng::with_seed(seed),
+        }
+    }
+
+    /// Answers a request that needs no session, or asks for one.
+    fn begin(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) -> Result<()> {
+        let Phase::Opening(opening) = &mut self.phase else { return Ok(()) };
+        let is_allowed = request.refusal.as_ref().is_none_or(|refusal| refusal.code() != Error::FORBIDDEN);
+        if let Some(origin) = request.head.origin.filter(|_| is_allowed) {
+            let credentials = "\r\naccess-control-allow-credentials: true\r\n";
+            opening.headers.extend(["access-control-allow-origin: ", origin, credentials]);
+        }
+        check_refusal(request)?;
+        if request.head.method == "OPTIONS" {
+            let [asked] = headers(request, ["access-control-request-headers"]);
+            let allowed = format!("access-control-allow-headers: {}\r\n", asked.unwrap_or("last-event-id"));
+            write_head(204, &[&opening.headers, &allowed, "access-control-max-age: 7200\r\n"], effects.out);
+            self.end(effects);
+            return Ok(());
+        }
+        if request.head.method != "GET" || request.head.is_upgrade {
+            opening.headers.push_str("allow: GET, OPTIONS\r\n");
+            return Err(Error::new(405, "a stream of events is a GET without an upgrade"));
+        }
+        let Query { channels, options, token, is_complete } = Query::read(request)?;
+        if is_complete {
+            write_head(204, &[&opening.headers], effects.out);
+            self.end(effects);
+            return Ok(());
+        }
+        let nested = |token: String| {
+            opening.token_at.rsplit('.').fold(token.into(), |inner: Value, name| json!({ name: inner }))
+        };
+        effects.actions.push(Action::Validate {
+            user: token.map(nested).unwrap_or_default(),
+            head: request.bytes.to_vec(),
+        });
+        let reader = |(channel, since): (String, Option<_>)| Reader {
+            feed: Feed::new(channel, since),
+            shown: since.unwrap_or(UNKNOWN),
+            is_permitted: false,
+        };
+        (self.readers, self.options) = (channels.into_iter().map(reader).collect(), options);
+        Ok(())
+    }
+
+    /// Writes the head of a stream, unless that was done.
+    fn open(&mut self, retry_ms: u64, effects: &mut Effects<'_>) {
+        if let Phase::Opening(opening) = &self.phase {
+            write_head(200, &[STREAM_HEADERS, &opening.headers], effects.out);
+            self.phase = Phase::Open;
+        }
+        // Writing to a vector cannot fail.
+        write!(effects.out, "retry: {retry_ms}\n\n").ok();
+        self.written_at = effects.now;
+        effects.wake_by(effects.now.plus(SILENCE_MS));
+    }
+
+    fn end(&mut self, effects: &mut Effects<'_>) {
+        self.phase = Phase::Ended;
+        effects.actions.push(Action::Close(CloseReason::ByServer));
+    }
+
+    /// Refuses a stream that has not begun.
+    fn refuse(&mut self, error: Error, effects: &mut Effects<'_>) {
+        let Phase::Opening(opening) = &self.phase else { return };
+        // A full channel has room again when a reader leaves.
+        if is_temporary(&error) || matches!(error.code(), 408 | Error::CONFLICT) {
+            let retry_ms = self.random.u64(RETRY_MS);
+            self.open(retry_ms, effects);
+            write_comment(&format!("{} {}", error.code(), error.message()), effects.out);
+        } else {
+            let body =
+                json!({ "code": error.code(), "message": error.message(), "details": error.details() });
+            let status = Some(error.code()).filter(|code| matches!(code, 400 | 401 | 404 | 405 | 431));
+            write_json(
+                status.unwrap_or(Error::FORBIDDEN),
+                &opening.headers,
+                body.to_string().as_bytes(),
+                effects.out,
+            );
+        }
+        self.phase = Phase::Ended;
+        effects.actions.push(Action::Refuse(error));
+    }
+
+    /// Calls `subscribe` where it is due. A channel that has permitted the stream waits until that has begun.
+    fn subscribe_due(&mut self, effects: &mut Effects<'_>) {
+        let (Options { last, data, .. }, is_open) = (&self.options, matches!(self.phase, Phase::Open));
+        for Reader { feed, is_permitted, .. } in &mut self.readers {
+            if *is_permitted == is_open && feed.is_due(effects) {
+                self.last_call += 1;
+                feed.subscribe(self.last_call, *last, data, effects);
+            }
+        }
+    }
+
+    fn handle_page(&mut self, index: usize, page: &Page, effects: &mut Effects<'_>) {
+        let is_reset = page.recovered == Some(false) || (page.cut && self.options.is_from_start);
+        let reader = &mut self.readers[index];
+        let is_quiet = page.items.is_empty() && !is_reset;
+        reader.is_permitted = true;
+        if is_quiet {
+            reader.shown = page.position;
+        }
+        if !is_quiet && !self.readers.iter().all(|reader| reader.is_permitted) {
+            // The page is read again when the stream has begun, so that no connection holds 16 of them.
+            let Feed { channel, position, .. } = &self.readers[index].feed;
+            self.readers[index].feed = Feed::new(channel.clone(), *position);
+            return;
+        }
+        if matches!(self.phase, Phase::Opening(_)) && self.readers.iter().all(|reader| reader.is_permitted) {
+            let retry_ms = self.random.u64(RETRY_MS);
+            self.open(retry_ms, effects);
+            // It has data, because some clients ignore an ID without any. Those of language models fail on
+            // it.
+            if !self.options.is_from_start {
+                self.write_own("$open", "{}", effects);
+            }
+        }
+        let channel = self.readers[index].feed.channel.clone();
+        if is_reset {
+            // The position before the `last` items is not known.
+            self.readers[index].shown = if page.items.is_empty() { page.position } else { UNKNOWN };
+            self.write_own("$reset", &json!({ "channel": channel }).to_string(), effects);
+        }
+        for item in &page.items {
+            self.write_item(index, item, &encode(&channel, item, false, self.options.has_envelopes), effects);
+        }
+        self.readers[index].shown = page.position;
+        self.readers[index].feed.handle_page(page);
+    }
+
+    fn write_id(&mut self, suffix: &str, effects: &mut Effects<'_>) {
+        write_id(self.readers.iter().map(|reader| reader.shown), suffix, effects.out);
+        self.written_at = effects.now;
+    }
+
+    fn write_own(&mut self, event: &str, data: &str, effects: &mut Effects<'_>) {
+        self.write_id("", effects);
+        write_event(event, data, effects.out);
+    }
+
+    fn write_item(&mut self, index: usize, item: &Item, encoded: &[u8], effects: &mut Effects<'_>) {
+        if !matches!(self.phase, Phase::Open) {
+            return;
+        }
+        self.readers[index].shown = item.position;
+        if !encoded.is_empty() {
+            self.write_id("", effects);
+            effects.out.extend_from_slice(encoded);
+        } else if item.event.as_deref() == Some(END) && item.from.is_none() && self.readers.len() == 1 {
+            self.write_id(END_SUFFIX, effects);
+            write_event(END, "[DONE]", effects.out);
+            self.end(effects);
+        }
+    }
+}
+
+impl Entrance for Stream {
+    fn handle_request(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) {
+        if let Err(error) = self.begin(request, effects) {
+            self.refuse(error, effects);
+        }
+    }
+
+    fn handle_admission(&mut self, session: Result<SessionId>, effects: &mut Effects<'_>) {
+        match session {
+            Ok(_) => self.subscribe_due(effects),
+            Err(error) => self.refuse(error, effects),
+        }
+    }
+
+    fn handle_answer(&mut self, id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {
+        let Some(index) = self.readers.iter().position(|reader| reader.feed.awaits(id)) else { return };
+        let feed = &mut self.readers[index].feed;
+        match (Page::read(answer), &self.phase) {
+            (_, Phase::Ended) => return,
+            (Ok(page), _) => self.handle_page(index, &page, effects),
+            (Err(error), Phase::Opening(_)) => {
+                let mut details =
+                    error.details().filter(|details| details.is_object()).cloned().unwrap_or_default();
+                details["channel"] = (*feed.channel).into();
+                return self.refuse(error.with_details(details), effects);
+            }
+            (Err(error), Phase::Open) if is_temporary(&error) => {
+                feed.handle_failure(effects.now, &mut self.random);
+            }
+            // The next request gets the status.
+            (Err(_), Phase::Open) => return self.end(effects),
+        }
+        self.subscribe_due(effects);
+    }
+
+    fn handle_push(&mut self, push: Push<'_>, effects: &mut Effects<'_>) {
+        if is_gap(&push) {
+            self.readers.iter_mut().for_each(|reader| reader.feed.handle_loss());
+            return self.subscribe_due(effects);
+        }
+        let Some(Pushed { channel, news, encoded }) = Pushed::of(push) else { return };
+        let Some(index) = self.readers.iter().position(|reader| *reader.feed.channel == **channel) else {
+            return;
+        };
+        let feed = &mut self.readers[index].feed;
+        match (&self.phase, news) {
+            (Phase::Ended, _) => return,
+            (Phase::Opening(_), _) => return feed.handle_loss(),
+            (Phase::Open, News::Removed) => return self.end(effects),
+            (Phase::Open, _) => {}
+        }
+        let Some(item) = feed.handle_news(news) else { return self.subscribe_due(effects) };
+        let (is_passing, has_envelope) = (matches!(news, News::Passing(_)), self.options.has_envelopes);
+        let encoded = encoded[usize::from(has_envelope)]
+            .get_or_init(|| encode(channel, item, is_passing, has_envelope));
+        self.write_item(index, item, encoded, effects);
+    }
+
+    fn handle_tick(&mut self, effects: &mut Effects<'_>) {
+        if !matches!(self.phase, Phase::Open) {
+            return;
+        }
+        if effects.now.since(self.written_at) >= SILENCE_MS {
+            // The ID passes the items that the stream has skipped.
+            self.write_id("", effects);
+            effects.out.extend_from_slice(b":\n\n");
+        }
+        effects.wake_by(self.written_at.plus(SILENCE_MS));
+        self.subscribe_due(effects);
+    }
+
+    fn handle_stop(&mut self, effects: &mut Effects<'_>) {
+        effects.actions.push(Action::Close(CloseReason::Shutdown));
+    }
+
+    fn handle_close(&mut self, reason: &CloseReason, effects: &mut Effects<'_>) -> Option<u16> {
+        let retry_ms =
+            if *reason == CloseReason::Shutdown { STOP_RETRY_MS } else { self.random.u64(RETRY_MS) };
+        match self.phase {
+            Phase::Ended => return None,
+            Phase::Open => self.write_id("", effects),
+            Phase::Opening(_) => {}
+        }
+        self.open(retry_ms, effects);
+        None
+    }
+}

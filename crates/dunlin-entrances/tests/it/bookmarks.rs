@@ -1,0 +1,224 @@
+//! Clients of Pusher's protocol while nodes stop or die.
+
+use std::sync::{Arc, Mutex};
+
+use dunlin::App;
+use dunlin_channels::WithChannels as _;
+use fastrand::Rng;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use crate::socket::{Socket, query, trigger};
+use crate::support::{Balancer, Nodes, Wire, app, app_with, pause, pusher};
+
+const CHANNELS: [&str; 3] = ["public", "private-a", "presence-a"];
+
+type Log<T> = Arc<Mutex<Vec<T>>>;
+
+/// An application that logs what would be a webhook.
+fn logging(hooks: &Log<String>) -> impl Fn() -> App + use<> {
+    let hooks = hooks.clone();
+    move || {
+        let hooks = hooks.clone();
+        app().on_channel_event(move |channel, event| {
+            hooks.lock().unwrap().push(format!("{channel} {event:?}"));
+        })
+    }
+}
+
+/// Stays in all channels as pusher-js does. Its browser is the name of its user.
+async fn stay(balancer: Balancer, mut random: Rng, user: &str, log: Log<Value>) {
+    loop {
+        if let Some(wire) = Wire::open(&balancer.pick(&mut random)) {
+            let mut socket = Socket::over(wire, "/app/key", &[("User-Agent", user)]).await;
+            for channel in CHANNELS {
+                // The application signs.
+                pause(random.f64() * 0.1).await;
+                socket.ask(channel, channel.starts_with("presence").then_some(user)).await;
+            }
+            while socket.wire.read().await {
+                socket.decode().await;
+                log.lock().unwrap().append(&mut socket.messages);
+            }
+        }
+        pause(random.f64() * 0.3).await;
+    }
+}
+
+/// The numbers that a client got in a channel. `None` is a reset.
+fn numbers(log: &Log<Value>, channel: &str) -> Vec<Option<u64>> {
+    let is_meant = |message: &&Value| {
+        message["channel"] == channel && (message["event"] == "n" || message["event"] == "dunlin:reset")
+    };
+    log.lock().unwrap().iter().filter(is_meant).map(|message| message["data"].as_u64()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn replacing_all_nodes_loses_and_repeats_no_event_and_changes_no_presence() {
+    for seed in 0..6 {
+        let (hooks, mut random, mut clients) = (Log::default(), Rng::with_seed(seed), JoinSet::new());
+        let mut nodes = Nodes::start(logging(&hooks)).await;
+        let logs = ["ann", "ann", "ann", "ann", "bob", "cy"].map(|user| {
+            let log = Log::default();
+            clients.spawn(stay(nodes.balancer.clone(), random.fork(), user, log.clone()));
+            log
+        });
+        pause(2.0).await;
+        hooks.lock().unwrap().clear();
+        logs.iter().for_each(|log| log.lock().unwrap().clear());
+        let balancer = nodes.balancer.clone();
+        let write = async {
+            for number in 0..300 {
+                trigger(
+                    &balancer.pick(&mut random),
+                    json!({"name": "n", "channels": CHANNELS, "data": number}),
+                )
+                .await;
+            }
+        };
+        tokio::join!(write, nodes.deploy());
+        // No bookmark is left, whose end would show.
+        pause(60.0).await;
+        assert_eq!(*hooks.lock().unwrap(), [""; 0], "seed {seed}");
+        for log in &logs {
+            for channel in CHANNELS {
+                assert_eq!(
+                    numbers(log, channel),
+                    (0..300).map(Some).collect::<Vec<_>>(),
+                    "seed {seed}, {channel}"
+                );
+            }
+            let log = log.lock().unwrap();
+            assert!(
+                log.len() > 900
+                    && log.iter().all(|message| !message["event"].as_str().unwrap().contains("member"))
+            );
+        }
+        assert_eq!(
+            query(&nodes.node("d"), "/channels/public", "&info=subscription_count").await["subscription_count"],
+            6
+        );
+    }
+}
+
+/// A client of `private-a` whose gate has stopped, after which one event was published.
+async fn parked(nodes: &mut Nodes) {
+    let mut socket = Socket::connect(&nodes.node("a")).await;
+    socket.subscribe("private-a", None).await;
+    socket.subscribe("presence-a", Some("ann")).await;
+    nodes.stop("a").await;
+    assert_eq!((socket.take().await.len(), socket.close_code), (0, Some(4200)));
+    trigger(
+        &nodes.node("b"),
+        json!({"name": "own", "channel": "private-a", "data": 0, "socket_id": socket.id}),
+    )
+    .await;
+    trigger(&nodes.node("b"), json!({"name": "n", "channels": ["private-a", "presence-a"], "data": 1})).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bookmark_outlasts_a_refused_upgrade_and_is_taken_once_and_only_with_the_permission() {
+    let mut nodes = Nodes::start(app).await;
+    parked(&mut nodes).await;
+    nodes.add("d").await;
+    nodes.stop("b").await;
+    pause(15.0).await;
+    let node = nodes.node("c");
+    let mut other =
+        Socket::over(Wire::open(&node).unwrap(), "/app/key?protocol=7", &[("User-Agent", "other")]).await;
+    assert_eq!(other.subscribe("private-a", None).await, [""; 0]);
+    let mut socket = Socket::connect(&node).await;
+    socket
+        .send(json!({"event": "pusher:subscribe", "data": {"channel": "private-a", "auth": "key:00"}}))
+        .await;
+    assert_eq!(
+        socket.take().await.iter().map(|got| &got["event"]).collect::<Vec<_>>(),
+        ["pusher:subscription_error"]
+    );
+    assert_eq!(socket.subscribe("presence-a", Some("bob")).await, [""; 0], "the bookmark of another user");
+    assert_eq!(socket.subscribe("private-a", None).await, ["n=1"]);
+    assert_eq!(Socket::connect(&node).await.subscribe("private-a", None).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bookmark_that_is_not_taken_ends_its_subscription_after_half_a_minute() {
+    let hooks = Log::default();
+    let mut nodes = Nodes::start(logging(&hooks)).await;
+    parked(&mut nodes).await;
+    pause(25.0).await;
+    assert_eq!(
+        hooks.lock().unwrap().drain(..).count(),
+        3,
+        "two channels are occupied, and one user has joined"
+    );
+    pause(10.0).await;
+    assert_eq!(hooks.lock().unwrap().len(), 3, "{hooks:?}");
+    assert_eq!(query(&nodes.node("b"), "/channels", "").await, json!({"channels": {}}));
+    assert_eq!(Socket::connect(&nodes.node("b")).await.subscribe("private-a", None).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn more_events_than_the_history_has_are_a_reset_and_without_bookmarks_none_is_repeated() {
+    for (pusher, expected) in
+        [(pusher().history(1), &["dunlin:reset={}"][..]), (pusher().bookmarks(false), &[])]
+    {
+        let mut nodes = Nodes::start(move || app_with(pusher.clone())).await;
+        parked(&mut nodes).await;
+        assert_eq!(Socket::connect(&nodes.node("b")).await.subscribe("private-a", None).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn when_the_node_of_a_channel_dies_sockets_stay_and_get_a_reset_and_the_members() {
+    let mut nodes = Nodes::start(app).await;
+    let mut sockets = Vec::new();
+    for name in ["a", "b", "c"] {
+        let mut socket = Socket::connect(&nodes.node(name)).await;
+        socket.subscribe("presence-a", Some(name)).await;
+        sockets.push((name, socket));
+    }
+    let host = nodes.host_of("presence-a", ["a", "b", "c"]);
+    sockets.retain(|(name, _)| *name != host);
+    nodes.kill(host);
+    pause(20.0).await;
+    trigger(&nodes.node(sockets[0].0), json!({"name": "n", "channel": "presence-a", "data": 1})).await;
+    for (_, socket) in &mut sockets {
+        let shown = socket.shown().await;
+        let is_list = |event: &String| event.starts_with("subscription_succeeded");
+        let (first, last) =
+            (shown.iter().position(is_list).unwrap(), shown.iter().rposition(is_list).unwrap());
+        assert!(shown[first + 1] == "dunlin:reset={}" && shown.last().unwrap() == "n=1", "{shown:?}");
+        // A list replaces the members that a client has.
+        assert_eq!(shown[last..].concat().matches(r#"{"name""#).count(), 2, "{shown:?}");
+        assert_eq!(socket.close_code, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_for_the_channels_of_a_node_that_was_outside_of_the_cluster_are_a_reset() {
+    let nodes = Nodes::start(app).await;
+    let mut first = Socket::connect(&nodes.node("a")).await;
+    first.subscribe("public", None).await;
+    let host = nodes.host_of("public", ["a", "b", "c"]);
+    let others: Vec<_> = ["a", "b", "c"].into_iter().filter(|name| *name != host).collect();
+    let mut socket = Socket::connect(&nodes.node(host)).await;
+    socket.subscribe("public", None).await;
+    first.close().await;
+    // Its record outlasts this.
+    nodes.cluster.cut_registry(host);
+    pause(2.0).await;
+    nodes.cluster.heal_registry(host);
+    pause(10.0).await;
+    assert_eq!(socket.shown().await, [""; 0]);
+
+    nodes.cluster.cut_registry(host);
+    others.iter().for_each(|other| nodes.cluster.cut(host, other));
+    nodes.cluster.expire(host).await.unwrap();
+    pause(12.0).await;
+    trigger(&nodes.node(others[0]), json!({"name": "n", "channel": "public", "data": 1})).await;
+    nodes.cluster.heal_registry(host);
+    nodes.cluster.heal();
+    pause(10.0).await;
+    trigger(&nodes.node(others[0]), json!({"name": "n", "channel": "public", "data": 2})).await;
+    assert_eq!(socket.shown().await, ["dunlin:reset={}", "n=2"]);
+}

@@ -1,0 +1,13 @@
+//! The entrances as their clients see them: bytes on connections to nodes, on paused time.
+//! `interop/entrances` has the real libraries.
+
+#![expect(clippy::unwrap_used, reason = "a failed test panics")]
+
+mod api;
+mod bookmarks;
+mod pusher;
+mod reader;
+mod socket;
+mod streams;
+mod streams_in_a_cluster;
+mod support;
