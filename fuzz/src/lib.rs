@@ -1,0 +1,47 @@
+//! What the targets of entrances share: a connection without an agent, and the signatures of an application.
+
+use dunlin::entrance::{Action, Effects, Entrance, Request};
+use dunlin_entrances::Pusher;
+use dunlin_wire::Millis;
+use ring::hmac::{self, HMAC_SHA256, Key};
+
+/// The time of each request.
+pub const UNIX_SECONDS: u64 = 1_800_000_000;
+const SECRET: &str = "the secret";
+
+/// An entrance, and its outputs that were not taken.
+pub struct Connection {
+    entrance: Box<dyn Entrance>,
+    pub out: Vec<u8>,
+    pub actions: Vec<Action>,
+}
+
+impl Connection {
+    /// Passes on a request whose head the agent would accept. Also returns the bytes after that.
+    pub fn open(entrance: Box<dyn Entrance>, bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (head, len) = dunlin_wire::ws::parse_request(bytes).ok()??;
+        let (bytes, rest) = bytes.split_at(len);
+        let request =
+            Request { head: &head, bytes, address: None, unix_ms: UNIX_SECONDS * 1_000, refusal: None };
+        let mut connection = Self { entrance, out: Vec::new(), actions: Vec::new() };
+        connection.run(|entrance, effects| entrance.handle_request(&request, effects));
+        Some((connection, rest))
+    }
+
+    pub fn run(&mut self, input: impl FnOnce(&mut dyn Entrance, &mut Effects<'_>)) {
+        let Self { entrance, out, actions } = self;
+        input(&mut **entrance, &mut Effects { now: Millis::ZERO, out, actions, wake_at: &mut None });
+    }
+}
+
+pub fn pusher() -> Pusher {
+    Pusher::new("7", "key", SECRET)
+}
+
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub fn sign(text: &str) -> String {
+    hex(hmac::sign(&Key::new(HMAC_SHA256, SECRET.as_bytes()), text.as_bytes()).as_ref())
+}
