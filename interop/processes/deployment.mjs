@@ -21,6 +21,8 @@ export class Deployment extends Project {
   /** The address for clients: that of the balancer, or of the single node. */
   url = `ws://${this.host}:3250/`;
   pageUrl = `http://${this.host}:${this.hasApplication ? 8000 : 3250}/`;
+  /** Further settings of a node. @type {(number: number) => Record<string, string>} */
+  settingsOf = () => ({});
   /** The command of the balancer. @type {string[]} */
   #balancer = [];
   #data = mkdtempSync(join(tmpdir(), "dunlin-voters-"));
@@ -54,7 +56,7 @@ export class Deployment extends Project {
   async start(number) {
     const { host } = this;
     /** @type {Record<string, string>} */
-    const settings = { "clients.listen": `${host}:325${number}`, "admin.listen": `${host}:707${number}` };
+    const settings = { "clients.listen": `${host}:325${number}`, "admin.listen": `${host}:707${number}`, ...this.settingsOf(number) };
     if (number > 0) {
       settings["cluster.listen"] = `${host}:700${number}`;
       settings["cluster.voter.dir"] = join(this.#data, "data", `node-${number}`);

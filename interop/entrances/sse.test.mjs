@@ -1,0 +1,197 @@
+// Real readers of Server-Sent Events behind nginx, with the settings of the guide.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { chmodSync, existsSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { DefaultChatTransport, readUIMessageStream } from "ai";
+import { EventSource } from "eventsource";
+import { fetch as continuingFetch } from "../../clients/web/sse.js";
+import { NODES } from "../processes/deployment.mjs";
+import { eventually } from "../processes/wait.mjs";
+import { Cluster, assertNumbers, blocksOf, launch, range, serve } from "./cluster.mjs";
+
+const SETTINGS = `${blocksOf("sse.md", "toml").join("\n")}
+[channels.news]
+allow = "anyone"
+history = 10000
+
+[channels.inbox]
+allow = "owner"
+history = 1000
+stored = true
+
+[clients.login]
+url = "http://127.0.0.1:8000/login"
+secret_file = "dunlin.secret"
+headers = ["cookie"]
+
+[store]
+postgres_url = "postgres://postgres@127.0.0.1/postgres?sslmode=disable"
+`;
+
+const cluster = new Cluster("sse", SETTINGS, blocksOf("sse.md", "nginx")[0]);
+const urlOf = (channel) => `${cluster.gate}/events?channel=${channel}`;
+const database = mkdtempSync(join(tmpdir(), "dunlin-postgres-"));
+let browser, key;
+let isLoginDown = false;
+
+/** Each page has `isOpen`, and in `got` the numbers of its items. Those of htmx and Turbo are what they have inserted. */
+const INSERTED = `<div id="last" hx-sse:connect="${urlOf("news:all")}"></div>
+  <script>
+    const take = ({ addedNodes }) => addedNodes.forEach((node) => got.push(parseInt((node.querySelector?.("template")?.content ?? node).textContent)));
+    new MutationObserver((changes) => changes.forEach(take)).observe(last, { childList: true });
+    last.addEventListener("$open", () => (isOpen = true));
+  </script>`;
+const PAGES = {
+  "/source": `<script>
+    const source = new EventSource("${urlOf("")}" + location.hash.slice(1), { withCredentials: true });
+    source.addEventListener("$open", () => (isOpen = true));
+    source.addEventListener("$reset", () => got.push("reset"));
+    source.onmessage = ({ data }) => got.push(Number(data.replace(/\\D/g, "")));
+  </script>`,
+  "/htmx": `<meta name="htmx-config" content='{"mode": "cors", "defaultSettleDelay": 0}'>
+    <script src="/node_modules/htmx.org/dist/htmx.js"></script><script src="/node_modules/htmx.org/dist/ext/hx-sse.js"></script>${INSERTED}`,
+  "/turbo": `<script src="/node_modules/@hotwired/turbo/dist/turbo.es2017-umd.js"></script>${INSERTED}
+    <turbo-stream-source id="turbo" src="${urlOf("news:all")}"></turbo-stream-source>
+    <script>turbo.streamSource.addEventListener("$open", () => (isOpen = true));</script>`,
+};
+
+function answer({ url }, body) {
+  if (url === "/login") return isLoginDown ? [503] : body.includes("user=ann") ? { uid: "ann" } : {};
+  if (url.startsWith("/chat")) return [303, { location: `${urlOf("answers:1")}&since=start` }];
+  return url in PAGES ? `<!doctype html><script>var got = [], isOpen = false; document.cookie = "user=ann";</script>${PAGES[url]}` : [404];
+}
+
+async function open(path) {
+  const page = await browser.newPage();
+  await page.goto(cluster.site + path);
+  await page.waitForFunction("isOpen");
+  return () => page.evaluate("got");
+}
+
+/** A reader of the package `eventsource`. `pauses` has the milliseconds from each end of a stream to the next one. */
+async function read(channel, options) {
+  const [source, got, pauses] = [new EventSource(urlOf(channel), options), [], []];
+  let endedAt;
+  source.onmessage = ({ data }) => got.push(Number(data.replace(/\D/g, "")));
+  source.addEventListener("$reset", () => got.push("reset"));
+  source.onerror = () => (endedAt ??= performance.now());
+  source.addEventListener("$open", () => (pauses.push(performance.now() - endedAt), (endedAt = undefined)));
+  await eventually(() => assert(pauses.splice(0).length > 0));
+  return { got, pauses, source };
+}
+
+/** Publishes through any node until all items are acknowledged. */
+async function publish(channel, items, firstId = 0) {
+  const commands = items.map((item, index) => ({ publish: { channel, event: "message", id: `${firstId + index}`, ...item } }));
+  await eventually(async () => {
+    const url = `http://${cluster.host}:708${NODES[Math.floor(Math.random() * 3)]}/v1/batch`;
+    const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
+    const answer = await (await fetch(url, { method: "POST", headers, body: JSON.stringify({ commands }) })).json();
+    assert(answer.results?.every((result) => !result.error), JSON.stringify(answer));
+  });
+}
+
+/** Publishes `count` items, of which the last tenth waits until something has happened. */
+async function publishDuring(happening, channel, count, bodyOf) {
+  for (let first = 0; first < count; first += count / 100) {
+    await Promise.race([happening, first < count * 0.9 ? sleep(50) : happening]);
+    await publish(channel, range(count / 100).map((index) => ({ body: bodyOf(first + index) })), first);
+  }
+}
+
+async function startDatabase() {
+  const programs = execFileSync("pg_config", ["--bindir"], { encoding: "utf8" }).trim();
+  // It refuses to run as root.
+  const user = { cwd: database, uid: process.getuid() || 65534 };
+  if (!existsSync(join(database, "data"))) {
+    chmodSync(database, 0o777);
+    execFileSync(`${programs}/initdb`, ["--pgdata=data", "--username=postgres", "--auth=trust", "--encoding=UTF8", "--no-locale", "--no-sync"], user);
+  }
+  cluster.spawn("postgres", [`${programs}/postgres`, "-D", "data", "-h", cluster.host, "-k", database, "--fsync=off"], user);
+  await cluster.ready("postgres", async () => execFileSync(`${programs}/pg_isready`, ["--host", cluster.host]));
+}
+
+async function stopDatabase() {
+  cluster.process("postgres").child.kill("SIGINT");
+  await cluster.process("postgres").ended;
+}
+
+before(async () => {
+  key = execFileSync(cluster.program, ["key", "test", "--may", "publish", "--file", "api-keys.toml"], { cwd: cluster.folder, encoding: "utf8" }).trim();
+  await Promise.all([serve(cluster.host, answer), startDatabase()]);
+  [browser] = await Promise.all([launch(), cluster.startCluster("nginx")]);
+});
+
+after(async () => {
+  await Promise.all([browser?.close(), stopDatabase()]);
+  await cluster.close();
+  rmSync(database, { recursive: true });
+});
+
+test("a reader that has had no item gets those of its absence", async (t) => {
+  let letReturn;
+  const mayReturn = new Promise((resolve) => (letReturn = resolve));
+  const quiet = await read("news:quiet", { fetch: async (url, init) => (init.headers["Last-Event-ID"] && (await mayReturn), fetch(url, init)) });
+  const idle = await Promise.all(range(100).map((number) => read(`orders:${number}`)));
+  t.after(() => [quiet, ...idle].forEach(({ source }) => source.close()));
+  await cluster.deploy();
+  await publish("news:quiet", range(3).map((body) => ({ body })));
+  letReturn();
+  await eventually(() => assertNumbers(quiet.got, 3, "it"));
+  await eventually(() => assert(idle.every(({ got, pauses }) => got.length === 0 && pauses.length > 0)));
+  const pauses = idle.flatMap(({ pauses }) => pauses).sort((a, b) => a - b);
+  t.diagnostic(`${pauses.length} pauses of other readers: median ${pauses[pauses.length >> 1].toFixed()} ms, p99 ${pauses[Math.floor(pauses.length * 0.99)].toFixed()} ms`);
+});
+
+test("while all nodes are replaced", { concurrency: true }, async (t) => {
+  const [reader, ...pages] = await Promise.all([read("news:all"), ...["/source#news:all", "/htmx", "/turbo"].map(open)]);
+  t.after(() => reader.source.close());
+  const deployment = sleep(1000).then(() => cluster.deploy());
+
+  const readers = t.test("Chromium, eventsource, htmx and Turbo get 10,000 items once and in order", async () => {
+    await publishDuring(deployment, "news:all", 10_000, (number) => `<turbo-stream action="update" target="last"><template>${number}</template></turbo-stream>`);
+    for (const [index, got] of [...pages, () => reader.got].entries()) {
+      await eventually(async () => assertNumbers(await got(), 10_000, `reader ${index}`), 120_000);
+    }
+  });
+
+  const chat = t.test("the AI SDK shows an answer of 15,000 pieces, also after a reload", async () => {
+    const word = (number) => number.toString(36) + (number % 99 ? " " : "ö\n\n");
+    const transport = () => new DefaultChatTransport({ api: `${cluster.site}/chat`, fetch: continuingFetch });
+    const show = async (stream) => {
+      let shown;
+      for await (const message of readUIMessageStream({ stream: await stream, terminateOnError: true })) shown = message.parts[0];
+      return shown;
+    };
+    await publish("answers:1", [{ body: { type: "start" } }, { body: { type: "text-start", id: "0" } }], -2);
+    const first = show(transport().sendMessages({ chatId: "1", messages: [], trigger: "submit-message" }));
+    const reloaded = sleep(3000).then(() => show(transport().reconnectToStream({ chatId: "1" })));
+    await publishDuring(deployment, "answers:1", 15_000, (number) => ({ type: "text-delta", id: "0", delta: word(number) }));
+    await publish("answers:1", [{ body: { type: "text-end", id: "0" } }, { body: { type: "finish" } }, { event: "$end", body: null }], 15_000);
+    for (const { text, state } of await Promise.all([first, reloaded])) assert(state === "done" && text === range(15_000).map(word).join(""));
+  });
+  await Promise.all([readers, chat]);
+});
+
+test("with PostgreSQL a page gets the rest after nodes were killed, and after failures of all parts", async () => {
+  const got = await open("/source#inbox:ann");
+  assert.equal((await fetch(urlOf("inbox:ann"))).status, 401);
+  const faults = async () => {
+    // The balancer has no node, and then the nodes have neither a login nor a database.
+    await Promise.all(NODES.map((number) => cluster.end(number, "SIGKILL")));
+    await sleep(2000);
+    isLoginDown = true;
+    await Promise.all(NODES.map((number) => cluster.start(number)));
+    await sleep(2000);
+    await stopDatabase();
+    isLoginDown = false;
+    await sleep(2000);
+    await startDatabase();
+  };
+  await publishDuring(sleep(500).then(faults), "inbox:ann", 100, (number) => number);
+  await eventually(async () => assertNumbers(await got(), 100, "the page"));
+});
