@@ -180,7 +180,8 @@ mod with_pusher {
     /// The secrets of a file: its lines, or in a `.env` file the value of the first of [`VARIABLES`] that has
     /// one.
     pub(super) fn secrets_in(text: &str) -> Vec<&str> {
-        let lines = text.lines().map(trimmed).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let lines =
+            text.split(['\r', '\n']).map(trimmed).filter(|line| !line.is_empty() && !line.starts_with('#'));
         let assignments: Vec<_> = lines.clone().filter_map(assignment_of).collect();
         if assignments.is_empty() {
             return lines.collect();
