@@ -6,7 +6,7 @@ import { eventually } from "../processes/wait.mjs";
 
 /** Waits for lines, and a moment for those that must not come. Different channels have no order. */
 async function settled(lines, count) {
-  await eventually(async () => assert((await (lines.call ? lines() : lines)).length >= count), 10_000).catch(() => {});
+  await eventually(async () => assert((await (lines.call ? lines() : lines)).length >= count)).catch(() => {});
   await sleep(200);
   return [...(await (lines.call ? lines() : lines))].sort();
 }
@@ -69,7 +69,7 @@ export const STEPS = [
     name: "a signature for another socket is refused",
     async run(parties) {
       const mallory = parties.client("mallory");
-      const status = await Promise.race([mallory.join("private-d"), sleep(3000, "no answer")]);
+      const status = await Promise.race([mallory.join("private-d"), sleep(20_000, "no answer", { ref: false })]);
       await parties.server.trigger("private-d", "n", 1);
       return [status, await settled(mallory.got, 0)];
     },
@@ -93,8 +93,8 @@ export const STEPS = [
     name: "the longest names and all signs of the libraries work",
     async run(parties) {
       const ann = parties.client("ann");
-      await Promise.race([Promise.all(LONG_NAMES.map(ann.join)), sleep(10_000, null, { ref: false })]);
-      await Promise.allSettled([parties.server.trigger(LONG_NAMES, "n", 1), parties.python(["trigger", LONG_NAMES, "n", "2"])]);
+      await Promise.all(LONG_NAMES.map(ann.join));
+      await Promise.all([parties.server.trigger(LONG_NAMES, "n", 1), parties.python(["trigger", LONG_NAMES, "n", "2"])]);
       return (await settled(ann.got, 6)).length;
     },
     result: 6,
@@ -106,7 +106,7 @@ export const STEPS = [
       ann.user.bind("n", (data) => got.push(data));
       ann.connection.bind("error", (error) => error.data?.code && got.push(error.data.code));
       ann.signin();
-      await eventually(() => assert(ann.user.serverToUserChannel?.subscribed), 10_000);
+      await eventually(() => assert(ann.user.serverToUserChannel?.subscribed));
       await parties.server.sendToUser("ann", "n", 1);
       await settled(got, 1);
       await parties.server.terminateUserConnections("ann");

@@ -39,7 +39,9 @@ test("replacing all nodes loses and repeats no event, and causes no event of pre
   const readers = [() => java, ...tabs, ...clients.map((client) => () => client.got)];
   const hooks = () => parties.hooks.filter(({ channel }) => channel.endsWith("z")).length;
   await eventually(() => assert.equal(hooks(), 9));
-  await sleep(500);
+  // It follows all joins.
+  await parties.server.trigger("presence-z", "n", "-1");
+  for (const lines of readers) await eventually(async () => assert((await lines()).includes("presence-z n -1")));
   const earlier = await Promise.all(readers.map(async (lines) => (await lines()).length));
 
   let [count, refused, isDeployed] = [0, 0, false];
