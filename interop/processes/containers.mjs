@@ -8,6 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { accepts } from "./balancer.mjs";
 import { GATEWAY, addresses, newContainer } from "./network.mjs";
+import { Postgres } from "./postgres.mjs";
 import { Project, get } from "./project.mjs";
 
 const execute = promisify(execFile);
@@ -20,9 +21,6 @@ const VARIABLES = {
   APPLICATION_URL: "http://host.docker.internal:8000",
 };
 
-/** The start of a command of PostgreSQL, which refuses to run as root. */
-const UNPRIVILEGED = ["unshare", "--user", "--map-user=65534", "--map-group=65534"];
-
 /** @typedef {{ name: string, address: string }} Node */
 
 export class Containers extends Project {
@@ -32,8 +30,8 @@ export class Containers extends Project {
   nodes = [];
   /** @type {Record<string, string>} */
   #environment = {};
-  /** The command of the database. @type {string[]} */
-  #database = [];
+  /** @type {Postgres | undefined} */
+  #database;
 
   /** Starts the database, the balancer, the web application if there is one, and nodes. @param {number} count */
   async up(count) {
@@ -81,12 +79,10 @@ export class Containers extends Project {
 
   /** Stops the database for a time, and starts it again. @param {number} downMs */
   async restartDatabase(downMs) {
-    const { child, ended } = this.process("postgres");
-    child.kill("SIGINT");
-    await ended;
+    assert(this.#database, "the database was not started");
+    await this.#database.stop();
     await sleep(downMs);
-    this.spawn("postgres", this.#database, { detached: true });
-    await this.ready("postgres", () => accepts(GATEWAY, 5432));
+    await this.#database.start();
   }
 
   /** Reads the metrics of all nodes. Returns a function that has each node's sum of a metric. */
@@ -102,15 +98,8 @@ export class Containers extends Project {
 
   /** Does what the image of PostgreSQL does with these variables. @param {Record<string, string>} environment */
   async #startDatabase({ POSTGRES_USER: user, POSTGRES_PASSWORD: password }) {
-    const programs = (await execute("pg_config", ["--bindir"])).stdout.trim();
-    const data = `/run/${this.name}-${performance.now()}`;
-    writeFileSync("/run/password", password);
-    // SCRAM takes a large part of a second in a debug build. The machine does not crash, so `fsync` would only cost time.
-    const options = [`--pgdata=${data}`, `--username=${user}`, "--pwfile=/run/password", "--auth-local=trust", "--encoding=UTF8", "--no-locale", "--no-sync"];
-    await execute(UNPRIVILEGED[0], [...UNPRIVILEGED.slice(1), `${programs}/initdb`, ...options]);
-    writeFileSync(`${data}/pg_hba.conf`, "local all all trust\nhost all all all password\n");
-    this.#database = [...UNPRIVILEGED, `${programs}/postgres`, "-D", data, "-h", GATEWAY, "-k", data, "--fsync=off"];
-    this.spawn("postgres", this.#database, { detached: true });
-    await this.ready("postgres", () => execute(`${programs}/createdb`, ["--host", data, "--username", user, user]));
+    const folder = `/run/${this.name}-${performance.now()}`;
+    this.#database = new Postgres(this, { folder, host: GATEWAY, user, password });
+    await this.#database.start();
   }
 }
