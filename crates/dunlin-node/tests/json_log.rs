@@ -9,6 +9,7 @@ use std::process::{Child, ChildStderr, Command, ExitCode, Stdio};
 
 use dunlin::{App, Raw};
 use dunlin_client::{Client, RequestError};
+use libtest_mimic::{Arguments, Trial};
 use serde_json::Value;
 
 fn main() -> ExitCode {
@@ -19,6 +20,14 @@ fn main() -> ExitCode {
         };
         return dunlin_node::run(App::new().route("Fault.assert", fault));
     }
+    let trial = Trial::test("panics_and_fatal_errors_are_json_objects", || {
+        panics_and_fatal_errors_are_json_objects();
+        Ok(())
+    });
+    libtest_mimic::run(&Arguments::from_args(), vec![trial]).exit_code()
+}
+
+fn panics_and_fatal_errors_are_json_objects() {
     let (mut node, mut lines) = serve("127.0.0.1:0");
     let serving = find(&mut lines, |line| line["message"] == "serving");
     let addr = serving["fields"]["clients"].as_str().unwrap();
@@ -26,7 +35,6 @@ fn main() -> ExitCode {
     the_error_that_ends_a_node_is_an_object(addr);
     node.kill().unwrap();
     node.wait().unwrap();
-    ExitCode::SUCCESS
 }
 
 fn a_panic_is_an_object_with_its_message_and_place(addr: &str, lines: &mut Lines<BufReader<ChildStderr>>) {

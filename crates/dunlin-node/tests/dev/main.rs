@@ -1,13 +1,8 @@
 //! The playground with real processes, through the requests of its page.
 //!
-//! The test starts itself as the program, so it has no harness. Arguments select claims by a part of their names.
+//! The test starts itself as the program, so it has a `main` of its own.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::print_stdout,
-    reason = "this is a test, and its own harness"
-)]
+#![expect(clippy::unwrap_used, clippy::panic, reason = "this is a test")]
 
 mod application;
 mod faults;
@@ -15,7 +10,8 @@ mod rig;
 mod safety;
 
 use std::process::ExitCode;
-use std::sync::Mutex;
+
+use libtest_mimic::{Arguments, Trial};
 
 /// Most of the time of a claim is waiting.
 const THREADS: usize = 5;
@@ -25,8 +21,7 @@ macro_rules! claims {
 }
 
 fn main() -> ExitCode {
-    let args: Vec<_> = std::env::args().skip(1).collect();
-    if args.first().is_some_and(|command| ["dev", "gen", "serve"].contains(&command.as_str())) {
+    if std::env::args().nth(1).is_some_and(|command| ["dev", "gen", "serve"].contains(&command.as_str())) {
         return application::main();
     }
     let claims = claims![
@@ -49,20 +44,13 @@ fn main() -> ExitCode {
         safety::the_store_of_the_settings_is_not_opened,
         safety::serve_has_no_playground,
     ];
-    let is_selected = |name: &str| {
-        args.iter().all(|arg| arg != "--ignored" && (arg.starts_with('-') || name.contains(arg)))
-    };
-    let queue = Mutex::new(claims.into_iter().filter(|(name, _)| is_selected(name)));
-    let work = || {
-        let next = || queue.lock().unwrap().next();
-        std::iter::from_fn(next).fold(true, |do_all_hold, (name, claim)| {
-            let holds = std::panic::catch_unwind(claim).is_ok();
-            println!("test {name} ... {}", if holds { "ok" } else { "FAILED" });
-            do_all_hold && holds
+    let trials = claims.map(|(name, claim)| {
+        Trial::test(name, move || {
+            claim();
+            Ok(())
         })
-    };
-    let results = std::thread::scope(|scope| {
-        [(); THREADS].map(|()| scope.spawn(work)).map(|thread| thread.join().unwrap())
     });
-    if results.contains(&false) { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+    let mut arguments = Arguments::from_args();
+    arguments.test_threads.get_or_insert(THREADS);
+    libtest_mimic::run(&arguments, trials.into()).exit_code()
 }
