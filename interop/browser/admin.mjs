@@ -2,7 +2,8 @@
 //
 // Usage: node admin.mjs URL [FOLDER]. As check.mjs, whose demo it may follow on.
 import { join } from "node:path";
-import { assert, claim, commandLine, launch, newPage, verdict, WAIT_MS } from "./claims.mjs";
+import { launch } from "./chromium.mjs";
+import { assert, claim, commandLine, newPage, verdict, WAIT_MS } from "./claims.mjs";
 
 const [url, folder] = commandLine();
 const complaints = [];

@@ -3,7 +3,8 @@
 // Usage: node check.mjs URL [FOLDER]. One line is printed per claim, screenshots go into FOLDER, and the
 // exit code is 0 when every claim holds. The browser is $CHROMIUM or /usr/bin/chromium.
 import { join } from "node:path";
-import { assert, claim, commandLine, launch, newPage, verdict, WAIT_MS } from "./claims.mjs";
+import { launch } from "./chromium.mjs";
+import { assert, claim, commandLine, newPage, verdict, WAIT_MS } from "./claims.mjs";
 
 const DESKTOP = { width: 1280, height: 800 };
 const PHONE = { width: 390, height: 844 };

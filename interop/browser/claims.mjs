@@ -1,20 +1,10 @@
-// claims.mjs: common parts of the browser checks: the browser, pages whose errors are recorded, and claims that are printed one by one.
+// claims.mjs: common parts of the browser checks: pages whose errors are recorded, and claims that are printed one by one.
 import { mkdirSync } from "node:fs";
 import { basename } from "node:path";
-import { chromium } from "playwright-core";
 
 /** How long anything on a page may take. */
 export const WAIT_MS = 40_000;
 const OVERALL_MS = 300_000;
-const FLAGS = [
-  "--no-sandbox",
-  "--disable-gpu",
-  "--disable-quic",
-  "--no-first-run",
-  "--disable-background-networking",
-  "--disable-component-update",
-  "--disable-sync",
-];
 
 const failures = [];
 
@@ -64,10 +54,6 @@ export async function claim(text, check) {
 export function assert(condition, message) {
   if (!condition) throw new Error(message);
 }
-
-/** Starts $CHROMIUM or /usr/bin/chromium, with a new, empty profile that goes with it. */
-export const launch = (options = {}) =>
-  chromium.launch({ executablePath: process.env.CHROMIUM || "/usr/bin/chromium", args: FLAGS, ...options });
 
 /** Ends the process: with 0 when every claim holds. */
 export function verdict() {

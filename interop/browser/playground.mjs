@@ -10,7 +10,8 @@ import { createServer } from "node:http";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import { claim, launch, newPage, verdict } from "./claims.mjs";
+import { launch } from "./chromium.mjs";
+import { claim, newPage, verdict } from "./claims.mjs";
 
 /** @import { Page } from "playwright-core" */
 

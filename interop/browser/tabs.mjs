@@ -3,7 +3,8 @@
 // Usage: node tabs.mjs URL, with the address of the demo. The pages are this check's own; the gate and dunlin.js are those of the demo.
 import { createServer } from "node:http";
 import { connect } from "node:net";
-import { assert, claim, commandLine, launch, verdict, WAIT_MS } from "./claims.mjs";
+import { launch } from "./chromium.mjs";
+import { assert, claim, commandLine, verdict, WAIT_MS } from "./claims.mjs";
 
 const [url] = commandLine();
 const library = await (await fetch(new URL("dunlin.js", url))).text();

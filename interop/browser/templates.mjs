@@ -14,7 +14,8 @@ import { PacketReader, decodeMessage } from "../../clients/web/dunlin.js";
 import { Replica, readHead } from "../../clients/web/sync.js";
 import { Deployment } from "../processes/deployment.mjs";
 import { eventually } from "../processes/wait.mjs";
-import { assert, claim, launch, newPage, verdict } from "./claims.mjs";
+import { launch } from "./chromium.mjs";
+import { assert, claim, newPage, verdict } from "./claims.mjs";
 import { checkMovement } from "./movement.mjs";
 
 /** @import { Page } from "playwright-core" */

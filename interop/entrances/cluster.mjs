@@ -8,10 +8,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { chromium } from "playwright-core";
 import { Deployment, NODES } from "../processes/deployment.mjs";
 
-const { DUNLIN = "", LOGS = tmpdir(), CHROMIUM = "/usr/bin/chromium" } = process.env;
+const { DUNLIN = "", LOGS = tmpdir() } = process.env;
 
 /** The blocks of code in a language that a guide has. */
 export function blocksOf(guide, language) {
@@ -68,8 +67,6 @@ export async function serve(host, answer) {
   await once(server.listen(8000, host), "listening");
   return server.unref();
 }
-
-export const launch = () => chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox", "--disable-gpu", "--disable-background-networking"] });
 
 export const range = (count) => Array.from({ length: count }, (_, number) => number);
 

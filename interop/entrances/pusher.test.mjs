@@ -4,9 +4,10 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { launch } from "../browser/chromium.mjs";
 import { accepts } from "../processes/balancer.mjs";
 import { eventually } from "../processes/wait.mjs";
-import { Cluster, assertNumbers, blocksOf, launch } from "./cluster.mjs";
+import { Cluster, assertNumbers, blocksOf } from "./cluster.mjs";
 import { APP_ID, KEY, PORT, Parties, SECRET } from "./pusher-parties.mjs";
 import { STEPS } from "./pusher-script.mjs";
 

@@ -1,7 +1,7 @@
 // Real readers of Server-Sent Events behind nginx, with the settings of the guide.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { chmodSync, existsSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -9,9 +9,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { DefaultChatTransport, readUIMessageStream } from "ai";
 import { EventSource } from "eventsource";
 import { fetch as continuingFetch } from "../../clients/web/sse.js";
+import { launch } from "../browser/chromium.mjs";
 import { NODES } from "../processes/deployment.mjs";
+import { Postgres } from "../processes/postgres.mjs";
 import { eventually } from "../processes/wait.mjs";
-import { Cluster, assertNumbers, blocksOf, launch, range, serve } from "./cluster.mjs";
+import { Cluster, assertNumbers, blocksOf, range, serve } from "./cluster.mjs";
 
 const SETTINGS = `${blocksOf("sse.md", "toml").join("\n")}
 [channels.news]
@@ -29,12 +31,13 @@ secret_file = "dunlin.secret"
 headers = ["cookie"]
 
 [store]
-postgres_url = "postgres://postgres@127.0.0.1/postgres?sslmode=disable"
+postgres_url = "postgres://dunlin:hunter2@127.0.0.1/dunlin?sslmode=disable"
 `;
 
 const cluster = new Cluster("sse", SETTINGS, blocksOf("sse.md", "nginx")[0]);
 const urlOf = (channel) => `${cluster.gate}/events?channel=${channel}`;
-const database = mkdtempSync(join(tmpdir(), "dunlin-postgres-"));
+const databaseFolder = mkdtempSync(join(tmpdir(), "dunlin-postgres-"));
+const database = new Postgres(cluster, { folder: databaseFolder, host: cluster.host, user: "dunlin", password: "hunter2" });
 let browser, key;
 let isLoginDown = false;
 
@@ -103,33 +106,16 @@ async function publishDuring(happening, channel, count, bodyOf) {
   }
 }
 
-async function startDatabase() {
-  const programs = execFileSync("pg_config", ["--bindir"], { encoding: "utf8" }).trim();
-  // It refuses to run as root.
-  const user = { cwd: database, uid: process.getuid() || 65534 };
-  if (!existsSync(join(database, "data"))) {
-    chmodSync(database, 0o777);
-    execFileSync(`${programs}/initdb`, ["--pgdata=data", "--username=postgres", "--auth=trust", "--encoding=UTF8", "--no-locale", "--no-sync"], user);
-  }
-  cluster.spawn("postgres", [`${programs}/postgres`, "-D", "data", "-h", cluster.host, "-k", database, "--fsync=off"], user);
-  await cluster.ready("postgres", async () => execFileSync(`${programs}/pg_isready`, ["--host", cluster.host]));
-}
-
-async function stopDatabase() {
-  cluster.process("postgres").child.kill("SIGINT");
-  await cluster.process("postgres").ended;
-}
-
 before(async () => {
   key = execFileSync(cluster.program, ["key", "test", "--may", "publish", "--file", "api-keys.toml"], { cwd: cluster.folder, encoding: "utf8" }).trim();
-  await Promise.all([serve(cluster.host, answer), startDatabase()]);
+  await Promise.all([serve(cluster.host, answer), database.start()]);
   [browser] = await Promise.all([launch(), cluster.startCluster("nginx")]);
 });
 
 after(async () => {
-  await Promise.all([browser?.close(), stopDatabase()]);
+  await Promise.all([browser?.close(), database.stop()]);
   await cluster.close();
-  rmSync(database, { recursive: true });
+  rmSync(databaseFolder, { recursive: true });
 });
 
 test("a reader that has had no item gets those of its absence", async (t) => {
@@ -187,10 +173,10 @@ test("with PostgreSQL a page gets the rest after nodes were killed, and after fa
     isLoginDown = true;
     await Promise.all(NODES.map((number) => cluster.start(number)));
     await sleep(2000);
-    await stopDatabase();
+    await database.stop();
     isLoginDown = false;
     await sleep(2000);
-    await startDatabase();
+    await database.start();
   };
   await publishDuring(sleep(500).then(faults), "inbox:ann", 100, (number) => number);
   await eventually(async () => assertNumbers(await got(), 100, "the page"));

@@ -8,7 +8,7 @@ import { createServer } from "node:http";
 import { test } from "node:test";
 import * as React from "react";
 import { renderToString } from "react-dom/server";
-import { launch } from "../../../interop/browser/claims.mjs";
+import { launch } from "../../../interop/browser/chromium.mjs";
 import { serve, skip } from "./node.js";
 import { page as pageOf } from "./page.js";
 
