@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 import { accepts } from "./balancer.mjs";
 import { GATEWAY, addresses, newContainer } from "./network.mjs";
 import { Postgres } from "./postgres.mjs";
-import { Project, get } from "./project.mjs";
+import { Project, get, sumOf } from "./project.mjs";
 
 const execute = promisify(execFile);
 
@@ -90,10 +90,7 @@ export class Containers extends Project {
     const headers = { authorization: `Bearer ${VARIABLES.ADMIN_TOKEN}` };
     const texts = await Promise.all(this.nodes.map(({ address }) => get(`http://${address}:7070/metrics`, headers)));
     /** @param {string} metric */
-    return (metric) => texts.map((text) => {
-      const samples = text.matchAll(new RegExp(`^${metric}(?:\\{.*\\})? (\\S+)$`, "gm"));
-      return [...samples].reduce((sum, [, value]) => sum + Number(value), 0);
-    });
+    return (metric) => texts.map((text) => sumOf(text, metric));
   }
 
   /** Does what the image of PostgreSQL does with these variables. @param {Record<string, string>} environment */

@@ -27,16 +27,21 @@ const PREPARE = `
   export IS_IN_SANDBOX=1
   exec setsid "$@"`;
 
+/** Why this machine cannot create the sandbox, or `null` if it can. */
+export function sandboxObstacle() {
+  if (process.env.IS_IN_SANDBOX) return null;
+  try {
+    execFileSync("unshare", [...UNSHARE, "ip", "link", "add", "type", "veth"], { stdio: "pipe" });
+    return null;
+  } catch (error) {
+    return `the machine allows no namespaces: ${String(error).trim().split("\n").at(-1)}`;
+  }
+}
+
 /** Runs this program again in the namespaces, and exits with its result. Inside of them it starts the name server, and returns. */
 export async function enterSandbox() {
   if (process.env.IS_IN_SANDBOX) return serveNames();
   const inside = ["sh", "-ec", PREPARE, "sh"];
-  try {
-    execFileSync("unshare", [...UNSHARE, "ip", "link", "add", "type", "veth"], { stdio: "pipe" });
-  } catch (error) {
-    console.log(`NOT RUN: nodes in place of containers: the machine allows no namespaces: ${String(error).trim().split("\n").at(-1)}`);
-    process.exit(0);
-  }
   const program = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
   const sandbox = spawn("unshare", [...UNSHARE, ...inside, ...program], { stdio: "inherit" });
   process.on("exit", () => sandbox.kill("SIGKILL"));
@@ -62,6 +67,18 @@ export function newContainer() {
     ip link set lo up
     exec "$@"`;
   return { name, address, command: ["unshare", "--net", "--uts", "sh", "-ec", prepare, "sh"] };
+}
+
+/**
+ * Silently drops a container's packets to an address, by mapping it to a MAC address that no interface has. Returns a function that ends this.
+ * @param {import("node:child_process").ChildProcess} container
+ * @param {string} address
+ */
+export function dropPackets({ pid }, address) {
+  /** @param {string} command */
+  const neighbor = (command) => void execFileSync("nsenter", ["--target", String(pid), "--net", "ip", "neighbor", ...command.split(" ")]);
+  neighbor(`replace ${address} lladdr 02:00:00:00:00:ff dev eth0 nud permanent`);
+  return () => neighbor(`delete ${address} dev eth0`);
 }
 
 /** Answers at the address of Docker's name server. */

@@ -94,3 +94,9 @@ export async function get(url, headers = {}) {
   assert(response.ok, `${url} answers ${response.status}`);
   return text;
 }
+
+/** The sum of a metric's samples in Prometheus's text format. @param {string} text @param {string} metric */
+export function sumOf(text, metric) {
+  const samples = text.matchAll(new RegExp(`^${metric}(?:\\{.*\\})? (\\S+)$`, "gm"));
+  return [...samples].reduce((sum, [, value]) => sum + Number(value), 0);
+}

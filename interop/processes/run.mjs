@@ -1,6 +1,7 @@
 // run.mjs: runs projects of `dunlin new`, unchanged, as equal nodes behind a balancer, through the events of a scenario.
 //
 // Usage: node --experimental-websocket run.mjs LOGS SCENARIO:WORKLOAD:FOLDER:PROGRAM...
+//        node run.mjs LOGS faults:CASES:PROGRAM[:CLIENTS]    CASES is `all`, or names from faults.mjs separated by commas
 // The projects run one after another. One line is printed for each claim, and the exit code is 0 if all hold. LOGS gets the logs of the nodes, and after
 // a failure the records of the visitors.
 import assert from "node:assert/strict";
@@ -13,8 +14,9 @@ import { chat } from "./chat.mjs";
 import { Containers } from "./containers.mjs";
 import { Deployment, NODES } from "./deployment.mjs";
 import { BLOCKING_EVENTS, EVENTS } from "./events.mjs";
+import { CASES, runCase } from "./faults.mjs";
 import { game } from "./game.mjs";
-import { enterSandbox } from "./network.mjs";
+import { enterSandbox, sandboxObstacle } from "./network.mjs";
 import { BALANCE_EVENTS, OUTAGES, REPLACEMENTS } from "./platform.mjs";
 import { Visitor } from "./visitor.mjs";
 import { eventually } from "./wait.mjs";
@@ -46,6 +48,8 @@ const WORKLOADS = { channels, chat, game };
 const PAUSE_MS = 12.5;
 /** Time for which visitors act before and after an event. */
 const MARGIN_MS = 500;
+/** The default number of clients in a case of `faults`. */
+const CLIENT_COUNT = 200;
 
 /**
  * Fills each room with three visitors. The balancer passes consecutive connections to different nodes.
@@ -125,14 +129,33 @@ function forget(workload, rooms) {
   return calls;
 }
 
-/** @param {string} argument */
-function parse(argument) {
-  const [name, kind, folder, program] = argument.split(":");
+/**
+ * The jobs that an argument selects: a project, or cases of `faults`.
+ * @param {string} logs
+ * @param {string} argument
+ * @returns {{ label: string, needsSandbox?: boolean, run: () => Promise<boolean> }[]}
+ */
+function parse(logs, argument) {
+  const [name, ...fields] = argument.split(":");
+  if (name === "faults") {
+    const [cases, program, clientCount = CLIENT_COUNT] = fields;
+    assert(program && Number(clientCount) > 0, "expected faults:CASES:PROGRAM[:CLIENTS]");
+    return (cases === "all" ? Object.keys(CASES) : cases.split(",")).map((each) => {
+      const { needsNamespaces } = CASES[each] ?? assert.fail(`unknown case ${each}; the cases are ${Object.keys(CASES).join(", ")}`);
+      return { label: `faults, ${each}`, needsSandbox: needsNamespaces, run: () => runCase(logs, each, program, Number(clientCount)) };
+    });
+  }
+  const [kind, folder, program] = fields;
   const scenario = SCENARIOS[name] ?? assert.fail(`unknown scenario ${name}`);
-  return { name, scenario, createWorkload: WORKLOADS[kind] ?? assert.fail(`unknown workload ${kind}`), folder, program };
+  const project = { name, scenario, createWorkload: WORKLOADS[kind] ?? assert.fail(`unknown workload ${kind}`), folder, program };
+  return [{ label: `${folder}, ${name}`, needsSandbox: scenario.Nodes === Containers, run: () => run(logs, project) }];
 }
 
-/** Runs one project up to its first false claim. Returns whether all claims hold. @param {string} logs @param {ReturnType<typeof parse>} project */
+/**
+ * Runs one project up to its first false claim. Returns whether all claims hold.
+ * @param {string} logs
+ * @param {{ name: string, scenario: Scenario, createWorkload: () => Workload, folder: string, program: string }} project
+ */
 async function run(logs, { name, scenario, createWorkload, folder, program }) {
   const [workload, deployment] = [createWorkload(), new scenario.Nodes(folder, program, join(logs, name))];
   const label = `${deployment.name}, ${name}`;
@@ -165,13 +188,18 @@ async function run(logs, { name, scenario, createWorkload, folder, program }) {
 }
 
 const [logs, ...rest] = process.argv.slice(2);
-const projects = rest.map(parse);
-if (projects.length === 0) {
-  console.error("usage: node --experimental-websocket run.mjs LOGS SCENARIO:WORKLOAD:FOLDER:PROGRAM...");
+const jobs = rest.flatMap((argument) => parse(logs, argument));
+if (jobs.length === 0) {
+  console.error("usage: node --experimental-websocket run.mjs LOGS (SCENARIO:WORKLOAD:FOLDER:PROGRAM | faults:CASES:PROGRAM[:CLIENTS])...");
   process.exit(2);
 }
-if (projects.some(({ scenario }) => scenario.Nodes === Containers)) await enterSandbox();
+const needsSandbox = jobs.some((job) => job.needsSandbox);
+const obstacle = needsSandbox ? sandboxObstacle() : null;
+if (needsSandbox && !obstacle) await enterSandbox();
 // Nine unoptimized nodes at once can starve each other on two cores, until their leases expire.
 const results = [];
-for (const project of projects) results.push(await run(logs, project));
+for (const job of jobs) {
+  if (job.needsSandbox && obstacle) console.log(`NOT RUN: ${job.label}: ${obstacle}`);
+  else results.push(await job.run());
+}
 process.exit(results.every(Boolean) ? 0 : 1);
