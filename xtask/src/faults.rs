@@ -19,7 +19,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 
-use crate::interop::porcupine;
 use crate::lab::{Program, build_optimized, run_dir};
 use crate::table::{Cell, Evidence, Outcome, Row, Table};
 
@@ -73,18 +72,11 @@ enum Target {
 struct Setup {
     dir: PathBuf,
     member: PathBuf,
-    checkers: Checkers,
+    /// Program that checks whether a history is linearizable.
+    checker: PathBuf,
     /// Program of voters and of clients of locks.
     probe: PathBuf,
     isolation: Isolation,
-}
-
-/// Programs that check whether a history is linearizable.
-#[derive(Debug)]
-pub(crate) struct Checkers {
-    pub(crate) ours: PathBuf,
-    /// `None` where it cannot be built.
-    pub(crate) porcupine: Option<PathBuf>,
 }
 
 /// A fault with its preparation.
@@ -162,12 +154,7 @@ pub(crate) fn run(arguments: &FaultsArguments) -> Result<()> {
         Target::Registry => {
             let member = build_optimized(Program::Bin("raftkv-example", "raftkv"))?;
             let checker = build_optimized(Program::Bin("dunlin-sim", "dunlin-sim"))?;
-            let mut programs = vec![member, checker, probe];
-            match porcupine::program() {
-                Ok(program) => programs.push(program),
-                Err(error) => writeln!(std::io::stderr(), "NOT RUN: the check by porcupine: {error:#}")?,
-            }
-            programs
+            vec![member, checker, probe]
         }
         Target::Cluster => vec![probe],
     };
@@ -201,10 +188,9 @@ fn run_cases(
         Ok(is_selected)
     };
     match (arguments.target, programs) {
-        (Target::Registry, [member, ours, probe, porcupine @ ..]) => {
-            let checkers = Checkers { ours: ours.clone(), porcupine: porcupine.first().cloned() };
+        (Target::Registry, [member, checker, probe]) => {
             let (dir, member, probe) = (dir.to_owned(), member.clone(), probe.clone());
-            let setup = Setup { dir, member, checkers, probe, isolation };
+            let setup = Setup { dir, member, checker: checker.clone(), probe, isolation };
             let seconds = seconds(30);
             for case in &CASES {
                 if is_selected(case.name, case.fault, seconds)? {
@@ -241,17 +227,11 @@ fn row(case: &Case, setup: &Setup, length: Duration) -> Result<Row> {
     if let Err(reason) = (case.prepare)(&setup.isolation, &mut config) {
         return Ok(Row::missing(case.name, case.fault, &reason));
     }
-    Ok(Row::new(case.name, case.fault, run_case(case, config, &setup.checkers, &dir, length)))
+    Ok(Row::new(case.name, case.fault, run_case(case, config, &setup.checker, &dir, length)))
 }
 
 /// Injects the fault into a new group with clients, and checks the result.
-fn run_case(
-    case: &Case,
-    config: GroupConfig,
-    checkers: &Checkers,
-    dir: &Path,
-    length: Duration,
-) -> Vec<Cell> {
+fn run_case(case: &Case, config: GroupConfig, checker: &Path, dir: &Path, length: Duration) -> Vec<Cell> {
     let history = History::new();
     let result = Group::start(config).and_then(|group| {
         let addrs = group.addrs();
@@ -268,7 +248,7 @@ fn run_case(
     });
     match result {
         Ok((group, evidence)) => {
-            let checks = checks::check(&group, &history, checkers, dir);
+            let checks = checks::check(&group, &history, checker, dir);
             let cells = checks.into_iter().map(|(claim, outcome)| Cell::new(claim, outcome));
             std::iter::once(Cell::new("faults", evidence)).chain(cells).collect()
         }

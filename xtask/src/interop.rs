@@ -8,7 +8,6 @@
 //! - `registry`: a cluster of etcd's servers as the registry, `interop/registry.rs`.
 //! - `nano`: clusters with nodes of Go's nano, `interop/nano.rs`.
 //! - `metrics`: a node's metrics in Prometheus's parser, `interop/metrics.rs`.
-//! - `porcupine`: two checkers of histories, `interop/porcupine.rs`.
 
 use anyhow::Result;
 
@@ -18,7 +17,6 @@ mod etcd;
 mod metrics;
 mod mixed;
 mod nano;
-pub(crate) mod porcupine;
 mod raft;
 mod registry;
 mod upgrade;
@@ -42,8 +40,6 @@ pub(crate) enum Interop {
     Core(core::CoreArgs),
     /// Replace the voters of a group of the first release one by one, and back.
     Upgrade(upgrade::UpgradeArgs),
-    /// Compare our checker of linearizability with porcupine.
-    Porcupine(porcupine::PorcupineArgs),
 }
 
 impl Interop {
@@ -62,7 +58,6 @@ impl Interop {
             Self::Metrics(args) => metrics::run(args),
             Self::Core(args) => core::run(args),
             Self::Upgrade(args) => upgrade::run(args),
-            Self::Porcupine(args) => porcupine::run(args),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Tests of the simulation itself: shipped code passes, planted bugs are found, and a seed always gives the same run.
 
+mod checker;
+
 use dunlin_sim::{Bug, Keep, find, run};
 
 #[test]

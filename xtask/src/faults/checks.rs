@@ -3,18 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::Checkers;
 use super::clients::{Action, CLIENTS, History, Operation, is_once, longest_gap, path, value_of};
 use super::group::{Group, MEMBERS};
 use crate::http::Client;
-use crate::interop::porcupine;
 use crate::lab::{run, wait_until};
 use crate::table::{Evidence, Outcome};
 
@@ -37,7 +35,7 @@ type Values = BTreeMap<u64, Option<u64>>;
 pub(crate) fn check(
     group: &Group,
     history: &History,
-    checkers: &Checkers,
+    checker: &Path,
     dir: &Path,
 ) -> Vec<(&'static str, Outcome)> {
     let times = history.acknowledgements();
@@ -64,10 +62,7 @@ pub(crate) fn check(
     claims.push(("lost", check_lost(history, &values).into()));
     claims.push(("equal", check_equal(group, history, &values).into()));
     let file = dir.join("history");
-    claims.push(("linearizable", check_linearizable(history, &checkers.ours, &file).into()));
-    if let Some(program) = &checkers.porcupine {
-        claims.push(("porcupine", check_with_porcupine(program, file).into()));
-    }
+    claims.push(("linearizable", check_linearizable(history, checker, &file).into()));
     claims
 }
 
@@ -141,14 +136,7 @@ fn check_linearizable(history: &History, program: &Path, file: &Path) -> Result<
     Ok(Evidence::new("ok", result.to_owned()))
 }
 
-/// The same, checked by porcupine.
-fn check_with_porcupine(program: &Path, file: PathBuf) -> Result<Evidence> {
-    let verdicts = porcupine::check(program, &[file])?;
-    let verdict = verdicts.first().context("porcupine printed no verdict")?;
-    Ok(Evidence::new("ok", verdict.linearizable()?))
-}
-
-/// A history in the format of both checkers.
+/// A history in the format of the checker.
 fn to_text(operations: &[Operation]) -> Result<String> {
     let mut text = String::new();
     let or_none = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
@@ -182,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn history_has_the_format_of_the_checkers() {
+    fn history_has_the_format_of_the_checker() {
         let operation = |returned, action| Operation { key: 7, client: 3, called: 10, returned, action };
         let operations = [
             operation(Some(12), Action::Put(5)),

@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use rustix::process::Signal;
 
-use crate::faults::Checkers;
 use crate::faults::checks::check;
 use crate::faults::clients::History;
 use crate::faults::group::{Group, GroupConfig};
@@ -61,8 +60,8 @@ pub(crate) fn run(args: &UpgradeArgs) -> Result<()> {
         }
         Some(old) => {
             let new = build(Program::Bin("raftkv-example", "raftkv"))?;
-            let ours = build(Program::Bin("dunlin-sim", "dunlin-sim"))?;
-            let cells = check_all([&old, &new], &Checkers { ours, porcupine: None }, &dir);
+            let checker = build(Program::Bin("dunlin-sim", "dunlin-sim"))?;
+            let cells = check_all([&old, &new], &checker, &dir);
             Row::new(labels[0], labels[1], cells)
         }
     };
@@ -76,7 +75,7 @@ pub(crate) fn run(args: &UpgradeArgs) -> Result<()> {
 }
 
 /// The claims up to the first that fails, and then those about all operations of the clients.
-fn check_all([old, new]: [&Path; 2], checkers: &Checkers, dir: &Path) -> Vec<Cell> {
+fn check_all([old, new]: [&Path; 2], checker: &Path, dir: &Path) -> Vec<Cell> {
     let (history, mut cells) = (History::new(), Vec::new());
     let result = Stored::unpack(dir).and_then(|stored| {
         let mut group = Group::start(config(old, &stored, dir)?)?;
@@ -93,7 +92,7 @@ fn check_all([old, new]: [&Path; 2], checkers: &Checkers, dir: &Path) -> Vec<Cel
     });
     match result {
         Ok(group) => {
-            let claims = check(&group, &history, checkers, dir);
+            let claims = check(&group, &history, checker, dir);
             cells.extend(claims.into_iter().map(|(claim, outcome)| Cell::new(claim, outcome)));
         }
         Err(error) => {

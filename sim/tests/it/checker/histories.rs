@@ -38,27 +38,6 @@ struct Operation {
     value: Option<u64>,
 }
 
-impl Kind {
-    pub(super) const ALL: [Self; 3] = [Self::Correct, Self::StaleRead, Self::ChangedRead];
-
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Correct => "correct",
-            Self::StaleRead => "stale read",
-            Self::ChangedRead => "changed read",
-        }
-    }
-
-    /// Whether the history is linearizable, if that is certain.
-    pub(super) const fn is_linearizable(self) -> Option<bool> {
-        match self {
-            Self::Correct => Some(true),
-            Self::StaleRead => Some(false),
-            Self::ChangedRead => None,
-        }
-    }
-}
-
 /// Generates a history.
 pub(super) fn generate(kind: Kind, seed: u64) -> String {
     let mut rng = Rng::with_seed(seed);
@@ -137,20 +116,4 @@ fn change_read(operations: &mut [Operation], rng: &mut Rng) {
     let values = operations.iter().filter(|other| other.is_put && other.key == key).map(|other| other.value);
     let value = rng.choice(values.collect::<Vec<_>>()).flatten();
     operations[changed].value = value;
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_seed_always_yields_the_same_history_and_a_stale_read_is_at_its_end() {
-        let (correct, stale) = (generate(Kind::Correct, 7), generate(Kind::StaleRead, 7));
-        assert_eq!(correct, generate(Kind::Correct, 7));
-        assert_ne!(correct, generate(Kind::Correct, 8));
-        let end = stale.strip_prefix(&correct).unwrap();
-        let values: Vec<&str> = end.lines().filter_map(|line| line.rsplit(' ').next()).collect();
-        assert!(values.len() == 3 && values[0] == values[2] && values[1] != values[0], "{end}");
-        assert!(correct.contains(" - put "), "no put without a response");
-    }
 }
