@@ -1,22 +1,24 @@
-//! A chat server: clients join a room, and each line is sent to all members of the room.
+//! A chat server: clients join a room, and each line is sent to all members of the room. The same program runs as one node or as many.
 //!
-//! One node: `cargo run -p chat-example -- serve -c examples/chat/dunlin.toml`. Three nodes: `examples/cluster`.
+//! `dunlin_node` makes the program a production server: `serve` runs these services, `check-config` checks its settings, `health` whether it is ready.
+//! `gen` writes typed clients for all types that derive `JsonSchema`.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use dunlin::{App, Event, Msg, Result, Room, Session, Uid, service};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The payload of `Chat.join`.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Join {
     room: String,
     name: String,
 }
 
 /// A line of the chat, pushed to all members of the room.
-#[derive(Serialize, Deserialize, Event)]
+#[derive(Serialize, Deserialize, JsonSchema, Event)]
 #[event("onLine")]
 struct Line {
     from: String,
@@ -27,7 +29,7 @@ struct Line {
 #[derive(Default, Serialize, Deserialize)]
 struct Chat {}
 
-#[service(room, moves)]
+#[service(room, moves, events(Line))]
 impl Chat {
     /// Route `Chat.join`: logs in, enters the room that the payload names, and returns its members.
     #[request(enter = room)]
@@ -50,7 +52,7 @@ fn app() -> App {
 }
 
 fn main() -> ExitCode {
-    dunlin_node::run(app())
+    dunlin_node::run_with_version(app(), env!("CARGO_PKG_VERSION"))
 }
 
 #[cfg(test)]

@@ -1,35 +1,60 @@
-//! Two clients chat: inside the process without sockets, and over a socket.
+//! Tests of the chat: in an in-process cluster with paused time, and over a socket.
 
+use dunlin::{App, LocalClient, TestCluster};
 use dunlin_client::Client;
 
 use super::{Join, Line, app};
 
-fn join(name: &str) -> Join {
-    Join { room: "pond".to_owned(), name: name.to_owned() }
+/// The basic tests, which `dunlin new` writes into each chat project.
+#[path = "../../../crates/dunlin-cli/templates/chat/src/tests.rs"]
+mod template;
+
+const NODES: [&str; 3] = ["one", "two", "three"];
+
+async fn three_nodes() -> TestCluster {
+    let mut cluster = TestCluster::new();
+    for node in NODES {
+        cluster.start(node, app()).await.unwrap();
+    }
+    cluster
 }
 
-#[tokio::test]
-async fn a_line_is_sent_to_the_other_members() {
-    let app = app();
-    let (ann, bob) = (app.connect().await.unwrap(), app.connect().await.unwrap());
-    let _: Vec<String> = ann.request("Chat.join", join("ann")).await.unwrap();
-    let members: Vec<String> = bob.request("Chat.join", join("bob")).await.unwrap();
-    assert_eq!(members, ["ann", "bob"]);
-
-    bob.notify("Chat.say", "hi").await.unwrap();
-    let line: Line = ann.expect().await.unwrap();
-    assert_eq!((line.from.as_str(), line.text.as_str()), ("bob", "hi"));
+async fn join(client: &LocalClient, room: &str, name: &str) -> Vec<String> {
+    let join = Join { room: room.to_owned(), name: name.to_owned() };
+    client.request("Chat.join", join).await.unwrap()
 }
 
-#[tokio::test]
-async fn a_client_that_has_not_joined_is_refused() {
-    let app = app();
-    let (ann, eve) = (app.connect().await.unwrap(), app.connect().await.unwrap());
-    let _: Vec<String> = ann.request("Chat.join", join("ann")).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn clients_of_different_nodes_meet_in_rooms_on_any_node() {
+    let cluster = three_nodes().await;
+    for pair in 0..12 {
+        let (ann, bob) = (cluster.connect("one").await.unwrap(), cluster.connect("two").await.unwrap());
+        // The second room may be on another node than the first one.
+        for room in [format!("lobby-{pair}"), format!("garden-{pair}")] {
+            join(&ann, &room, "ann").await;
+            assert_eq!(join(&bob, &room, "bob").await, ["ann", "bob"], "in {room}");
+            bob.notify("Chat.say", &room).await.unwrap();
+            let line: Line = ann.expect().await.unwrap();
+            assert_eq!((line.from.as_str(), line.text), ("bob", room));
+        }
+    }
+}
 
-    let refused = eve.request::<()>("Chat.say", "let me in").await.unwrap_err();
-    assert!(refused.to_string().contains("401"), "{refused}");
-    assert_eq!(ann.try_push(), None);
+#[tokio::test(start_paused = true)]
+async fn a_room_keeps_its_members_while_the_nodes_restart() {
+    let mut cluster = three_nodes().await;
+    // Clients inside the process cannot reconnect, so these use a gate that stays.
+    cluster.start("gate", App::new()).await.unwrap();
+    let (ann, bob) = (cluster.connect("gate").await.unwrap(), cluster.connect("gate").await.unwrap());
+    join(&ann, "pond", "ann").await;
+    join(&bob, "pond", "bob").await;
+    for node in NODES {
+        cluster.stop(node).await;
+        cluster.start(node, app()).await.unwrap();
+        bob.notify("Chat.say", node).await.unwrap();
+        assert_eq!(ann.expect::<Line>().await.unwrap().text, node);
+    }
+    assert_eq!(join(&ann, "pond", "ann").await, ["ann", "bob"]);
 }
 
 #[tokio::test]
@@ -39,7 +64,8 @@ async fn the_chat_works_over_a_socket() {
     let mut builder = Client::builder(&url);
     let mut lines = builder.subscribe("onLine");
     let ann = builder.connect().await.unwrap();
-    let members: Vec<String> = ann.request("Chat.join", &join("ann")).await.unwrap();
+    let join = Join { room: "pond".to_owned(), name: "ann".to_owned() };
+    let members: Vec<String> = ann.request("Chat.join", &join).await.unwrap();
     assert_eq!(members, ["ann"]);
 
     ann.notify("Chat.say", "hello 🐦").await.unwrap();

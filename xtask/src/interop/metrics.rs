@@ -1,6 +1,6 @@
 //! `cargo xtask interop metrics`: a node's metrics, parsed by Prometheus's own parser.
 //!
-//! The node is the example of a cluster, alone. The parser is `interop/go-metrics`, which also checks that the metrics of a served call exist.
+//! The node is the chat example. The parser is `interop/go-metrics`, which also checks that the metrics of a served call exist.
 
 use std::io::{Write as _, stderr};
 use std::process::{Command, Stdio};
@@ -39,7 +39,7 @@ pub(crate) fn run(args: &MetricsArgs) -> Result<()> {
         }
         Err(error) => return Err(error),
     };
-    let program = build(Program::Bin("cluster-example", "cluster-example"))?;
+    let program = build(Program::Bin("chat-example", "chat-example"))?;
     let [clients, admin] = free_addrs()?;
     let mut serve = Command::new(&program);
     serve.args(["serve", "--set", &format!("clients.listen={clients}")]);

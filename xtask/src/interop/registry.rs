@@ -54,7 +54,7 @@ const ROUNDS: [(&str, Event); 4] = [
 pub(crate) fn run(args: &RegistryArgs) -> Result<()> {
     let client = build(Program::Example("conform"))?;
     let programs = nodes::Programs {
-        node: build(Program::Bin("cluster-example", "cluster-example"))?,
+        node: build(Program::Bin("chat-example", "chat-example"))?,
         dunlin: build(Program::Bin("dunlin-cli", "dunlin"))?,
     };
     let dir = run_dir("interop-registry");

@@ -79,7 +79,7 @@ const COMMON: [Template; 5] = [
 
 const CHAT: [Template; 4] = [
     ("api.json", include_str!("../../templates/chat/api.json")),
-    ("src/main.rs", include_str!("../../templates/chat/src/main.rs")),
+    ("src/main.rs", include_str!("../../../../examples/chat/src/main.rs")),
     ("src/tests.rs", include_str!("../../templates/chat/src/tests.rs")),
     ("README.md", include_str!("../../templates/chat/README.md")),
 ];

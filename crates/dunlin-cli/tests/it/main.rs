@@ -12,10 +12,7 @@ mod secure;
 mod signals;
 mod source;
 
-/// The programs of new projects, so that they are compiled and tested here as well.
-#[expect(dead_code, reason = "only projects run the program of the template")]
-#[path = "../../templates/chat/src/main.rs"]
-mod chat;
+/// The game template, so that it is compiled and tested here as well. The chat template is `examples/chat`.
 #[expect(dead_code, reason = "only projects run the program of the template")]
 #[path = "../../templates/game/src/main.rs"]
 mod game;
