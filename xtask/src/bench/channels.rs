@@ -112,8 +112,7 @@ impl Area for Channels {
 
     fn drop_impossible(programs: &mut Programs, trials: &mut Vec<Trial<Store>>) {
         let has_database = |trial: &Trial<Store>| matches!(trial.setting, Store::Postgres { .. });
-        programs
-            .require("all trials with PostgreSQL", trials, has_database, |_| postgres::bin_dir().map(drop));
+        programs.require("all trials with PostgreSQL", trials, has_database, |_| postgres::check_installed());
         if programs.has(Side::Centrifugo) {
             let has_redis = |trial: &Trial<Store>| trial.setting == Store::Cluster;
             programs.require("all trials with Redis", trials, has_redis, |_| {

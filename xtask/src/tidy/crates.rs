@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 43] = [
+const ARROWS: [Arrows; 44] = [
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
     Arrows::of("dunlin-ids", &[], &[]),
@@ -69,7 +69,7 @@ const ARROWS: [Arrows; 43] = [
     Arrows::of(
         "dunlin-postgres",
         &["dunlin", "dunlin-channels", "dunlin-files", "dunlin-net", "dunlin-registry"],
-        &["dunlin-postgres", "dunlin-store-suite"],
+        &["dunlin-postgres", "dunlin-store-suite", "dunlin-test-postgres"],
     ),
     Arrows::of("dunlin-store-suite", &["dunlin", "dunlin-channels"], &[]),
     Arrows::of("dunlin-port", &["dunlin", "dunlin-files", "dunlin-net"], &[]),
@@ -215,8 +215,9 @@ const ARROWS: [Arrows; 43] = [
     Arrows::of("dunlin-sim", &["dunlin-cluster", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry"], &[]),
     Arrows::of("dunlin-ui-tests", &[], &["dunlin"]),
     Arrows::of(TEST_PORTS, &[], &[]),
+    Arrows::of("dunlin-test-postgres", &[TEST_PORTS], &[]),
     Arrows::of("typed-server", &["dunlin", "dunlin-channels", "dunlin-node"], &[]),
-    Arrows::of("xtask", &[TEST_PORTS], &[]),
+    Arrows::of("xtask", &[TEST_PORTS, "dunlin-test-postgres"], &[]),
 ];
 
 /// The crate that the tests of all others may use.
