@@ -1,7 +1,7 @@
 //! `cargo xtask faults`: injects faults into real processes, disks and networks while clients send requests, and checks what the clients saw.
 //!
-//! By default the target is a group of three members of the registry with 64 clients. No acknowledged write may be lost, what clients saw must be
-//! linearizable, and all members must be equal in the end. `cargo xtask faults cluster` does the same with gates, backends and voters.
+//! The target is a group of three members of the registry with 64 clients. No acknowledged write may be lost, what clients saw must be
+//! linearizable, and all members must be equal in the end. `interop/processes` injects faults into gates and backends.
 //!
 //! The simulation (`cargo xtask sim`) tests the state machines with any order of events; here it is the code around them, with real signals,
 //! system calls and packets. A case that the machine does not allow is reported as "NOT RUN".
@@ -9,7 +9,6 @@
 //! - `faults/processes.rs`, `faults/disks.rs`, `faults/network.rs`, `faults/operator_errors.rs`, `faults/locks.rs`: the cases. Start here.
 //! - `faults/clients.rs`: the clients with the history of their operations. `faults/checks.rs`: the checks at the end.
 //! - `faults/group.rs`: the group. `faults/sandbox.rs`: the namespaces that it runs in.
-//! - `faults/cluster.rs`: the cases of a cluster.
 
 use std::fs;
 use std::io::Write as _;
@@ -19,12 +18,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 
-use crate::lab::{Program, build_optimized, run_dir};
+use crate::lab::{Program, build, build_optimized, run_dir};
 use crate::table::{Cell, Evidence, Outcome, Row, Table};
 
 pub(crate) mod checks;
 pub(crate) mod clients;
-mod cluster;
 mod disks;
 pub(crate) mod group;
 mod locks;
@@ -39,15 +37,9 @@ use group::{Group, GroupConfig};
 /// Arguments of `faults`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FaultsArguments {
-    /// What the faults are injected into.
-    #[arg(value_enum, default_value_t = Target::Registry)]
-    target: Target,
-    /// Length of each case. Default: 30 for the registry, 15 for a cluster.
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(5..=3600))]
-    seconds: Option<u64>,
-    /// Number of clients of a cluster.
-    #[arg(long, default_value_t = 1_000)]
-    clients: usize,
+    /// Length of each case.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(5..=3600))]
+    seconds: u64,
     /// Run only cases whose name contains this.
     #[arg(long, value_name = "CASE")]
     only: Option<String>,
@@ -59,14 +51,6 @@ pub(crate) struct FaultsArguments {
     sandbox: Vec<PathBuf>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Target {
-    /// Three members of the registry.
-    Registry,
-    /// Voters, gates and backends.
-    Cluster,
-}
-
 /// The directory and the programs of a run.
 #[derive(Debug)]
 struct Setup {
@@ -75,7 +59,7 @@ struct Setup {
     /// Program that checks whether a history is linearizable.
     checker: PathBuf,
     /// Program of voters and of clients of locks.
-    probe: PathBuf,
+    voter: PathBuf,
     isolation: Isolation,
 }
 
@@ -149,15 +133,9 @@ pub(crate) fn run(arguments: &FaultsArguments) -> Result<()> {
         sandbox::initialize()?;
         return run_cases(arguments, dir, programs, Isolation::Sandbox);
     }
-    let probe = build_optimized(Program::Bin("dunlin-probe", "dunlin-probe"))?;
-    let programs = match arguments.target {
-        Target::Registry => {
-            let member = build_optimized(Program::Bin("raftkv-example", "raftkv"))?;
-            let checker = build_optimized(Program::Bin("dunlin-sim", "dunlin-sim"))?;
-            vec![member, checker, probe]
-        }
-        Target::Cluster => vec![probe],
-    };
+    let member = build_optimized(Program::Bin("raftkv-example", "raftkv"))?;
+    let checker = build_optimized(Program::Bin("dunlin-sim", "dunlin-sim"))?;
+    let programs = [member, checker, build(Program::Example("voter"))?];
     let dir = run_dir("faults");
     match sandbox::probe() {
         Ok(()) => {
@@ -178,38 +156,15 @@ fn run_cases(
     programs: &[PathBuf],
     isolation: Isolation,
 ) -> Result<()> {
+    let [member, checker, voter] = programs else { anyhow::bail!("programs are missing") };
+    let (member, checker, voter) = (member.clone(), checker.clone(), voter.clone());
+    let setup = Setup { dir: dir.to_owned(), member, checker, voter, isolation };
     let mut table = Table { heads: ["case", "fault"], rows: Vec::new() };
-    let seconds = |default| arguments.seconds.unwrap_or(default);
-    let is_selected = |name: &str, fault: &str, seconds: u64| -> Result<bool> {
-        let is_selected = arguments.only.as_ref().is_none_or(|only| name.contains(only.as_str()));
-        if is_selected {
-            writeln!(std::io::stderr(), "{name}: {fault}, {seconds} s")?;
+    for case in &CASES {
+        if arguments.only.as_ref().is_none_or(|only| case.name.contains(only.as_str())) {
+            writeln!(std::io::stderr(), "{}: {}, {} s", case.name, case.fault, arguments.seconds)?;
+            table.rows.push(row(case, &setup, Duration::from_secs(arguments.seconds))?);
         }
-        Ok(is_selected)
-    };
-    match (arguments.target, programs) {
-        (Target::Registry, [member, checker, probe]) => {
-            let (dir, member, probe) = (dir.to_owned(), member.clone(), probe.clone());
-            let setup = Setup { dir, member, checker: checker.clone(), probe, isolation };
-            let seconds = seconds(30);
-            for case in &CASES {
-                if is_selected(case.name, case.fault, seconds)? {
-                    table.rows.push(row(case, &setup, Duration::from_secs(seconds))?);
-                }
-            }
-        }
-        (Target::Cluster, [probe]) => {
-            let (dir, probe, clients) = (dir.to_owned(), probe.clone(), arguments.clients);
-            let seconds = seconds(15);
-            let length = Duration::from_secs(seconds);
-            let setup = cluster::Setup { dir, probe, isolation, clients, length };
-            for case in &cluster::CASES {
-                if is_selected(case.name, case.fault, seconds)? {
-                    table.rows.push(cluster::row(case, &setup)?);
-                }
-            }
-        }
-        _ => anyhow::bail!("wrong programs for {:?}", arguments.target),
     }
     ensure!(!table.rows.is_empty(), "no case has such a name");
     table.print();
@@ -222,7 +177,7 @@ fn row(case: &Case, setup: &Setup, length: Duration) -> Result<Row> {
     fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let mut config = GroupConfig::new(&setup.member, &dir)?;
     if case.uses_voters {
-        config.use_voters(&setup.probe);
+        config.use_voters(&setup.voter);
     }
     if let Err(reason) = (case.prepare)(&setup.isolation, &mut config) {
         return Ok(Row::missing(case.name, case.fault, &reason));

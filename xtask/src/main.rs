@@ -34,7 +34,7 @@ enum Chore {
     Bench(bench::BenchArguments),
     /// Build the files of a release: archive, packages, image, list of components and checksums.
     Dist(dist::DistArguments),
-    /// Inject faults into members of the registry or nodes of a cluster, and check what clients see.
+    /// Inject faults into members of the registry, and check what clients see.
     Faults(faults::FaultsArguments),
     /// Test dunlin together with programs of other projects.
     #[command(subcommand)]

@@ -57,11 +57,9 @@ impl MemberConfig {
         let Self { id, cluster, addr, .. } = self;
         let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
         if let Kind::Voter(own) = self.kind {
-            let voters: Vec<String> = (1..).zip(cluster).map(|(id, url)| format!("{id}={url}")).collect();
-            let (name, id) = (format!("voter-{id}"), id.to_string());
-            let (own, addr, voters) = (own.to_string(), addr.to_string(), voters.join(","));
-            let node = ["node", "--name", &name, "--cluster", &own, "--voters", &voters, "--voter", &id];
-            return [&words(&node)[..], &words(&["--kv", &addr])].concat();
+            let (id, own, addr) = (id.to_string(), own.to_string(), addr.to_string());
+            let voters = cluster.join(",");
+            return words(&["serve", "--id", &id, "--listen", &own, "--voters", &voters, "--kv", &addr]);
         }
         let (id, port, cluster) = (id.to_string(), addr.port().to_string(), cluster.join(","));
         let mut arguments = words(&["--id", &id, "--port", &port, "--cluster", &cluster]);

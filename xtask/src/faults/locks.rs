@@ -40,10 +40,7 @@ pub(crate) fn paused(run: &mut Run<'_>) -> Result<Evidence> {
     let mut clients = Vec::new();
     for index in 0..CLIENTS {
         let mut command = Command::new(&voter.program);
-        command
-            .args(["lock", "--name", "lock", "--voters", &voter.cluster.join(",")])
-            .arg("--work")
-            .arg(&work);
+        command.args(["lock", "--voters", &voter.cluster.join(",")]).arg("--work").arg(&work);
         let name = format!("lock-client-{index}");
         clients.push(Process::start(&name, command, &dir.join(&name).with_extension("log"))?);
     }

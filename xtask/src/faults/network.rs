@@ -41,11 +41,7 @@ pub(crate) fn prepare(isolation: &Isolation, config: &mut GroupConfig) -> Result
 }
 
 /// Creates a network namespace for each id, on one bridge that this process also uses.
-///
-/// # Errors
-///
-/// When the machine does not allow it.
-pub(super) fn create_networks(isolation: &Isolation, ids: &[u64]) -> Result<(), String> {
+fn create_networks(isolation: &Isolation, ids: &[u64]) -> Result<(), String> {
     if let Isolation::Unavailable(reason) = isolation {
         return Err(format!("cannot create networks: {reason}"));
     }
@@ -66,7 +62,7 @@ pub(super) fn create_networks(isolation: &Isolation, ids: &[u64]) -> Result<(), 
 }
 
 /// Command that starts a program in the namespace of this id.
-pub(super) fn launcher(id: u64) -> Vec<String> {
+fn launcher(id: u64) -> Vec<String> {
     ["ip", "netns", "exec", &format!("m{id}")].map(str::to_owned).to_vec()
 }
 
@@ -76,7 +72,7 @@ fn ip(arguments: &str) -> Result<(), String> {
 }
 
 /// Address in the namespace of this id.
-pub(super) fn addr(id: u64) -> Ipv4Addr {
+fn addr(id: u64) -> Ipv4Addr {
     let [a, b, c] = NETWORK;
     Ipv4Addr::new(a, b, c, u8::try_from(id).unwrap_or(u8::MAX))
 }
@@ -122,11 +118,11 @@ enum Loss {
 }
 
 /// Drops packets from one member to another.
-pub(super) fn drop_packets((from, to): (u64, u64)) -> Result<(), String> {
+fn drop_packets((from, to): (u64, u64)) -> Result<(), String> {
     ip(&format!("-n m{from} neigh replace {} lladdr {UNUSED_ADDR} dev eth0 nud permanent", addr(to)))
 }
 
 /// Delivers packets from one member to another again.
-pub(super) fn deliver_packets((from, to): (u64, u64)) -> Result<(), String> {
+fn deliver_packets((from, to): (u64, u64)) -> Result<(), String> {
     ip(&format!("-n m{from} neigh del {} dev eth0", addr(to)))
 }

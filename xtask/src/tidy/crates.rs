@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 44] = [
+const ARROWS: [Arrows; 43] = [
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
     Arrows::of("dunlin-ids", &[], &[]),
@@ -197,7 +197,6 @@ const ARROWS: [Arrows; 44] = [
         &[],
     ),
     Arrows::of("dunlin-differential", &["dunlin-raft", "dunlin-raftpb"], &[]),
-    Arrows::of("dunlin-probe", &["dunlin", "dunlin-registry", "dunlin-wire"], &[]),
     Arrows::of(
         "dunlin-sim-stack",
         &[
