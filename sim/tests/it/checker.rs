@@ -1,7 +1,7 @@
 //! Our linearizability checker gives the same verdicts as Go's porcupine on generated histories.
 //!
 //! The expected verdicts were recorded with porcupine 1.3.1 and a plain register model, in which a put
-//! without a response stays pending forever. So they also test the shortcut that our model takes for such puts.
+//! without a response stays pending forever. So they also test our model's shortcut for such puts.
 
 mod histories;
 

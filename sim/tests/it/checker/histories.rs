@@ -1,6 +1,7 @@
-//! Histories of clients that write and read keys, generated from a seed, in the format of `cargo xtask faults`. Pure.
+//! Generates histories of key reads and writes from a seed, in the format of `cargo xtask faults`. Pure.
 //!
-//! Each operation takes effect at one moment between its call and its response, so a history is linearizable until a value is changed.
+//! Each operation takes effect at one moment between its call and its response, so a history is
+//! linearizable until a value is changed.
 
 use std::fmt::Write as _;
 
