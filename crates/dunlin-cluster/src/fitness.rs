@@ -212,6 +212,9 @@ impl Monitor {
         let mut report = NodeReport::default();
         (report.unreached, report.not_reached_by) =
             (lasting(Direction::Outgoing), lasting(Direction::Incoming));
+        if !report.unreached.is_empty() {
+            report.login_view = self.observed.host.login_view();
+        }
         let url = self.observed.record.urls.first().map_or("", String::as_str);
         let parts = [
             names(table, &report.not_reached_by).map(|names| format!("{names} cannot reach it at {url}")),

@@ -54,6 +54,12 @@ pub trait Host: Send + Sync + 'static {
         Box::pin(ready(Vec::new()))
     }
 
+    /// The number of the list of login owners that the node uses; 0 if it has none. The node publishes it in
+    /// the registry while it cannot reach other nodes.
+    fn login_view(&self) -> u64 {
+        0
+    }
+
     /// A peer has sent a frame that is not the answer to a call, such as a push.
     fn handle_peer_frame(&self, peer: &Arc<Peer>, frame: Frame);
 

@@ -1,6 +1,6 @@
 //! A node of the directory: gate and owner. Messages between the two on the same node are delivered here.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use dunlin_ids::{NodeId, SessionId};
@@ -91,7 +91,8 @@ impl Directory {
     /// A node of a cluster whose logins are strict: a token is greater than those of the user's earlier logins, also while the network is split.
     ///
     /// As a gate, the node accepts tokens only under a lease, see [`handle_renewed`](Self::handle_renewed). As an owner, it gives tokens only after all gates
-    /// in the registry have reported for its view. So a gate that could still ask the previous owner has lost its lease by then.
+    /// in the registry have reported for its view, or have [published](Self::handle_published_views) that
+    /// they use it. So a gate that could still ask the previous owner has lost its lease by then.
     #[must_use]
     pub fn strict(node: NodeId) -> Self {
         let mut directory = Self::new(node);
@@ -155,6 +156,13 @@ impl Directory {
     pub fn handle_gates(&mut self, now: Time, gates: &BTreeSet<NodeId>) {
         self.now = now;
         self.owner.handle_gates(now, gates);
+    }
+
+    /// Takes the [`view`](Self::view) that each gate has published in the registry for lack of links. An
+    /// owner does not wait for the report of a gate that has no link to it and knows that it is the owner.
+    pub fn handle_published_views(&mut self, now: Time, views: BTreeMap<NodeId, u64>) {
+        self.now = now;
+        self.owner.handle_published_views(now, views);
     }
 
     /// A link from this node to another one has begun or ended. It carries messages with [`Message::is_for_owner`], and their answers.

@@ -32,6 +32,8 @@ pub(crate) struct Owner {
     /// Requests that wait for a view or for reports, in the order of their arrival.
     waiting: VecDeque<WaitingRequest>,
     early: EarlyReports,
+    /// The view that each gate has published in the registry.
+    published_views: BTreeMap<NodeId, u64>,
     /// Slots with displaced sessions, by the time until which the end of these sessions is waited for.
     leaving: BTreeSet<(Time, LoginKey)>,
     newest: LoginToken,
@@ -80,6 +82,7 @@ impl Owner {
             slots: BTreeMap::new(),
             waiting: VecDeque::new(),
             early: EarlyReports::default(),
+            published_views: BTreeMap::new(),
             leaving: BTreeSet::new(),
             newest: LoginToken::new(0, 0),
             sums: Sums::default(),
@@ -149,6 +152,11 @@ impl Owner {
         self.retry_waiting(now);
     }
 
+    pub(crate) fn handle_published_views(&mut self, now: Time, views: BTreeMap<NodeId, u64>) {
+        self.published_views = views;
+        self.retry_waiting(now);
+    }
+
     /// A gate has a new link. Its next message is the report of its sessions.
     pub(crate) fn handle_gate_up(&mut self, gate: NodeId) {
         let sessions = self.sessions().filter(|(_, other, _)| *other == gate);
@@ -215,6 +223,12 @@ impl Owner {
         self.registered_until.is_some_and(|until| until <= now) && !self.tenure.has_most_owners()
     }
 
+    /// Whether each gate whose report is missing has no link to send it, and has left the previous owner. Its
+    /// sessions are displaced when the link returns, like those of any lost gate.
+    fn lacks_only_unlinked(&self, partition: Partition) -> bool {
+        self.tenure.lacks_only_informed(partition, &self.published_views)
+    }
+
     fn decide(&self, now: Time, waiting: &WaitingRequest) -> Decision {
         if self.is_left_behind(now) {
             return Decision::Answer(LoginStatus::Unavailable);
@@ -224,6 +238,7 @@ impl Owner {
             Standing::IsNoOwner => return Decision::Answer(LoginStatus::Unavailable),
             Standing::IsComplete => return Decision::Admit,
             Standing::IsBehind => (waiting.arrived + VIEW_WAIT, Decision::Answer(LoginStatus::Unavailable)),
+            Standing::IsIncomplete if self.lacks_only_unlinked(waiting.partition) => return Decision::Admit,
             // The gate that has not reported may still get tokens from the previous owner.
             Standing::IsIncomplete if self.is_strict => {
                 (waiting.arrived + STRICT_COMPLETE_WAIT, Decision::Answer(LoginStatus::Unavailable))

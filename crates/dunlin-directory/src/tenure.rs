@@ -93,6 +93,14 @@ impl<T: Default> Tenure<T> {
                 .is_some_and(|since| self.reporters.have_others_reported(*since, is_ignored))
     }
 
+    /// Same as [`lacks_only`](Self::lacks_only), for the nodes that know that this node owns the partition.
+    /// `views` maps nodes to the view that each one uses.
+    pub(crate) fn lacks_only_informed(&self, partition: Partition, views: &BTreeMap<NodeId, u64>) -> bool {
+        self.since.get(&partition).is_some_and(|since| {
+            self.reporters.have_others_reported(*since, |node| views.get(&node) >= Some(since))
+        })
+    }
+
     /// Whether this node can decide on a request of this view.
     pub(crate) fn standing(&self, view: u64, partition: Partition) -> Standing {
         match (view.cmp(&self.view()), self.since.get(&partition)) {

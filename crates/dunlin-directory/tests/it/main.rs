@@ -9,6 +9,7 @@ mod logins;
 mod network;
 mod registry;
 mod rooms;
+mod strict;
 mod world;
 
 use std::fmt::Debug;

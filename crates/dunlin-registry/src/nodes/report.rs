@@ -20,6 +20,11 @@ pub struct NodeReport {
     /// At most one of each kind.
     #[prost(message, repeated, tag = "102")]
     pub faults: Vec<NodeFault>,
+    /// While the node cannot reach others: the number of the list of login owners that it uses. It accepts no
+    /// token from the owners of an older list, and cannot tell that to the owners it does not reach.
+    /// Otherwise 0.
+    #[prost(uint64, tag = "103")]
+    pub login_view: u64,
 }
 
 /// Something that a node needs, and that does not work for it.

@@ -34,7 +34,7 @@ use super::operators;
 use super::rooms::{self, Hints, Leaves, NextAddresses, RoomNode};
 use super::subsystem::{SUBSYSTEMS, SessionEvent};
 use super::threads::{Lane, LinkThreads};
-use crate::context::AppContext;
+use crate::context::{AppContext, Directory as _};
 use crate::error::Error;
 use crate::service::{RouteEntry, Router, is_ack_route, service_name};
 use crate::session::altered;
@@ -376,6 +376,10 @@ impl Host for ClusterHost {
 
     fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {
         Box::pin(self.store_faults())
+    }
+
+    fn login_view(&self) -> u64 {
+        self.logins().map_or(0, |logins| logins.shell().read(|state, _| state.directory.view()))
     }
 
     fn handle_peer_frame(&self, peer: &Arc<Peer>, frame: Frame) {

@@ -7,6 +7,7 @@ mod binds;
 mod frames;
 mod users;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use dunlin_cluster::Peer;
@@ -116,9 +117,14 @@ impl HasOwners for LoginDirectory {
     }
 
     fn handle_nodes(&self, nodes: &NodeTable) {
-        let gates =
+        let gates: BTreeSet<_> =
             nodes.iter().filter(|node| node.can(NodeRecord::DIRECTORY)).map(NodeRecord::node_id).collect();
-        self.with(|state, now| state.directory.handle_gates(now, &gates));
+        let view_of = |gate: &NodeId| Some((*gate, nodes.report(*gate)?.login_view));
+        let views = gates.iter().filter_map(view_of).collect();
+        self.with(|state, now| {
+            state.directory.handle_gates(now, &gates);
+            state.directory.handle_published_views(now, views);
+        });
     }
 
     fn handle_link(state: &mut Self::State, now: Time, peer: NodeId, is_up: bool) {

@@ -177,3 +177,17 @@ async fn a_new_owner_gives_no_token_while_a_registered_gate_can_still_ask_the_pr
     sleep(Duration::from_secs(8)).await;
     assert_eq!((world.log_in("near gate").await, world.log_in("far gate").await), (USERS, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_reaches_only_the_registry_blocks_no_login_on_other_gates() {
+    let mut world = World::new().await;
+    assert_eq!(world.log_in("far gate").await, USERS);
+    // The node keeps its registration and loses its partitions, but cannot report to their new owner.
+    world.network.cut_one_way("far", "near");
+    world.network.cut_one_way("far", "near gate");
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!((world.log_in("near gate").await, world.log_in("far gate").await), (USERS, USERS));
+    world.network.heal();
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!((world.log_in("far gate").await, world.log_in("near gate").await), (USERS, USERS));
+}
