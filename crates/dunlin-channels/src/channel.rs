@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use dunlin::service::Reply;
 use dunlin::{
-    Cluster, Deferred, Json, Left, Msg, Result, Room, Route, Session, State, Timers, Users, service,
+    Cluster, Deferred, Json, Left, Msg, Result, Room, RoomLost, Route, Session, State, Timers, Users, service,
 };
 use serde_json::value::RawValue;
 use tokio::sync::OwnedSemaphorePermit;
@@ -60,6 +60,8 @@ pub(crate) struct Channel {
     alarm_at: Option<Instant>,
     /// When a read from the store has failed last.
     read_failed_at: Option<Instant>,
+    /// Whether it was stalled on its previous node, so that its members may be waiting to retry `subscribe`.
+    was_stalled: bool,
     /// Whether it has taken an item while another node may have had the channel.
     has_stray_items: bool,
     /// A time at which all members had their permission; `None` if there is no such time.
@@ -340,7 +342,12 @@ impl Channel {
     /// Reads new items from the store. Returns whether it may have more.
     #[request(internal, to = key)]
     async fn catch_up(&mut self, room: Room, Msg(_ask): Msg<Key>) -> Result<bool> {
-        self.read_page(&room).await
+        let has_more = self.read_page(&room).await?;
+        if std::mem::take(&mut self.was_stalled) {
+            // This ends the members' backoff, which may have grown to many seconds.
+            room.broadcast(&RoomLost::new(room.service(), room.key())).ok();
+        }
+        Ok(has_more)
     }
 
     #[notify(internal)]

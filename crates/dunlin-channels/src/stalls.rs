@@ -1,7 +1,8 @@
 //! Which channels cannot get their items from the store. Their members must not take them for current.
 //!
 //! A stalled channel refuses `subscribe`, and its members get `$room.lost` once. Clients of all versions then
-//! subscribe again until that succeeds. They stay members meanwhile, so presence does not change.
+//! subscribe again until that succeeds. They stay members meanwhile, so presence does not change. If the
+//! channel moves, its next node sends `$room.lost` again after its first read, which ends their backoff.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -138,11 +138,18 @@ impl Channel {
         Ok(Box::pin(ready(self.current(|history| pages::history(history, &ask, false))?)))
     }
 
+    /// Whether the channel has been unable to read its store for some time.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.place.as_ref().is_some_and(|Place { name, namespace, .. }| {
+            namespace.store.is_some() && lock(&namespace.host.stalls).is_stalled(Instant::now(), name)
+        })
+    }
+
     /// Reads the newest items from the store, unless that was done. The channel has no members before. Fails
     /// while the channel is stalled.
     pub(super) async fn load(&mut self) -> Result<()> {
         let Place { name, namespace, .. } = self.place()?.clone();
-        if namespace.store.is_some() && lock(&namespace.host.stalls).is_stalled(Instant::now(), &name) {
+        if self.is_stalled() {
             return Err(refusal::no_store("the channel has not been able to read its items for some time"));
         }
         let Some(store) = namespace.store.as_ref().filter(|_| !lock(&self.history).has_begun()) else {

@@ -24,6 +24,9 @@ struct Packed<H, M, B> {
     /// Whether the next node has to check the permissions of the members again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_in_doubt: bool,
+    /// Whether a channel that moves has been rejecting `subscribe`, because it could not read its store.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    was_stalled: bool,
     /// Time until the permissions of the members of a channel that moves are checked in any case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     round_wait: Option<Duration>,
@@ -40,6 +43,7 @@ impl Serialize for Channel {
         let (members, is_quiet) =
             ((!is_saved).then_some(&self.members), !is_saved && self.position_due.is_none());
         let is_in_doubt = !is_saved && self.is_in_doubt();
+        let was_stalled = self.was_stalled || self.is_stalled();
         let round_wait = self.rounds.wait().filter(|_| !is_saved);
         // A long history gives way to the members, so that the channel can move at all.
         let len_max =
@@ -52,6 +56,7 @@ impl Serialize for Channel {
             members,
             is_quiet,
             is_in_doubt,
+            was_stalled,
             round_wait,
             bookmarks,
             alias,
@@ -67,6 +72,7 @@ impl<'de> Deserialize<'de> for Channel {
             members,
             is_quiet,
             is_in_doubt,
+            was_stalled,
             round_wait,
             bookmarks,
             alias,
@@ -75,6 +81,7 @@ impl<'de> Deserialize<'de> for Channel {
         (channel.history, channel.members) = (Arc::new(Mutex::new(history)), members.unwrap_or_default());
         channel.position_due = (!is_quiet).then(Instant::now);
         channel.checked_at = (!is_in_doubt).then(Instant::now);
+        channel.was_stalled = was_stalled;
         channel.rounds = Rounds::resume(round_wait);
         (channel.bookmarks, channel.alias) = (bookmarks, alias.map(Arc::from));
         Ok(channel)

@@ -320,3 +320,34 @@ async fn a_node_that_alone_loses_the_store_hands_over_its_channels() {
     cluster.start("three", cut.app()).await.unwrap();
     assert_eq!(cluster.node("three").check_state(), Err(NotReady::Unfit));
 }
+
+#[tokio::test(start_paused = true)]
+async fn members_of_a_stalled_channel_are_live_as_soon_as_it_has_moved() {
+    let (store, mut cluster) = (Store::default(), TestCluster::new());
+    let cut = Store { is_cut: Arc::default(), ..store.clone() };
+    cluster.start("one", cut.app()).await.unwrap();
+    cluster.start("gate", App::new()).await.unwrap();
+    // Each subscription has a random backoff, so one alone could be lucky.
+    let mut ponds = Vec::new();
+    for _ in 0..12 {
+        let member = Member::connect(cluster.node("gate"), "", false).await;
+        let pond = member.client.channel("chat:pond", SubscribeOptions::new());
+        pond.ready().await.unwrap();
+        ponds.push((member, pond));
+    }
+    cluster.start("two", store.app()).await.unwrap();
+    cut.is_cut.store(true, Ordering::Relaxed);
+    store.lock().publish(1);
+    pause(5.0).await;
+    assert!(ponds.iter().all(|(_, pond)| !pond.is_live()));
+    let deadline = Instant::now() + Duration::from_secs(15);
+    while cluster.node("two").open_rooms().is_empty() {
+        assert!(Instant::now() < deadline, "the channel has not moved");
+        pause(0.05).await;
+    }
+    pause(0.3).await;
+    for (_, pond) in &mut ponds {
+        assert!(pond.is_live());
+        assert_eq!(received(pond), [1]);
+    }
+}
