@@ -75,7 +75,7 @@ export class Callers {
 
   /** @param {number} index @param {Sequence} sequence @param {() => string} nextHost */
   async #runSession(index, sequence, nextHost) {
-    const client = this.#connect(sequence, nextHost);
+    const client = this.#connect(index, sequence, nextHost);
     /** @type {Set<Promise<unknown>>} */
     const pending = new Set();
     let wake = () => {};
@@ -103,13 +103,13 @@ export class Callers {
     this.counts.restarts += sequence.restarts;
   }
 
-  /** @param {Sequence} sequence @param {() => string} nextHost */
-  #connect(sequence, nextHost) {
+  /** @param {number} index @param {Sequence} sequence @param {() => string} nextHost */
+  #connect(index, sequence, nextHost) {
     const { resumes = false } = this.#rules;
     /** @param {() => void} check */
     const guard = (check) => this.#guard(sequence, check);
     const reconnect = resumes && { minDelay: RETRY_MS, maxDelay: RETRY_MS, attempts: LOST_MS / RETRY_MS };
-    const WebSocket = tcpTransport(nextHost, guard);
+    const WebSocket = tcpTransport(nextHost, guard, !resumes && index % 2 === 1);
     const client = connect("ws://gates/", { WebSocket, reconnect, resume: resumes, timeout: LOST_MS, connectTimeout: CONNECT_MS });
     // `$session.gap` excuses nothing. Ticks are the only pushes that a fault may lose, while a backend has no link to the gate.
     client.on("onHandled", (push) => (this.counts.pushes++, guard(() => sequence.handlePush(push))));

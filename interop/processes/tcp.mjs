@@ -11,8 +11,9 @@ const ROUTES = ["onHandled", "onTick", "$session.gap"];
  * Returns the option `WebSocket` for a client with one session.
  * @param {() => string} nextHost the gate of each new connection
  * @param {(check: () => void) => void} guard runs a check and records its failure
+ * @param {boolean} isLegacy whether the client hides the capability `away/1`, so that a stopping gate treats it like a client of nano or pomelo
  */
-export function tcpTransport(nextHost, guard) {
+export function tcpTransport(nextHost, guard, isLegacy = false) {
   /** By request ID: the position of its response among the session's data packets, or `null` while it has none. @type {Map<number | null, number | null>} */
   const positions = new Map();
 
@@ -40,7 +41,10 @@ export function tcpTransport(nextHost, guard) {
 
     /** @param {Uint8Array} packet */
     send(packet) {
-      if (packet[0] === PACKET.data) {
+      if (packet[0] === PACKET.handshake && isLegacy) {
+        const { sys } = JSON.parse(Buffer.from(packet.subarray(HEADER_LEN)).toString());
+        packet = encodePacket(PACKET.handshake, Buffer.from(JSON.stringify({ sys: { ...sys, caps: ["err/1"] } })));
+      } else if (packet[0] === PACKET.data) {
         const { id } = decodeMessage(packet.subarray(HEADER_LEN));
         if (!positions.has(id)) positions.set(id, null);
       }
