@@ -165,6 +165,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     ("dunlin_sessions_opened_total", "Sessions that began."),
     ("dunlin_sessions_resumed_total", "Sessions that clients have resumed on a new connection."),
+    ("dunlin_shard_blocked_seconds_total", "Whole seconds in which a shard has served no client."),
     ("dunlin_slow_clients_total", "Clients disconnected because they read too slowly."),
     ("dunlin_store_seconds", "Time that saves of rooms and polls for the items of channels took, by kind."),
     ("dunlin_timeouts_total", "Handlers that took longer than the request timeout."),

@@ -164,6 +164,7 @@ impl Monitor {
         let (table, id) = (self.observed.nodes.borrow().clone(), self.observed.record.node_id());
         let before = self.report.borrow().clone();
         let mut report = self.link_report(&table);
+        report.is_blocked = self.observed.host.is_blocked();
         for fault in self.stores.borrow().iter() {
             // The first cause stays, so that a text with changing details is not written again and again.
             let known = before.faults.iter().find(|known| known.kind == fault.kind);

@@ -48,6 +48,11 @@ pub trait Host: Send + Sync + 'static {
         Box::pin(ready(Outcome::Refusal(refusal)))
     }
 
+    /// Whether all threads that serve clients are blocked. Called once a second.
+    fn is_blocked(&self) -> bool {
+        false
+    }
+
     /// Checks the stores that the node's services need, and returns a fault for each one that fails. Called
     /// during the start, and then once a second. The last result counts until the future ends.
     fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {

@@ -204,6 +204,9 @@ fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
 /// How clients resume their sessions, or `None` if sessions end with their connections.
 fn resume(clients: &ClientsSection) -> Option<Resume> {
     let mut resume = Resume::default().grace(clients.resume_grace?.0);
+    if let Some(wait) = clients.resume_blocked_wait {
+        resume = resume.blocked_wait(wait.0);
+    }
     if let Some(url) = &clients.resume_url {
         resume = resume.public_url(url);
     }
@@ -266,5 +269,11 @@ mod tests {
         let of = |more| resume(&toml::from_str(&format!("resume_grace = '1m'\n{more}")).unwrap());
         assert_eq!(of(""), Some(Resume::default()));
         assert_eq!(of("resume_trust_reloads = true"), Some(Resume::default().trust_reloads()));
+    }
+
+    #[test]
+    fn the_wait_for_a_blocked_shard_follows_its_setting() {
+        let clients = toml::from_str("resume_grace = '1m'\nresume_blocked_wait = '3s'").unwrap();
+        assert_eq!(resume(&clients), Some(Resume::default().blocked_wait(std::time::Duration::from_secs(3))));
     }
 }

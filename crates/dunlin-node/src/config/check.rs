@@ -224,6 +224,7 @@ impl Checker {
             self.add("clients.resume_url", message);
         }
         let is_set = [
+            ("clients.resume_blocked_wait", clients.resume_blocked_wait.is_some()),
             ("clients.resume_url", clients.resume_url.is_some()),
             ("clients.resume_validate", clients.resume_validate),
             ("clients.resume_trust_reloads", clients.resume_trust_reloads),

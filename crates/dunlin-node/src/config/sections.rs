@@ -130,6 +130,8 @@ pub struct ClientsSection {
     pub send_queue_when_full: WhenFull,
     /// Time that a session waits for its client after a lost connection. Sessions end with their connections unless set.
     pub resume_grace: Option<Time>,
+    /// Time that a shard may be blocked before its returning clients get new sessions. Unless set, they keep trying for `resume_grace` plus two and a half heartbeat intervals.
+    pub resume_blocked_wait: Option<Time>,
     /// URL of this node alone, such as `wss://gate-2.game.example/`. Clients that resume a session try it first, so the load balancer does not have to know which node has the session.
     pub resume_url: Option<String>,
     /// Whether a client that resumes its session is always validated again. Otherwise only a reloaded page is.
@@ -430,6 +432,7 @@ impl Default for ClientsSection {
             send_queue_packets_max: gate.send_queue.packets_max,
             send_queue_when_full: gate.send_queue.when_full.into(),
             resume_grace: None,
+            resume_blocked_wait: None,
             resume_url: None,
             resume_validate: false,
             resume_trust_reloads: false,

@@ -5,7 +5,8 @@
 //! own. If that lasts, the node marks the fault, and is unfit. The other methods read these marks.
 //!
 //! Invariants: a fault of more than half of the nodes is no running node's own; some gate is always fit for
-//! clients; a list of owners never loses all its candidates.
+//! clients, and not all gates leave the balancer for being blocked; a list of owners never loses all its
+//! candidates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,10 +33,16 @@ impl NodeTable {
     /// the balancer while there is no fit one.
     #[must_use]
     pub fn is_fit_for_clients(&self, id: NodeId) -> bool {
-        let is_gate = |node: &NodeRecord| node.roles().any(|role| role == NodeRole::Gate);
-        let is_fit = |id| self.own_faults(id).next().is_none();
-        let has_fit_gate = || self.up().any(|node| is_gate(node) && is_fit(node.node_id()));
-        is_fit(id) || (self.get(id).is_some_and(is_gate) && !has_fit_gate())
+        self.is_fit(id) || (self.get(id).is_some_and(is_gate) && self.fit_gates().next().is_none())
+    }
+
+    /// Whether a node should stay in the balancer although none of its shards answers. A gate leaves only
+    /// when the table shows that it is blocked, and that a fit gate is not. So if all gates block, the last
+    /// one to report it sees the reports of all others, and never leaves.
+    #[must_use]
+    pub fn stays_ready_if_blocked(&self, id: NodeId) -> bool {
+        let is_blocked = |id| self.report(id).is_some_and(|report| report.is_blocked);
+        self.get(id).is_some_and(is_gate) && (!is_blocked(id) || self.fit_gates().all(is_blocked))
     }
 
     /// Whether a node should get rooms of a service. The others get rooms only if no node is fit.
@@ -127,6 +134,14 @@ impl NodeTable {
         (excluded, nodes.len())
     }
 
+    fn is_fit(&self, id: NodeId) -> bool {
+        self.own_faults(id).next().is_none()
+    }
+
+    fn fit_gates(&self) -> impl Iterator<Item = NodeId> {
+        self.up().filter(|node| is_gate(node)).map(NodeRecord::node_id).filter(|id| self.is_fit(*id))
+    }
+
     fn own_faults(&self, id: NodeId) -> impl Iterator<Item = &NodeFault> {
         self.faults(id).iter().filter(|fault| fault.is_own)
     }
@@ -134,6 +149,10 @@ impl NodeTable {
     fn up(&self) -> impl Iterator<Item = &NodeRecord> {
         self.iter().filter(|node| node.state() == NodeState::Up)
     }
+}
+
+fn is_gate(node: &NodeRecord) -> bool {
+    node.roles().any(|role| role == NodeRole::Gate)
 }
 
 #[cfg(test)]

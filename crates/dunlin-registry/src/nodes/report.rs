@@ -25,6 +25,9 @@ pub struct NodeReport {
     /// Otherwise 0.
     #[prost(uint64, tag = "103")]
     pub login_view: u64,
+    /// Whether all of the node's shards are blocked. That is not a fault: its links and rooms still work.
+    #[prost(bool, tag = "104")]
+    pub is_blocked: bool,
 }
 
 /// Something that a node needs, and that does not work for it.

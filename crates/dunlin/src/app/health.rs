@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Node;
 
@@ -17,6 +19,7 @@ pub enum NotReady {
     #[error("the node is stopping")]
     Stopping,
     /// A shard does not answer: a handler blocks its thread, or the machine is overloaded.
+    /// [`Node::ready`] returns this only if no shard answers.
     #[error("shard {shard} does not answer")]
     Deaf {
         /// Index of the shard.
@@ -34,10 +37,13 @@ pub enum NotReady {
 }
 
 impl Node {
-    /// Whether the node can serve clients: what [`echo`](Self::echo) checks, and on a gate also that it has reached each service that other
+    /// Whether the node can serve clients: it is running, a shard answers within `time`, and as a gate it has reached each service that other
     /// nodes announce. A gate that has once reached all of them stays ready: otherwise one dead backend would take all gates from the balancer.
     /// A node of a cluster is not ready while it has a fault of its own, unless it is a gate and no gate is
     /// fit.
+    ///
+    /// One free shard is enough, because it accepts the connections of the blocked ones. A gate of a cluster
+    /// stays ready even without one, until the registry shows that it is blocked and that another gate is not.
     ///
     /// # Errors
     ///
@@ -48,7 +54,14 @@ impl Node {
     /// Cancelling the future has no effect on the node.
     pub async fn ready(&self, time: Duration) -> Result<(), NotReady> {
         self.check_state()?;
-        self.echo(time).await
+        #[cfg(feature = "cluster")]
+        if self.shared().cluster.get().is_some_and(|cluster| cluster.stays_ready_if_blocked()) {
+            return Ok(());
+        }
+        let echoes: FuturesUnordered<_> =
+            self.shared().inboxes.iter().map(|inbox| inbox.ask().answered()).collect();
+        let has_answer = timeout(time.min(ECHO_TIME_MAX), echoes.any(std::future::ready)).await;
+        if has_answer == Ok(true) { Ok(()) } else { Err(NotReady::Deaf { shard: 0 }) }
     }
 
     /// The part of [`ready`](Self::ready) that needs no answer from the shards.

@@ -7,8 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
+use crate::edge::Pulse;
+
 /// Runs tasks on the threads that serve clients, in turn. A push of such a task often needs no other thread, and all cores share the tasks. Like a
-/// handler, a task must not block.
+/// handler, a task must not block. A blocked thread is skipped while another one is free.
 #[derive(Debug, Clone, Default)]
 pub struct Shards {
     runtimes: Arc<[ShardRuntime]>,
@@ -19,6 +21,7 @@ pub struct Shards {
 #[derive(Debug)]
 pub(super) struct ShardRuntime {
     handle: Handle,
+    pulse: Arc<Pulse>,
     /// Each task holds a sender. Nothing is sent.
     guests: mpsc::WeakSender<()>,
 }
@@ -38,9 +41,7 @@ impl Shards {
     ///
     /// The task continues if the future is dropped.
     pub async fn run(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        let index = self.spawned.fetch_add(1, Ordering::Relaxed).checked_rem(self.runtimes.len());
-        let shard = index.and_then(|index| self.runtimes.get(index));
-        let running = match shard.and_then(|shard| Some((shard, shard.guests.upgrade()?))) {
+        let running = match self.next().and_then(|shard| Some((shard, shard.guests.upgrade()?))) {
             Some((shard, guest)) => shard.handle.spawn(async move {
                 task.await;
                 drop(guest);
@@ -50,13 +51,20 @@ impl Shards {
         // The hook has reported a panic.
         running.await.ok();
     }
+
+    /// The next shard in turn that is not late, or any shard if all are.
+    fn next(&self) -> Option<&ShardRuntime> {
+        let first = self.spawned.fetch_add(1, Ordering::Relaxed).checked_rem(self.runtimes.len())?;
+        let mut in_turn = self.runtimes.iter().cycle().skip(first).take(self.runtimes.len());
+        in_turn.find(|shard| !shard.pulse.is_late()).or_else(|| self.runtimes.get(first))
+    }
 }
 
 impl Guests {
     /// For the current runtime.
-    pub(super) fn new() -> (Self, ShardRuntime) {
+    pub(super) fn new(pulse: Arc<Pulse>) -> (Self, ShardRuntime) {
         let (sender, receiver) = mpsc::channel(1);
-        let runtime = ShardRuntime { handle: Handle::current(), guests: sender.downgrade() };
+        let runtime = ShardRuntime { handle: Handle::current(), pulse, guests: sender.downgrade() };
         (Self(sender, receiver), runtime)
     }
 

@@ -22,7 +22,8 @@ use crate::context::{
 };
 use crate::edge::{
     BoundListener, ConnectionLimiter, DetachedBytes, EVENTS_MAX, Inbox, Listen, MemoryConnector, MemoryNet,
-    Proxies, ServerTls, Shard, ShardHandle, SocketNet, TlsError, TlsFiles, bind_shards, descriptors,
+    Proxies, ServerTls, Shard, ShardHandle, ShardListeners, SocketNet, TlsError, TlsFiles, bind_shards,
+    descriptors,
 };
 use crate::group::Groups;
 use crate::login::LoginDirectory;
@@ -118,7 +119,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count)?;
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
     let (room_threads, blocked_log) = if with_sockets {
-        start_threads(&lifecycle, room_thread_count, end_with_node)?
+        start_threads(&shared, &lifecycle, room_thread_count, end_with_node)?
     } else {
         (None, None)
     };
@@ -167,6 +168,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
 
 /// Starts the threads of rooms, if the application needs them, and the log of blocked threads.
 fn start_threads(
+    shared: &AppContext,
     lifecycle: &Lifecycle,
     room_thread_count: usize,
     end_with_node: bool,
@@ -174,7 +176,9 @@ fn start_threads(
     let start = || RoomThreads::start(room_thread_count, end_with_node, &lifecycle.parts().tasks);
     let room_threads = lifecycle.has_actors().then(start).transpose();
     let room_threads = room_threads.map_err(|source| StartError::RoomThreads(Arc::new(source)))?;
-    let log = BlockedLog::start(lifecycle.parts()).map_err(|source| StartError::Thread(Arc::new(source)))?;
+    let pulses = shared.inboxes.iter().map(|inbox| inbox.pulse.clone()).collect();
+    let log = BlockedLog::start(lifecycle.parts(), pulses)
+        .map_err(|source| StartError::Thread(Arc::new(source)))?;
     Ok((room_threads, Some(log)))
 }
 
@@ -340,7 +344,7 @@ async fn run_threads(
     ended: &Arc<watch::Sender<usize>>,
 ) -> io::Result<(Vec<oneshot::Receiver<()>>, Shards)> {
     let (mut shards, mut runtimes) = (Vec::new(), Vec::new());
-    for (handle, listeners) in handles.into_iter().zip(bound) {
+    for (handle, listeners) in handles.into_iter().zip(ShardListeners::share(bound)) {
         let (done, is_done) = oneshot::channel();
         let (ready, is_ready) = oneshot::channel();
         let (gate, ended) = (gate.clone(), ended.clone());
@@ -362,7 +366,7 @@ async fn run_threads(
 /// Owns the runtime of a shard, and waits for its end. Reports through `ready` whether the runtime and the poll could be created.
 fn run_shard(
     handle: Arc<ShardHandle>,
-    listeners: Vec<BoundListener>,
+    listeners: ShardListeners,
     gate: Arc<ConnectionLimiter>,
     ready: oneshot::Sender<io::Result<ShardRuntime>>,
     on_ended: impl FnOnce(),
@@ -384,7 +388,7 @@ fn run_shard(
                 return None;
             }
         };
-        let (guests, runtime) = Guests::new();
+        let (guests, runtime) = Guests::new(handle.inbox.pulse.clone());
         drop(ready.send(Ok(runtime)));
         if let Err(error) = Shard::new(net, handle).run().await {
             tracing::error!(shard = index, %error, "a shard failed");

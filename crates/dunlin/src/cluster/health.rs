@@ -32,6 +32,15 @@ impl ClusterHost {
         self.nodes().is_fit_for_clients(self.id())
     }
 
+    /// Whether the rule of the cluster keeps this node in the balancer although no shard answers.
+    pub(crate) fn stays_ready_if_blocked(&self) -> bool {
+        self.nodes().stays_ready_if_blocked(self.id())
+    }
+
+    pub(super) fn are_all_shards_blocked(&self) -> bool {
+        self.app.upgrade().is_some_and(|app| app.inboxes.iter().all(|inbox| inbox.pulse.is_blocked()))
+    }
+
     /// Checks the stores of rooms and channels, and returns a fault for each one that fails.
     pub(super) async fn store_faults(&self) -> Vec<NodeFault> {
         let (app, (mut sender, faults)) = (self.app.clone(), oneshot::channel());

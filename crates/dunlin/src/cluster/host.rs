@@ -374,6 +374,10 @@ impl Host for ClusterHost {
         operators::answer(self, call)
     }
 
+    fn is_blocked(&self) -> bool {
+        self.are_all_shards_blocked()
+    }
+
     fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {
         Box::pin(self.store_faults())
     }

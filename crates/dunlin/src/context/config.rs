@@ -223,7 +223,10 @@ impl EdgeLimits {
             saves_format_1: config.saves_format_1,
             flood: FloodLimit::new(config.messages_per_second_max, config.messages_burst_max),
             send_queue: config.send_queue,
-            resume: config.resume.as_ref().map(|resume| ResumeLimits::new(resume, shard_count)),
+            resume: config
+                .resume
+                .as_ref()
+                .map(|resume| ResumeLimits::new(resume, config.heartbeat_interval, shard_count)),
             resume_url: config.resume.as_ref().and_then(Resume::url),
             websocket_path: config.websocket_path.clone(),
             origin: config.origin.clone(),

@@ -43,9 +43,9 @@ pub(crate) use hooks::{Hooks, contain};
 #[cfg(test)]
 pub(crate) use logged::lines_of;
 pub(crate) use page::Pages;
-pub(crate) use resume::ResumeLimits;
 pub(crate) use resume::Tokens;
 pub use resume::{Resume, Resumed};
+pub(crate) use resume::{ResumeLimits, ShardBlocked};
 pub(crate) use shared::AppContext;
 pub use stats::GateStats;
 pub(crate) use stats::{Counter, ShardStats, Stats};

@@ -25,6 +25,7 @@ use crate::edge::{Secret, Token};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resume {
     grace: Duration,
+    blocked_wait: Option<Duration>,
     replay_bytes_max: usize,
     detached_max: usize,
     detached_bytes_max: usize,
@@ -37,6 +38,7 @@ impl Default for Resume {
     fn default() -> Self {
         Self {
             grace: Duration::from_secs(60),
+            blocked_wait: None,
             replay_bytes_max: 128 * 1024,
             detached_max: 250_000,
             detached_bytes_max: 256 * 1024 * 1024,
@@ -52,6 +54,18 @@ impl Resume {
     #[must_use]
     pub const fn grace(mut self, grace: Duration) -> Self {
         self.grace = grace;
+        self
+    }
+
+    /// How long a shard may be blocked before its returning clients get new sessions, as after a crash of
+    /// their gate. Until then they have to try again, because only the shard can hand a session over.
+    ///
+    /// The default is the time for which any silent client keeps its session: two and a half heartbeat
+    /// intervals plus the [grace period](Self::grace). Shorten it if a prompt reconnect matters more than the
+    /// session. Times below one second count as one second.
+    #[must_use]
+    pub const fn blocked_wait(mut self, wait: Duration) -> Self {
+        self.blocked_wait = Some(wait);
         self
     }
 
@@ -128,6 +142,7 @@ pub struct Resumed {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ResumeLimits {
     pub(crate) grace_ms: u64,
+    blocked_wait: Duration,
     pub(crate) replay_bytes_max: usize,
     pub(crate) detached_max: usize,
     pub(crate) detached_bytes_max: u64,
@@ -136,10 +151,12 @@ pub(crate) struct ResumeLimits {
 }
 
 impl ResumeLimits {
-    pub(super) fn new(resume: &Resume, shard_count: usize) -> Self {
+    pub(super) fn new(resume: &Resume, heartbeat_interval: Duration, shard_count: usize) -> Self {
+        let silent_client_time = (heartbeat_interval.saturating_mul(5) / 2).saturating_add(resume.grace);
         let shard_count = shard_count.max(1);
         Self {
             grace_ms: u64::try_from(resume.grace.as_millis()).unwrap_or(u64::MAX),
+            blocked_wait: resume.blocked_wait.unwrap_or(silent_client_time),
             replay_bytes_max: resume.replay_bytes_max,
             detached_max: resume.detached_max.div_ceil(shard_count),
             detached_bytes_max: resume.detached_bytes_max.div_ceil(shard_count) as u64,
@@ -152,6 +169,15 @@ impl ResumeLimits {
     pub(crate) const fn validates(self, is_other_page: bool) -> bool {
         self.validates_again || (is_other_page && !self.trusts_reloads)
     }
+}
+
+/// What a returning client gets while its session's shard is blocked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ShardBlocked {
+    /// A 503. It keeps its session.
+    TryAgain,
+    /// A new session. The shard ends the old one when it runs again.
+    Abandoned,
 }
 
 /// Creates tokens and random keys.
@@ -207,6 +233,21 @@ impl AppContext {
             return true;
         }
         token.process == self.process_id()
+    }
+
+    /// Checks that the token's shard can answer a returning client, and gives the session up after
+    /// [`Resume::blocked_wait`].
+    ///
+    /// A request must not be queued for a blocked shard. Its sender would give up, and the shard would later
+    /// hand the session to a connection or gate that no longer waits for it.
+    pub(crate) fn check_shard(&self, token: &Token) -> Result<(), ShardBlocked> {
+        let inbox = self.inboxes.get(usize::from(token.shard));
+        let Some(inbox) = inbox.filter(|inbox| inbox.pulse.is_blocked()) else { return Ok(()) };
+        if self.gate.resume.is_some_and(|limits| inbox.pulse.silence() < limits.blocked_wait) {
+            return Err(ShardBlocked::TryAgain);
+        }
+        inbox.abandon(*token);
+        Err(ShardBlocked::Abandoned)
     }
 
     /// Why this node cannot resume a session of another process.

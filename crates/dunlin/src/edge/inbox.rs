@@ -5,17 +5,21 @@
 
 use std::any::Any;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::task::AtomicWaker;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::SlotKey;
 #[cfg(feature = "cluster")]
 use super::agent::MoveEvent;
+use super::{Pulse, SlotKey, Token};
 #[cfg(feature = "cluster")]
 use crate::cluster::GateClaim;
+
+/// Queued messages beyond which a shard is not notified of abandoned sessions. A shard may be blocked forever,
+/// and any client can make up a token.
+const ABANDONED_MAX: usize = 65_536;
 
 /// How far a shard has been asked to shut down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -30,6 +34,8 @@ pub(crate) struct ShutdownRequest {
 pub(crate) enum ShardMessage {
     /// A connection that another shard hands off, because the session of its client is here.
     Connection(Box<dyn Any + Send>),
+    /// A client has got a new session in place of this one, because the shard was blocked for too long.
+    Abandoned(Token),
     /// Another gate claims a session.
     #[cfg(feature = "cluster")]
     Claim(Box<GateClaim>),
@@ -44,6 +50,8 @@ pub(crate) enum ShardMessage {
 /// The inbox of one shard.
 #[derive(Default)]
 pub(crate) struct Inbox {
+    /// Whether the shard is taking anything out.
+    pub(crate) pulse: Arc<Pulse>,
     waker: AtomicWaker,
     is_ready: AtomicBool,
     contents: Mutex<Contents>,
@@ -102,6 +110,14 @@ impl Inbox {
     pub(crate) fn send(&self, message: ShardMessage) {
         self.lock().messages.push(message);
         self.notify();
+    }
+
+    /// Tells the shard that the client with this token will not return. If too many messages are queued, the
+    /// session ends after its grace period instead.
+    pub(crate) fn abandon(&self, token: Token) {
+        if self.lock().messages.len() < ABANDONED_MAX {
+            self.send(ShardMessage::Abandoned(token));
+        }
     }
 
     /// Asks the shard to accept no more connections.

@@ -7,7 +7,7 @@
 //! - `event_loop/` keeps the agents of a shard in a table and takes one bounded turn at a time. `net.rs` is the network
 //!   as it sees it, `socket/` are real sockets, `memory.rs` pipes inside the process.
 //! - `resume/` is the state machine of a session that outlives its connection.
-//! - `shard.rs` is the only async code: it waits for work and takes turns.
+//! - `shard.rs` is the only async code: it waits for work and takes turns. `pulse.rs` shows whether a shard is blocked.
 //! - `pending.rs` has the handlers that are not ready at once, `inbox.rs` what other threads send to a shard, `output.rs` what an agent
 //!   sends.
 //!
@@ -23,6 +23,7 @@ mod memory;
 mod net;
 mod output;
 mod pending;
+mod pulse;
 mod resume;
 mod shard;
 mod socket;
@@ -43,11 +44,13 @@ pub(crate) use output::Output;
 #[cfg(feature = "cluster")]
 pub(crate) use pending::RunResult;
 pub(crate) use pending::run_until;
+pub(crate) use pulse::Pulse;
 pub(crate) use resume::{DetachedBytes, Secret, Token};
 #[cfg(feature = "cluster")]
 pub(crate) use resume::{Ending, MovedSession};
 pub(crate) use shard::{Shard, ShardHandle};
 pub(crate) use socket::{
-    AcceptLimits, BoundListener, ConnectionLimiter, Proxies, SocketNet, bind_shards, descriptors,
+    AcceptLimits, BoundListener, ConnectionLimiter, Proxies, ShardListeners, SocketNet, bind_shards,
+    descriptors,
 };
 pub use socket::{Listen, ServerTls, TlsError, TlsFiles};

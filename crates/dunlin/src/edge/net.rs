@@ -84,6 +84,9 @@ pub(crate) trait Net: Send {
     /// Lets `accept` also try the listeners that have had no event.
     fn check_listeners(&mut self) {}
 
+    /// Lets `accept` also take the connections that wait for the selected other shards, until the next call.
+    fn cover_shards(&mut self, _is_selected: &dyn Fn(usize) -> bool) {}
+
     /// Stops accepting permanently.
     fn stop_accepting(&mut self);
 

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use super::Inbox;
 use super::event_loop::{EventLoop, Turn};
 use super::net::Net;
 use super::resume::DetachedBytes;
 use super::wheel::TICK_MS;
+use super::{Inbox, Pulse};
 use crate::context::{AppContext, ShardStats};
 use crate::service::{Router, RoutesByCode};
 
@@ -39,6 +39,7 @@ pub(crate) struct ShardHandle {
 pub(crate) struct Shard<N: Net> {
     event_loop: EventLoop<N>,
     ticks: Interval,
+    pulse: Arc<Pulse>,
 }
 
 impl<N: Net> Shard<N> {
@@ -46,7 +47,8 @@ impl<N: Net> Shard<N> {
     pub(crate) fn new(net: N, handle: Arc<ShardHandle>) -> Self {
         let mut ticks = interval(Duration::from_millis(TICK_MS));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        Self { event_loop: EventLoop::new(net, handle), ticks }
+        let pulse = handle.inbox.pulse.clone();
+        Self { event_loop: EventLoop::new(net, handle), ticks, pulse }
     }
 
     /// Serves connections until the shard is stopped.
@@ -59,10 +61,15 @@ impl<N: Net> Shard<N> {
         // pending.
         tokio::task::coop::unconstrained(async move {
             let mut turns_in_a_row = 0;
+            self.pulse.beat();
             loop {
                 let turn = poll_fn(|cx| {
-                    // Each turn runs the timers. The tick only wakes an idle shard for them.
+                    // Each turn runs the timers. The tick wakes an idle shard for them.
                     let is_tick = self.ticks.poll_tick(cx).is_ready();
+                    if is_tick {
+                        self.pulse.beat();
+                        self.event_loop.cover_late_shards();
+                    }
                     match self.event_loop.turn(cx) {
                         Ok(Turn::Idle) if is_tick => Poll::Ready(Ok(Turn::Done)),
                         Ok(Turn::Idle) => {
@@ -82,7 +89,10 @@ impl<N: Net> Shard<N> {
                         turns_in_a_row = 0;
                         tokio::task::yield_now().await;
                     }
-                    Turn::Stopped => return Ok(()),
+                    Turn::Stopped => {
+                        self.pulse.stop();
+                        return Ok(());
+                    }
                 }
             }
         })

@@ -10,6 +10,8 @@
 mod answers;
 mod api;
 mod api_versions;
+mod blockade;
+mod blocked_shards;
 mod clients;
 #[cfg(feature = "cluster")]
 mod cluster;

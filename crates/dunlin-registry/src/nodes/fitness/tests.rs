@@ -52,6 +52,11 @@ impl Cluster {
         self
     }
 
+    fn blocked(mut self, ids: &[u64]) -> Self {
+        ids.iter().for_each(|id| self.node(*id).1.is_blocked = true);
+        self
+    }
+
     fn marked(mut self, ids: &[u64]) -> Self {
         for id in ids {
             self.node(*id).1.faults.iter_mut().for_each(|fault| fault.is_own = true);
@@ -160,4 +165,14 @@ proptest! {
         prop_assert!(at_fault.is_empty() || links.iter().all(is_covered));
         prop_assert_eq!(cluster.marked(&at_fault).at_fault(), at_fault);
     }
+}
+
+#[test]
+fn a_blocked_gate_leaves_the_balancer_only_while_a_fit_gate_is_free() {
+    let staying = |cluster: Cluster| [1, 2, 3].map(|id| cluster.table().stays_ready_if_blocked(NodeId(id)));
+    assert_eq!(staying(Cluster::of(3).blocked(&[1])), [false, true, true]);
+    assert_eq!(staying(Cluster::of(3).blocked(&[1, 2])), [false, false, true]);
+    assert_eq!(staying(Cluster::of(3).blocked(&[1, 2, 3])), [true; 3]);
+    assert_eq!(staying(Cluster::of(3).blocked(&[1, 2]).joining(3)), [true; 3]);
+    assert_eq!(staying(Cluster::of(3).blocked(&[1, 2]).without_store(&[3]).marked(&[3])), [true; 3]);
 }

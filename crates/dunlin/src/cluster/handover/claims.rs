@@ -19,6 +19,7 @@ use super::super::ClusterHost;
 use super::frames::{Arrival, Departure};
 use super::{AgentPlace, Entry};
 use crate::cluster::calls::gate_link::GateLink;
+use crate::context::ShardBlocked;
 use crate::edge::{Ending, ResumeClaim, ShardHandle, ShardMessage, Token};
 use crate::service::BoxFuture;
 use crate::session::{RemoteGate as _, Session, SessionId};
@@ -323,11 +324,20 @@ impl ClusterHost {
         if gate.queued_len() > LINK_QUEUE_LEN_MAX {
             return answer.refuse_for_now();
         }
+        let mut may_be_here = token.process == self.id().0;
         if let Some(Entry { residence, agent, .. }) = self.handovers.sessions().get(&token.session) {
             if let Some(to) = residence.moved_to() {
                 return answer.redirect(to);
             }
             agent.put_into(&mut token);
+            may_be_here = true;
+        }
+        match app.check_shard(&token) {
+            Ok(()) => {}
+            // All gates are asked for the sessions of one that has left. Those clients need no shard of this one.
+            Err(_) if !may_be_here => return answer.refuse(ResumeReason::Unknown),
+            Err(ShardBlocked::TryAgain) => return answer.refuse_for_now(),
+            Err(ShardBlocked::Abandoned) => return answer.refuse(ResumeReason::GateLost),
         }
         let mut request = ResumeRequest::new(claim.client, claim.connection);
         request.received = claim.received;

@@ -12,7 +12,6 @@ use super::backlog::ClientCall;
 use super::resume::ResumeState;
 use super::{Agent, AgentContext, ConnState};
 use crate::cluster::{Arrival, Departure, GateClaim};
-use crate::context::Refusal;
 use crate::edge::resume::{Denied, Resumable, RunningCalls, Secret};
 use crate::error::Error;
 use crate::service::CallOrder;
@@ -241,11 +240,6 @@ impl Agent {
         self.protocol.refuse();
         self.state = if self.is_detached() { ConnState::Closed } else { ConnState::Closing };
         self.deadline = ctx.now.plus(ctx.app().gate.linger_ms);
-    }
-
-    /// Another gate is about to confirm that it has the client's session, so the client has to try again.
-    pub(crate) fn refuse_for_now(&mut self, ctx: &mut AgentContext<'_>) {
-        self.refuse(&Refusal::new(503, "try again later"), &CloseReason::Refused { code: 503 }, ctx);
     }
 }
 

@@ -322,6 +322,17 @@ impl Agent {
         self.state = ConnState::Closed;
     }
 
+    /// Ends the session, if this is the secret of its client, which has a new session by now. The calls that
+    /// are queued or still in the socket would otherwise run after those of the new session.
+    pub(crate) fn end_abandoned(&mut self, secret: &Secret, ctx: &mut AgentContext<'_>) {
+        // A session that another gate has claimed may be in use there.
+        if let Some(ResumeState::Active(resumable)) = self.resume_state.as_deref()
+            && resumable.opens_with(secret)
+        {
+            self.end_detached(ResumeReason::GateLost, false, ctx);
+        }
+    }
+
     /// Records why the session ends, for a client that tries to resume it later.
     pub(super) fn leave_tombstone(&mut self, tombstone: Option<Tombstone>, ctx: &mut AgentContext<'_>) {
         self.stop_counting_absence(ctx);

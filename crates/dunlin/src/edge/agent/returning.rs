@@ -13,7 +13,7 @@ use dunlin_wire::{ClientAbilities, HandshakeRequest, HandshakeResponse, ServerSy
 use super::super::resume::{Ending, Token, session_ended};
 use super::resume::ResumeState;
 use super::{Agent, AgentContext};
-use crate::context::{Admitted, AppContext, Validate};
+use crate::context::{Admitted, AppContext, Refusal, Validate};
 use crate::session::{CloseReason, Occasion, Session};
 
 /// The handshake of a client that wants to resume its session.
@@ -131,6 +131,11 @@ impl Agent {
         // The connections that the client has counted were those of the previous user.
         put_manual(&mut claim.handshake.sys, true);
         self.start_new_session(*claim, ResumeReason::OtherUser.into(), ctx);
+    }
+
+    /// The session is moving or its shard is blocked, so the client has to try again.
+    pub(crate) fn refuse_for_now(&mut self, ctx: &mut AgentContext<'_>) {
+        self.refuse(&Refusal::new(503, "try again later"), &CloseReason::Refused { code: 503 }, ctx);
     }
 
     /// The client cannot resume the session it asked for. It gets a new one, or is refused if the session has

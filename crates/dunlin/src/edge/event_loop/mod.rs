@@ -177,6 +177,7 @@ impl<N: Net> EventLoop<N> {
             self.take_inbox(cx, now),
             self.take_completed(cx, now),
             self.read_queued(now),
+            self.recover(cx, now),
             self.handle_events(cx, now)?,
             self.write_queued(now),
             self.accept(now),
@@ -193,6 +194,13 @@ impl<N: Net> EventLoop<N> {
             return Ok(Turn::More);
         }
         Ok(parts.into_iter().fold(Turn::Idle, Ord::max))
+    }
+
+    /// Accepts connections in place of the shards that have missed a beat. The kernel keeps assigning
+    /// connections to their listeners.
+    pub(crate) fn cover_late_shards(&mut self) {
+        let inboxes = &self.shard.app.inboxes;
+        self.net.cover_shards(&|shard| inboxes.get(shard).is_some_and(|inbox| inbox.pulse.is_late()));
     }
 
     fn has_queued_work(&self) -> bool {
@@ -228,6 +236,16 @@ impl<N: Net> EventLoop<N> {
             self.begin_stop(deadline, now);
         }
         Turn::Done
+    }
+
+    /// Catches up after a handler has blocked the shard. The inbox names the sessions that clients have
+    /// abandoned meanwhile, whose sockets must not be read.
+    fn recover(&mut self, cx: &Context<'_>, now: Millis) -> Turn {
+        if !self.shard.inbox.pulse.is_blocked() {
+            return Turn::Idle;
+        }
+        self.shard.inbox.pulse.beat();
+        self.take_inbox(cx, now)
     }
 
     /// Handles the outcomes of handlers and validators that were pending and have finished.

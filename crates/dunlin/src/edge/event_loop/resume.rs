@@ -1,7 +1,7 @@
 //! Clients that reconnect: the shard finds the session, gives it the new connection, and closes the old one.
 //!
 //! A session stays on its shard. If its client has connected to another shard, that shard hands the
-//! connection off, with the input it has read.
+//! connection off, with the input it has read, unless the session's shard is blocked.
 
 use std::any::Any;
 
@@ -17,6 +17,7 @@ use super::super::socket::Permit;
 use super::EventLoop;
 use super::table::Slot;
 use super::unsent::Unsent;
+use crate::context::ShardBlocked;
 use crate::session::CloseReason;
 
 /// Detached sessions that are ended in one turn because there are too many.
@@ -39,6 +40,11 @@ impl<N: Net> EventLoop<N> {
         let Some(claim) = self.find_gate(key, claim, now) else { return };
         if usize::from(claim.token.shard) == self.shard.index {
             self.resume_claim(key, claim, now);
+        } else if let Err(blocked) = self.shard.app.check_shard(&claim.token) {
+            self.run_agent(key, now, |agent, ctx| match blocked {
+                ShardBlocked::TryAgain => agent.refuse_for_now(ctx),
+                ShardBlocked::Abandoned => agent.start_new_session(claim, ResumeReason::GateLost.into(), ctx),
+            });
         } else if let Some(inbox) = self.shard.app.inboxes.get(usize::from(claim.token.shard)) {
             let inbox = inbox.clone();
             let Some(mut slot) = self.table.remove(key) else { return };
@@ -58,6 +64,9 @@ impl<N: Net> EventLoop<N> {
     pub(super) fn handle_message(&mut self, message: ShardMessage, now: Millis) {
         match message {
             ShardMessage::Connection(handoff) => self.accept_handoff(handoff, now),
+            ShardMessage::Abandoned(token) => {
+                self.run_agent(token.slot, now, |agent, ctx| agent.end_abandoned(&token.secret, ctx));
+            }
             #[cfg(feature = "cluster")]
             ShardMessage::Claim(claim) => self.answer_claim(*claim, now),
             #[cfg(feature = "cluster")]

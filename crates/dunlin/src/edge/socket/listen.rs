@@ -1,9 +1,10 @@
 //! Addresses for clients, with one listening socket for each shard.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
-use std::sync::Arc;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::{Arc, Weak};
 
+use mio::net::TcpListener;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use super::{Proxies, ServerTls, TlsFiles};
@@ -96,6 +97,7 @@ impl From<SocketAddr> for Listen {
 pub(crate) struct BoundListener {
     pub(crate) socket: TcpListener,
     pub(crate) tls: Option<Arc<ServerTls>>,
+    /// Proxies that send the addresses of their clients. With the PROXY protocol only they may connect.
     pub(crate) proxies: Option<Arc<Proxies>>,
 }
 
@@ -108,6 +110,28 @@ impl BoundListener {
     /// When another process listens on the address already.
     pub(crate) fn listen(&self) -> io::Result<()> {
         SockRef::from(&self.socket).listen(BACKLOG)
+    }
+}
+
+/// The listeners from which one shard can accept.
+#[derive(Debug)]
+pub(crate) struct ShardListeners {
+    pub(super) own: Vec<Arc<BoundListener>>,
+    /// The other shards' listeners, each with its shard's index. They close when that shard drops them.
+    pub(super) others: Vec<(usize, Weak<BoundListener>)>,
+}
+
+impl ShardListeners {
+    /// Gives each shard its own listeners, and access to all others.
+    pub(crate) fn share(by_shard: Vec<Vec<BoundListener>>) -> Vec<Self> {
+        let by_shard: Vec<Vec<_>> =
+            by_shard.into_iter().map(|own| own.into_iter().map(Arc::new).collect()).collect();
+        let mut all = Vec::new();
+        for (shard, own) in by_shard.iter().enumerate() {
+            all.extend(own.iter().map(|listener| (shard, Arc::downgrade(listener))));
+        }
+        let others = |index| all.iter().filter(|(shard, _)| *shard != index).cloned().collect();
+        by_shard.into_iter().enumerate().map(|(index, own)| Self { own, others: others(index) }).collect()
     }
 }
 
@@ -124,11 +148,11 @@ pub(crate) fn bind_shards(addr: &str, shards: usize) -> io::Result<(Vec<TcpListe
     if cfg!(not(target_os = "linux")) || shards == 1 {
         let first = bind(addr, false)?;
         let bound = first.local_addr()?;
-        let mut sockets = vec![first];
-        while sockets.len() < shards {
-            let clone = sockets.first().map(TcpListener::try_clone).transpose()?;
-            sockets.extend(clone);
+        let mut sockets = Vec::new();
+        for _ in 1..shards {
+            sockets.push(TcpListener::from_std(first.try_clone()?));
         }
+        sockets.push(TcpListener::from_std(first));
         return Ok((sockets, bound));
     }
     // With `SO_REUSEPORT` the bind would also succeed if another server of this user has the port. So the
@@ -138,11 +162,12 @@ pub(crate) fn bind_shards(addr: &str, shards: usize) -> io::Result<(Vec<TcpListe
     SockRef::from(&alone).listen(BACKLOG)?;
     let bound = alone.local_addr()?;
     drop(alone);
-    let sockets = (0..shards).map(|_| bind(bound, true)).collect::<io::Result<_>>()?;
+    let sockets =
+        (0..shards).map(|_| bind(bound, true).map(TcpListener::from_std)).collect::<io::Result<_>>()?;
     Ok((sockets, bound))
 }
 
-fn bind(addr: SocketAddr, is_shared: bool) -> io::Result<TcpListener> {
+fn bind(addr: SocketAddr, is_shared: bool) -> io::Result<std::net::TcpListener> {
     let socket = Socket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     if is_shared {

@@ -1,4 +1,5 @@
-//! Sockets: the listeners and connections of a shard in a poll of their own.
+//! Sockets: the listeners and connections of a shard in a poll of their own. While another shard is blocked,
+//! its listeners are in this poll too.
 
 mod address;
 mod conn;
@@ -10,19 +11,20 @@ mod stream;
 mod tls;
 
 use std::io;
-use std::sync::Arc;
+use std::os::fd::AsRawFd as _;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use dunlin_poll::AwaitablePoll;
 use mio::Interest;
-use mio::net::TcpListener;
+use mio::unix::SourceFd;
 
 pub(crate) use self::address::Proxies;
 use self::address::canonical;
 use self::conn::SocketConn;
 pub(crate) use self::limiter::{AcceptLimits, ConnectionLimiter, Permit};
 pub use self::listen::Listen;
-pub(crate) use self::listen::{BoundListener, bind_shards};
+pub(crate) use self::listen::{BoundListener, ShardListeners, bind_shards};
 use self::proxied::Proxied;
 pub use self::tls::{ServerTls, TlsError, TlsFiles};
 use super::SlotKey;
@@ -37,10 +39,7 @@ const LISTENER_GENERATION: u32 = u32::MAX;
 const SHED_MAX: usize = 64;
 
 struct Listener {
-    socket: TcpListener,
-    tls: Option<Arc<ServerTls>>,
-    /// Proxies that send the addresses of their clients. With the PROXY protocol only they may connect.
-    proxies: Option<Arc<Proxies>>,
+    bound: Arc<BoundListener>,
     may_accept: bool,
 }
 
@@ -48,7 +47,13 @@ struct Listener {
 pub(crate) struct SocketNet {
     poll: AwaitablePoll,
     mio_events: mio::Events,
+    /// This shard's listeners, followed by those that it covers.
     listeners: Vec<Listener>,
+    own_count: usize,
+    /// The other shards' listeners, each with its shard's index.
+    others: Vec<(usize, Weak<BoundListener>)>,
+    /// The shard of each covered listener.
+    covered: Vec<usize>,
     /// Index of the listener that is tried first, so that many connections at one address do not delay those
     /// at others.
     first: usize,
@@ -59,26 +64,40 @@ pub(crate) struct SocketNet {
 impl SocketNet {
     /// Registers the listeners. Must be called within the runtime of the shard's thread.
     pub(crate) fn new(
-        bound: Vec<BoundListener>,
+        ShardListeners { own, others }: ShardListeners,
         limiter: Arc<ConnectionLimiter>,
         events_max: usize,
     ) -> io::Result<Self> {
-        let poll = AwaitablePoll::new()?;
-        let mut listeners = Vec::new();
-        for (index, BoundListener { socket, tls, proxies }) in (0_u32..).zip(bound) {
-            let mut socket = TcpListener::from_std(socket);
-            let token = SlotKey { index, generation: LISTENER_GENERATION }.token();
-            poll.registry().register(&mut socket, token, Interest::READABLE)?;
-            listeners.push(Listener { socket, tls, proxies, may_accept: true });
-        }
-        Ok(Self {
-            poll,
+        let mut net = Self {
+            poll: AwaitablePoll::new()?,
             mio_events: mio::Events::with_capacity(events_max),
-            listeners,
+            listeners: Vec::new(),
+            own_count: own.len(),
+            others,
+            covered: Vec::new(),
             first: 0,
             limiter,
             paused_until_ms: 0,
-        })
+        };
+        own.into_iter().try_for_each(|bound| net.add_listener(bound))?;
+        Ok(net)
+    }
+
+    fn add_listener(&mut self, bound: Arc<BoundListener>) -> io::Result<()> {
+        let index = u32::try_from(self.listeners.len()).map_err(io::Error::other)?;
+        let token = SlotKey { index, generation: LISTENER_GENERATION }.token();
+        // By its descriptor, because mio lets a socket belong to only one poll.
+        self.poll.registry().register(&mut SourceFd(&bound.socket.as_raw_fd()), token, Interest::READABLE)?;
+        self.listeners.push(Listener { bound, may_accept: true });
+        Ok(())
+    }
+
+    /// Drops all listeners but the first `count`.
+    fn keep_listeners(&mut self, count: usize) {
+        for Listener { bound, .. } in self.listeners.drain(count.min(self.listeners.len())..) {
+            // Another shard may keep the socket open. After an error its events only cause a vain `accept`.
+            self.poll.registry().deregister(&mut SourceFd(&bound.socket.as_raw_fd())).ok();
+        }
     }
 
     /// Accepts from one listener. `None`: it has no connection now.
@@ -88,9 +107,9 @@ impl SocketNet {
         now_ms: u64,
     ) -> Result<Option<Accepted<SocketConn>>, io::Error> {
         for _ in 0..SHED_MAX {
-            match listener.socket.accept() {
+            match listener.bound.socket.accept() {
                 Ok((stream, peer)) => {
-                    let proxies = listener.proxies.as_ref();
+                    let proxies = listener.bound.proxies.as_ref();
                     let trusted = proxies.filter(|proxies| proxies.contains(peer.ip()));
                     let from = canonical(peer).ip();
                     if trusted.is_none() && proxies.is_some_and(|proxies| proxies.use_proxy_protocol()) {
@@ -104,7 +123,7 @@ impl SocketNet {
                         tracing::debug!(%error, "dropped a new connection: it was lost before it was accepted");
                         continue;
                     }
-                    let tls = listener.tls.as_ref();
+                    let tls = listener.bound.tls.as_ref();
                     let conn = match trusted {
                         None => SocketConn::new(stream, tls),
                         Some(proxies) => Proxied::new(stream, tls, proxies.clone(), limiter.clone())
@@ -196,8 +215,24 @@ impl Net for SocketNet {
         self.listeners.iter_mut().for_each(|listener| listener.may_accept = true);
     }
 
+    fn cover_shards(&mut self, is_selected: &dyn Fn(usize) -> bool) {
+        let selected: Vec<_> = self.others.iter().filter(|(shard, _)| is_selected(*shard)).cloned().collect();
+        if selected.iter().map(|(shard, _)| shard).eq(&self.covered) {
+            return;
+        }
+        self.keep_listeners(self.own_count);
+        self.covered.clear();
+        for (shard, listener) in selected {
+            self.covered.push(shard);
+            if let Some(Err(error)) = listener.upgrade().map(|bound| self.add_listener(bound)) {
+                tracing::warn!(shard, %error, "cannot accept connections in place of a blocked shard");
+            }
+        }
+    }
+
     fn stop_accepting(&mut self) {
-        self.listeners.clear();
+        self.others.clear();
+        self.keep_listeners(0);
     }
 
     fn register(&mut self, conn: &mut SocketConn, key: SlotKey) -> io::Result<()> {

@@ -1,43 +1,16 @@
 //! Code that blocks its thread, on two equal nodes with real threads, sockets and Raft. The runtime of the
 //! application has one thread.
 
-use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use dunlin::{App, ClusterConfig, Msg, Node, Result, State, Timing, VoterConfig, service};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
+use crate::blockade::{Gate, Opener, block, call, client};
 use crate::logs::Lines;
 use crate::support::{Wire, eventually, serve};
-
-/// Blocks threads until it is opened, and counts them.
-#[derive(Clone, Default)]
-struct Gate(Arc<(Mutex<(usize, bool)>, Condvar)>);
-
-impl Gate {
-    fn block(&self) -> Result<()> {
-        let mut state = self.0.0.lock().unwrap();
-        state.0 += 1;
-        drop(self.0.1.wait_while(state, |(_, is_open)| !*is_open));
-        Ok(())
-    }
-
-    fn blocked(&self) -> usize {
-        self.0.0.lock().unwrap().0
-    }
-}
-
-/// Opens the gate when the test ends, however it does.
-struct Opener(Gate);
-
-impl Drop for Opener {
-    fn drop(&mut self) {
-        self.0.0.0.lock().unwrap().1 = true;
-        self.0.0.1.notify_all();
-    }
-}
 
 #[derive(Default, Serialize, Deserialize)]
 struct Purse {
@@ -87,26 +60,6 @@ async fn two_nodes(gate: &Gate) -> (TempDir, [Node; 2]) {
     let two = serve(two.cluster(config)).await.0;
     eventually("a link to the second node", || one.links().iter().any(|link| link.is_up)).await;
     (dir, [one, two])
-}
-
-async fn client(node: &Node) -> Wire {
-    let mut wire = Wire::tcp(node.addrs()[0]).await;
-    wire.shake_hands("{}").await;
-    wire
-}
-
-async fn call(wire: &mut Wire, route: &str, body: Value) -> Value {
-    let (flag, answer) = wire.request(1, route, body.to_string().as_bytes()).await;
-    assert_eq!(flag, 0x04, "{route}: {}", String::from_utf8_lossy(&answer));
-    serde_json::from_slice(&answer).unwrap_or_default()
-}
-
-/// Sends a request with the ID 9, and waits until its handler blocks.
-async fn block(wire: &mut Wire, route: &str, gate: &Gate) {
-    let before = gate.blocked();
-    wire.send_message(&[&[0, 9, u8::try_from(route.len()).unwrap()], route.as_bytes(), b"null"].concat())
-        .await;
-    eventually(route, || gate.blocked() > before).await;
 }
 
 /// Clients of the second node, each in a room of its own with one coin. Both nodes have some of the rooms.
