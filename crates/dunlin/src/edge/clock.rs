@@ -3,6 +3,8 @@
 //! When a handler blocks the shard's thread, or the machine is suspended, deadlines pass although the clients
 //! have sent everything in time: their bytes are still in the sockets. So a pause counts towards no deadline
 //! of a connection.
+//!
+//! Therefore the clocks of two shards differ, and a time of one means nothing to another.
 
 use std::time::Duration;
 

@@ -100,6 +100,30 @@ async fn session_continues_whichever_shard_takes_the_new_connection() {
 }
 
 #[tokio::test]
+async fn client_that_resumes_on_a_shard_that_was_blocked_is_not_paused_for_that_time_again() {
+    let app = resumable(echo()).configure(|gate| gate.messages_burst_max = 10).route("Disk.read", || async {
+        std::thread::sleep(Duration::from_millis(2_500));
+        Ok(())
+    });
+    let (node, addr) = serve(app).await;
+    let mut player = Player::connect(addr).await;
+    player.request("Disk.read", b"null").await;
+    // The shard counts as blocked until its next turn, which lies between two echoes.
+    for _ in 0..2 {
+        node.echo(PATIENCE).await.unwrap();
+    }
+    // About half of the connections come through the other shard, whose clock is now 2 s ahead.
+    let returning = async {
+        for _ in 0..60 {
+            assert_eq!(player.come_back(addr).await.outcome, ResumeOutcome::Resumed);
+            player.echo(b"back").await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, returning).await.expect("the client was paused");
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn session_of_a_client_that_vanishes_ends_after_the_grace_period() {
     let journal = Journal::default();
     let (detached, closed) = (journal.clone(), journal.clone());

@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use dunlin_wire::login::{is_manual, put_manual};
 use dunlin_wire::resume::{ResumeAnswer, ResumeOutcome, ResumeReason, ResumeRequest};
-use dunlin_wire::{ClientAbilities, HandshakeRequest, HandshakeResponse, ServerSys};
+use dunlin_wire::{ClientAbilities, HandshakeRequest, HandshakeResponse, Millis, ServerSys};
 
 use super::super::resume::{Ending, Token, session_ended};
+use super::flood::FloodMeter;
 use super::resume::ResumeState;
 use super::{Agent, AgentContext};
 use crate::context::{Admitted, AppContext, Refusal, Validate};
@@ -63,6 +64,17 @@ impl Agent {
             ResumeState::Requested(claim) => Some(*claim),
             _ => None,
         }
+    }
+
+    /// Restarts the agent's times on the clock of the shard that has taken its connection.
+    ///
+    /// A shard's clock stands still while it is blocked, so the clocks of two shards can be far apart. With the
+    /// other shard's times, the rate limit would pause the client until this clock has caught up.
+    pub(crate) fn change_clock(&mut self, now: Millis, app: &AppContext) {
+        (self.flood, self.is_paused) = (FloodMeter::default(), false);
+        self.deadline = now.plus(app.gate.handshake_timeout_ms);
+        self.protocol.handle_life(now);
+        self.protocol.handle_heartbeat_sent(now);
     }
 
     /// Reads from the handshake whether the client can resume sessions. Returns the handshake of a client

@@ -82,7 +82,9 @@ impl<N: Net> EventLoop<N> {
     fn accept_handoff(&mut self, handoff: Box<dyn Any + Send>, now: Millis) {
         // The shards of an application all have the same kind of network.
         let Ok(handoff) = handoff.downcast::<Handoff<N::Conn>>() else { return };
-        let Handoff { conn, permit, unsent, agent, claim } = *handoff;
+        let Handoff { conn, permit, mut unsent, mut agent, claim } = *handoff;
+        agent.change_clock(now, &self.shard.app);
+        unsent.iter_mut().for_each(|unsent| unsent.progress_at = now);
         let key = self.table.insert(Slot::new(conn, permit, agent));
         if self.register(key, unsent) {
             self.schedule_timer(key, now.0.saturating_add(self.shard.app.gate.handshake_timeout_ms));
