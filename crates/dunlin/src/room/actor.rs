@@ -230,6 +230,7 @@ impl Actor {
     async fn enter(&mut self, stage: Stage) -> Result<()> {
         let Instance { value, room } = &mut self.instance;
         for hook in self.host.hooks.of(stage) {
+            let_other_rooms_go(&self.parts).await;
             let name = Some((Code::Hook, &*self.host.table.name));
             run_limited("hook", name, &self.parts, hook(value, room, &self.parts)).await??;
         }
@@ -310,6 +311,9 @@ impl Actor {
 
     /// Runs a call. A session that enters comes after `#[left]` of the members that it replaces.
     async fn run_job(&mut self, job: Box<dyn Job<Instance>>) {
+        if job.may_take_long() {
+            let_other_rooms_go(&self.parts).await;
+        }
         if let Some(session) = job.entering().cloned() {
             if let Err(refusal) = self.instance.room.make_place(&session) {
                 return job.refuse(Some(&refusal));
@@ -471,6 +475,13 @@ impl Actor {
             self.parts.losses.count(|losses| losses.hooks += 1);
         }
         log_hook(&self.host.table.name, outcome);
+    }
+}
+
+/// Precedes code that may block, so that no other room is stranded on this thread.
+async fn let_other_rooms_go(parts: &AppParts) {
+    if parts.tasks.is_room_thread() {
+        hand_over_timers().await;
     }
 }
 

@@ -139,6 +139,10 @@ impl Job<Instance> for RoomCall {
         Some(self.call.session()).filter(|session| self.access == Access::Enter && !is_of_node(session))
     }
 
+    fn may_take_long(&self) -> bool {
+        !self.call.entry().pace.is_quick()
+    }
+
     fn run<'a>(mut self: Box<Self>, instance: &'a mut Instance, parts: &'a AppParts) -> BoxFuture<'a, ()>
     where
         Self: 'a,

@@ -136,6 +136,11 @@ pub(crate) trait Job<S>: Send {
         None
     }
 
+    /// Whether the job is a call to a route that is new or slow.
+    fn may_take_long(&self) -> bool {
+        false
+    }
+
     /// Runs the job and sends its outcome to the caller. Does not panic, and ends after the time limit of calls at the latest.
     fn run<'a>(self: Box<Self>, service: &'a mut S, parts: &'a AppParts) -> BoxFuture<'a, ()>
     where

@@ -79,6 +79,11 @@ impl Tasks {
         self.0.room_threads.get().map(|(runtime, _)| runtime)
     }
 
+    /// Whether the current task runs on the threads of rooms.
+    pub(crate) fn is_room_thread(&self) -> bool {
+        self.room_runtime().is_some_and(|own| Handle::try_current().is_ok_and(|now| now.id() == own.id()))
+    }
+
     /// When the threads of rooms have started. An application inside the process has none.
     pub(crate) fn room_threads_began(&self) -> Option<Instant> {
         self.0.room_threads.get().map(|(_, began)| *began)

@@ -144,6 +144,9 @@ impl TickOwner<'_> {
 ///
 /// Only one thread of tokio waits for timers and sockets. If it runs the one task that they have woken, all others sleep meanwhile. A task that
 /// wakes itself is offered to them, which `yield_now` does not do.
+///
+/// It also empties this thread's LIFO slot. That holds the task which the thread has woken last, such as a room
+/// whose tick is due, and no other thread can steal it.
 pub(crate) fn hand_over_timers() -> impl Future<Output = ()> {
     let mut has_yielded = false;
     poll_fn(move |context| {

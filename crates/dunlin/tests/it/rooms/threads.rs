@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use dunlin::{App, CallError, Left, LocalClient, Msg, Node, Result, Room, State, service};
 use serde_json::{Value, json};
+use tokio::sync::Notify;
 use tokio::task::try_id;
 use tokio::time::sleep;
 
+use crate::blockade::{Gate, Opener, block, client};
 use crate::health::ECHO_TIME;
 use crate::logs::Lines;
 use crate::support::{Journal, Wire, echo, eventually, serve};
@@ -350,4 +352,55 @@ async fn the_log_names_a_room_whose_tick_takes_longer_than_its_period() {
     let long = lines.with("a tick took longer than its period");
     assert_eq!(long.len(), 1, "{long:?}");
     assert!(long[0].contains(r#"service="Press" key="60" took_ms=60 period_ms=50"#), "{long:?}");
+}
+
+/// Wakes another room just before a call blocks, as the timer of a tick may.
+#[derive(Default)]
+struct Belfry;
+
+#[service(room)]
+impl Belfry {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[request]
+    async fn listen(&mut self, State(bell): State<Arc<Notify>>, State(log): State<Journal>) -> Result<()> {
+        log.note("listening");
+        bell.notified().await;
+        Ok(())
+    }
+
+    /// Waits, so that the next call is in the mailbox by the end of this one.
+    #[request]
+    async fn ring(&mut self, State(bell): State<Arc<Notify>>, State(log): State<Journal>) -> Result<()> {
+        log.note("ringing");
+        sleep(Duration::from_millis(300)).await;
+        bell.notify_one();
+        Ok(())
+    }
+
+    #[request]
+    async fn block(&mut self, State(gate): State<Gate>) -> Result<()> {
+        gate.block()
+    }
+}
+
+#[tokio::test]
+async fn a_call_that_blocks_its_room_does_not_strand_the_room_that_its_thread_woke_last() {
+    let (gate, journal) = (Gate::default(), Journal::default());
+    let _opener = Opener(gate.clone());
+    let app = App::new().state(gate.clone()).state(journal.clone()).state(Arc::new(Notify::new()));
+    let (node, _) = serve(app.rooms::<Belfry>().configure(|gate| gate.room_threads = 2)).await;
+    let [mut listener, mut ringer, mut blocker] =
+        [client(&node).await, client(&node).await, client(&node).await];
+    for (wire, key) in [(&mut listener, "a"), (&mut ringer, "b"), (&mut blocker, "b")] {
+        call(wire, "Belfry.join", json!(key)).await;
+    }
+    listener.send_message(b"\x00\x02\x0dBelfry.listennull").await;
+    ringer.send_message(b"\x00\x02\x0bBelfry.ringnull").await;
+    eventually("both calls run", || journal.entries().len() == 2).await;
+    block(&mut blocker, "Belfry.block", &gate).await;
+    assert_eq!(listener.response(2).await.0, 0x04);
 }
