@@ -12,6 +12,11 @@ struct Disk;
 #[service]
 impl Disk {
     #[request]
+    async fn ping(&self) -> Result<()> {
+        Ok(())
+    }
+
+    #[request]
     async fn read(&self) -> Result<()> {
         sleep(TIME);
         Ok(())

@@ -1,7 +1,5 @@
 // events.mjs: what happens to a deployment while its visitors act, in this order, and which notices each event may cause.
 import assert from "node:assert/strict";
-import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../clients/web/dunlin.js";
 import { NODES } from "./deployment.mjs";
 import { eventually } from "./wait.mjs";
 
@@ -20,9 +18,6 @@ import { eventually } from "./wait.mjs";
 /** @param {Visitor} visitor @param {Notice} wanted */
 const has = (visitor, wanted) => visitor.record.some(({ notice }) => notice === wanted);
 const nothing = async () => {};
-
-/** The time for which the handlers of blocking.rs block. */
-const BLOCKED_MS = 30_000;
 
 /** @param {Deployment} deployment */
 async function restartAll(deployment) {
@@ -45,31 +40,6 @@ export async function recover(visitors) {
     return eventually(() => assert(isServed(), `${visitor.name} gets no pushes any more`));
   }));
 }
-
-/** For a project with the handlers of blocking.rs. @type {Event[]} */
-export const BLOCKING_EVENTS = [
-  {
-    claim: "handlers that block for 30 s cost no link, lease or room, and the log names their routes",
-    // Those of the clients of the blocked shard.
-    allows: ["failed call"],
-    async happen(deployment) {
-      const before = NODES.map((number) => deployment.log(number).length);
-      const logged = () => NODES.map((number, index) => deployment.log(number).slice(before[index])).join("");
-      const routes = ["Disk.read", "Archive.read"];
-      const clients = await Promise.all(routes.map((_, index) => connect(`ws://${deployment.host}:325${NODES[index]}/`).ready()));
-      try {
-        const calls = Promise.allSettled(routes.map((route, index) => clients[index].request(route, "key")));
-        await sleep(BLOCKED_MS / 2);
-        for (const route of routes) assert(logged().includes(route), `no log names ${route} while it blocks`);
-        await Promise.all([calls, sleep(BLOCKED_MS / 2)]);
-      } finally {
-        for (const client of clients) client.close();
-      }
-      assert.doesNotMatch(logged(), /^.*\b(link|lease|record|leader)\b.*$/m, "a link, the registry or Raft is affected");
-    },
-  },
-  { claim: "all clients are served again", happen: nothing },
-];
 
 /** @type {Event[]} */
 export const EVENTS = [

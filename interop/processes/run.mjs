@@ -9,11 +9,12 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { BLOCKING_EVENTS, startBlocking } from "./blocking.mjs";
 import { channels } from "./channels.mjs";
 import { chat } from "./chat.mjs";
 import { Containers } from "./containers.mjs";
 import { Deployment, NODES } from "./deployment.mjs";
-import { BLOCKING_EVENTS, EVENTS } from "./events.mjs";
+import { EVENTS } from "./events.mjs";
 import { CASES, runCase } from "./faults.mjs";
 import { game } from "./game.mjs";
 import { enterSandbox, sandboxObstacle } from "./network.mjs";
@@ -36,7 +37,7 @@ import { eventually } from "./wait.mjs";
 const SCENARIOS = {
   nginx: { Nodes: Deployment, start: (nodes) => nodes.startCluster("nginx"), events: EVENTS },
   haproxy: { Nodes: Deployment, start: (nodes) => nodes.startCluster("haproxy"), events: EVENTS },
-  blocking: { Nodes: Deployment, start: (nodes) => nodes.startCluster(), events: BLOCKING_EVENTS },
+  blocking: { Nodes: Deployment, start: startBlocking, events: BLOCKING_EVENTS },
   replace: { Nodes: Containers, start: (nodes) => nodes.up(1), events: REPLACEMENTS },
   outage: { Nodes: Containers, start: (nodes) => nodes.up(3), events: OUTAGES },
   balance: { Nodes: Containers, start: (nodes) => nodes.up(1), events: BALANCE_EVENTS, roomCount: 24 },
