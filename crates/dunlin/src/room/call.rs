@@ -332,6 +332,9 @@ impl RoomHost {
                 self.check_opening(key, session, mode).await?;
                 return self.open_alone(key);
             };
+            if let Some(node) = cluster.detour(&self.key_of(key), session) {
+                return Ok(Located::At(node));
+            }
             let mut node = None;
             if mode != FindMode::Create {
                 node = cluster.find_room(self.key_of(key), FindMode::Look).await?;

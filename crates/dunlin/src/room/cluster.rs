@@ -25,6 +25,10 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Whether the owner of a key can be asked now.
     fn reaches_owner(&self, key: &RoomKey) -> bool;
 
+    /// A healthy node to which the caller should send its call, because this node is cut off from the key's
+    /// owner.
+    fn detour(&self, key: &RoomKey, caller: &Session) -> Option<NodeId>;
+
     /// Another node that should create a room in place of this one, because it has less load.
     fn better_creator(&self, key: &RoomKey) -> Option<NodeId>;
 

@@ -7,6 +7,7 @@ use dunlin_cluster::frame::{self, Outcome, Said, StayState};
 use dunlin_cluster::{Loss, Peer};
 use dunlin_directory::{FindMode, Found, ListMessage, Raise, RoomId, RoomKey};
 use dunlin_ids::NodeId;
+use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep_until};
 
 use super::follow::FOLLOW;
@@ -130,6 +131,21 @@ impl RoomCluster for ClusterHost {
 
     fn reaches_owner(&self, key: &RoomKey) -> bool {
         self.rooms.get().is_some_and(|node| node.shell().read(|state, _| state.directory.reaches_owner(key)))
+    }
+
+    fn detour(&self, key: &RoomKey, caller: &Session) -> Option<NodeId> {
+        let nodes = self.nodes();
+        if !nodes.is_cut_off(self.id()) || self.reaches_owner(key) {
+            return None;
+        }
+        // Only a caller with working links of its own gets further than this node.
+        if !self.takes_address(caller) || caller.gate().is_some_and(|gate| nodes.is_cut_off(gate)) {
+            return None;
+        }
+        let running = nodes.iter().filter(|node| node.state() == NodeState::Up);
+        let hosts = running.filter(|node| node.room_service(&key.service).is_some());
+        let healthy: Vec<_> = hosts.map(NodeRecord::node_id).filter(|id| !nodes.is_cut_off(*id)).collect();
+        fastrand::choice(healthy)
     }
 
     fn better_creator(&self, key: &RoomKey) -> Option<NodeId> {

@@ -222,6 +222,28 @@ async fn rooms_of_a_node_that_is_cut_off_do_not_block_their_keys() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sessions_that_stick_to_a_backend_that_is_cut_off_can_enter_rooms() {
+    let mut three = Three::start().await;
+    three.cluster.start("gate", App::new()).await.unwrap();
+    three.cluster.settle().await;
+    // The first call binds each session to a random backend.
+    let members = three.tallies("gate").await;
+    for other in ["one", "two"] {
+        three.cluster.cut(other, "three");
+    }
+    sleep(Duration::from_secs(13)).await;
+    let began = Instant::now();
+    for (number, member) in members.iter().enumerate() {
+        assert_eq!(member.request::<u32>("Tally.enter", format!("new-{number}")).await.unwrap(), 0);
+    }
+    for number in 0..24 {
+        let client = three.cluster.connect("gate").await.unwrap();
+        assert_eq!(client.request::<u32>("Tally.enter", format!("other-{number}")).await.unwrap(), 0);
+    }
+    assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn links_that_all_nodes_lack_leave_all_of_them_ready() {
     let three = Three::start().await;
     (0..3).for_each(|index| three.cluster.cut(NAMES[index], NAMES[(index + 1) % 3]));
