@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::lab::{Program, build_optimized};
+use crate::lab::{Program, build_with_profile};
 
 /// Arguments of `cargo xtask sim`.
 #[derive(Debug, clap::Args)]
@@ -24,7 +24,7 @@ pub(crate) struct SimArguments {
 /// When it does not build, or finds a fault.
 pub(crate) fn run(arguments: &SimArguments) -> Result<()> {
     let name = if arguments.stack { "dunlin-sim-stack" } else { "dunlin-sim" };
-    let program = build_optimized(Program::Bin(name, name))?;
+    let program = build_with_profile(Program::Bin(name, name), "sim", "")?;
     let status =
         Command::new(program).args(&arguments.arguments).status().context("cannot run the simulation")?;
     ensure!(status.success(), "the simulation found a fault");

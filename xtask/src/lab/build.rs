@@ -102,9 +102,18 @@ pub(crate) fn build_optimized(program: Program) -> Result<PathBuf> {
 ///
 /// As of [`build`].
 pub(crate) fn build_optimized_with(program: Program, features: &str) -> Result<PathBuf> {
+    build_with_profile(program, "dist", features)
+}
+
+/// The same with another profile than `dist`.
+///
+/// # Errors
+///
+/// Same as [`build`].
+pub(crate) fn build_with_profile(program: Program, profile: &str, features: &str) -> Result<PathBuf> {
     let mut arguments = match program {
         Program::Bin(package, name) if std::env::var(PROFILE_VARIABLE).as_deref() != Ok("dev") => {
-            vec!["--profile", "dist", "--package", package, "--bin", name]
+            vec!["--profile", profile, "--package", package, "--bin", name]
         }
         _ => program.in_workspace(),
     };
