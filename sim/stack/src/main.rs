@@ -3,6 +3,7 @@
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "it is the output of this program")]
 
 use std::io::Write as _;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -61,29 +62,26 @@ fn execute(arguments: &Arguments) -> io::Result<bool> {
     if let Err(error) = check_repeatable() {
         eprintln!("warning: seeds do not repeat here: cannot turn off address randomization: {error}");
     }
+    let program = env::current_exe()?;
     match arguments.seed {
-        Some(seed) => replay(Job::new(seed).with_bug(arguments.bug).traced()),
-        None if arguments.catalogue => run_catalogue(arguments.from),
-        None => Ok(run_seeds(arguments)),
+        Some(seed) => replay(&program, Job::new(seed).with_bug(arguments.bug).traced()),
+        None if arguments.catalogue => run_catalogue(&program, arguments.from),
+        None => Ok(run_seeds(&program, arguments)),
     }
 }
 
-fn run(job: Job) -> io::Result<Report> {
-    run_in_worker(&env::current_exe()?, job)
-}
-
-fn replay(job: Job) -> io::Result<bool> {
-    let report = run(job)?;
+fn replay(program: &Path, job: Job) -> io::Result<bool> {
+    let report = run_in_worker(program, job)?;
     report.trace.iter().try_for_each(|line| writeln!(io::stdout(), "{line}"))?;
     println!("seed {}: {}", job.seed, report.error.as_deref().unwrap_or("no error"));
     Ok(report.error.is_none())
 }
 
-fn run_catalogue(from: u64) -> io::Result<bool> {
+fn run_catalogue(program: &Path, from: u64) -> io::Result<bool> {
     println!("| bug | seed | report |\n|---|---|---|");
     let (bugs, mut found) = (Bug::value_variants(), 0);
     for bug in bugs {
-        match bug.find(&env::current_exe()?, from)?.inspect(|_| found += 1) {
+        match bug.find(program, from)?.inspect(|_| found += 1) {
             Some((seed, error)) => println!("| {bug} | {seed} | {error:.120} |"),
             None => println!("| {bug} | | NOT FOUND |"),
         }
@@ -92,7 +90,7 @@ fn run_catalogue(from: u64) -> io::Result<bool> {
     Ok(found == bugs.len())
 }
 
-fn run_seeds(arguments: &Arguments) -> bool {
+fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
     let (begin, next, errors) = (Instant::now(), AtomicU64::new(0), AtomicU64::new(0));
     let work = || {
         let (mut count, mut totals) = (0_u64, Totals::default());
@@ -108,13 +106,12 @@ fn run_seeds(arguments: &Arguments) -> bool {
                 continue;
             }
             count += 1;
-            match run(job).inspect(|report| totals += report.totals) {
+            let error = match run_in_worker(program, job).inspect(|report| totals += report.totals) {
                 Ok(Report { error: None, .. }) => continue,
-                Ok(Report { error: Some(error), trace, .. }) => {
-                    println!("seed {seed}: {error}\n  {}", save(seed, &trace));
-                }
-                Err(error) => println!("seed {seed}: {error}"),
-            }
+                Ok(Report { error: Some(error), trace, .. }) => format!("{error}\n  {}", save(seed, &trace)),
+                Err(error) => error.to_string(),
+            };
+            println!("seed {seed}: {error}\n  replay: {}", job.replay_command(program));
             errors.fetch_add(1, Ordering::Relaxed);
         }
         (count, totals)

@@ -1,6 +1,7 @@
 //! The course of a run: faults, recovery, the end of all sessions, and a return to the stored rooms.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,6 +76,13 @@ impl Job {
     #[must_use]
     pub fn has_log(self) -> bool {
         self.plan().has_log
+    }
+
+    /// The command that replays the run. It names `program`, because a seed repeats only within one build.
+    #[must_use]
+    pub fn replay_command(self, program: &Path) -> String {
+        let bug = self.bug.map(|bug| format!(" --bug {bug}")).unwrap_or_default();
+        format!("{} --seed {}{bug}", program.display(), self.seed)
     }
 
     fn plan(self) -> Plan {

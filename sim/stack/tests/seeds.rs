@@ -1,4 +1,4 @@
-//! The quick part of the simulation. `cargo xtask sim --stack --seeds 5000` runs more.
+//! The seeds of `seeds.txt`, and tests of the simulation itself. `cargo xtask sim --stack` runs other seeds.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,21 +9,38 @@ use dunlin_sim_stack::{Bug, Job, Report, Totals, run_in_worker};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_dunlin-sim-stack");
 
 fn run(job: Job) -> Report {
-    run_in_worker(PROGRAM.as_ref(), job).expect("a report")
+    let report = run_in_worker(PROGRAM.as_ref(), job);
+    report.map_err(|error| format!("{error}; replay: {}", replay_command(job))).expect("a report")
 }
 
-fn run_clean(jobs: impl Iterator<Item = Job>) -> Totals {
-    let mut totals = Totals::default();
-    for job in jobs {
+fn replay_command(job: Job) -> String {
+    job.replay_command(PROGRAM.as_ref())
+}
+
+fn listed_jobs() -> Vec<Job> {
+    let lines = include_str!("../seeds.txt").lines();
+    let seeds =
+        lines.filter_map(|line| line.split('#').next()).map(str::trim).filter(|seed| !seed.is_empty());
+    seeds.map(|seed| Job::new(seed.parse().expect("a line begins with a seed"))).collect()
+}
+
+/// A run in which nothing happens is clean too, so this also checks what the runs have exercised.
+#[test]
+fn the_listed_seeds_are_clean_and_cover_each_kind_of_event() {
+    let (mut totals, mut failures) = (Totals::default(), Vec::new());
+    let (mut trouble_count, mut replaced_with_log) = (0, BTreeSet::new());
+    for job in listed_jobs() {
         let report = run(job);
-        assert_eq!(report.error, None, "seed {}:\n{}", job.seed, report.trace.join("\n"));
+        if let Some(error) = report.error {
+            failures.push(format!("seed {}: {error}\n  replay: {}", job.seed, replay_command(job)));
+        }
+        if job.replaces_nodes() && report.totals.resumes > 0 {
+            replaced_with_log.insert(job.has_log());
+        }
+        trouble_count += u64::from(job.has_trouble());
         totals += report.totals;
     }
-    totals
-}
-
-fn assert_clean(seeds: Range<u64>) {
-    let totals = run_clean(seeds.map(Job::new));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     let counts = [
         totals.answers,
         totals.pushes,
@@ -39,33 +56,8 @@ fn assert_clean(seeds: Range<u64>) {
         totals.events,
     ];
     assert!(!counts.contains(&0), "a kind of event has never occurred: {totals:?}");
-}
-
-#[test]
-fn all_promises_hold_for_the_first_seeds() {
-    assert_clean(0..10);
-}
-
-#[test]
-#[ignore = "slow: runs in CI"]
-fn all_promises_hold_for_further_seeds() {
-    assert_clean(10..20);
-}
-
-#[test]
-#[ignore = "slow: runs in CI"]
-fn a_slow_or_half_broken_part_harms_only_its_own_work() {
-    let totals = run_clean((20..).map(Job::new).filter(|job| job.has_trouble()).take(6));
-    assert!(totals.probes > 1_000, "{totals:?}");
-}
-
-#[test]
-#[ignore = "slow: runs in CI"]
-fn no_client_notices_that_all_nodes_are_replaced_with_either_registry() {
-    for has_log in [false, true] {
-        let jobs = (20..).map(Job::new).filter(|job| job.replaces_nodes() && job.has_log() == has_log);
-        assert!(run_clean(jobs.take(2)).resumes > 0);
-    }
+    assert!(totals.probes > 1_000, "{trouble_count} runs with a trouble have too few probes: {totals:?}");
+    assert_eq!(replaced_with_log.len(), 2, "sessions must outlive all nodes with each kind of registry");
 }
 
 /// Compares each run of a series with the replay of its seed by a command with another environment.
