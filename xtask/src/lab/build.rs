@@ -33,11 +33,13 @@ pub(crate) enum Program {
 }
 
 impl Program {
-    /// Arguments of cargo that select the program with the features of `cargo test --workspace`.
+    /// Arguments of cargo that select the program with the features and profile of `cargo test`.
     fn in_workspace(self) -> Vec<&'static str> {
         match self {
-            Self::Bin(_, name) => vec!["--workspace", "--bin", name, "--example", SMALL_EXAMPLE],
-            Self::Example(name) => vec!["--workspace", "--example", name],
+            Self::Bin(_, name) => {
+                vec!["--workspace", "--profile=test", "--bin", name, "--example", SMALL_EXAMPLE]
+            }
+            Self::Example(name) => vec!["--workspace", "--profile=test", "--example", name],
         }
     }
 

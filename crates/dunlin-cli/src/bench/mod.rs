@@ -18,7 +18,7 @@ mod schedule;
 mod tests;
 mod ticker;
 
-use std::io::{Write, stderr, stdin};
+use std::io::{IsTerminal as _, Write, stderr, stdin};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +45,9 @@ const PROGRESS_STEP: Duration = Duration::from_millis(200);
 /// Maximum of the default number of threads. More would take processor time from a server on the same machine.
 const THREADS_DEFAULT_MAX: usize = 4;
 
+const UNOPTIMIZED: &str = "this build of dunlin is not optimized, so it may be slower than the server; \
+                           for real figures, install it without `--debug`";
+
 /// Runs the load, and prints the report.
 pub(crate) fn run(args: &BenchArgs, out: &mut impl Write) -> Result<ExitCode> {
     let is_json = args.target.json;
@@ -52,6 +55,10 @@ pub(crate) fn run(args: &BenchArgs, out: &mut impl Write) -> Result<ExitCode> {
         Ok(plan) => plan,
         Err(failure) => return failure.report(is_json, &mut stderr()),
     };
+    // The quick start installs such a build.
+    if cfg!(debug_assertions) && stderr().is_terminal() {
+        writeln!(stderr(), "warning: {UNOPTIMIZED}").context(OutputClosed)?;
+    }
     clients::make_room(plan.clients)?;
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = args.threads.map_or(cores.min(THREADS_DEFAULT_MAX), usize::from);
