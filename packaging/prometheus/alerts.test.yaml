@@ -179,6 +179,19 @@ tests:
             exp_annotations: { summary: "all threads of rooms on g1 are blocked" }
       - { eval_time: 20m, alertname: DunlinRoomsBlocked, exp_alerts: [] }
 
+  - name: A shard of one node hangs for ten minutes, and one of another node for eight seconds.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_shard_blocked_seconds_total{instance="g1"}', values: "0x10 0+30x20 600x20" }
+      - { series: 'dunlin_shard_blocked_seconds_total{instance="g2"}', values: "0x16 8x34" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: DunlinShardBlocked
+        exp_alerts:
+          - exp_labels: { instance: g1, severity: page }
+            exp_annotations: { summary: "a shard of g1 is blocked, so its clients wait" }
+      - { eval_time: 20m, alertname: DunlinShardBlocked, exp_alerts: [] }
+
   - name: The database is slow for one node.
     interval: 30s
     input_series:

@@ -135,6 +135,12 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "all threads of rooms on {{ $labels.instance }} are blocked"
+      - alert: DunlinShardBlocked
+        expr: rate(dunlin_shard_blocked_seconds_total[2m]) > 0.05
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "a shard of {{ $labels.instance }} is blocked, so its clients wait"
       - alert: DunlinErrors
         expr: |
           sum by (route) (rate(dunlin_calls_total{outcome="error"}[5m])) / sum by (route) (rate(dunlin_calls_total[5m])) > 0.05

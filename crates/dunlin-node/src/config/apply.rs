@@ -274,6 +274,6 @@ mod tests {
     #[test]
     fn the_wait_for_a_blocked_shard_follows_its_setting() {
         let clients = toml::from_str("resume_grace = '1m'\nresume_blocked_wait = '3s'").unwrap();
-        assert_eq!(resume(&clients), Some(Resume::default().blocked_wait(std::time::Duration::from_secs(3))));
+        assert_eq!(resume(&clients), Some(Resume::default().blocked_wait(Duration::from_secs(3))));
     }
 }
