@@ -44,6 +44,7 @@ impl Node {
     ///
     /// One free shard is enough, because it accepts the connections of the blocked ones. A gate of a cluster
     /// stays ready even without one, until the registry shows that it is blocked and that another gate is not.
+    /// So it also stays ready while the registry is down.
     ///
     /// # Errors
     ///
