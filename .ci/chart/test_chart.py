@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import tempfile
+import tomllib
 import unittest
 from pathlib import Path
 
@@ -76,11 +77,23 @@ class Rendering(unittest.TestCase):
 
     def test_upgrade_that_reuses_the_values_of_the_first_chart_changes_no_selector(self) -> None:
         added = ["api", "serviceAccount", "settings", "networkPolicy.egress", "gates.preStopSeconds", "gates.settings"]
-        objects = render(*(f"--set={name}=null" for name in [*added, "postgres"]))
+        objects = render(*(f"--set={name}=null" for name in [*added, "postgres", "balance"]))
         self.assertEqual(objects, render())
         for kind, role in WORKLOADS[:2]:
             selector = find(objects, kind, role)["spec"]["selector"]["matchLabels"]
             self.assertEqual([key.split("/")[1] for key in selector], ["name", "instance", "component"])
+
+    def test_without_balance_no_node_gets_that_setting_or_the_version_label(self) -> None:
+        default, without = render(EVERYTHING), render(EVERYTHING, "--set=balance=false")
+        for _, role in WORKLOADS:
+            expected, found = (
+                tomllib.loads(find(objects, "ConfigMap", role)["data"]["dunlin.toml"]) for objects in [default, without]
+            )
+            self.assertTrue(expected["cluster"].pop("balance"))
+            self.assertTrue(expected["cluster"]["labels"].pop("version"))
+            for settings in [expected, found]:
+                settings["cluster"].setdefault("labels", {})
+            self.assertEqual(found, expected)
 
 
 class NumberOfVoters(unittest.TestCase):

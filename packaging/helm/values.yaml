@@ -20,6 +20,9 @@ serviceAccount:
 # The domain of Services in this Kubernetes cluster.
 clusterDomain: cluster.local
 
+# Whether the chart sets `cluster.balance` and the label `version`. Set it to false for an image that lacks that setting.
+balance: true
+
 # Settings of all nodes, as in docs/configuration.md, such as { log: { level: debug } }. Each role has `settings`, too.
 settings: {}
 

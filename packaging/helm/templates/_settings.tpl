@@ -37,10 +37,13 @@ store:
 {{- end }}
 cluster:
   listen: 0.0.0.0:7001
+  {{- /* A node without the setting rejects even `balance = false`. Reused values may lack the chart's value. */}}
+  {{- if ne (toString .root.Values.balance) "false" }}
   balance: true
   labels:
     # Load does not move between versions while a rollout is paused.
     version: {{ ternary .values.image (.root.Values.image.tag | default .root.Chart.AppVersion) (eq .role "backend") | quote }}
+  {{- end }}
   {{- if $hasVoters }}
   voters:
     {{- range $id := untilStep 1 (int (add1 .root.Values.voters.replicas)) 1 }}
