@@ -1,5 +1,5 @@
 // channels.d.ts: types of channels.js, subscriptions to channels with history and presence.
-import type { Api, Client } from "./dunlin.js";
+import type { Api, Client, Extras, TypeOptions } from "./dunlin.js";
 import type { SyncStatus, Synced } from "./sync.js";
 
 export interface SubscribeOptions {
@@ -27,8 +27,11 @@ export type EventItem<Events, E extends keyof Events = keyof Events> = E extends
   ? Item<Events[E]> & { readonly event: E; readonly from: undefined }
   : never;
 
-/** Any item of a channel. Those of clients have unchecked bodies, so the types apply where `from === undefined`. */
-export type AnyItem<Events> = string extends keyof Events
+/** Any item of a channel. By default it is `Item`, because SQL and the server API can publish events that `Events` does not list. */
+export type AnyItem<Events> = TypeOptions extends { exactChannels: true } ? ExactItem<Events> : Item;
+
+/** `AnyItem` with the type option `exactChannels`. Clients' items have unchecked bodies, so the types apply where `from === undefined`. */
+type ExactItem<Events> = string extends keyof Events
   ? Item
   : [keyof Events] extends [never]
     ? Item
@@ -51,11 +54,25 @@ export interface Presence<Info = any> {
   count: number | null;
 }
 
+interface ChannelExtras<Info> {
+  /** Items were erased, perhaps ones that this handle has not delivered. Delete the copies of them. */
+  onErased(fn: (erasure: Erasure) => void): () => void;
+
+  /** Fewer than the `last` items follow, because the channel has dropped earlier ones. */
+  onCut(fn: () => void): () => void;
+
+  /** As `setInfo`, but keeps the fields that are not named. `null` removes a field. */
+  updateInfo(fields: { [Name in keyof Info]?: Info[Name] | null }): void;
+
+  /** Sends a passing event: it reaches the present subscribers, and enters no history. */
+  pass(event: string, body?: unknown): Promise<void>;
+}
+
 /**
  * A subscription. Between two `reset`s it delivers each item once and in order. `Events` has the bodies of the application's events.
  * The methods that take callbacks return a function that removes them. An error of a callback is reported like that of a listener of the client.
  */
-export interface Channel<Events = any, Info = any> {
+export interface Channel<Events = any, Info = any> extends Extras<ChannelExtras<Info>> {
   readonly name: string;
   /** Position of the last delivered item, or of the channel when the handle subscribed; at first `since`. */
   readonly position: string | undefined;
@@ -73,12 +90,6 @@ export interface Channel<Events = any, Info = any> {
   /** All items, and no passing events. Clients choose their events freely, so check `from`. */
   onItem(fn: (item: AnyItem<Events>) => void): () => void;
 
-  /** Items were erased, perhaps ones that this handle has not delivered. Delete the copies of them. */
-  onErased(fn: (erasure: Erasure) => void): () => void;
-
-  /** Fewer than the `last` items follow, because the channel has dropped earlier ones. */
-  onCut(fn: () => void): () => void;
-
   /** Calls `fn` at once, and with each new status. */
   watchStatus(fn: (status: SyncStatus) => void): () => void;
 
@@ -88,14 +99,8 @@ export interface Channel<Events = any, Info = any> {
   /** Replaces this session's info as soon as possible, and again after each new subscription. The client's event `error` reports a refusal. */
   setInfo(info: Partial<Info>): void;
 
-  /** As `setInfo`, but keeps the fields that are not named. `null` removes a field. */
-  updateInfo(fields: { [Name in keyof Info]?: Info[Name] | null }): void;
-
-  /** Publishes an item, and resolves with its position. Like the next three methods it fails as `client.request` does, and is not repeated. */
+  /** Publishes an item, and resolves with its position. Like `pass`, `history` and `members` it fails as `client.request` does, and is not repeated. */
   send(event: string, body?: unknown): Promise<string>;
-
-  /** Sends a passing event: it reaches the present subscribers, and enters no history. */
-  pass(event: string, body?: unknown): Promise<void>;
 
   /**
    * The newest items before a position, or the first ones after it; oldest first, 100 by default. `next` is

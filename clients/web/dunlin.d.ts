@@ -100,6 +100,10 @@ export interface Options {
   api?: string;
   /** Whether listeners of `gap` get the event `$gap`, besides pushes of the route `gap`. Default `true`. */
   gapAlias?: boolean;
+  /** Whether `useChannel` follows changes of `since`. With `false` it reads `since` only when it starts a new list. Default `true`. */
+  trackSince?: boolean;
+  /** Whether `each` uses a function `key` of its callbacks to identify items. With `false` it ignores `key`. Default `true`. */
+  keyedEach?: boolean;
   /** WebSocket class, for runtimes without one. Default `globalThis.WebSocket`. */
   WebSocket?: new (url: string) => SocketLike;
   /** Reconnects after the loss of a connection, with random delays. Not after a kick, or a refusal that is not `isTemporary`. Default: off. */
@@ -235,6 +239,9 @@ export type EnteringRoute<A extends Api> = Key<A["requests"]> & RequestsWith<A, 
 /** The requests that `stay` can repeat: all but those to a room that do not enter it. */
 type StayRoute<A extends Api> = Key<A["requests"]> & RequestsWith<A, { in: unknown; room?: { enters: true } }>;
 
+/** An optional `any` can be called, and a variable of this type still accepts a plain function. */
+type StopStay = { (): void; repeat?: any };
+
 /** The state of the room that a request enters. Without generated types, `Otherwise`. */
 export type RoomState<A extends Api, R extends Key<A["requests"]>, Otherwise> =
   IsGenerated<A> extends false
@@ -242,6 +249,34 @@ export type RoomState<A extends Api, R extends Key<A["requests"]>, Otherwise> =
     : [A, A["requests"][R]] extends [{ rooms: infer Rooms }, { room: { service: infer Service } }]
       ? Rooms[Service & keyof Rooms]
       : never;
+
+/**
+ * Options for the types of all modules. Set them once in a program:
+ * `declare module "@dunlin/client" { interface TypeOptions { exactChannels: true } }`.
+ *
+ * - `exactChannels`: an item's `event` selects the type of its body, and `isCut` and `retry` of `useChannel` have exact types.
+ * - `partialHandles`: your own implementation of `Client`, `Synced` or `Channel`, such as a mock, can omit the members of `…Extras`.
+ */
+export interface TypeOptions {}
+
+/** Members that the type option `partialHandles` makes optional. */
+export type Extras<Members> = TypeOptions extends { partialHandles: true } ? Partial<Members> : Members;
+
+interface ClientExtras {
+  /** Whether the server of that handshake does not serve the version in the option `api`. It changes before the event `state`. */
+  readonly isOutdated: boolean;
+
+  /** Whether the gate has the capability `member/1`. For sync.js. */
+  readonly takesMemberCalls: boolean;
+
+  /**
+   * Ties the session's place in a service, or with `many` in one room, to a handle. The session leaves when the returned functions of all such calls
+   * have been called, each once, or when a reloaded page does not repeat the call within 3 s. The option `tied` of `sync` does this.
+   */
+  tie(service: string, room?: string): () => void;
+}
+
+export interface Client<A extends Api = Api> extends Extras<ClientExtras> {}
 
 export class Client<A extends Api = Api> {
   constructor(url: string | URL, options?: Options);
@@ -252,8 +287,6 @@ export class Client<A extends Api = Api> {
   readonly rtt: number | null;
   /** The server's last handshake. */
   readonly handshake: Handshake | null;
-  /** Whether the server of that handshake does not serve the version in the option `api`. It changes before the event `state`. */
-  readonly isOutdated: boolean;
 
   /** Resolves when connected. Rejects with a `DunlinError` when the client is closed. */
   ready(): Promise<this>;
@@ -288,12 +321,12 @@ export class Client<A extends Api = Api> {
    * others, and temporary ones that last.
    * Returns a function that ends this; the session remains in the room. Its method `repeat` makes the call again.
    */
-  stay<R extends StayRoute<A>>(
+  stay<R extends StayRoute<A>, Stop extends StopStay = StopStay>(
     route: R,
     body: A["requests"][R]["in"] | Uint8Array | ArrayBuffer,
     entered: (answer: A["requests"][R]["out"]) => void,
-    // An optional `any` can be called, and a variable of this type still accepts a plain function.
-  ): { (): void; repeat?: any };
+    // `Stop` is inferred from the result's destination, which may require `repeat`.
+  ): Stop;
   /** Makes a call and repeats it, with options. */
   stay<R extends StayRoute<A>>(
     route: R,
@@ -329,14 +362,8 @@ export class Client<A extends Api = Api> {
   /** Calls `fn`, and reports an error that it throws like that of a listener. For modules that build on the client, such as sync.js. */
   callListener(fn: () => void): void;
 
-  /** Whether the gate has the capability `member/1`. For sync.js. */
-  readonly takesMemberCalls: boolean;
-
-  /**
-   * Ties the session's place in a service, or with `many` in one room, to a handle. The session leaves when the returned functions of all such calls
-   * have been called, each once, or when a reloaded page does not repeat the call within 3 s. The option `tied` of `sync` does this.
-   */
-  tie(service: string, room?: string): () => void;
+  /** The options that sync.js and react.js read. */
+  readonly moduleOptions?: Pick<Options, "trackSince" | "keyedEach">;
 
   /** Closes the client permanently. Pending requests are rejected with the code "closed". */
   close(): void;

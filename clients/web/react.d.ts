@@ -1,6 +1,6 @@
 // react.d.ts: types of react.js, hooks of React for the synchronized state of a room, and for channels.
 import type { AnyItem, Channel, ChannelNamed, Erasure, EventItem, Item, Presence, SubscribeOptions } from "./channels.js";
-import type { Api, Client, EnteringRoute, RoomState, WithBody } from "./dunlin.js";
+import type { Api, Client, EnteringRoute, RoomState, TypeOptions, WithBody } from "./dunlin.js";
 import type { SyncOptions, SyncStatus, Synced } from "./sync.js";
 
 /**
@@ -40,21 +40,31 @@ export interface UseChannelOptions<I = Item> extends SubscribeOptions {
   onErased?: (erasure: Erasure) => void;
 }
 
-export interface UsedChannel<C, I> {
+interface UsedChannelExtras {
+  /** Whether items are missing before `items`, because of `keep` or because the history has fewer than `last`. */
+  isCut: boolean;
+
+  /** Subscribes again at the last position, as after a removal or a refusal. */
+  retry: () => void;
+}
+
+/** An optional `any` can be read and called, and a mock of the result can omit it. */
+type DefaultExtras = TypeOptions extends { exactChannels: true } ? UsedChannelExtras : { [Name in keyof UsedChannelExtras]?: any };
+
+export interface UsedChannel<C, I> extends DefaultExtras {
   /** `null` until the handle is open, and without a client or a name. */
   channel: C | null;
   /** The items after the current `since`, oldest first. A reset empties it. */
   items: readonly I[];
-  /** Whether items are missing before `items`, because of `keep` or because the history has fewer than `last`. */
-  isCut: boolean;
-  /** Subscribes again at the last position, as after a removal or a refusal. */
-  retry: () => void;
 }
 
 export interface EventsOption<E = string> {
   /** Limits `items` and `onItem` to the application's items with these events, and gives their bodies exact types. */
   events: readonly E[];
 }
+
+/** The result with `events`. `E` is `any` when TypeScript checks a mock of the whole hook, which need not know that option. */
+type UsedWithEvents<C, I, E> = unknown extends E ? UsedChannel<C, any> : UsedChannel<C, I> & UsedChannelExtras;
 
 /** The bodies of the events of the channel with this name. */
 type EventsNamed<A, Name extends string, Events> = ChannelNamed<A, Name, Events, any> extends Channel<infer Own, any> ? Own : Events;
@@ -63,6 +73,7 @@ type EventsNamed<A, Name extends string, Events> = ChannelNamed<A, Name, Events,
  * Calls `subscribe` when the component is mounted, and closes the handle when it is unmounted. In strict mode it subscribes once.
  * After `Activity` has hidden the component, and with another content of `data`, a new handle continues at the last position.
  * A later `since` removes the items up to it. Another name begins anew; so do another client, `last`, `events` or an earlier `since`, with `onReset`.
+ * With the client's option `trackSince: false`, `since` is read only when the list begins anew, which other `data` causes, too.
  */
 export function useChannel<
   Events = any,
@@ -74,7 +85,7 @@ export function useChannel<
   client: Client<A> | null | undefined,
   name: Name | null | undefined,
   options: UseChannelOptions<EventItem<EventsNamed<A, Name, Events>, E>> & EventsOption<E>,
-): UsedChannel<ChannelNamed<A, Name, Events, Info>, EventItem<EventsNamed<A, Name, Events>, E>>;
+): UsedWithEvents<ChannelNamed<A, Name, Events, Info>, EventItem<EventsNamed<A, Name, Events>, E>, E>;
 export function useChannel<Events = any, Info = any, A extends Api = any, Name extends string = string>(
   client: Client<A> | null | undefined,
   name: Name | null | undefined,

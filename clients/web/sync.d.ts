@@ -1,5 +1,5 @@
 // sync.d.ts: types of sync.js, the synchronized state of a room.
-import type { Api, Client, DunlinError, EnteringRoute, RoomState, WithBody } from "./dunlin.js";
+import type { Api, Client, DunlinError, EnteringRoute, Extras, RoomState, WithBody } from "./dunlin.js";
 
 /** Why a handle has ended. */
 export type EndReason =
@@ -49,14 +49,13 @@ export interface SyncOptions<Answer = any> {
 
 /** Callbacks for the entries of an object or list. For one push, `removed` runs before the others. */
 export interface EachCallbacks<Item, Key> {
-  key?: undefined;
   added?: (item: Item, key: Key) => void;
   changed?: (item: Item, key: Key, before: Item) => void;
   removed?: (item: Item, key: Key) => void;
 }
 
 /** Callbacks for items that have an identity of their own, such as the cards in a hand. Of items with equal keys, the last one counts. */
-export interface KeyedCallbacks<Item, Key> extends Omit<EachCallbacks<Item, Key>, "key"> {
+export interface KeyedCallbacks<Item, Key> extends EachCallbacks<Item, Key> {
   key: (item: Item) => Key;
 }
 
@@ -70,11 +69,16 @@ export type CallbacksFor<C> = unknown extends C
     ? EachCallbacks<Item, number>
     : EachCallbacks<Required<C>[keyof C], string>;
 
+interface SyncedExtras {
+  /** An estimate of the room's clock at this moment, for a countdown. It is late by the time that a push takes to arrive. */
+  now(): number | undefined;
+}
+
 /**
  * The state of a room as this member sees it: an object with a field for each part.
  * The methods that take callbacks return a function that removes them. An error of a callback is reported like that of a listener of the client.
  */
-export interface Synced<T = any> {
+export interface Synced<T = any> extends Extras<SyncedExtras> {
   /**
    * `undefined` before the first snapshot. A new value shares unchanged objects with the previous one, so it must not be changed.
    * If the room cannot send a part, the part keeps its last value or is `null`, and the further field `$failed` lists its name.
@@ -82,8 +86,6 @@ export interface Synced<T = any> {
   readonly value: T | undefined;
   /** The room's clock at the last push, in milliseconds. It can go back when the room is lost and opened again. */
   readonly time: number | undefined;
-  /** An estimate of the room's clock at this moment, for a countdown. It is late by the time that a push takes to arrive. */
-  now(): number | undefined;
   /** A new object after each change. */
   readonly status: SyncStatus;
   /** Whether the state of `status` is `live`. */
@@ -100,6 +102,9 @@ export interface Synced<T = any> {
 
   /** Follows items by the result of `key`. An item that only moves in its list has not changed. */
   each<C extends object | null | undefined, Key>(select: (value: T) => C, callbacks: KeyedCallbacks<ItemOf<NonNullable<C>>, Key>): () => void;
+
+  /** With `key: undefined`, it follows entries as it does without `key`. */
+  each<C extends object | null | undefined>(select: (value: T) => C, callbacks: CallbacksFor<NonNullable<C>> & { key: undefined }): () => void;
 
   /** Follows the entries of an object by key, or of a list by index. `added` also gets the existing ones. `null` and `undefined` have no entries. */
   each<C extends object | null | undefined>(select: (value: T) => C, callbacks: CallbacksFor<NonNullable<C>>): () => void;

@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { connect } from "@dunlin/client";
 import { useChannel, useOutdated, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
 import { parseHTML } from "linkedom";
-import { Fragment, StrictMode, act, createElement as h } from "react";
+import { Fragment, StrictMode, act, createElement as h, useState } from "react";
 import { renderToString } from "react-dom/server";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
@@ -66,6 +66,24 @@ function Chat({ name, options }) {
   return `${useSyncStatus(channel).state} ${count ?? "-"} [${items.map(({ body }) => body)}]`;
 }
 
+function Lines(options) {
+  return useChannel(client, "chat:pond", options).items.map(({ body }) => body).join();
+}
+
+/** Passes the position of each received item as `since`. */
+function Bookmark() {
+  const [since, setSince] = useState("1-10");
+  return h(Lines, { since, onItem: ({ position }) => setSince(position) });
+}
+
+function reconnectWith(options) {
+  client.close();
+  const WebSocket = fakeWebSocket();
+  client = connect("ws://gate.test/", { WebSocket, ...options });
+  socket = WebSocket.last;
+  socket.welcome({});
+}
+
 const line = (number) => ({ position: `${number}-${number}0`, event: "onLine", body: number });
 
 /** Answers all requests, and returns the routes and bodies of all calls except acknowledgements. */
@@ -91,6 +109,7 @@ async function deliver(send) {
 }
 
 const push = (bytes) => deliver(() => socket.push("$patch", bytes));
+const publish = (...numbers) => deliver(() => numbers.forEach((number) => socket.push("$channel.item", { channel: "chat:pond", ...line(number) })));
 
 for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMode]]) {
   const render = (props) => act(async () => root.render(h(Mode, null, props && h(Table, props))));
@@ -156,6 +175,39 @@ for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMo
       assert.deepEqual(await routes({ position: "0-1", items: [] }), ["unsubscribe pond", "subscribe lake", "$sync lake"]);
       await show(null);
       assert.deepEqual(await routes(), ["unsubscribe lake"]);
+    });
+
+    test("a later `since` removes the items up to it", async () => {
+      const show = (since) => act(async () => root.render(h(Mode, null, h(Lines, { since }))));
+      await show("1-10");
+      await serve({ position: "3-30", recovered: true, items: [line(2), line(3)] });
+      assert.equal(container.textContent, "2,3");
+      await show("3-30");
+      await publish(4);
+      assert.deepEqual([container.textContent, await serve()], ["4", []]);
+    });
+
+    test("with `trackSince: false`, a `since` that follows the received items removes none", async () => {
+      reconnectWith({ trackSince: false });
+      await act(async () => root.render(h(Mode, null, h(Bookmark))));
+      await serve({ position: "3-30", recovered: true, items: [line(2), line(3)] });
+      await publish(4);
+      assert.deepEqual([container.textContent, await serve()], ["2,3,4", []]);
+      await publish(...Array.from({ length: 100 }, (_, index) => index + 5));
+      assert.deepEqual([container.textContent.split(",").length, container.textContent.split(",")[0]], [100, "5"]);
+    });
+
+    test("with `trackSince: false`, only a new list reads `since`", async () => {
+      reconnectWith({ trackSince: false });
+      const onReset = () => assert.fail("a reset");
+      const show = (options) => act(async () => root.render(h(Mode, null, h(Lines, { ...options, onReset }))));
+      await show({ since: "2-20" });
+      await serve({ position: "3-30", recovered: true, items: [line(3)] });
+      await show({ since: "1-10" });
+      assert.deepEqual([container.textContent, await serve()], ["3", []]);
+      await show({ since: "1-10", data: "other" });
+      const calls = await serve({ position: "3-30", recovered: true, items: [line(2), line(3)] });
+      assert.deepEqual([container.textContent, calls.at(-1)[1].since], ["2,3", "1-10"]);
     });
   });
 }

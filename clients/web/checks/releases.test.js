@@ -1,0 +1,20 @@
+// releases.test.js: the frozen programs of older releases compile with the types of the packed package.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import ts from "typescript";
+
+const OPTIONS = { strict: true, target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.NodeNext, types: [], skipDefaultLibCheck: true };
+
+// A type option applies to a whole program, so each one needs a compilation of its own.
+for (const [claim, files] of [
+  ["programs of 84bf08c and 2d1f146 compile without an option", ["84bf08c/use.ts", "2d1f146/use.ts"]],
+  ["with `exactChannels`, items narrow as in 2d1f146", ["exact-channels.ts", "2d1f146/use.ts", "2d1f146/exact.ts"]],
+  ["with `partialHandles`, mocks of 84bf08c compile", ["partial-handles.ts", "84bf08c/use.ts", "84bf08c/mocks.ts"]],
+]) {
+  test(claim, () => {
+    const roots = files.map((file) => fileURLToPath(new URL(`releases/${file}`, import.meta.url)));
+    const host = ts.createCompilerHost(OPTIONS);
+    assert.equal(ts.formatDiagnostics(ts.getPreEmitDiagnostics(ts.createProgram(roots, OPTIONS, host)), host), "");
+  });
+}
