@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use dunlin::{App, FileStore, RoomStore as _, RoomToken};
-use dunlin_channels::{ChannelRules, Position};
+use dunlin_channels::{ChannelRules, Erase, Item, Position};
+use serde_json::json;
 
-use crate::support::{HOUR, Member, chat, pause, publish};
+use crate::support::{HOUR, Line, Member, bodies_of, channels, chat, pause, publish};
 
 fn app(dir: &Path) -> App {
     // A century, for the file with fixed times.
@@ -55,4 +56,22 @@ async fn a_channel_of_format_1_can_be_read() {
     let node = app(dir.path()).local().await.unwrap();
     let since = Position { number: 0, time_us: 1_798_280_468_510_269 };
     assert_eq!(Member::connect(&node, "ann", false).await.recover(since).await, (true, vec![1]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_channel_keeps_its_erased_items_and_its_authors() {
+    let dir = tempfile::tempdir().unwrap();
+    let value = include_bytes!("channel-1-erased.json").as_slice();
+    let store = FileStore::open(dir.path()).unwrap();
+    store.save("$channel:chat", "pond", RoomToken::new(1, 1), value.into()).await.unwrap();
+    drop(store);
+    let node = app(dir.path()).local().await.unwrap();
+    let since = Position { number: 0, time_us: 1_798_581_800_229_847 };
+    let (items, _) = Member::connect(&node, "ann", false).await.read_pages(Some(since), 0).await;
+    let expected =
+        json!([{"text": "one"}, {"text": "three"}, {"text": "four"}, {"positions": ["2-1798581800258973"]}]);
+    assert_eq!(bodies_of(&items), expected);
+    let again = Item::of(&Line("two")).unwrap().id("two");
+    assert_eq!(channels(&node).publish_item("chat:pond", again).await.unwrap().number, 2);
+    assert_eq!(channels(&node).erase("chat:pond", Erase::User("eve".into())).await.unwrap(), 1);
 }

@@ -159,6 +159,20 @@ fn an_older_copy_is_replaced_and_a_newer_one_is_not() {
 }
 
 #[test]
+fn a_stored_origin_tells_an_edited_copy_from_an_unchanged_one() {
+    let project = Project(tempfile::tempdir().unwrap());
+    let manifest = "# A copy of dunlin's libraries. `dunlin source` updates it; origin.json has its version.\n\
+        [workspace]\nresolver = \"3\"\nmembers = [\"crates/*\"]\n";
+    project.write("origin.json", include_str!("../data/origin-2d1f146.json"));
+    project.write("Cargo.toml", manifest);
+    project.write("LICENSE-MIT", "mine");
+    let refusal = project.source(&[]).unwrap_err();
+    assert!(refusal.contains("was edited:\n  changed  LICENSE-MIT\nTo replace"), "{refusal}");
+    project.write("LICENSE-MIT", &fs::read_to_string(root().join("LICENSE-MIT")).unwrap());
+    project.source(&[]).unwrap();
+}
+
+#[test]
 fn force_replaces_no_other_folder() {
     let project = Project::new();
     fs::write(project.0.path().join("Cargo.toml"), "[workspace]\n").unwrap();

@@ -5,4 +5,5 @@
 mod mistakes;
 mod queue;
 mod seats;
+mod stored;
 mod support;

@@ -13,5 +13,6 @@ mod queue;
 mod registry;
 mod schema;
 mod server;
+mod stored;
 mod stores;
 mod support;

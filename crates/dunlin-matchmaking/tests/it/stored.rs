@@ -1,0 +1,40 @@
+//! Queues and lineups as `2d1f146` has saved them within the values of rooms. Never change these texts.
+
+use dunlin_matchmaking::{Lineup, Queue};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+const STARTED: &str = r#"{"by_user":{"ann":{"data":3,"party":null,"party_missing":0,"entered_at":{"secs":0,"nanos":6602399},"seen_at":{"secs":0,"nanos":115608543},"stage":"started","room":"573abb08240b0cd73ec4f389880ebeb3"},"bob":{"data":3,"party":null,"party_missing":0,"entered_at":{"secs":0,"nanos":17527394},"seen_at":{"secs":0,"nanos":115608543},"stage":"started","room":"573abb08240b0cd73ec4f389880ebeb3"}},"matches":{},"now":{"secs":1,"nanos":214659219}}"#;
+const WAITING: &str = r#"{"by_user":{"eve":{"data":3,"party":{"id":"ducks","size":2},"party_missing":1,"entered_at":{"secs":0,"nanos":29969332},"seen_at":{"secs":1,"nanos":298656854},"stage":"waiting","room":null}},"matches":{},"now":{"secs":1,"nanos":298656854}}"#;
+const LINEUP: &str =
+    r#"{"queue":"duel","teams":[[{"user":"ann","data":3}],[{"user":"bob","data":3}]],"has_started":true}"#;
+
+/// Reads a value, and checks that nothing of it is lost in the next save.
+fn read<T: Serialize + DeserializeOwned>(stored: &str) -> T {
+    let value: T = serde_json::from_str(stored).unwrap();
+    assert_has(&serde_json::to_value(&value).unwrap(), &serde_json::from_str(stored).unwrap());
+    value
+}
+
+/// Later versions may add fields.
+fn assert_has(saved: &Value, stored: &Value) {
+    match stored.as_object() {
+        Some(fields) => fields.iter().for_each(|(name, field)| assert_has(&saved[name], field)),
+        None => assert_eq!(saved, stored),
+    }
+}
+
+#[test]
+fn a_stored_queue_keeps_its_tickets_and_parties() {
+    for stored in [STARTED, WAITING] {
+        read::<Queue<u32>>(stored);
+    }
+}
+
+#[test]
+fn a_stored_lineup_keeps_its_teams() {
+    let lineup = read::<Lineup<u32>>(LINEUP);
+    assert_eq!((lineup.queue(), lineup.has_started()), ("duel", true));
+    assert_eq!(["ann", "bob", "eve"].map(|user| lineup.team_of(user)), [Some(0), Some(1), None]);
+}
