@@ -116,6 +116,15 @@ pub trait Registry: fmt::Debug + Send + Sync + 'static {
         None
     }
 
+    /// Waits until the registry has stopped for good, and returns the cause. A node cannot continue then. By default it never returns.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    fn halted(&self) -> BoxFuture<'_, String> {
+        Box::pin(std::future::pending())
+    }
+
     /// Client certificates of the connections to the registry, for warnings before they expire. Empty for a registry within the cluster,
     /// whose connections use the certificates of the nodes.
     fn certificates(&self) -> Vec<UsedCertificate> {
@@ -152,6 +161,10 @@ impl<R: Registry + ?Sized> Registry for Arc<R> {
 
     fn last_failure(&self) -> Option<String> {
         (**self).last_failure()
+    }
+
+    fn halted(&self) -> BoxFuture<'_, String> {
+        (**self).halted()
     }
 
     fn certificates(&self) -> Vec<UsedCertificate> {

@@ -2,7 +2,8 @@
 //!
 //! Invariants: one exchange is in flight; a command is answered when its entry is applied, and a read when
 //! an exchange that began after it has reached the end of the log; a lease expires only if this node has
-//! followed the log without a failure for the whole TTL.
+//! followed the log without a failure for the whole TTL; no entry is applied after one that this version
+//! cannot read completely.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,6 +16,7 @@ use dunlin_net::LogLimit;
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::replica::Replica;
 use super::{Entry, Position, SharedLog, SharedLogError};
@@ -69,6 +71,8 @@ pub(super) struct Status {
     replica: watch::Sender<Option<Arc<Replica>>>,
     /// Why the last exchange has failed.
     pub(super) failure: watch::Sender<Option<String>>,
+    /// Cancelled when that failure is final.
+    pub(super) halted: CancellationToken,
     pub(super) is_observer: AtomicBool,
 }
 
@@ -76,6 +80,18 @@ impl Status {
     pub(super) fn replica(&self) -> Option<Arc<Replica>> {
         self.replica.borrow().clone()
     }
+}
+
+/// Why an exchange has failed.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Log(#[from] SharedLogError),
+    #[error(
+        "entry {0} of the registry's log is damaged, or was written by a later version of dunlin; \
+         upgrade this node, or restart all nodes with another cluster name"
+    )]
+    Unreadable(u64),
 }
 
 pub(super) struct Follower {
@@ -133,11 +149,32 @@ impl Follower {
                     first = timeout(LOG_POLL, inbox.recv()).await.ok().flatten();
                 }
                 Ok(_) => {}
-                Err(error) => {
+                Err(Failure::Log(error)) => {
                     self.handle_failure(&error);
                     sleep(LOG_RETRY_PAUSE).await;
                 }
+                Err(unreadable) => return self.halt(unreadable.to_string(), inbox).await,
             }
+        }
+    }
+
+    /// Rejects all requests from now on. Skipping an entry would let this store diverge from the others.
+    async fn halt(mut self, reason: String, mut inbox: mpsc::Receiver<Request>) {
+        tracing::error!(error = reason, "cannot follow the log of the registry");
+        self.status.failure.send_replace(Some(reason.clone()));
+        self.status.replica.send_replace(None);
+        self.status.halted.cancel();
+        self.replica.outdated.cancel();
+        self.refuse_waiting(&reason);
+        while let Some(Request { answer, .. }) = inbox.recv().await {
+            answer.send(Err(RegistryError::Refused { reason: reason.clone() })).ok();
+        }
+    }
+
+    fn refuse_waiting(&mut self, reason: &str) {
+        let commands = std::mem::take(&mut self.proposals).into_values().map(|(_, answer)| answer);
+        for answer in commands.chain(self.reads.drain(..)) {
+            answer.send(Err(RegistryError::Refused { reason: reason.to_owned() })).ok();
         }
     }
 
@@ -162,7 +199,7 @@ impl Follower {
     }
 
     /// Sends the waiting commands and applies the next page. Returns whether that was the end of the log.
-    async fn exchange(&mut self) -> Result<bool, SharedLogError> {
+    async fn exchange(&mut self) -> Result<bool, Failure> {
         let (mut position, is_just_loaded) = match self.position {
             Some(position) => (position, false),
             None => (self.load().await?, true),
@@ -173,7 +210,7 @@ impl Follower {
             self.discard_replica();
             // Loading it again at once would probably have the same result.
             return if is_just_loaded {
-                Err(SharedLogError::Unavailable("the log lacks the entries after its image".into()))
+                Err(SharedLogError::Unavailable("the log lacks the entries after its image".into()).into())
             } else {
                 Ok(false)
             };
@@ -182,11 +219,11 @@ impl Follower {
             self.proposals.values_mut().for_each(|(proposal, _)| proposal.is_appended = true);
         } else if page.entries.is_empty() && position.number < page.last {
             let gap = format!("the log lacks entry {}", position.number + 1);
-            return Err(SharedLogError::Unavailable(gap.into()));
+            return Err(SharedLogError::Unavailable(gap.into()).into());
         }
         for Entry { tag, command } in page.entries {
             position = Position::new(position.number + 1, tag);
-            self.apply(position, command);
+            self.apply(position, command)?;
         }
         self.position = Some(position);
         let is_at_end = position.number >= page.last;
@@ -225,10 +262,12 @@ impl Follower {
         entries
     }
 
-    fn apply(&mut self, position: Position, command: Bytes) {
-        self.len_since_image += command.len();
-        // A malformed command has no effect on any node.
-        let command = Command::decode(command).unwrap_or_default();
+    fn apply(&mut self, position: Position, encoded: Bytes) -> Result<(), Failure> {
+        let len = encoded.len();
+        // The decoder skips unknown operations and fields. The command is shorter without them.
+        let command = Command::decode(encoded).ok().filter(|command| command.encoded_len() == len);
+        let command = command.ok_or(Failure::Unreadable(position.number))?;
+        self.len_since_image += len;
         let outcome = self.replica.apply(position.number, &command);
         self.answer(command.request, outcome);
         if position.number.is_multiple_of(LOG_IMAGE_ENTRIES) || self.len_since_image >= LOG_IMAGE_LEN {
@@ -237,6 +276,7 @@ impl Follower {
                 self.save_image(position);
             }
         }
+        Ok(())
     }
 
     fn answer(&mut self, request: u64, outcome: Outcome) {
@@ -283,10 +323,7 @@ impl Follower {
         // The holders of leases may have the same failure.
         self.clock.forget();
         if matches!(error, SharedLogError::Refused(_)) && !self.has_reached_log {
-            let commands = std::mem::take(&mut self.proposals).into_values().map(|(_, answer)| answer);
-            for answer in commands.chain(self.reads.drain(..)) {
-                answer.send(Err(RegistryError::Refused { reason: reason.clone() })).ok();
-            }
+            self.refuse_waiting(&reason);
         } else if self.warnings.admit().is_some() {
             self.has_warned = true;
             tracing::warn!(error = reason, "the log of the registry is unavailable; trying again");

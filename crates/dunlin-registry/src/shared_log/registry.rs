@@ -160,6 +160,13 @@ impl Registry for LogRegistry {
     fn last_failure(&self) -> Option<String> {
         self.status.failure.borrow().clone()
     }
+
+    fn halted(&self) -> BoxFuture<'_, String> {
+        Box::pin(async {
+            self.status.halted.cancelled().await;
+            self.last_failure().unwrap_or_default()
+        })
+    }
 }
 
 impl Numbered for LogRegistry {

@@ -292,3 +292,21 @@ async fn a_refusal_fails_requests_at_once_only_before_the_log_was_reached() {
     link.set(Fault::Refused);
     assert_eq!(registry.put("key", "", 0).await, Err(RegistryError::TimedOut));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_that_cannot_be_read_completely_halts_the_registry() {
+    let damaged = &b"\x1a\x7f"[..];
+    let unknown_operation = b"\x7a\x00";
+    let put_with_unknown_field = b"\x1a\x05\x0a\x01k\x78\x01";
+    for command in [damaged, unknown_operation, put_with_unknown_field] {
+        let log = MemoryLog::default();
+        let registry = LogRegistry::new(log.clone());
+        registry.put("key", "", 0).await.unwrap();
+        let page = log.exchange(Position::default(), vec![Entry::new(1, Bytes::from_static(command))]).await;
+        let reason = tokio::time::timeout(TTL, registry.halted()).await.unwrap();
+        assert!(reason.starts_with(&format!("entry {} of", page.unwrap().unwrap().last)), "{reason}");
+        let refused = RegistryError::Refused { reason };
+        assert_eq!(registry.get("key", Consistency::Stale).await, Err(refused.clone()));
+        assert_eq!(registry.put("key", "", 0).await, Err(refused));
+    }
+}

@@ -52,6 +52,12 @@ pub enum ServeError {
     /// A second signal has ended the node before its stop was complete.
     #[error("the stop was aborted by a second signal")]
     Aborted,
+    /// The node cannot use the registry any more, so it has stopped.
+    #[error("this node cannot follow the registry: {cause}")]
+    RegistryHalted {
+        /// The registry's error, which names the remedy.
+        cause: String,
+    },
 }
 
 /// A running application.
@@ -352,12 +358,16 @@ impl Node {
 
     async fn serve_and_stop(&self, mut signals: StopSignals) -> Result<(), ServeError> {
         let mut ended = self.parts.ended.clone();
-        let voter_failed = async {
+        let registry_failed = async {
             #[cfg(feature = "cluster")]
             if let Some(cluster) = self.shared().cluster.get() {
-                return cluster.voter_failed().await;
+                return tokio::select! {
+                    biased;
+                    cause = cluster.voter_failed() => ServeError::VoterStopped { cause },
+                    cause = cluster.registry_halted() => ServeError::RegistryHalted { cause },
+                };
             }
-            std::future::pending::<String>().await
+            std::future::pending::<ServeError>().await
         };
         let outcome = tokio::select! {
             () = signals.first() => Ok(()),
@@ -366,7 +376,7 @@ impl Node {
                 Ok(())
             }
             _ = ended.wait_for(|count| *count > 0) => Err(ServeError::ShardEnded),
-            cause = voter_failed => Err(ServeError::VoterStopped { cause }),
+            error = registry_failed => Err(error),
         };
         if let Err(error) = &outcome {
             tracing::error!(%error, "the node cannot continue");

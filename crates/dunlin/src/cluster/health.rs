@@ -68,6 +68,14 @@ impl ClusterHost {
         }
     }
 
+    /// Waits until this node can never use the registry again, and returns the cause.
+    pub(crate) async fn registry_halted(&self) -> String {
+        match self.links().map(Links::registry) {
+            Some(registry) => registry.halted().await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Why the voter of this node has stopped without being asked to; `None` while it runs, and on a node without a voter.
     pub(crate) fn voter_failure(&self) -> Option<String> {
         failure(&self.links()?.voter()?.registry().state().health)

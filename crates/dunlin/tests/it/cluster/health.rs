@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use dunlin::{App, ClusterConfig, Node, NotReady, ServeError, StartError, TestCluster, Timing, VoterConfig};
-use dunlin_registry::RegistryExt as _;
+use dunlin_registry::shared_log::{Entry, MemoryLog, Position, SharedLog as _};
+use dunlin_registry::{LogRegistry, RegistryExt as _};
 use tokio::net::TcpStream;
 
 use crate::health::ECHO_TIME;
@@ -37,6 +38,22 @@ async fn a_voter_that_stops_by_itself_ends_its_node_with_the_cause() {
         tokio::time::timeout(PATIENCE, async { tokio::join!(serving, failing) }).await.unwrap();
     let Err(ServeError::VoterStopped { cause }) = served else { panic!("{served:?}") };
     assert!(cause.contains("No such file"), "{cause}");
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_read_an_entry_of_the_registry_stops_with_the_cause_and_does_not_start_again() {
+    let log = MemoryLog::default();
+    let start = || {
+        let cluster = ClusterConfig::new("alone", "127.0.0.1:0").registry(LogRegistry::new(log.clone()));
+        echo().cluster(cluster).listen("127.0.0.1:0").start()
+    };
+    let node = start().await.unwrap();
+    log.exchange(Position::default(), vec![Entry::new(1, "damaged".into())]).await.unwrap().unwrap();
+    let served = tokio::time::timeout(PATIENCE, node.run_until_signal()).await.unwrap();
+    let Err(ServeError::RegistryHalted { cause }) = served else { panic!("{served:?}") };
+    assert!(cause.contains("of the registry's log is damaged"), "{cause}");
+    let refusal = start().await.unwrap_err();
+    assert!(format!("{refusal:?}").contains(&cause), "{refusal:?}");
 }
 
 #[tokio::test]
