@@ -21,7 +21,7 @@ use crate::name::split_name;
 use crate::payloads::{At, Key, Publish, ReadHistory, ReadMembers};
 use crate::position::Position;
 use crate::refusal;
-use crate::removal::Removal;
+use crate::removal::{Removal, UnconfirmedRemovals};
 use crate::store::HistoryStore;
 
 /// The channels of all nodes. Handlers, hooks and ticks take it as an argument; other code gets it by [`Node::extract`](dunlin::Node::extract).
@@ -33,6 +33,7 @@ pub struct Channels {
     cluster: Cluster,
     /// Those of this node.
     namespaces: Option<Arc<Namespaces>>,
+    confirms_removals: bool,
 }
 
 /// Items of a channel, oldest first.
@@ -276,9 +277,15 @@ impl Channels {
     /// # Errors
     ///
     /// Those of all methods; code 503 also if a node with channels or the registry cannot be reached for 6 s.
-    /// The nodes that were reached have removed the user then; repeat the call for the others.
+    /// The nodes that were reached have removed the user then; repeat the call for the others, or see
+    /// [`UnconfirmedRemovals`].
     pub async fn remove(&self, channel: &str, uid: &str) -> Result<usize> {
-        Box::pin(Removal::new(channel, uid).run(&self.cluster, self.namespaces.as_deref())).await
+        let removal = Removal::new(channel, uid);
+        if self.confirms_removals {
+            Box::pin(removal.run(&self.cluster, self.namespaces.as_deref())).await
+        } else {
+            Box::pin(removal.call_channel(&self.cluster)).await
+        }
     }
 
     /// The channels for which the store or the check of a permission has failed on this node in the last
@@ -320,13 +327,15 @@ impl Channels {
 
 impl Extract for Channels {
     fn extract(call: &mut Call) -> Result<Self> {
-        Ok(Self { cluster: Cluster::extract(call)?, namespaces: call.state() })
+        let confirms_removals = call.state::<UnconfirmedRemovals>().is_none();
+        Ok(Self { cluster: Cluster::extract(call)?, namespaces: call.state(), confirms_removals })
     }
 }
 
 impl FromApp for Channels {
     fn from_app(app: &AppParts) -> Result<Self> {
-        Ok(Self { cluster: Cluster::from_app(app)?, namespaces: app.state() })
+        let confirms_removals = app.state::<UnconfirmedRemovals>().is_none();
+        Ok(Self { cluster: Cluster::from_app(app)?, namespaces: app.state(), confirms_removals })
     }
 }
 

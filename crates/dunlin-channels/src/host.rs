@@ -27,7 +27,6 @@ use crate::name::{self, SERVICE_PREFIX};
 use crate::open::{OpenChannels, lock};
 use crate::patterns::claim;
 use crate::payloads::Outdate;
-use crate::position::Position;
 use crate::refusal;
 use crate::removal::RecentRemovals;
 use crate::rules::{Basis, ChannelRules, Grant};
@@ -193,14 +192,14 @@ impl Namespace {
             .increment(1);
     }
 
-    /// Whether the store works: the result of the last poll, or of a read while the node starts.
+    /// Whether the store works: the result of the last poll, or of an expiry while the node starts.
     pub(crate) fn check_store(self: Arc<Self>) -> BoxFuture<'static, Result<(), String>> {
         Box::pin(async move {
             let last_poll = lock(&self.host.stalls).last_poll();
             let (None, Some(store)) = (&last_poll, &self.store) else { return last_poll.unwrap_or(Ok(())) };
-            let name = format!("{}:$check", self.name);
-            let read = limited(store.read_after(&name, Position { number: 0, time_us: 0 })).await;
-            read.map(drop).map_err(|error| cause_of(&error))
+            // Every store gets this call anyway. A read would need a made-up key, which a store may reject.
+            let expired = limited(store.expire(&self.name, self.rules.history_age)).await;
+            expired.map_err(|error| cause_of(&error))
         })
     }
 

@@ -76,6 +76,7 @@ pub use self::limits::{
 pub use self::name::{NamespaceError, SERVICE_PREFIX, check_namespace, split_name};
 pub use self::patterns::PatternError;
 pub use self::position::{Position, PositionError};
+pub use self::removal::UnconfirmedRemovals;
 pub use self::rules::{ChannelRules, Grant};
 pub use self::setup::WithChannels;
 pub use self::store::{

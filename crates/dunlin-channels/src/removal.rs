@@ -28,6 +28,12 @@ pub(crate) struct Removal {
     uid: String,
 }
 
+/// Add this with [`App::state`](dunlin::App::state) to make [`Channels::remove`](crate::Channels::remove) ask
+/// only the channel's node, so that it succeeds while others are unreachable. A node that was paused or cut
+/// off can then keep serving the user.
+#[derive(Debug, Clone, Copy)]
+pub struct UnconfirmedRemovals;
+
 /// The removals that a running permission check may have missed, with their times.
 #[derive(Default)]
 pub(crate) struct RecentRemovals(Mutex<BTreeMap<Removal, Instant>>);
@@ -100,7 +106,8 @@ impl Removal {
         self.call_channel(cluster).await
     }
 
-    async fn call_channel(&self, cluster: &Cluster) -> Result<usize> {
+    /// Applies the removal on the node that has the channel.
+    pub(crate) async fn call_channel(&self, cluster: &Cluster) -> Result<usize> {
         let (namespace, key) = split_name(&self.channel)?;
         call_if_open(cluster, namespace, "remove", &Remove { key: key.to_owned(), uid: self.uid.clone() })
             .await

@@ -40,6 +40,8 @@ pub struct ChannelRules {
     pub(crate) basis: Basis,
     pub(crate) patterns: Option<Arc<Patterns>>,
     pub(crate) recheck_every: Option<Duration>,
+    pub(crate) rechecks_at_renewal: bool,
+    pub(crate) hides_erasures: bool,
     pub(crate) info_claims: Vec<String>,
     pub(crate) history_count: usize,
     pub(crate) history_age: Duration,
@@ -106,6 +108,8 @@ impl ChannelRules {
             basis: Basis::Application,
             patterns: None,
             recheck_every: None,
+            rechecks_at_renewal: true,
+            hides_erasures: false,
             info_claims: Vec::new(),
             history_count: 0,
             history_age: HISTORY_AGE_DEFAULT,
@@ -177,6 +181,20 @@ impl ChannelRules {
     /// Also checks the permission of each subscriber again in this interval, of at least a second.
     pub fn recheck_every(mut self, interval: Duration) -> Self {
         self.recheck_every = Some(interval.max(Duration::from_secs(1)));
+        self
+    }
+
+    /// Sets whether the check of [`allow`](Self::allow) runs again when a subscriber renews its login. Turn it
+    /// off if the client's `data` is a ticket that works once. Default `true`.
+    pub const fn recheck_at_renewal(mut self, rechecks: bool) -> Self {
+        self.rechecks_at_renewal = rechecks;
+        self
+    }
+
+    /// Keeps the notices of erasures from clients of release `84bf08c`, which take them for items. Each
+    /// erasure then makes all subscribers recover, and only newer clients get the notice with that.
+    pub const fn hide_erasures(mut self) -> Self {
+        self.hides_erasures = true;
         self
     }
 

@@ -105,6 +105,7 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
         .rooms_per_session_max(rules.subscriptions_max)
         .rooms_per_minute_max(rules.subscriptions_max.saturating_mul(OPENS_PER_SUBSCRIPTION))
         .keeps_sessions()
+        .removes_at_once()
         .light()
         .mailbox(MAILBOX_LEN)
         .idle(namespace.idle())
@@ -112,10 +113,12 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
     let rooms = match rules.basis {
         Basis::Nothing => rooms.on_logout(report_logout),
         Basis::Entrance => rooms,
-        Basis::User => rooms.leaves_at_logout(),
         Basis::Patterns => rooms.leaves_at_logout().on_renewal(report_renewal, true),
         // Its check may set values itself.
-        Basis::Application => rooms.leaves_at_logout().on_renewal(report_renewal, false),
+        Basis::Application if rules.rechecks_at_renewal => {
+            rooms.leaves_at_logout().on_renewal(report_renewal, false)
+        }
+        Basis::User | Basis::Application => rooms.leaves_at_logout(),
     };
     let checked = namespace.clone();
     let rooms = match namespace.store {

@@ -125,6 +125,10 @@ impl RoomStore for Postgres {
         Ok(self.room_state(service, key).await?.map_or(Ok(false), |row| column(&row, 0))?)
     }
 
+    async fn check_health(&self, service: &str, _key: Option<&str>) -> Result<(), RoomStoreError> {
+        self.contains(service, "$check").await.map(drop)
+    }
+
     async fn stored_token(&self, service: &str, key: &str) -> Result<Option<RoomToken>, RoomStoreError> {
         let Some(row) = self.room_state(service, key).await? else { return Ok(None) };
         let bytes = column::<&[u8]>(&row, 1)?.try_into().map_err(|_| Failure::Invalid("token"))?;

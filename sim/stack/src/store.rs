@@ -187,6 +187,10 @@ impl RoomStore for Store {
         .await
     }
 
+    async fn check_health(&self, service: &str, _key: Option<&str>) -> Result<(), RoomStoreError> {
+        self.contains(service, "$check").await.map(drop)
+    }
+
     async fn stored_token(&self, service: &str, key: &str) -> Result<Option<RoomToken>, RoomStoreError> {
         let room = name(service, key);
         self.execute(Duration::ZERO, move |state| Ok(state.rows.get(&room).map(|row| row.id.token))).await

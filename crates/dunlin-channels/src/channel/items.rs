@@ -15,7 +15,7 @@ use crate::history::History;
 use crate::item::{Body, Item, Published};
 use crate::limits::{KEEP_AGE, PAGE_COUNT_MAX, POSITION_DELAY, STORE_PAUSE};
 use crate::open::lock;
-use crate::payloads::{At, Push, ReadHistory, SendItem};
+use crate::payloads::{At, Push, ReadHistory, SendItem, position_only};
 use crate::position::Position;
 use crate::store::StoreFuture;
 use crate::{pages, refusal};
@@ -31,7 +31,7 @@ impl Channel {
     }
 
     /// Lets a channel without members stay for the age of its history, unless a store has that. Clients can
-    /// open many empty channels, so their number is limited.
+    /// open many empty channels, so their number is limited, and they give way to new ones.
     pub(super) fn keep_position(&mut self, room: &Room) {
         let Some(Place { namespace, .. }) = &self.place else { return };
         let rules = &namespace.rules;
@@ -42,6 +42,8 @@ impl Channel {
         if is_empty && self.members.session_count() == 0 {
             self.quiet = place.or_else(|| namespace.quiet.clone().try_acquire_owned().ok());
         }
+        // An eviction sets the idle time, too. None can follow this, unless the channel is still expendable.
+        room.set_expendable(self.quiet.is_some());
         let stays = !is_empty || self.quiet.is_some();
         room.set_idle(if stays {
             namespace.idle().max(namespace.rules.history_age)
@@ -112,7 +114,11 @@ impl Channel {
         if self.rechecks.is_some() && !entry.has_content() {
             self.drop_held();
         }
-        self.push(room, Push::Item(&entry.json))?;
+        if self.place()?.namespace.rules.hides_erasures && !entry.has_content() {
+            self.push(room, Push::Item(&position_only(entry.position)))?;
+        } else {
+            self.push(room, Push::Item(&entry.json))?;
+        }
         let namespace = &self.place()?.namespace;
         namespace.items.increment(1);
         let was_empty = namespace.host.open.change(&self.history, |history| {

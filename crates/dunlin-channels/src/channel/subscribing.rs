@@ -127,6 +127,7 @@ impl Channel {
                 (Some(older), None) => Box::pin(namespace.read_older(&ask, older)).await?,
             };
         permit.check(self.place()?, session)?;
+        ask.omits_notices = namespace.rules.hides_erasures && !ask.pages;
         let (answer, result) = self.current(|history| pages::subscription(history, window.as_ref(), &ask))?;
         // A member that has left during this call would keep its subscription.
         if self.members.subscription(session.id()).is_some() && !room.contains(session) {
@@ -141,6 +142,7 @@ impl Channel {
             _ => self.checked_at.min(Some(permit.began)),
         };
         if namespace.rules.basis == Basis::Application
+            && namespace.rules.rechecks_at_renewal
             && permit.claims.is_some_and(|claims| Some(claims) != session.get())
         {
             // The renewal has not found this channel among the rooms of the session.

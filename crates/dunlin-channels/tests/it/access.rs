@@ -251,6 +251,21 @@ async fn permissions_are_checked_again_only_in_doubt_and_at_a_bounded_rate() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removal_succeeds_while_another_node_is_unreachable_only_if_it_is_unconfirmed() {
+    for (is_confirmed, expected) in [(true, Err(503)), (false, Ok(1))] {
+        let (bans, mut cluster) = (Arc::<Bans>::default(), TestCluster::new());
+        let app =
+            if is_confirmed { bans.app() } else { bans.app().state(dunlin_channels::UnconfirmedRemovals) };
+        cluster.start("host", app).await.unwrap();
+        let _eve = Member::subscribed(cluster.node("host"), "eve").await;
+        cluster.start("other", bans.app()).await.unwrap();
+        cluster.settle().await;
+        cluster.cut("host", "other");
+        assert_eq!(bans.ban(cluster.node("host"), "eve").await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_removal_outlasts_the_death_of_another_node() {
     let bans = Arc::<Bans>::default();
     let (mut cluster, nodes) = three(|| bans.app()).await;

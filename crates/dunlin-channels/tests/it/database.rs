@@ -21,9 +21,11 @@ use crate::support::{Events, HOUR, Line, Member, bodies, bodies_of, channels, ch
 
 /// The items of each channel, with item 0.
 #[derive(Default)]
-struct Database {
+pub(crate) struct Database {
     channels: BTreeMap<String, Vec<Published>>,
-    is_paused: bool,
+    pub(crate) is_paused: bool,
+    /// Seconds until an item is committed.
+    pub(crate) append_time: f64,
     /// Whether pages of new items lack their first one.
     has_holes: bool,
     last_us: u64,
@@ -56,14 +58,14 @@ impl Database {
 }
 
 #[derive(Clone, Default)]
-struct Store {
+pub(crate) struct Store {
     database: Arc<Mutex<Database>>,
     /// Whether all calls of the node with this clone fail.
     is_cut: Arc<AtomicBool>,
 }
 
 impl Store {
-    fn lock(&self) -> MutexGuard<'_, Database> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Database> {
         self.database.lock().unwrap()
     }
 
@@ -86,9 +88,16 @@ impl Store {
 
 impl HistoryStore for Store {
     fn append<'a>(&'a self, channel: &'a str, item: &'a Item) -> StoreFuture<'a, Appended> {
-        self.run(|database| {
+        let time = self.lock().append_time;
+        let appending = self.run(|database| {
             let previous = database.items(channel).last().map(|last| last.position);
             Appended { position: database.add(channel, item.clone()), previous }
+        });
+        Box::pin(async move {
+            if time > 0.0 {
+                pause(time).await;
+            }
+            appending.await
         })
     }
 
@@ -111,6 +120,7 @@ impl HistoryStore for Store {
         channel: &'a str,
         position: Position,
     ) -> StoreFuture<'a, Option<Vec<Published>>> {
+        assert!(!channel.contains('$'), "a store with typed keys would reject {channel}");
         self.run(move |database| {
             let has_holes = database.has_holes;
             let mut items = database.items(channel).iter().skip_while(|item| item.position != position);

@@ -163,6 +163,17 @@ async fn a_renewal_runs_the_check_of_the_application_with_the_new_claims() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_ticket_that_works_once_outlasts_a_renewal_that_is_not_rechecked() {
+    let decisions = Decisions::default();
+    let (_cluster, nodes) = three(|| chat(decisions.rules().recheck_at_renewal(false))).await;
+    decisions.set(Some(true));
+    let mut ann = in_many(&nodes[0], json!({})).await;
+    decisions.set(None);
+    renew(&ann, json!({"claims": {"exp": 2}})).await;
+    assert_eq!((ann.pushed("$room.left").await.len(), decisions.set(None).len()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn renewals_in_a_row_share_their_checks() {
     let decisions = Decisions::default();
     let node = chat(decisions.rules()).local().await.unwrap();

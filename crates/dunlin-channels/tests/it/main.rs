@@ -9,6 +9,7 @@ mod database;
 mod erasure;
 mod items;
 mod logins;
+mod order;
 mod overlap;
 mod pages;
 mod passing;

@@ -50,7 +50,7 @@ fn app(rules: ChannelRules) -> App {
 }
 
 /// Runs a test with the gate of its clients, and a node that has channels.
-async fn in_each_layout(app: impl Fn() -> App, test: impl AsyncFn(&Arc<Node>, &Arc<Node>)) {
+pub(crate) async fn in_each_layout(app: impl Fn() -> App, test: impl AsyncFn(&Arc<Node>, &Arc<Node>)) {
     let node = app().local().await.unwrap();
     test(&node, &node).await;
     let (_cluster, nodes) = three(&app).await;

@@ -94,6 +94,26 @@ async fn empty_channels_take_at_most_half_of_the_places_and_end_in_time() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_empty_channel_without_members_gives_way_to_a_new_one_and_no_other_does() {
+    let node = chat(ChannelRules::anyone().history(10, HOUR).channels_max(20)).local().await.unwrap();
+    let ann = Member::connect(&node, "", false).await;
+    let call = async |method, key: u32| ann.call(method, json!({"key": key.to_string()})).await.map(drop);
+    for key in 0..10 {
+        assert_eq!((call("subscribe", key).await, call("unsubscribe", key).await), (Ok(()), Ok(())));
+    }
+    pause(70.0).await;
+    call("subscribe", 0).await.unwrap();
+    channels(&node).publish("chat:1", &Line(1)).await.unwrap();
+    for key in 100..118 {
+        assert_eq!(call("subscribe", key).await, Ok(()), "{key}");
+    }
+    assert_eq!(call("subscribe", 118).await, Err(503));
+    pause(1.0).await;
+    let open = node.open_rooms();
+    assert!(open.len() == 20 && ["0", "1"].iter().all(|key| open.iter().any(|room| room.key() == *key)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_publish_names_many_channels_and_reports_each() {
     let (_cluster, nodes) = three(|| chat(ChannelRules::anyone().history(9, HOUR))).await;
     let mut names: Vec<_> = (0..300).map(|key| format!("chat:{key}")).collect();

@@ -63,6 +63,12 @@ impl RoomDirectory {
         self.mover.carry_timeout = CARRY_TIMEOUT.saturating_mul(factor);
     }
 
+    /// Sets whether a room of this owner that fails to open with code 503 is tried on a second host. It is by
+    /// default.
+    pub const fn set_retries_opening(&mut self, retries: bool) {
+        self.owner.retries_opening = retries;
+    }
+
     /// The host that has sent the room of [`RoomOutput::Begin`].
     #[must_use]
     pub fn sender_of(&self, room: &RoomId) -> Option<NodeId> {

@@ -48,6 +48,8 @@ pub(super) struct Owner {
     /// Rooms that are being opened, by the time at which the owner tries another host.
     opening: BTreeSet<(Time, RoomKey)>,
     newest: RoomToken,
+    /// Whether a room that fails to open with 503 is tried on a second host.
+    pub(super) retries_opening: bool,
     /// Messages to other nodes and to this one.
     pub(super) out: VecDeque<(NodeId, RoomMessage)>,
 }
@@ -145,6 +147,7 @@ impl Owner {
             waiting_until: None,
             opening: BTreeSet::new(),
             newest: RoomToken::new(0, 0),
+            retries_opening: true,
             out: VecDeque::new(),
         }
     }
@@ -230,7 +233,8 @@ impl Owner {
     /// A host could not open a room. If the host may be the cause, a fit one tries too.
     fn handle_failed(&mut self, now: Time, host: NodeId, key: &RoomKey, error: RoomError) {
         let is_fit = |other: NodeId| other != host && !self.unfit.avoids(other, &key.service);
-        let may_succeed = error.code == UNAVAILABLE && self.takers(&key.service).any(is_fit);
+        let may_succeed =
+            self.retries_opening && error.code == UNAVAILABLE && self.takers(&key.service).any(is_fit);
         match self.entry_mut(key).and_then(|entry| entry.opening.as_mut()) {
             Some(opening) if may_succeed && !opening.is_second => {
                 opening.failure = Some(error);

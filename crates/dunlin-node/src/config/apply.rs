@@ -118,6 +118,8 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
         gate.shards = config.node.shards;
         gate.room_threads = config.node.room_threads;
         gate.saves_format_1 = config.node.saves_format_1;
+        gate.forwarded_calls_on_workers = config.node.forwarded_calls_on_workers;
+        gate.retries_opening = config.cluster.retries_opening;
         set_gate(&config.clients, gate);
     });
     if let Some(versions) = &config.clients.api_versions {
@@ -174,6 +176,7 @@ fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
     gate.inflated_len_max = clients.inflated_len_max.len();
     gate.compress_from = clients.compress_from.map(super::units::Size::len);
     gate.unanswered_max = clients.unanswered_max;
+    gate.strict_call_order = clients.strict_call_order;
     gate.rooms_per_minute_max = clients.rooms_per_minute_max;
     gate.send_queue = SendQueue {
         bytes_max: u32::try_from(clients.send_queue_bytes_max.0).unwrap_or(u32::MAX),
@@ -189,8 +192,9 @@ fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
     gate.upgrade_headers_len_max = clients.upgrade_headers_len_max.len();
     gate.websocket_path.clone_from(&clients.websocket_path);
     gate.origin = match &*clients.origins {
-        [] => OriginPolicy::SameHost,
         origins if origins.iter().any(|origin| origin == "*") => OriginPolicy::Any,
+        origins if clients.origins_exact => OriginPolicy::Exact(origins.to_vec()),
+        [] => OriginPolicy::SameHost,
         origins => OriginPolicy::List(origins.to_vec()),
     };
     gate.connections_max = clients.connections_max.0.and_then(|max| usize::try_from(max).ok());
@@ -262,6 +266,23 @@ mod tests {
         assert_eq!(gate.origin, OriginPolicy::List(vec!["https://a.example".to_owned()]));
         assert_eq!(gate.connections_max, Some(3));
         assert_eq!(gate.send_queue.when_full, dunlin::WhenFull::DropOldest);
+    }
+
+    #[test]
+    fn an_exact_list_of_origins_admits_neither_apps_nor_the_gate_itself() {
+        for is_exact in [false, true] {
+            let settings = format!("origins = ['https://game.example']\norigins_exact = {is_exact}");
+            let mut gate = GateConfig::default();
+            set_gate(&toml::from_str(&settings).unwrap(), &mut gate);
+            let allows = |origin| gate.origin.allows(origin, Some("gate.example"));
+            assert!(allows(Some("https://game.example")) && allows(None));
+            assert!(!allows(Some("https://evil.example")));
+            for origin in
+                ["capacitor://localhost", "tauri://localhost", "app://other", "https://gate.example"]
+            {
+                assert_eq!(allows(Some(origin)), !is_exact, "{origin}");
+            }
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use dunlin::App;
-use dunlin_channels::{ChannelRules, WithChannels as _, check_namespace};
+use dunlin_channels::{ChannelRules, UnconfirmedRemovals, WithChannels as _, check_namespace};
 use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -38,6 +38,12 @@ pub struct ChannelSection {
     /// Interval in which all permissions are checked again, at least 1s. Unless set, only a renewed login is.
     #[serde(default)]
     pub recheck_every: Option<Time>,
+    /// Whether `url` is asked again when a subscriber renews its login. Turn it off if `data` is a ticket that works once.
+    #[serde(default = "yes")]
+    pub recheck_at_renewal: bool,
+    /// Whether the notices of erasures are kept from clients of release `84bf08c`, which take them for items.
+    #[serde(default)]
+    pub hide_erasures: bool,
     /// Claims that presence shows of a user, unless the application's reply has an `info`.
     #[serde(default, deserialize_with = "list")]
     pub info_claims: Vec<String>,
@@ -127,6 +133,10 @@ fn age<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Time, D::Error> {
     }
 }
 
+const fn yes() -> bool {
+    true
+}
+
 const fn history_age() -> Time {
     Time(HOUR)
 }
@@ -147,6 +157,7 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
 
 /// Adds the namespaces to an application, in the place of those with the same names.
 pub(super) fn apply(app: App, config: &Config) -> anyhow::Result<App> {
+    let app = if config.cluster.confirms_removals { app } else { app.state(UnconfirmedRemovals) };
     config.channels.iter().try_fold(app, |app, (name, section)| {
         let rules = section.rules(name).with_context(|| format!("cannot set up the channels of {name}"))?;
         Ok(app.channels(name, rules))
@@ -247,6 +258,8 @@ impl ChannelSection {
         };
         let mut rules =
             rules.history(self.history, self.history_age.0).info_claims(&texts(&self.info_claims));
+        rules = rules.recheck_at_renewal(self.recheck_at_renewal);
+        rules = if self.hide_erasures { rules.hide_erasures() } else { rules };
         rules = if self.stored { rules.stored() } else { rules };
         rules = if self.presence { rules.presence() } else { rules };
         rules = if self.may_send { rules.may_send() } else { rules };

@@ -77,6 +77,8 @@ pub struct NodeSection {
     pub room_threads: usize,
     /// Whether rooms that need format 2 are saved in format 1 as well, for a rollback to release `b0d6e39`.
     pub saves_format_1: bool,
+    /// Whether calls from other gates continue on the workers after an `await`, for handlers that compute for long. Otherwise they stay on the thread of their link.
+    pub forwarded_calls_on_workers: bool,
     /// Threads for links between nodes with their calls, and as many for everything else; 0 is one for every two cores, since each core also has a shard.
     pub workers: usize,
 }
@@ -119,6 +121,8 @@ pub struct ClientsSection {
     /// Maximum number of unanswered messages of a session. Beyond it the client is read only to find
     /// late requests. Calls to channels do not count.
     pub unanswered_max: u16,
+    /// Whether a session's later calls wait for each of its calls to a channel, even while the store is stalled. Otherwise they wait only for writes, and for at most 250 ms. The same for every node.
+    pub strict_call_order: bool,
     /// Maximum number of rooms that a session opens in a minute. Nodes with rooms check it, also those without clients.
     pub rooms_per_minute_max: usize,
     /// Maximum number of bytes in the send queue of a client.
@@ -143,6 +147,8 @@ pub struct ClientsSection {
     /// Origins of web pages that may connect, such as `https://game.example`, or `*` for all. If empty, only pages from the same host.
     #[serde(deserialize_with = "list")]
     pub origins: Vec<String>,
+    /// Whether only the origins in `clients.origins` may connect. Otherwise so may the gate's own origin, and apps with a scheme of their own.
+    pub origins_exact: bool,
     /// Maximum number of connections. With `none` the limit is the number of file descriptors, less a reserve.
     pub connections_max: Limit,
     /// Maximum number of connections from one public address; a /64 network of IPv6 counts as one address.
@@ -237,6 +243,10 @@ pub struct ClusterSection {
     pub tls: Option<ClusterTlsSection>,
     /// Whether the node gives sessions, rooms and channels to other nodes while it has more than its share.
     pub balance: bool,
+    /// Whether a room that fails to open with code 503 is tried on a second node, so that its `#[init]` can run twice. The same for every node.
+    pub retries_opening: bool,
+    /// Whether a removal from a channel waits for all nodes, and fails while one is unreachable. Otherwise a node that was cut off can keep serving the user.
+    pub confirms_removals: bool,
     /// Master of a cluster of Go's nano that the node joins, `host:port`.
     pub nano_master: Option<String>,
     /// Interval at which nodes of Go's nano send heartbeats.
@@ -403,6 +413,7 @@ impl Default for NodeSection {
             shards: gate.shards,
             room_threads: gate.room_threads,
             saves_format_1: gate.saves_format_1,
+            forwarded_calls_on_workers: gate.forwarded_calls_on_workers,
             workers: 0,
         }
     }
@@ -427,6 +438,7 @@ impl Default for ClientsSection {
             inflated_len_max: size(gate.inflated_len_max),
             compress_from: gate.compress_from.map(size),
             unanswered_max: gate.unanswered_max,
+            strict_call_order: gate.strict_call_order,
             rooms_per_minute_max: gate.rooms_per_minute_max,
             send_queue_bytes_max: Size(gate.send_queue.bytes_max.into()),
             send_queue_packets_max: gate.send_queue.packets_max,
@@ -438,6 +450,7 @@ impl Default for ClientsSection {
             resume_trust_reloads: false,
             websocket_path: gate.websocket_path,
             origins: Vec::new(),
+            origins_exact: false,
             connections_max: Limit(gate.connections_max.and_then(|max| u32::try_from(max).ok())),
             connections_per_address_max: Limit(gate.connections_per_address_max),
             connections_per_private_address_max: Limit(gate.connections_per_private_address_max),
@@ -469,6 +482,8 @@ impl Default for ClusterSection {
             etcd: None,
             tls: None,
             balance: false,
+            retries_opening: GateConfig::default().retries_opening,
+            confirms_removals: true,
             nano_master: None,
             nano_heartbeat: Time(nano_heartbeat),
             timing: TimingSection::default(),

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 /// Which web pages may connect. Other clients are always allowed, since they could send any Origin. They send none, or one with a scheme
-/// that no web page has, such as `weapp://`.
+/// that no web page has, such as `weapp://`; only [`Exact`](Self::Exact) checks those.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum OriginPolicy {
@@ -17,6 +17,9 @@ pub enum OriginPolicy {
     List(Vec<String>),
     /// All pages, including sandboxed and local ones (origin `null`).
     Any,
+    /// Only these origins, and clients that send none. Unlike with [`List`](Self::List), the gate's own origin and those of
+    /// apps have to be listed. Use it if the gate's host also serves pages that you do not trust, such as uploads.
+    Exact(Vec<String>),
 }
 
 impl OriginPolicy {
@@ -38,18 +41,19 @@ impl OriginPolicy {
         let Some(origin) = origin else { return true };
         let Some(origin) = Origin::parse(origin) else { return *self == Self::Any };
         let host = host.and_then(split_authority);
+        let is_listed = |list: &[String]| {
+            list.iter().filter_map(|allowed| Origin::parse(allowed)).any(|allowed| allowed.equals(&origin))
+        };
         match self {
             Self::Any => true,
+            Self::Exact(list) => is_listed(list),
             Self::SameHost | Self::List(_) if !is_of_browsers(origin.scheme) => true,
             Self::SameHost => host.is_some_and(|(name, port)| {
                 let is_port = port.is_none_or(|port| origin.port == Some(port));
                 (origin.name.eq_ignore_ascii_case(name) && is_port)
                     || (is_loopback(origin.name) && is_loopback(name))
             }),
-            Self::List(allowed) => {
-                let mut allowed = allowed.iter().filter_map(|allowed| Origin::parse(allowed));
-                allowed.any(|allowed| allowed.equals(&origin)) || host.is_some_and(|host| origin.is_own(host))
-            }
+            Self::List(list) => is_listed(list) || host.is_some_and(|host| origin.is_own(host)),
         }
     }
 

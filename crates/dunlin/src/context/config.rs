@@ -37,6 +37,13 @@ pub struct GateConfig {
     /// Whether rooms that need format 2 are saved in format 1 as well, which allows a rollback to release
     /// `b0d6e39`. Default `false`: only while a node of that release has their service.
     pub saves_format_1: bool,
+    /// Whether a room that fails to open with code 503 is tried once more, on another node. Its `#[init]` can
+    /// then run twice for one call. Set it alike on all nodes with rooms. Default `true`.
+    pub retries_opening: bool,
+    /// Whether calls from other gates continue on the workers of the application's runtime after an `await`.
+    /// That suits handlers that compute for long. Default `false`: they stay on the thread of their link,
+    /// which costs less.
+    pub forwarded_calls_on_workers: bool,
     /// Number of this node in session ids, 0 to 1023. Default 0. A node in a cluster gets its number from the registry.
     pub node: u16,
     /// Interval of heartbeats. A client that sends nothing for two and a half intervals is disconnected. Clients get the interval in whole seconds, at
@@ -70,6 +77,10 @@ pub struct GateConfig {
     /// Maximum number of messages of one session that run or wait. While there are as many, the client is read only to find
     /// requests whose time is running out. Calls to channels do not count. Default 128.
     pub unanswered_max: u16,
+    /// Whether a session's later calls wait for each of its calls to a channel, however long that takes. A slow
+    /// permission check or a stalled store then delays them all. Default `false`: they wait only for `send`,
+    /// `pass` and `set_info`, and for at most 250 ms.
+    pub strict_call_order: bool,
     /// Maximum number of rooms that one session opens in a minute: clients choose keys, and each new one costs memory and an `#[init]`. It is checked on the
     /// nodes that have the service. Default 10.
     pub rooms_per_minute_max: usize,
@@ -111,6 +122,8 @@ impl Default for GateConfig {
             room_threads: 0,
             room_threads_end_with_node: false,
             saves_format_1: false,
+            retries_opening: true,
+            forwarded_calls_on_workers: false,
             node: 0,
             heartbeat_interval: Duration::from_secs(30),
             handshake_timeout: Duration::from_secs(10),
@@ -125,6 +138,7 @@ impl Default for GateConfig {
             inflated_len_max: dunlin_wire::INFLATED_LEN_MAX_DEFAULT,
             compress_from: None,
             unanswered_max: 128,
+            strict_call_order: false,
             rooms_per_minute_max: 10,
             messages_per_second_max: Some(1_000),
             messages_burst_max: 2_000,
@@ -188,8 +202,13 @@ pub(crate) struct EdgeLimits {
     pub(crate) inflated_len_max: usize,
     pub(crate) compress_from: Option<usize>,
     pub(crate) unanswered_max: u16,
+    pub(crate) strict_call_order: bool,
     pub(crate) rooms_per_minute_max: usize,
     pub(crate) saves_format_1: bool,
+    #[cfg(feature = "cluster")]
+    pub(crate) retries_opening: bool,
+    #[cfg(feature = "cluster")]
+    pub(crate) forwarded_calls_on_workers: bool,
     pub(crate) flood: FloodLimit,
     pub(crate) send_queue: SendQueue,
     pub(crate) resume: Option<ResumeLimits>,
@@ -219,8 +238,13 @@ impl EdgeLimits {
             inflated_len_max: config.inflated_len_max.max(config.packet_body_in_max),
             compress_from: config.compress_from,
             unanswered_max: config.unanswered_max.max(1),
+            strict_call_order: config.strict_call_order,
             rooms_per_minute_max: config.rooms_per_minute_max,
             saves_format_1: config.saves_format_1,
+            #[cfg(feature = "cluster")]
+            retries_opening: config.retries_opening,
+            #[cfg(feature = "cluster")]
+            forwarded_calls_on_workers: config.forwarded_calls_on_workers,
             flood: FloodLimit::new(config.messages_per_second_max, config.messages_burst_max),
             send_queue: config.send_queue,
             resume: config

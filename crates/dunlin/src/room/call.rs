@@ -401,7 +401,7 @@ impl RoomHost {
         token: RoomToken,
         origin: Origin,
     ) -> Result<Room> {
-        rooms.check_space(self.table.options.rooms_max)?;
+        rooms.make_space(self.table.options.rooms_max)?;
         if rooms.by_key.contains_key(&key) {
             return Err(refusal::no_host("an earlier room with this key has not ended"));
         }
@@ -426,14 +426,26 @@ impl RoomHost {
 }
 
 impl Rooms {
-    /// Whether another room may be opened.
-    fn check_space(&self, rooms_max: usize) -> Result<()> {
+    /// Returns an error unless another room may be opened.
+    fn make_space(&mut self, rooms_max: usize) -> Result<()> {
         if self.is_stopping {
             return Err(refusal::no_host("the node is stopping"));
         }
-        if self.by_key.len() >= rooms_max {
+        if self.by_key.len() >= rooms_max && !self.evict_one() {
             return Err(refusal::no_host("the node has too many rooms"));
         }
         Ok(())
+    }
+
+    /// Lets an expendable room without members end. Its own task decides that, so a call that is on its way
+    /// to it is not lost. The limit is exceeded by one room until then.
+    fn evict_one(&mut self) -> bool {
+        while let Some(key) = self.expendable.pop_first() {
+            if let Some(room) = self.by_key.get(&key).filter(|room| room.count() == 0) {
+                room.set_idle(Duration::ZERO);
+                return true;
+            }
+        }
+        false
     }
 }

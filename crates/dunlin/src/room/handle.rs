@@ -34,7 +34,7 @@ use super::parking::Parking;
 use super::refusal;
 use super::schedule::Schedule;
 use super::session_rooms::SessionRooms;
-use super::state::{EndReason, Entered, Full, Left, Member, Next, Role, RoomState};
+use super::state::{EndReason, Entered, Full, Left, Member, Next, Parting, Role, RoomState};
 use super::stay::Stay;
 use super::table::Table;
 use crate::context::AppContext;
@@ -211,11 +211,23 @@ impl Room {
     /// `false`: the session is not in the room.
     ///
     /// In a room with synchronized state, the session first gets its parts as they are after the current call,
-    /// tick or hook, and the events that wait for that round. A session that enters with the current call
-    /// gets its answer, and leaves after it.
+    /// tick or hook, and the events that wait for that round. **That includes what the handler changes after
+    /// the removal**; use [`remove_at_once`](Self::remove_at_once) if the session must not see it. A session
+    /// that enters with the current call gets its answer, and leaves after it.
     pub fn remove(&self, session: &Session) -> bool {
-        let is_entering = !self.is_built_in() && self.lock().state.remove_entrant(session.id().get());
-        is_entering || self.leave(session, Left::Removed)
+        self.remove_with(session, self.0.table.options.parting)
+    }
+
+    /// Same as [`remove`](Self::remove), but without a last state: the session gets no further patch, and
+    /// none of the events that wait for the next round.
+    pub fn remove_at_once(&self, session: &Session) -> bool {
+        self.remove_with(session, Parting::AtOnce)
+    }
+
+    fn remove_with(&self, session: &Session, parting: Parting) -> bool {
+        let is_entering =
+            !self.is_built_in() && self.lock().state.remove_entrant(session.id().get(), parting);
+        is_entering || self.leave_with(session, Left::Removed, parting)
     }
 
     /// Ends the room after the current call, tick or hook. The members receive [`RoomEnded`]. Waiting calls
@@ -234,6 +246,22 @@ impl Room {
     pub fn set_idle(&self, time: Duration) {
         self.lock().state.set_idle(time);
         self.wake();
+    }
+
+    /// Sets whether the room gives way when its node has [`rooms_max`](crate::service::RoomMount::rooms_max)
+    /// rooms and needs another one. If it has no members then, its [idle time](Self::set_idle) becomes zero.
+    /// The mark lasts until that moment, or until the room moves.
+    pub fn set_expendable(&self, is_expendable: bool) {
+        let mut rooms = self.0.table.lock();
+        // A clone may outlive the room, whose key then belongs to another one.
+        if rooms.by_key.get(self.key()) != Some(self) {
+            return;
+        }
+        if is_expendable {
+            rooms.expendable.insert(self.0.key.clone());
+        } else {
+            rooms.expendable.remove(self.key());
+        }
     }
 }
 
@@ -265,7 +293,7 @@ impl Room {
         self.lock().state.is_settled()
     }
 
-    /// Whether the framework itself has the service, as for channels. A removal takes access away at once there.
+    /// Whether the framework itself has the service, as for channels.
     fn is_built_in(&self) -> bool {
         self.service().starts_with('$')
     }
@@ -322,16 +350,20 @@ impl Room {
 
     /// Ends an entering call: a session that its handler has removed leaves now.
     pub(super) fn finish_entry(&self, session: &Session) {
-        let is_removed = self.lock().state.finish_entry();
-        if is_removed {
-            self.leave(session, Left::Removed);
+        let removal = self.lock().state.finish_entry();
+        if let Some(parting) = removal {
+            self.leave_with(session, Left::Removed, parting);
         }
     }
 
     /// Removes a member or a spectator, if the session is one.
     pub(super) fn leave(&self, session: &Session, why: Left) -> bool {
+        self.leave_with(session, why, self.0.table.options.parting)
+    }
+
+    fn leave_with(&self, session: &Session, why: Left, parting: Parting) -> bool {
         let mut event = RoomLeft::new(&self.0.table.name, self.key(), why);
-        let has_last_round = event.is_some() && !self.is_built_in();
+        let has_last_round = event.is_some() && parting == Parting::WithLastState;
         // It is locked first, so that the room's task finds the last round before it runs `#[left]`.
         let inbox = if has_last_round { self.open_inbox() } else { self.inbox() };
         let Some(role) = self.lock().state.remove(session.id().get(), why) else { return false };

@@ -16,7 +16,7 @@ use super::limits::EXPIRE_EVERY;
 use super::lobby::seats;
 use super::logout::{OnLogout, OnRenewal};
 use super::packed::PackedRoom;
-use super::state::Left;
+use super::state::{Left, Parting};
 use super::store::holds::keep_holding;
 use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn, routes};
 use super::table::{Options, Table};
@@ -182,6 +182,22 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     #[must_use]
     pub fn keeps_sessions(mut self) -> Self {
         self.options.replaces_sessions = false;
+        self
+    }
+
+    /// Sends no last state to sessions that are removed or replaced: each [`Room::remove`] acts like
+    /// [`Room::remove_at_once`].
+    #[must_use]
+    pub fn removes_at_once(mut self) -> Self {
+        self.options.parting = Parting::AtOnce;
+        self
+    }
+
+    /// Sends a member no synchronized state at all while one of its parts fails, so its handle is not live
+    /// meanwhile. By default the other parts continue, and `$failed` in the value names the failed one.
+    #[must_use]
+    pub fn syncs_all_or_nothing(mut self) -> Self {
+        self.options.syncs_all_or_nothing = true;
         self
     }
 

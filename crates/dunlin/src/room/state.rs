@@ -40,6 +40,15 @@ pub enum Left {
     Released,
 }
 
+/// What a removed session gets before the notice of its removal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Parting {
+    /// A last round of the synchronized state, with the events that wait for it.
+    WithLastState,
+    /// Nothing.
+    AtOnce,
+}
+
 /// Why a room ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EndReason {
@@ -119,9 +128,9 @@ pub(super) struct RoomState<M> {
     spectators: BTreeMap<u64, M>,
     /// Whether a spectator has left since the last [`next`](Self::next).
     has_spectator_left: bool,
-    /// The admitted session that is no member, until its call has had its effect, and whether the
-    /// application has removed it meanwhile.
-    entrant: Option<(M, bool)>,
+    /// The admitted session that is no member, until its call has had its effect, and how it
+    /// leaves if the application has removed it meanwhile.
+    entrant: Option<(M, Option<Parting>)>,
     members_max: usize,
     seats: Reservations,
     /// The session that has replaced a member, and is admitted next.
@@ -236,7 +245,7 @@ impl<M: Member> RoomState<M> {
                 self.seats.handle_admitted(&user);
             }
             self.entering = Some(member.clone());
-            self.entrant = Some((member.clone(), false));
+            self.entrant = Some((member.clone(), None));
         }
         Ok(())
     }
@@ -246,19 +255,19 @@ impl<M: Member> RoomState<M> {
         if !self.includes(session.id()) && self.spectators.len() >= spectators_max {
             return Err(Full);
         }
-        self.entrant = (!self.contains(session.id())).then(|| (session.clone(), false));
+        self.entrant = (!self.contains(session.id())).then(|| (session.clone(), None));
         Ok(())
     }
 
     /// Notes that the admitted session has to leave after its call. `false`: this is another session.
-    pub(super) fn remove_entrant(&mut self, id: u64) -> bool {
+    pub(super) fn remove_entrant(&mut self, id: u64, parting: Parting) -> bool {
         let entrant = self.entrant.as_mut().filter(|(session, _)| session.id() == id);
-        entrant.is_some_and(|(_, is_removed)| !std::mem::replace(is_removed, true))
+        entrant.is_some_and(|(_, removal)| removal.is_none() && removal.replace(parting).is_none())
     }
 
-    /// The call of the admitted session has had its effect. Returns whether the session has to leave.
-    pub(super) fn finish_entry(&mut self) -> bool {
-        self.entrant.take().is_some_and(|(_, is_removed)| is_removed)
+    /// The call of the admitted session has had its effect. Returns how it leaves, if it has to.
+    pub(super) fn finish_entry(&mut self) -> Option<Parting> {
+        self.entrant.take()?.1
     }
 
     /// Reserves seats until a time: for all of these users, or for none. The seat of a user with a member is the place of that member.

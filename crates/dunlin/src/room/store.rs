@@ -69,14 +69,36 @@ pub trait RoomStore: Send + Sync + 'static {
     }
 
     /// Whether the store has a value of the room. Called before a room is opened for a call that does not
-    /// create one. A node of a cluster also calls it once a second with the key `$check`, and leaves saved
-    /// rooms to other nodes while that fails.
+    /// create one, and by the default of [`check_health`](Self::check_health).
     ///
     /// # Errors
     ///
     /// [`RoomStoreError`].
     fn contains(&self, service: &str, key: &str)
     -> impl Future<Output = Result<bool, RoomStoreError>> + Send;
+
+    /// Checks that this node can reach the store. A node of a cluster calls it at its start and then once a
+    /// second, and leaves saved rooms to other nodes while it fails.
+    ///
+    /// `key` belongs to the room of `service` that this node last loaded or saved. The default calls
+    /// [`contains`](Self::contains) with it, and succeeds while there is none, because a store may reject
+    /// keys that it does not expect. Override it so that a rollout stops at a node that starts without access.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`].
+    fn check_health(
+        &self,
+        service: &str,
+        key: Option<&str>,
+    ) -> impl Future<Output = Result<(), RoomStoreError>> + Send {
+        async move {
+            match key {
+                Some(key) => RoomStore::contains(self, service, key).await.map(drop),
+                None => Ok(()),
+            }
+        }
+    }
 
     /// The token of the stored ID, also of a room that was closed; `None` if there is none. Called when a load was refused, and when a strict room continues
     /// after a pause. Without this method a node finds a greater token by several attempts.
@@ -258,6 +280,8 @@ pub(super) trait AnyStore: Send + Sync {
     ) -> StoreFuture<'a, ()>;
     fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>>;
     fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool>;
+    #[cfg(feature = "cluster")]
+    fn check<'a>(&'a self, service: &'a str, key: Option<&'a str>) -> StoreFuture<'a, ()>;
     fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()>;
     fn keys<'a>(&'a self, service: &'a str) -> StoreFuture<'a, Vec<String>>;
     fn origin(&self) -> StoreFuture<'_, Option<String>>;
@@ -292,6 +316,11 @@ impl<T: RoomStore> AnyStore for T {
 
     fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool> {
         Box::pin(RoomStore::contains(self, service, key))
+    }
+
+    #[cfg(feature = "cluster")]
+    fn check<'a>(&'a self, service: &'a str, key: Option<&'a str>) -> StoreFuture<'a, ()> {
+        Box::pin(self.check_health(service, key))
     }
 
     fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()> {

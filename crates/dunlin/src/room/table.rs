@@ -3,6 +3,7 @@
 //! Invariant: a room keeps its key until it has ended, so there are never two rooms with one key.
 
 use std::any::TypeId;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -20,7 +21,7 @@ use super::limits::{
 use super::logout::{OnLogout, OnRenewal};
 use super::meter::RoomMeter;
 use super::refusal;
-use super::state::EndReason;
+use super::state::{EndReason, Parting};
 use super::store::saves::Saved;
 use crate::capacity::shrink_if_sparse;
 use crate::error::Result;
@@ -41,6 +42,8 @@ pub(super) struct Options {
     pub(super) rooms_per_minute_max: Option<usize>,
     /// Whether a session may take the place of an earlier one of its user.
     pub(super) replaces_sessions: bool,
+    /// What a removed or replaced session gets, unless its removal says otherwise.
+    pub(super) parting: Parting,
     pub(super) on_logout: OnLogout,
     pub(super) on_renewal: Option<OnRenewal>,
     /// Whether a session may be in several rooms.
@@ -61,6 +64,8 @@ pub(super) struct Options {
     pub(super) mailbox: usize,
     /// Whether the service has synchronized state.
     pub(super) has_parts: bool,
+    /// Whether a part that fails interrupts the whole state of its member.
+    pub(super) syncs_all_or_nothing: bool,
     /// Least time between two rounds of that state.
     pub(super) sync_every: Duration,
 }
@@ -74,6 +79,7 @@ impl Options {
         rooms_per_session_max: None,
         rooms_per_minute_max: None,
         replaces_sessions: true,
+        parting: Parting::WithLastState,
         on_logout: OnLogout::Stay,
         on_renewal: None,
         has_many: false,
@@ -85,6 +91,7 @@ impl Options {
         expires: None,
         mailbox: 1024,
         has_parts: false,
+        syncs_all_or_nothing: false,
         sync_every: SYNC_EVERY_DEFAULT,
     };
 }
@@ -133,6 +140,8 @@ pub(super) struct Rooms {
     pub(super) is_stopping: bool,
     /// Keys of the rooms in `by_key` that were reported as lost.
     lost: Keys,
+    /// Keys of the rooms in `by_key` that give way to a new one, see [`Room::set_expendable`].
+    pub(super) expendable: BTreeSet<Arc<str>>,
 }
 
 impl Table {
@@ -322,6 +331,7 @@ impl Table {
             rooms.by_key.remove(room.key());
             shrink_if_sparse(&mut rooms.by_key);
             rooms.lost.remove(room.key());
+            rooms.expendable.remove(room.key());
             rooms.by_key.is_empty()
         };
         self.mark_changed(room.key());

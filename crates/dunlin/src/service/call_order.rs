@@ -6,6 +6,10 @@
 //! | to a channel | earlier calls to the application, which may be logins, and to that channel |
 //! | to a concurrent route | nothing |
 //!
+//! A write to a channel is also a **barrier**: all later ordered calls wait for it, so that a logout cannot
+//! overtake a `send`. A gate cannot tell a stalled store from a healthy one, so the barrier is lifted after
+//! [`WRITE_PATIENCE_MS`]. With the strict order, every call to a channel is a barrier without a time limit.
+//!
 //! Two owners drive it: the agent of a client connection (`edge/agent/`), and a node that runs the calls of
 //! clients of other nodes (`cluster/calls/remote_calls.rs`). They differ in what they do when too much waits.
 //! The agent stops reading its client. The node refuses the call, because the link that it reads also carries
@@ -24,6 +28,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dunlin_wire::Millis;
 
 use super::call::{CallKind, ReplyTo};
 use super::entry::RouteEntry;
@@ -35,6 +40,8 @@ use super::wait::Wait;
 const SUBSCRIBES_RUNNING_MAX: usize = 32;
 /// Other calls of a session that run in one namespace: one for each subscription that it may have by default.
 const OTHERS_RUNNING_MAX: usize = 128;
+/// How long later calls wait for a write to a channel: many times what a commit to a database takes.
+const WRITE_PATIENCE_MS: u64 = 250;
 
 /// Whether an ordered call of the session to the application is running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -42,6 +49,15 @@ pub(crate) enum CallOrder {
     #[default]
     Idle,
     Running,
+}
+
+/// How long later calls wait for a call to a channel that starts now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Patience {
+    /// They wait only for a write, and only until this time.
+    Until(Millis),
+    /// They wait until it has ended.
+    Unlimited,
 }
 
 /// A call that waits. `C` is what its owner needs to know about it besides.
@@ -57,12 +73,14 @@ pub(crate) struct QueuedCall<C> {
 
 /// The calls of a session that wait, and its running calls to channels.
 pub(crate) struct CallQueue<C> {
-    /// Calls that wait for one to the application, in their order.
+    /// Calls that wait for one to the application, or for the barrier, in their order.
     calls: VecDeque<QueuedCall<C>>,
     /// Channels with calls that are past that, oldest first.
     strands: Vec<StrandCalls<C>>,
     /// Index of the first strand whose next call may start.
     ready: Option<usize>,
+    /// The strand whose last call holds back all of `calls`.
+    barrier: Option<(Strand, Patience)>,
     load: Load,
 }
 
@@ -70,6 +88,8 @@ pub(crate) struct CallQueue<C> {
 struct StrandCalls<C> {
     strand: Strand,
     running: Option<ChannelCall>,
+    /// Whether its barrier has timed out. It sets no further one until all its calls have ended.
+    is_overdue: bool,
     calls: VecDeque<QueuedCall<C>>,
 }
 
@@ -92,6 +112,12 @@ pub(crate) struct Amount {
     pub(crate) len: usize,
 }
 
+impl Patience {
+    pub(crate) const fn new(now: Millis, is_strict: bool) -> Self {
+        if is_strict { Self::Unlimited } else { Self::Until(now.plus(WRITE_PATIENCE_MS)) }
+    }
+}
+
 impl Load {
     /// Number of waiting calls.
     pub(crate) const fn waiting(&self) -> usize {
@@ -110,13 +136,13 @@ impl CallOrder {
     /// Whether an ordered call to the application that arrives now has to wait. Calls to channels always pass
     /// the queue.
     pub(crate) fn must_wait<C>(self, queue: Option<&CallQueue<C>>) -> bool {
-        self == Self::Running || queue.is_some_and(|queue| !queue.calls.is_empty())
+        self == Self::Running || queue.is_some_and(|queue| !queue.calls.is_empty() || queue.barrier.is_some())
     }
 
     /// Whether [`next_call`](Self::next_call) has work.
     pub(crate) fn has_next<C>(self, queue: &CallQueue<C>, may_start: bool) -> bool {
         let is_next = |call: &QueuedCall<C>| self == Self::Idle && (may_start || call.channel.is_some());
-        queue.ready.is_some() || queue.calls.front().is_some_and(is_next)
+        queue.ready.is_some() || (queue.barrier.is_none() && queue.calls.front().is_some_and(is_next))
     }
 
     /// An ordered call to the application has started and is pending.
@@ -133,14 +159,19 @@ impl CallOrder {
 
     /// Takes a call that starts now. One to a channel counts as running until [`CallQueue::finish`].
     /// `may_start`: the owner has capacity for another call to the application.
-    pub(crate) fn next_call<C>(self, queue: &mut CallQueue<C>, may_start: bool) -> Option<QueuedCall<C>> {
+    pub(crate) fn next_call<C>(
+        self,
+        queue: &mut CallQueue<C>,
+        may_start: bool,
+        patience: Patience,
+    ) -> Option<QueuedCall<C>> {
         while self.has_next(queue, may_start) {
             let call = match queue.ready {
                 Some(index) => queue.begin(index)?,
                 None => queue.calls.pop_front()?,
             };
             match call.channel {
-                Some(channel) if queue.ready.is_none() => queue.add_to_strand(channel.strand, call),
+                Some(channel) if queue.ready.is_none() => queue.add_to_strand(channel, call, patience),
                 _ => {
                     queue.load.change(&call, usize::saturating_sub);
                     queue.find_ready();
@@ -174,6 +205,25 @@ impl<C> CallQueue<C> {
         self.drop_idle_strands();
     }
 
+    /// When calls that wait behind the barrier may pass it. The owner calls
+    /// [`handle_time`](Self::handle_time) then.
+    pub(crate) fn deadline(&self) -> Option<Millis> {
+        match self.barrier {
+            Some((_, Patience::Until(deadline))) if !self.calls.is_empty() => Some(deadline),
+            _ => None,
+        }
+    }
+
+    /// Lifts a barrier that has timed out.
+    pub(crate) fn handle_time(&mut self, now: Millis) {
+        if let Some((strand, Patience::Until(deadline))) = self.barrier
+            && deadline <= now
+        {
+            self.barrier = None;
+            self.strands.iter_mut().for_each(|calls| calls.is_overdue |= calls.strand == strand);
+        }
+    }
+
     /// The waiting calls.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &QueuedCall<C>> {
         self.strands.iter().flat_map(|strand| &strand.calls).chain(&self.calls)
@@ -199,12 +249,35 @@ impl<C> CallQueue<C> {
         }
     }
 
-    fn add_to_strand(&mut self, strand: Strand, call: QueuedCall<C>) {
+    fn add_to_strand(
+        &mut self,
+        ChannelCall { strand, method }: ChannelCall,
+        call: QueuedCall<C>,
+        patience: Patience,
+    ) {
+        if patience == Patience::Unlimited || (method == ChannelMethod::Write && !self.seems_stalled(strand))
+        {
+            self.barrier = Some((strand, patience));
+        }
         match self.strands.iter_mut().find(|calls| calls.strand == strand) {
             Some(calls) => calls.calls.push_back(call),
-            None => self.strands.push(StrandCalls { strand, running: None, calls: [call].into() }),
+            None => self.strands.push(StrandCalls {
+                strand,
+                running: None,
+                is_overdue: false,
+                calls: [call].into(),
+            }),
         }
         self.find_ready();
+    }
+
+    /// Whether a write to this channel would probably time out, too. The channels of a namespace share their
+    /// store, so one overdue write stands for all of them. A slow permission check says nothing about others.
+    fn seems_stalled(&self, strand: Strand) -> bool {
+        self.strands.iter().filter(|calls| calls.is_overdue).any(|calls| {
+            let is_writing = calls.running.is_some_and(|call| call.method == ChannelMethod::Write);
+            calls.strand == strand || (is_writing && calls.strand.namespace == strand.namespace)
+        })
     }
 
     fn begin(&mut self, index: usize) -> Option<QueuedCall<C>> {
@@ -217,6 +290,7 @@ impl<C> CallQueue<C> {
 
     fn drop_idle_strands(&mut self) {
         self.strands.retain(|strand| strand.running.is_some() || !strand.calls.is_empty());
+        self.barrier.take_if(|(strand, _)| self.strands.iter().all(|calls| calls.strand != *strand));
         if self.strands.is_empty() {
             // The copy of a session on another node keeps its queue.
             self.strands = Vec::new();
@@ -244,6 +318,12 @@ impl<C> CallQueue<C> {
 
 impl<C> Default for CallQueue<C> {
     fn default() -> Self {
-        Self { calls: VecDeque::new(), strands: Vec::new(), ready: None, load: Load::default() }
+        Self {
+            calls: VecDeque::new(),
+            strands: Vec::new(),
+            ready: None,
+            barrier: None,
+            load: Load::default(),
+        }
     }
 }

@@ -61,7 +61,7 @@ pub(crate) use blocking::ThreadNote;
 pub(crate) use blocking::{Code, Run, SeenRun};
 pub(crate) use call::ReplyTo;
 pub use call::{Call, CallFuture, CallKind, Handler, Reply};
-pub(crate) use call_order::{CallOrder, CallQueue, Load, QueuedCall};
+pub(crate) use call_order::{CallOrder, CallQueue, Load, Patience, QueuedCall};
 pub use closure::{HandlerFn, NotifyFn, RouteOptions};
 #[cfg(feature = "cluster")]
 pub(crate) use entry::is_ack_route;

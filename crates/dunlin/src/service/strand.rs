@@ -27,12 +27,21 @@ pub(crate) struct ChannelCall {
     pub(crate) method: ChannelMethod,
 }
 
-/// The effect of such a call on the subscriptions of its session.
+/// The effect of such a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChannelMethod {
     Subscribe,
     Unsubscribe,
+    /// Sends an item or an event, or changes the member's info.
+    Write,
     Other,
+}
+
+impl ChannelMethod {
+    /// Whether the call begins or ends a subscription.
+    pub(crate) const fn changes_subscription(self) -> bool {
+        matches!(self, Self::Subscribe | Self::Unsubscribe)
+    }
 }
 
 impl Strand {
@@ -89,6 +98,7 @@ impl ChannelCall {
         let method = match method {
             "subscribe" => ChannelMethod::Subscribe,
             "unsubscribe" => ChannelMethod::Unsubscribe,
+            "send" | "pass" | "set_info" => ChannelMethod::Write,
             _ => ChannelMethod::Other,
         };
         let namespace = service.strip_prefix(CHANNEL_PREFIX).unwrap_or_default();

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "cluster")]
 mod formats;
+#[cfg(feature = "cluster")]
+mod nodes;
 mod tasks;
 
 use std::net::SocketAddr;

@@ -12,6 +12,8 @@ use dunlin_handover::KnownGate;
 use dunlin_handover::event::{Announcement, CopyEffect};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
+use dunlin_wire::Millis;
+use tokio::time::Instant;
 
 use super::convert;
 use super::remote_calls::RemoteSession;
@@ -39,6 +41,8 @@ pub(super) fn copy_lost() -> Error {
 pub(in crate::cluster) struct GateLink {
     node: NodeId,
     app: Arc<AppContext>,
+    /// The origin of [`now`](Self::now).
+    began: Instant,
     /// The current link, or the last one.
     link: Mutex<Arc<IncomingLink>>,
     sessions: Mutex<HashMap<SessionId, RemoteSession>>,
@@ -56,6 +60,7 @@ impl GateLink {
         Arc::new(Self {
             node: link.node_id(),
             app,
+            began: Instant::now(),
             link: Mutex::new(link.clone()),
             sessions: Mutex::default(),
             binds: Requests::default(),
@@ -63,6 +68,11 @@ impl GateLink {
             is_linked: AtomicBool::new(false),
             takes_address: AtomicBool::new(false),
         })
+    }
+
+    /// The clock for the order of the sessions' calls.
+    pub(super) fn now(&self) -> Millis {
+        Millis(u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
     pub(in crate::cluster) fn binds(&self) -> &Requests<BindResult> {

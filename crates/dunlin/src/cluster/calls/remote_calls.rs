@@ -6,8 +6,8 @@ use std::time::Duration;
 use dunlin_cluster::frame;
 use dunlin_handover::KnownGate;
 use dunlin_ids::NodeId;
-use dunlin_wire::RouteBytes;
-use tokio::time::Instant;
+use dunlin_wire::{Millis, RouteBytes};
+use tokio::time::{Instant, sleep};
 use tracing::Instrument as _;
 
 use super::gate_link::{GateLink, copy_lost};
@@ -19,8 +19,8 @@ use crate::edge::{RunResult, run_until};
 use crate::error::{Error, Result};
 use crate::room::RoomAddress;
 use crate::service::{
-    Call, CallFuture, CallKind, CallOrder, CallQueue, ChannelCall, ChannelMethod, QueuedCall, Reply, ReplyTo,
-    RouteEntry, Router, Started, Starters, Wait, carried_span,
+    BoxFuture, Call, CallFuture, CallKind, CallOrder, CallQueue, ChannelCall, ChannelMethod, Patience,
+    QueuedCall, Reply, ReplyTo, RouteEntry, Router, Started, Starters, Wait, carried_span,
 };
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
 
@@ -34,6 +34,8 @@ pub(in crate::cluster) struct RemoteSession {
     pub(in crate::cluster) known: KnownGate,
     order: CallOrder,
     waiting: CallQueue<JobContext>,
+    /// The last deadline of `waiting` for which a timer was started.
+    timer_at: Millis,
 }
 
 /// A call that runs or waits. The id in `reply_to` is its number on the link; 0 for a notify.
@@ -53,7 +55,13 @@ struct JobContext {
 
 impl RemoteSession {
     pub(in crate::cluster) fn new(session: Session, known: KnownGate) -> Self {
-        Self { session, known, order: CallOrder::default(), waiting: CallQueue::default() }
+        Self {
+            session,
+            known,
+            order: CallOrder::default(),
+            waiting: CallQueue::default(),
+            timer_at: Millis::ZERO,
+        }
     }
 
     /// Takes the calls that wait, and returns their numbers on the link.
@@ -178,9 +186,8 @@ impl Runner {
         } else if remote.waiting.load().waiting() < WAITING_MAX {
             remote.waiting.push(job);
             self.gate.begin_call();
-            let next = remote.order.next_call(&mut remote.waiting, false);
             drop(sessions);
-            next.into_iter().for_each(|job| self.spawn_waiting(session, job));
+            self.start_ready(session);
         } else {
             drop(sessions);
             self.gate.app().stats.overloads.add(1);
@@ -197,7 +204,7 @@ impl Runner {
             Started::Panicked => RunResult::Panicked,
             Started::Pending(future) => {
                 let (runner, session) = (self.clone(), session.clone());
-                return self.lane.spawn(Box::pin(async move {
+                return self.spawn(Box::pin(async move {
                     runner.finish(&session, &label, future).await;
                     runner.gate.end_call();
                     if is_ordered {
@@ -215,7 +222,16 @@ impl Runner {
 
     fn spawn_waiting(&self, session: &Session, job: Job) {
         let (runner, session) = (self.clone(), session.clone());
-        self.lane.spawn(Box::pin(async move { runner.run_waiting(&session, Some(job)).await }));
+        self.spawn(Box::pin(async move { runner.run_waiting(&session, Some(job)).await }));
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        if self.gate.app().gate.forwarded_calls_on_workers {
+            // A job of a lane runs within the application's runtime.
+            tokio::spawn(task);
+        } else {
+            self.lane.spawn(task);
+        }
     }
 
     /// Runs calls of a session that have waited, one after another, beginning with `next`.
@@ -241,21 +257,50 @@ impl Runner {
     /// Ends an ordered call to a channel, or to the application. Returns one of the calls that start now, and
     /// spawns the others.
     fn next_waiting(&self, session: &Session, ended: Option<ChannelCall>) -> Option<Job> {
-        let (mut last, mut others) = (None, Vec::new());
-        let mut sessions = self.gate.sessions();
-        let RemoteSession { order, waiting, .. } = sessions.get_mut(&session.id())?;
-        match ended {
-            Some(channel) => waiting.finish(channel.strand),
-            None => order.finish(),
+        self.advance(session, |remote| match ended {
+            Some(channel) => remote.waiting.finish(channel.strand),
+            None => remote.order.finish(),
+        })
+    }
+
+    /// Spawns the waiting calls that may start now.
+    fn start_ready(&self, session: &Session) {
+        if let Some(job) = self.advance(session, |_| {}) {
+            self.spawn_waiting(session, job);
         }
-        while let Some(job) = order.next_call(waiting, true) {
+    }
+
+    /// Applies a change to the order of a session. Returns one of the calls that start now, and spawns the
+    /// others.
+    fn advance(&self, session: &Session, change: impl FnOnce(&mut RemoteSession)) -> Option<Job> {
+        let mut sessions = self.gate.sessions();
+        let remote = sessions.get_mut(&session.id())?;
+        change(remote);
+        let RemoteSession { order, waiting, timer_at, .. } = remote;
+        if waiting.is_idle() {
+            return None;
+        }
+        let (now, mut last, mut others) = (self.gate.now(), None, Vec::new());
+        let patience = Patience::new(now, self.gate.app().gate.strict_call_order);
+        waiting.handle_time(now);
+        while let Some(job) = order.next_call(waiting, true, patience) {
             if job.channel.is_none() {
                 order.begin();
             }
             others.extend(last.replace(job));
         }
+        // One timer at a time is enough: deadlines only grow, and the next one is set when it fires.
+        let deadline = waiting.deadline().filter(|_| *timer_at <= now);
+        *timer_at = deadline.unwrap_or(*timer_at);
         drop(sessions);
         others.into_iter().for_each(|job| self.spawn_waiting(session, job));
+        if let Some(deadline) = deadline {
+            let (runner, session) = (self.clone(), session.clone());
+            self.spawn(Box::pin(async move {
+                sleep(Duration::from_millis(deadline.since(now))).await;
+                runner.start_ready(&session);
+            }));
+        }
         last
     }
 

@@ -87,6 +87,7 @@ impl RoomNode {
     pub(super) fn new(cluster: &Arc<ClusterHost>, services: &[RoomService]) -> Arc<Self> {
         let mut directory = RoomDirectory::new(cluster.id());
         directory.set_slowness(cluster.slowness);
+        directory.set_retries_opening(cluster.app.upgrade().is_none_or(|app| app.gate.retries_opening));
         for RoomService { name, .. } in services {
             if cluster.router.parts().rooms.get(name).is_some_and(|service| service.is_saved()) {
                 directory.add_saved_service(name);

@@ -5,7 +5,7 @@ use dunlin_wire::Millis;
 use super::capacity::Unread;
 use super::{Agent, AgentContext};
 use crate::context::{AppContext, UpgradeHeaders};
-use crate::service::{CallQueue, Load, QueuedCall, Strand};
+use crate::service::{CallQueue, Load, Patience, QueuedCall, Strand};
 
 /// A call of the client, with the time of its arrival.
 pub(super) type ClientCall = QueuedCall<Millis>;
@@ -117,11 +117,24 @@ impl Agent {
     }
 
     /// Takes a waiting call that starts now.
-    pub(super) fn next_call(&mut self, app: &AppContext) -> Option<ClientCall> {
-        let may_start = self.may_run_more(app);
-        let call = self.order.next_call(&mut self.backlog.as_mut()?.calls, may_start)?;
+    pub(super) fn next_call(&mut self, ctx: &AgentContext<'_>) -> Option<ClientCall> {
+        let may_start = self.may_run_more(ctx.app());
+        let patience = Patience::new(ctx.now, ctx.app().gate.strict_call_order);
+        let call = self.order.next_call(&mut self.backlog.as_mut()?.calls, may_start, patience)?;
         self.unanswered = self.unanswered.saturating_sub(1);
         Some(call)
+    }
+
+    /// When calls stop waiting for an earlier write to a channel.
+    pub(super) fn barrier_deadline(&self) -> Option<Millis> {
+        self.backlog.as_ref()?.calls.deadline()
+    }
+
+    /// Lets calls pass a write to a channel that is overdue.
+    pub(super) fn check_barrier(&mut self, now: Millis) {
+        if let Some(backlog) = self.backlog.as_mut() {
+            backlog.calls.handle_time(now);
+        }
     }
 
     /// Lets the next call to a channel start.
@@ -132,7 +145,7 @@ impl Agent {
     }
 
     /// Answers the requests that have waited too long, although the calls before them still run. Returns the
-    /// time at which the next one expires.
+    /// next time at which a call stops waiting.
     pub(super) fn expire_calls(&mut self, ctx: &mut AgentContext<'_>) -> Millis {
         let now = ctx.now;
         for call in self.take_calls(|call| expiry(call).is_some_and(|expiry| expiry <= now)) {
@@ -140,7 +153,7 @@ impl Agent {
         }
         self.start_queued(ctx);
         let calls = self.backlog.iter().flat_map(|backlog| backlog.calls.iter());
-        calls.filter_map(expiry).min().unwrap_or(Millis::MAX)
+        calls.filter_map(expiry).chain(self.barrier_deadline()).min().unwrap_or(Millis::MAX)
     }
 
     /// Continues with waiting calls, then with unprocessed input, as far as limits and budgets allow.

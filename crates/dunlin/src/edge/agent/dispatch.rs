@@ -92,7 +92,7 @@ impl Agent {
             return self.start(entry, call, ctx);
         }
         self.enqueue(call, ctx);
-        if channel.is_some() {
+        if channel.is_some() || self.barrier_deadline().is_some() {
             self.start_queued(ctx);
         }
     }
@@ -255,10 +255,14 @@ impl Agent {
 
     /// Starts waiting calls, until all others have to wait, the socket accepts no output, or a budget is used up.
     pub(super) fn start_queued(&mut self, ctx: &mut AgentContext<'_>) {
+        self.check_barrier(ctx.now);
         while !self.is_closing() && !self.is_start_blocked(ctx) {
-            let Some(call) = self.next_call(ctx.app()) else { break };
+            let Some(call) = self.next_call(ctx) else { break };
             *ctx.budget = ctx.budget.saturating_sub(1);
             self.start(&call.entry.clone(), call, ctx);
+        }
+        if let Some(deadline) = self.barrier_deadline() {
+            ctx.wake_by(deadline);
         }
         self.free_empty_backlog();
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use dunlin_directory::RoomToken;
+use dunlin_directory::{RoomKey, RoomToken};
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
 use futures_util::StreamExt as _;
@@ -32,6 +32,8 @@ pub(crate) struct Storage {
     pub(super) turns: Semaphore,
     /// When the store has last worked.
     worked: Mutex<Option<Instant>>,
+    /// The room that was last loaded or saved, whose key the store is known to accept.
+    accepted: Mutex<Option<RoomKey>>,
     /// Whether the last check has failed.
     #[cfg(feature = "cluster")]
     is_failing: std::sync::atomic::AtomicBool,
@@ -59,6 +61,7 @@ impl Storage {
             holder: Mutex::new(RoomHolder::of_process()),
             turns: Semaphore::new(SAVES_MAX),
             worked: Mutex::default(),
+            accepted: Mutex::default(),
             #[cfg(feature = "cluster")]
             is_failing: false.into(),
             failures: LogLimit::default(),
@@ -77,7 +80,12 @@ impl Storage {
     /// Loads a room, unless another server has it open.
     pub(in crate::room) async fn load(&self, room: &Room) -> Result<Option<Bytes>, RoomStoreError> {
         self.hold(room).await?;
-        self.limited(LOAD_TIME, self.store.load(room.service(), room.key(), room.token())).await
+        let loading = self.store.load(room.service(), room.key(), room.token());
+        self.limited(LOAD_TIME, loading).await.inspect(|_| self.note_accepted(room))
+    }
+
+    fn note_accepted(&self, room: &Room) {
+        *self.accepted.lock().unwrap_or_else(PoisonError::into_inner) = Some(room.id().key);
     }
 
     /// Whether the store has a room.
@@ -93,10 +101,13 @@ impl Storage {
     /// Checks that the store answers within `time`, or the time limit of a load.
     #[cfg(feature = "cluster")]
     pub(in crate::room) async fn check(&self, service: &str, time: Duration) -> Result<(), RoomStoreError> {
+        let accepted = self.accepted.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let (service, key) =
+            accepted.as_ref().map_or((service, None), |room| (&*room.service, Some(&*room.key)));
         // Not `limited`: a store that answers this may still be unable to save.
-        let result = answer(time.min(LOAD_TIME), self.store.contains(service, "$check")).await;
+        let result = answer(time.min(LOAD_TIME), self.store.check(service, key)).await;
         self.is_failing.store(result.is_err(), Ordering::Relaxed);
-        result.map(drop)
+        result
     }
 
     /// Whether the last [`check`](Self::check) has failed.
@@ -165,6 +176,9 @@ impl Storage {
             Err(RoomStoreError::Superseded) => Saved::Refused,
             Err(RoomStoreError::Failed(_)) => Saved::Failed,
         };
+        if result.is_ok() {
+            self.note_accepted(room);
+        }
         if change.value.is_some() {
             room.table().count(|meter| meter.saved(saved));
         }

@@ -5,7 +5,7 @@
 //!
 //! Invariants: a member gets at most one push in a round, with all its changed parts; its bases are what it has after its
 //! last push; the time grows with each round; a part that fails keeps its base or is null, the member's value
-//! names it, and the other parts continue.
+//! names it, and the other parts continue, unless the rounds are [all or nothing](Rounds::all_or_nothing).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -70,6 +70,7 @@ pub(super) struct Rounds<M> {
     allowed_from: Option<u64>,
     /// Time from which a round checks again whether large values still fit in a snapshot.
     size_check_from: u64,
+    is_all_or_nothing: bool,
 }
 
 /// A member that has asked for the state.
@@ -114,7 +115,22 @@ impl<M: Clone> Rounds<M> {
     pub(super) const fn new(stream: Stream, time: u64) -> Self {
         let members = BTreeMap::new();
         let (needed_from, allowed_from) = (None, Some(0));
-        Self { stream, members, time, has_changed: false, needed_from, allowed_from, size_check_from: 0 }
+        Self {
+            stream,
+            members,
+            time,
+            has_changed: false,
+            needed_from,
+            allowed_from,
+            size_check_from: 0,
+            is_all_or_nothing: false,
+        }
+    }
+
+    /// Sets whether a part that fails interrupts the whole state of its member.
+    pub(super) const fn all_or_nothing(mut self, is_so: bool) -> Self {
+        self.is_all_or_nothing = is_so;
+        self
     }
 
     pub(super) const fn stream_id(&self) -> [u8; 4] {
@@ -228,7 +244,9 @@ impl<M: Clone> Rounds<M> {
     ) -> (Vec<Push<M>>, Report) {
         let mut leaving: Vec<_> = ids.filter_map(|id| self.members.remove(&id)).collect();
         let mut round = self.begin_round(now, Reach::All, source);
-        leaving.iter_mut().for_each(|subscriber| round.update(subscriber));
+        for subscriber in &mut leaving {
+            round.update(subscriber);
+        }
         (round.pushes.finish(), round.report)
     }
 
@@ -243,6 +261,7 @@ impl<M: Clone> Rounds<M> {
             pushes: Pushes::new(&self.stream, self.time),
             report: Report::default(),
             size_check_from: &mut self.size_check_from,
+            is_all_or_nothing: self.is_all_or_nothing,
         }
     }
 
@@ -279,6 +298,7 @@ struct Round<'a, M, S> {
     pushes: Pushes<'a, M>,
     report: Report,
     size_check_from: &'a mut u64,
+    is_all_or_nothing: bool,
 }
 
 impl<M: Clone, S: Source<M>> Round<'_, M, S> {
@@ -299,10 +319,11 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         if is_stale {
             if may_skip && subscriber.window.is_full(self.time) {
                 self.report.skipped += 1;
-            } else if may_skip && needs_snapshot && self.time < subscriber.snapshot_from() {
-                return Some(subscriber.snapshot_from());
             } else {
-                self.update(subscriber);
+                let is_early = may_skip && needs_snapshot && self.time < subscriber.snapshot_from();
+                if is_early || !self.update(subscriber) {
+                    return Some(subscriber.snapshot_from());
+                }
             }
         }
         let window = &mut subscriber.window;
@@ -313,14 +334,20 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         subscriber.due()
     }
 
-    fn update(&mut self, subscriber: &mut Subscriber<M>) {
+    /// Adds the member's push. `false`: its state is interrupted.
+    fn update(&mut self, subscriber: &mut Subscriber<M>) -> bool {
         self.report.compared += 1;
         if subscriber.retry_from <= self.time || self.reach == Reach::All {
             subscriber.failed.clear();
         }
         let failed_before = subscriber.failed.len();
         self.read_values(subscriber);
-        while let Err(error) = self.add_push(subscriber) {
+        loop {
+            if self.is_all_or_nothing && !subscriber.failed.is_empty() {
+                self.interrupt(subscriber);
+                return false;
+            }
+            let Err(error) = self.add_push(subscriber) else { break };
             // The largest part falls back to its base, and then to null. So each turn makes the push shorter.
             let part = self.largest_part();
             let base = subscriber.bases.get(part).filter(|_| !subscriber.failed.contains(&part));
@@ -332,6 +359,19 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         self.check_size();
         std::mem::swap(&mut subscriber.bases, &mut self.values);
         subscriber.is_stale = false;
+        true
+    }
+
+    /// Lets a member wait for a snapshot, and shows its client that the value is no longer current: no push
+    /// has the time 0, so a probe that follows that time reveals a missing push.
+    fn interrupt(&mut self, subscriber: &mut Subscriber<M>) {
+        self.pushes.add_probe(&subscriber.member, 0);
+        subscriber.bases.clear();
+        subscriber.failed.clear();
+        subscriber.window.clear();
+        // The client asks for a snapshot at once. This uses up its burst, so the next attempt has to wait.
+        subscriber.snapshots_until = self.time + (SNAPSHOTS_AHEAD + 1) * SNAPSHOT_PAUSE_MS;
+        self.report.failed += 1;
     }
 
     /// A part cannot be sent to a member.

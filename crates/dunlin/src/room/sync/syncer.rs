@@ -71,7 +71,8 @@ impl Syncer {
         Self {
             room: room.clone(),
             meter: SyncMeter::new(&service),
-            rounds: Rounds::new(Stream { id: id.to_le_bytes(), service, key, parts: names }, time),
+            rounds: Rounds::new(Stream { id: id.to_le_bytes(), service, key, parts: names }, time)
+                .all_or_nothing(room.table().options.syncs_all_or_nothing),
             parts,
             changes: 0,
             began: (Instant::now(), time),

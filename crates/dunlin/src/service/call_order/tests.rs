@@ -13,13 +13,23 @@ struct Calls {
     /// Calls that have not ended, with whether they run.
     open: Vec<(u64, Option<Strand>, bool)>,
     arrived: u64,
+    now: Millis,
+    is_strict: bool,
 }
 
 impl Calls {
     fn new() -> Self {
         let shard = App::new().route("A.b", async || -> crate::Result<()> { Ok(()) }).into_shard();
         let entry = shard.router.lookup(b"A.b").unwrap().clone();
-        Self { entry, order: CallOrder::Idle, queue: CallQueue::default(), open: Vec::new(), arrived: 0 }
+        Self {
+            entry,
+            order: CallOrder::Idle,
+            queue: CallQueue::default(),
+            open: Vec::new(),
+            arrived: 0,
+            now: Millis::ZERO,
+            is_strict: false,
+        }
     }
 
     /// `channel` is the route without its prefix, and the key.
@@ -43,8 +53,15 @@ impl Calls {
         self.start_all();
     }
 
+    fn pass(&mut self, ms: u64) {
+        self.now = self.now.plus(ms);
+        self.queue.handle_time(self.now);
+        self.start_all();
+    }
+
     fn start_all(&mut self) {
-        while let Some(call) = self.order.next_call(&mut self.queue, true) {
+        let patience = Patience::new(self.now, self.is_strict);
+        while let Some(call) = self.order.next_call(&mut self.queue, true, patience) {
             if call.channel.is_none() {
                 self.order.begin();
             }
@@ -73,7 +90,7 @@ proptest! {
                     calls.open.retain(|call| call.2 || call.0 % 9 != index as u64);
                     calls.start_all();
                 }
-                _ => calls.arrive(key.map(|key| ("chat.send", key))),
+                _ => calls.arrive(key.map(|key| ("chat.history", key))),
             }
             for (place, &(id, strand, is_running)) in calls.open.iter().enumerate() {
                 let waits = calls.open[..place].iter().any(|earlier| earlier.1.is_none() || earlier.1 == strand);
@@ -86,16 +103,72 @@ proptest! {
         prop_assert!(calls.queue.is_idle());
         prop_assert_eq!(calls.queue.load(), Load::default());
     }
+
+    #[test]
+    fn writes_that_end_in_time_and_all_strict_calls_run_one_after_another(
+        is_strict: bool,
+        events in prop::collection::vec((0..3, prop::option::of((0..3_usize, 0..3_usize))), 0..100),
+    ) {
+        let mut calls = Calls { is_strict, ..Calls::new() };
+        let routes = if is_strict { ["chat.subscribe", "chat.history", "news.send"] } else { ["chat.send", "chat.pass", "news.set_info"] };
+        for (kind, channel) in events.into_iter().chain([(0, None); 100]) {
+            match (kind, calls.open.first()) {
+                (0, None) => {}
+                (0, Some(&(id, ..))) => {
+                    calls.pass(if is_strict { 60_000 } else { WRITE_PATIENCE_MS - 1 });
+                    prop_assert_eq!(calls.running(), [id]);
+                    calls.end(id);
+                }
+                _ => calls.arrive(channel.map(|(route, key)| (routes[route], key))),
+            }
+            prop_assert_eq!(calls.running(), Vec::from_iter(calls.open.first().map(|call| call.0)));
+        }
+        prop_assert!(calls.queue.is_idle() && !calls.order.must_wait(Some(&calls.queue)));
+    }
 }
 
 #[test]
 fn the_bound_on_subscriptions_delays_only_those_of_the_same_namespace() {
     let mut calls = Calls::new();
     (1..=34).for_each(|key| calls.arrive(Some(("chat.subscribe", key))));
-    for channel in [Some(("inbox.subscribe", 1)), Some(("chat.send", 99)), None, Some(("chat.send", 33))] {
+    for channel in
+        [Some(("inbox.subscribe", 1)), Some(("chat.history", 99)), None, Some(("chat.history", 33))]
+    {
         calls.arrive(channel);
     }
     assert_eq!(calls.running(), (1..=32).chain(35..=37).collect::<Vec<_>>());
     calls.end(7);
     assert!(calls.running().contains(&33) && !calls.running().contains(&34));
+}
+
+#[test]
+fn later_calls_wait_only_once_for_a_stalled_namespace() {
+    let mut calls = Calls::new();
+    for channel in [Some(("chat.send", 1)), Some(("chat.send", 1)), Some(("chat.send", 2)), None] {
+        calls.arrive(channel);
+    }
+    assert_eq!((calls.running(), calls.queue.deadline()), (vec![1], Some(Millis(WRITE_PATIENCE_MS))));
+    calls.pass(WRITE_PATIENCE_MS);
+    assert_eq!((calls.running(), calls.queue.deadline()), (vec![1, 3, 4], None));
+    calls.end(4);
+    // Another namespace keeps its order meanwhile, and so does this one when it has recovered.
+    for (route, ended) in [("news.send", &[][..]), ("chat.send", &[1, 2, 3])] {
+        ended.iter().for_each(|id| calls.end(*id));
+        calls.arrive(Some((route, 1)));
+        calls.arrive(None);
+        let (write, later) = (calls.arrived - 1, calls.arrived);
+        assert_eq!(calls.running().last(), Some(&write), "{route}");
+        calls.end(write);
+        calls.end(later);
+    }
+}
+
+#[test]
+fn a_write_behind_a_slow_subscription_does_not_end_the_order_of_other_channels() {
+    let mut calls = Calls::new();
+    for channel in [Some(("chat.subscribe", 1)), Some(("chat.send", 1)), Some(("chat.send", 2)), None] {
+        calls.arrive(channel);
+    }
+    calls.pass(WRITE_PATIENCE_MS);
+    assert_eq!(calls.running(), [1, 3]);
 }

@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Session;
-use crate::service::{ChannelCall, ChannelMethod, Strand};
+use crate::service::{ChannelCall, Strand};
 use crate::session::Pushed;
 use crate::session::outgoing::{Outgoing, PushContent, PushError};
 
@@ -23,7 +23,7 @@ pub(super) struct Subscribing {
 impl Session {
     /// A call to a channel starts. [`end_channel_call`](Self::end_channel_call) has to follow its answer.
     pub(crate) fn begin_channel_call(&self, ChannelCall { strand, method }: ChannelCall) {
-        if method != ChannelMethod::Other {
+        if method.changes_subscription() {
             self.out().add_subscribing(Subscribing { strand, is_revoked: false, held: None });
         }
     }
@@ -54,7 +54,7 @@ impl Session {
 
     /// Sends the pushes that have waited for the answer to a call.
     pub(crate) fn end_channel_call(&self, ChannelCall { strand, method }: ChannelCall) {
-        while method != ChannelMethod::Other
+        while method.changes_subscription()
             && let Some(pushes) = self.take_channel_pushes(strand)
         {
             for (content, is_relayed) in pushes {

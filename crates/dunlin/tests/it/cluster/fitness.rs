@@ -55,6 +55,10 @@ impl RoomStore for Access {
     async fn contains(&self, service: &str, key: &str) -> Result<bool, RoomStoreError> {
         self.open().await?.contains(service, key).await
     }
+
+    async fn check_health(&self, service: &str, _key: Option<&str>) -> Result<(), RoomStoreError> {
+        self.contains(service, "").await.map(drop)
+    }
 }
 
 /// A room that is saved, and does not move when its node stops.

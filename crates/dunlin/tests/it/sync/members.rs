@@ -48,6 +48,7 @@ impl Duel {
         match &*key {
             "end" => room.end(),
             "remove" => assert!(room.remove(&session)),
+            "expel" => assert!(room.remove_at_once(&session)),
             _ => {}
         }
         Ok(())
@@ -65,6 +66,13 @@ impl Duel {
         self.ranks.insert(session.id(), 7);
         room.push_after_sync(&session, &Own)?;
         room.broadcast_after_sync(&Late)?;
+        Ok(())
+    }
+
+    #[request]
+    async fn cheat(&mut self, room: Room, session: Session) -> Result<()> {
+        room.remove_at_once(&session);
+        self.ranks.insert(session.id(), 7);
         Ok(())
     }
 
@@ -129,6 +137,19 @@ async fn a_removed_member_gets_its_last_state_and_the_events_up_to_its_removal_b
     assert_eq!(ann.take_kinds(), ["patch", "onAll", "onOwn", "$room.left"]);
     assert_eq!(ann.value(), json!({ "rank": 7, "left": [] }));
     assert_eq!(bob.take_kinds(), ["patch", "onAll", "onLate"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_removed_at_once_gets_nothing_that_changes_afterwards() {
+    let by_option = resumable(App::new().rooms_as("Duel", Duel::default, |rooms| rooms.removes_at_once()));
+    for (app, method) in [(duels(), "cheat"), (by_option, "lose")] {
+        let node = app.local().await.unwrap();
+        let ann = Viewer::enter(&node, "Duel", "pond").await;
+        ann.act(method, ()).await;
+        assert_eq!(ann.take_kinds(), ["$room.left"], "{method}");
+        assert_eq!(ann.value()["rank"], 1, "{method}");
+        assert_eq!(pushes_of_entry(app.connect().await.unwrap(), "expel").await, ["$room.left"]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
