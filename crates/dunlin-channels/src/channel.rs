@@ -41,7 +41,7 @@ use crate::members::Members;
 use crate::open::{SharedHistory, lock};
 use crate::payloads::{
     Append, At, EraseItems, GrantInfo, Key, OfMember, Outdate, Publish, Push, ReadHistory, ReadMembers,
-    Remove, Removed, SendItem, SetInfo, Subscribe, Unsubscribe, position_only,
+    Remove, Removed, SendItem, SetInfo, Subscribe, Unsubscribe,
 };
 use crate::position::Position;
 use crate::refusal;
@@ -357,7 +357,7 @@ impl Channel {
         self.expire_bookmarks(Some(now));
         self.members.handle_time(Some(now));
         if self.position_due.take_if(|due| *due <= now).is_some() {
-            let json = position_only(lock(&self.history).last());
+            let json = format!("{{\"position\":\"{}\"}}", lock(&self.history).last());
             Push::Item(json).broadcast(&room, &self.place()?.name);
         }
         self.start_due_round(&room);

@@ -80,9 +80,7 @@ pub(crate) fn subscription(
         [(position != newest).then_some("\"more\":true,"), is_cut.then_some(CUT)].into_iter().flatten(),
     );
     // Only a client that has earlier items needs the notices.
-    let is_sent = |entry: &&Entry| {
-        if missed.is_some() && !ask.omits_notices { !entry.is_erased() } else { entry.has_content() }
-    };
+    let is_sent = |entry: &&Entry| if missed.is_some() { !entry.is_erased() } else { entry.has_content() };
     (with_items(&head, entries.range(start..end).filter(is_sent)), result)
 }
 

@@ -30,9 +30,6 @@ pub(crate) struct Subscribe {
     /// Whether `since` stands for item 0, whatever its time.
     #[serde(skip)]
     pub(crate) is_since_start: bool,
-    /// Whether the client would take the notices of erasures for items.
-    #[serde(skip)]
-    pub(crate) omits_notices: bool,
 }
 
 #[derive(Deserialize)]
@@ -240,9 +237,4 @@ impl Event for MemberChange<'_> {
     fn encode(&self, _: &SerializerKind, out: &mut Vec<u8>) -> Result<(), SerializeError> {
         SerializerKind::Json.serialize(self, out)
     }
-}
-
-/// An item without content. A client that lacks this position subscribes again.
-pub(crate) fn position_only(position: Position) -> String {
-    format!("{{\"position\":\"{position}\"}}")
 }

@@ -41,7 +41,6 @@ pub struct ChannelRules {
     pub(crate) patterns: Option<Arc<Patterns>>,
     pub(crate) recheck_every: Option<Duration>,
     pub(crate) rechecks_at_renewal: bool,
-    pub(crate) hides_erasures: bool,
     pub(crate) info_claims: Vec<String>,
     pub(crate) history_count: usize,
     pub(crate) history_age: Duration,
@@ -109,7 +108,6 @@ impl ChannelRules {
             patterns: None,
             recheck_every: None,
             rechecks_at_renewal: true,
-            hides_erasures: false,
             info_claims: Vec::new(),
             history_count: 0,
             history_age: HISTORY_AGE_DEFAULT,
@@ -188,13 +186,6 @@ impl ChannelRules {
     /// off if the client's `data` is a ticket that works once. Default `true`.
     pub const fn recheck_at_renewal(mut self, rechecks: bool) -> Self {
         self.rechecks_at_renewal = rechecks;
-        self
-    }
-
-    /// Keeps the notices of erasures from clients of release `84bf08c`, which take them for items. Each
-    /// erasure then makes all subscribers recover, and only newer clients get the notice with that.
-    pub const fn hide_erasures(mut self) -> Self {
-        self.hides_erasures = true;
         self
     }
 

@@ -15,7 +15,7 @@ use crate::history::History;
 use crate::item::{Body, Item, Published};
 use crate::limits::{KEEP_AGE, PAGE_COUNT_MAX, POSITION_DELAY, STORE_PAUSE};
 use crate::open::lock;
-use crate::payloads::{At, Push, ReadHistory, SendItem, position_only};
+use crate::payloads::{At, Push, ReadHistory, SendItem};
 use crate::position::Position;
 use crate::store::StoreFuture;
 use crate::{pages, refusal};
@@ -42,7 +42,6 @@ impl Channel {
         if is_empty && self.members.session_count() == 0 {
             self.quiet = place.or_else(|| namespace.quiet.clone().try_acquire_owned().ok());
         }
-        // An eviction sets the idle time, too. None can follow this, unless the channel is still expendable.
         room.set_expendable(self.quiet.is_some());
         let stays = !is_empty || self.quiet.is_some();
         room.set_idle(if stays {
@@ -114,11 +113,7 @@ impl Channel {
         if self.rechecks.is_some() && !entry.has_content() {
             self.drop_held();
         }
-        if self.place()?.namespace.rules.hides_erasures && !entry.has_content() {
-            self.push(room, Push::Item(&position_only(entry.position)))?;
-        } else {
-            self.push(room, Push::Item(&entry.json))?;
-        }
+        self.push(room, Push::Item(&entry.json))?;
         let namespace = &self.place()?.namespace;
         namespace.items.increment(1);
         let was_empty = namespace.host.open.change(&self.history, |history| {

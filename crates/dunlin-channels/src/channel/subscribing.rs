@@ -127,7 +127,6 @@ impl Channel {
                 (Some(older), None) => Box::pin(namespace.read_older(&ask, older)).await?,
             };
         permit.check(self.place()?, session)?;
-        ask.omits_notices = namespace.rules.hides_erasures && !ask.pages;
         let (answer, result) = self.current(|history| pages::subscription(history, window.as_ref(), &ask))?;
         // A member that has left during this call would keep its subscription.
         if self.members.subscription(session.id()).is_some() && !room.contains(session) {
@@ -149,7 +148,9 @@ impl Channel {
             tokio::spawn(report_renewal(room.clone(), session.clone()));
         }
         self.members.handle_subscribe(session.id(), permit.subscription, permit.info);
-        self.quiet = None;
+        if self.quiet.take().is_some() {
+            room.set_expendable(false);
+        }
         let answer = match permit.entrant {
             Some(entrant) => {
                 self.alias = entrant.alias.map(|key| namespace.channel(&key).into());

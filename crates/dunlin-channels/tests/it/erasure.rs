@@ -126,16 +126,3 @@ async fn no_file_has_an_item_when_its_erasure_returns_also_of_a_closed_channel()
     assert_eq!(channels(&node).erase("chat:b", Erase::All).await.unwrap(), 1);
     assert!(!files(dir.path()).contains(r#"line\""#));
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_hidden_erasure_reaches_only_the_clients_that_read_pages() {
-    let node = chat(ChannelRules::users().history(9, HOUR).hide_erasures()).local().await.unwrap();
-    let erased = publish(&node, [1]).await;
-    let mut ann = Member::subscribed(&node, "ann").await;
-    channels(&node).erase("chat:pond", Erase::At(erased)).await.unwrap();
-    let newest = channels(&node).position("chat:pond").await.unwrap();
-    assert_eq!(ann.pushed("$channel.item").await, [json!({"channel": "chat:pond", "position": newest})]);
-    let answer = ann.call("subscribe", json!({ "since": erased })).await.unwrap();
-    assert_eq!(answer, json!({"position": newest, "recovered": true, "items": []}));
-    assert_eq!(bodies_of(&ann.read_pages(Some(erased), 0).await.0), json!([{"positions": [erased]}]));
-}

@@ -41,9 +41,6 @@ pub struct ChannelSection {
     /// Whether `url` is asked again when a subscriber renews its login. Turn it off if `data` is a ticket that works once.
     #[serde(default = "yes")]
     pub recheck_at_renewal: bool,
-    /// Whether the notices of erasures are kept from clients of release `84bf08c`, which take them for items.
-    #[serde(default)]
-    pub hide_erasures: bool,
     /// Claims that presence shows of a user, unless the application's reply has an `info`.
     #[serde(default, deserialize_with = "list")]
     pub info_claims: Vec<String>,
@@ -259,7 +256,6 @@ impl ChannelSection {
         let mut rules =
             rules.history(self.history, self.history_age.0).info_claims(&texts(&self.info_claims));
         rules = rules.recheck_at_renewal(self.recheck_at_renewal);
-        rules = if self.hide_erasures { rules.hide_erasures() } else { rules };
         rules = if self.stored { rules.stored() } else { rules };
         rules = if self.presence { rules.presence() } else { rules };
         rules = if self.may_send { rules.may_send() } else { rules };

@@ -437,12 +437,11 @@ impl Rooms {
         Ok(())
     }
 
-    /// Lets an expendable room without members end. Its own task decides that, so a call that is on its way
-    /// to it is not lost. The limit is exceeded by one room until then.
+    /// Lets an unused expendable room end. The limit is exceeded by that room until it has: its own task
+    /// decides, and keeps it if a call was on its way.
     fn evict_one(&mut self) -> bool {
         while let Some(key) = self.expendable.pop_first() {
-            if let Some(room) = self.by_key.get(&key).filter(|room| room.count() == 0) {
-                room.set_idle(Duration::ZERO);
+            if self.by_key.get(&key).is_some_and(Room::evict) {
                 return true;
             }
         }

@@ -249,8 +249,8 @@ impl Room {
     }
 
     /// Sets whether the room gives way when its node has [`rooms_max`](crate::service::RoomMount::rooms_max)
-    /// rooms and needs another one. If it has no members then, its [idle time](Self::set_idle) becomes zero.
-    /// The mark lasts until that moment, or until the room moves.
+    /// rooms and needs another one. If it is unused then, it ends as if its idle time had passed. The mark
+    /// lasts until that moment, or until the room moves.
     pub fn set_expendable(&self, is_expendable: bool) {
         let mut rooms = self.0.table.lock();
         // A clone may outlive the room, whose key then belongs to another one.
@@ -286,6 +286,13 @@ impl Room {
 
     pub(super) fn parking(&self) -> &Parking {
         &self.0.parking
+    }
+
+    /// Lets the room end, unless it is in use.
+    pub(super) fn evict(&self) -> bool {
+        let is_evicted = self.lock().state.evict();
+        self.wake();
+        is_evicted
     }
 
     /// Whether the room goes on, and the application knows of all members that have left.

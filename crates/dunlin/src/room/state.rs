@@ -141,6 +141,8 @@ pub(super) struct RoomState<M> {
     is_used: Option<bool>,
     idle: Duration,
     idle_since: Instant,
+    /// Whether the room ends as soon as it is unused, unless a call comes first.
+    is_evicted: bool,
     /// Whether the room has changes that have to be saved before it ends for being unused.
     is_unsaved: bool,
     end: Option<EndReason>,
@@ -161,6 +163,7 @@ impl<M: Member> RoomState<M> {
             is_used: None,
             idle: idle.min(IDLE_MAX),
             idle_since: now,
+            is_evicted: false,
             is_unsaved: false,
             end: None,
         }
@@ -172,6 +175,12 @@ impl<M: Member> RoomState<M> {
 
     pub(super) fn set_idle(&mut self, idle: Duration) {
         self.idle = idle.min(IDLE_MAX);
+    }
+
+    /// Lets the room end without waiting for its idle time. `false`: it is in use.
+    pub(super) fn evict(&mut self) -> bool {
+        self.is_evicted = self.taken() == 0 && self.spectators.is_empty() && self.entrant.is_none();
+        self.is_evicted
     }
 
     pub(super) const fn members_max(&self) -> usize {
@@ -392,7 +401,7 @@ impl<M: Member> RoomState<M> {
 
     /// Records the end of a call.
     pub(super) fn finish_call(&mut self, is_ok: bool, now: Instant) {
-        self.entering = None;
+        (self.entering, self.is_evicted) = (None, false);
         self.is_used = Some(is_ok || self.is_used == Some(true));
         self.idle_since = now;
     }
@@ -451,7 +460,7 @@ impl<M: Member> RoomState<M> {
         let is_empty = self.members.is_empty() && self.left.is_empty() && self.spectators.is_empty();
         let is_needed = is_called || !is_empty;
         let idle = if self.is_used.is_none() { self.idle.min(FIRST_CALL_TIME) } else { self.idle };
-        let idle_until = self.idle_since + idle;
+        let idle_until = if self.is_evicted { now } else { self.idle_since + idle };
         match self.end {
             Some(why) => return Next::End(why),
             None if is_needed || seats_until.is_some() => return Next::Wait(seats_until),

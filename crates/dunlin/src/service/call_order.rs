@@ -6,9 +6,11 @@
 //! | to a channel | earlier calls to the application, which may be logins, and to that channel |
 //! | to a concurrent route | nothing |
 //!
-//! A write to a channel is also a **barrier**: all later ordered calls wait for it, so that a logout cannot
-//! overtake a `send`. A gate cannot tell a stalled store from a healthy one, so the barrier is lifted after
-//! [`WRITE_PATIENCE_MS`]. With the strict order, every call to a channel is a barrier without a time limit.
+//! A channel with a write is also a **barrier** for later calls to the application, so that a logout cannot
+//! overtake a `send`. A gate cannot tell a stalled store from a healthy one, so the barrier is lifted when
+//! the channel makes no progress for [`WRITE_PATIENCE_MS`]. Writes to other channels wait for it too, but
+//! only that long in all, or the times of many channels would add up. With the strict order, every call to a
+//! channel is a barrier for all later ones, without a time limit.
 //!
 //! Two owners drive it: the agent of a client connection (`edge/agent/`), and a node that runs the calls of
 //! clients of other nodes (`cluster/calls/remote_calls.rs`). They differ in what they do when too much waits.
@@ -73,21 +75,31 @@ pub(crate) struct QueuedCall<C> {
 
 /// The calls of a session that wait, and its running calls to channels.
 pub(crate) struct CallQueue<C> {
-    /// Calls that wait for one to the application, or for the barrier, in their order.
+    /// Calls that wait for one to the application, or for a barrier, in their order.
     calls: VecDeque<QueuedCall<C>>,
     /// Channels with calls that are past that, oldest first.
     strands: Vec<StrandCalls<C>>,
     /// Index of the first strand whose next call may start.
     ready: Option<usize>,
-    /// The strand whose last call holds back all of `calls`.
-    barrier: Option<(Strand, Patience)>,
+    write_wait: WriteWait,
     load: Load,
+}
+
+/// The wait of the writes in `calls` for the barriers of other channels.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WriteWait {
+    NotBegun,
+    Until(Millis),
+    /// They pass until `calls` is empty.
+    Over,
 }
 
 /// The calls to one channel.
 struct StrandCalls<C> {
     strand: Strand,
     running: Option<ChannelCall>,
+    /// Set while later calls wait for one of these.
+    barrier: Option<Patience>,
     /// Whether its barrier has timed out. It sets no further one until all its calls have ended.
     is_overdue: bool,
     calls: VecDeque<QueuedCall<C>>,
@@ -116,6 +128,13 @@ impl Patience {
     pub(crate) const fn new(now: Millis, is_strict: bool) -> Self {
         if is_strict { Self::Unlimited } else { Self::Until(now.plus(WRITE_PATIENCE_MS)) }
     }
+
+    const fn deadline(self) -> Option<Millis> {
+        match self {
+            Self::Until(deadline) => Some(deadline),
+            Self::Unlimited => None,
+        }
+    }
 }
 
 impl Load {
@@ -136,13 +155,15 @@ impl CallOrder {
     /// Whether an ordered call to the application that arrives now has to wait. Calls to channels always pass
     /// the queue.
     pub(crate) fn must_wait<C>(self, queue: Option<&CallQueue<C>>) -> bool {
-        self == Self::Running || queue.is_some_and(|queue| !queue.calls.is_empty() || queue.barrier.is_some())
+        self == Self::Running || queue.is_some_and(|queue| !queue.calls.is_empty() || queue.holds_back(None))
     }
 
     /// Whether [`next_call`](Self::next_call) has work.
     pub(crate) fn has_next<C>(self, queue: &CallQueue<C>, may_start: bool) -> bool {
-        let is_next = |call: &QueuedCall<C>| self == Self::Idle && (may_start || call.channel.is_some());
-        queue.ready.is_some() || (queue.barrier.is_none() && queue.calls.front().is_some_and(is_next))
+        let is_next = |call: &QueuedCall<C>| {
+            self == Self::Idle && (may_start || call.channel.is_some()) && !queue.holds_back(call.channel)
+        };
+        queue.ready.is_some() || queue.calls.front().is_some_and(is_next)
     }
 
     /// An ordered call to the application has started and is pending.
@@ -167,7 +188,7 @@ impl CallOrder {
     ) -> Option<QueuedCall<C>> {
         while self.has_next(queue, may_start) {
             let call = match queue.ready {
-                Some(index) => queue.begin(index)?,
+                Some(index) => queue.begin(index, patience)?,
                 None => queue.calls.pop_front()?,
             };
             match call.channel {
@@ -179,6 +200,15 @@ impl CallOrder {
                 }
             }
         }
+        queue.write_wait = match (queue.calls.front(), queue.write_wait, patience) {
+            (None, ..) => WriteWait::NotBegun,
+            (Some(first), WriteWait::NotBegun, Patience::Until(deadline))
+                if first.channel.is_some() && queue.holds_back(first.channel) =>
+            {
+                WriteWait::Until(deadline)
+            }
+            (_, wait, _) => wait,
+        };
         None
     }
 }
@@ -202,25 +232,27 @@ impl<C> CallQueue<C> {
     pub(crate) fn finish(&mut self, strand: Strand) {
         let Some(calls) = self.strands.iter_mut().find(|calls| calls.strand == strand) else { return };
         self.load.running_in_channels -= usize::from(calls.running.take().is_some());
+        let is_write =
+            |call: &QueuedCall<C>| call.channel.is_some_and(|call| call.method == ChannelMethod::Write);
+        calls.barrier.take_if(|_| !calls.calls.iter().any(is_write));
         self.drop_idle_strands();
     }
 
-    /// When calls that wait behind the barrier may pass it. The owner calls
-    /// [`handle_time`](Self::handle_time) then.
+    /// When a call that waits may pass a barrier. The owner calls [`handle_time`](Self::handle_time) then.
     pub(crate) fn deadline(&self) -> Option<Millis> {
-        match self.barrier {
-            Some((_, Patience::Until(deadline))) if !self.calls.is_empty() => Some(deadline),
-            _ => None,
-        }
+        self.calls.front()?;
+        let of_writes = if let WriteWait::Until(deadline) = self.write_wait { Some(deadline) } else { None };
+        self.strands.iter().filter_map(|calls| calls.barrier?.deadline()).chain(of_writes).min()
     }
 
-    /// Lifts a barrier that has timed out.
+    /// Lifts the barriers that have timed out.
     pub(crate) fn handle_time(&mut self, now: Millis) {
-        if let Some((strand, Patience::Until(deadline))) = self.barrier
-            && deadline <= now
-        {
-            self.barrier = None;
-            self.strands.iter_mut().for_each(|calls| calls.is_overdue |= calls.strand == strand);
+        for calls in &mut self.strands {
+            let lifted = calls.barrier.take_if(|barrier| barrier.deadline().is_some_and(|at| at <= now));
+            calls.is_overdue |= lifted.is_some();
+        }
+        if matches!(self.write_wait, WriteWait::Until(deadline) if deadline <= now) {
+            self.write_wait = WriteWait::Over;
         }
     }
 
@@ -249,24 +281,36 @@ impl<C> CallQueue<C> {
         }
     }
 
+    /// Whether a barrier holds back a call to a channel, or with `None` one to the application.
+    fn holds_back(&self, call: Option<ChannelCall>) -> bool {
+        self.strands.iter().any(|calls| match (calls.barrier, call) {
+            (None, _) => false,
+            (Some(Patience::Unlimited), _) | (Some(_), None) => true,
+            (Some(_), Some(ChannelCall { strand, method })) => {
+                method == ChannelMethod::Write && strand != calls.strand && self.write_wait != WriteWait::Over
+            }
+        })
+    }
+
     fn add_to_strand(
         &mut self,
         ChannelCall { strand, method }: ChannelCall,
         call: QueuedCall<C>,
         patience: Patience,
     ) {
-        if patience == Patience::Unlimited || (method == ChannelMethod::Write && !self.seems_stalled(strand))
-        {
-            self.barrier = Some((strand, patience));
-        }
+        let is_barrier = patience == Patience::Unlimited
+            || (method == ChannelMethod::Write && !self.seems_stalled(strand));
+        let barrier = is_barrier.then_some(patience);
         match self.strands.iter_mut().find(|calls| calls.strand == strand) {
-            Some(calls) => calls.calls.push_back(call),
-            None => self.strands.push(StrandCalls {
-                strand,
-                running: None,
-                is_overdue: false,
-                calls: [call].into(),
-            }),
+            Some(calls) => {
+                // A further write is no progress, so it does not renew the barrier.
+                calls.barrier = calls.barrier.or(barrier);
+                calls.calls.push_back(call);
+            }
+            None => {
+                let calls = [call].into();
+                self.strands.push(StrandCalls { strand, running: None, barrier, is_overdue: false, calls });
+            }
         }
         self.find_ready();
     }
@@ -280,17 +324,17 @@ impl<C> CallQueue<C> {
         })
     }
 
-    fn begin(&mut self, index: usize) -> Option<QueuedCall<C>> {
+    fn begin(&mut self, index: usize, patience: Patience) -> Option<QueuedCall<C>> {
         let strand = self.strands.get_mut(index)?;
         let call = strand.calls.pop_front()?;
         strand.running = call.channel;
+        strand.barrier = strand.barrier.and(Some(patience));
         self.load.running_in_channels += 1;
         Some(call)
     }
 
     fn drop_idle_strands(&mut self) {
         self.strands.retain(|strand| strand.running.is_some() || !strand.calls.is_empty());
-        self.barrier.take_if(|(strand, _)| self.strands.iter().all(|calls| calls.strand != *strand));
         if self.strands.is_empty() {
             // The copy of a session on another node keeps its queue.
             self.strands = Vec::new();
@@ -322,7 +366,7 @@ impl<C> Default for CallQueue<C> {
             calls: VecDeque::new(),
             strands: Vec::new(),
             ready: None,
-            barrier: None,
+            write_wait: WriteWait::NotBegun,
             load: Load::default(),
         }
     }

@@ -289,7 +289,7 @@ impl Runner {
             }
             others.extend(last.replace(job));
         }
-        // One timer at a time is enough: deadlines only grow, and the next one is set when it fires.
+        // One timer at a time is enough: new deadlines are later, and the next one is set when it fires.
         let deadline = waiting.deadline().filter(|_| *timer_at <= now);
         *timer_at = deadline.unwrap_or(*timer_at);
         drop(sessions);

@@ -115,7 +115,7 @@ proptest! {
             match (kind, calls.open.first()) {
                 (0, None) => {}
                 (0, Some(&(id, ..))) => {
-                    calls.pass(if is_strict { 60_000 } else { WRITE_PATIENCE_MS - 1 });
+                    calls.pass(if is_strict { 60_000 } else { 0 });
                     prop_assert_eq!(calls.running(), [id]);
                     calls.end(id);
                 }
@@ -171,4 +171,23 @@ fn a_write_behind_a_slow_subscription_does_not_end_the_order_of_other_channels()
     }
     calls.pass(WRITE_PATIENCE_MS);
     assert_eq!(calls.running(), [1, 3]);
+}
+
+#[test]
+fn the_times_of_many_channels_do_not_add_up_and_the_application_still_comes_last() {
+    let mut calls = Calls::new();
+    for key in 0..30 {
+        calls.arrive(Some(("chat.subscribe", key)));
+        calls.arrive(Some(("chat.send", key)));
+    }
+    calls.arrive(None);
+    let mut steps = 0;
+    while calls.open.len() > 1 {
+        let running = calls.running();
+        assert!(!running.contains(&61), "{running:?}");
+        calls.pass(200);
+        running.into_iter().for_each(|id| calls.end(id));
+        steps += 1;
+    }
+    assert!(steps <= 4 && calls.running() == [61], "{steps} steps");
 }
