@@ -63,7 +63,7 @@ async fn a_stored_hold_keeps_its_room_while_its_holder_is_live() {
         matches!(&refusal, Hold::Refused { name, .. } if name.starts_with("process 15368")),
         "{refusal:?}"
     );
-    server.sql("UPDATE dunlin.holders SET until = now() - interval '1 hour'");
+    server.sql("UPDATE dunlin.holders SET until = '-infinity'");
     assert_eq!(hold().await, Hold::Granted);
 }
 
