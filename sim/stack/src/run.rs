@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Node;
+use dunlin::{Node, NodeState};
 use dunlin_registry::store::{KeyRange, KeyValue};
 use dunlin_registry::{Consistency, MemoryRegistry, Registry as _, RegistryExt as _};
 use fastrand::Rng;
@@ -145,6 +145,7 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
         phase.send_replace(next);
     };
     world.run_until(PATIENCE, is_calm)?;
+    world.run_until(PATIENCE, all_see_each_other)?;
     begin(Phase::Arrival, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_entered))?;
     world.run_until(PATIENCE, |_| check(Checker::all_have_subscribed))?;
@@ -249,6 +250,24 @@ fn check(claim: fn(&Checker) -> Result<(), String>) -> Result<(), String> {
 
 fn is_calm(world: &World<'_>) -> Result<(), String> {
     world.is_calm().then_some(()).ok_or_else(|| "a node does not serve".to_owned())
+}
+
+/// A gate learns of a cluster's first backend only with its next read of the registry, and has no node for
+/// calls until then. In a deployment it has the old one.
+fn all_see_each_other(world: &World<'_>) -> Result<(), String> {
+    for (name, node) in world.serving() {
+        let table = node.cluster().nodes();
+        let is_up = |other: &Node| {
+            other
+                .record()
+                .and_then(|own| table.get(own.id))
+                .is_some_and(|listed| listed.state() == NodeState::Up)
+        };
+        if let Some((other, _)) = world.serving().find(|(_, other)| !is_up(other)) {
+            return Err(format!("{name} does not list {other} as up"));
+        }
+    }
+    Ok(())
 }
 
 /// Checks by the metrics of a node that nothing is left of the clients.
