@@ -17,7 +17,7 @@ namespace Dunlin
     public partial class DunlinClient : IDisposable
     {
         /// <summary>The version of this library.</summary>
-        public const string Version = "0.1.1";
+        public const string Version = "0.1.2";
 
         private readonly Uri _address;
         private readonly ClientOptions _options;
