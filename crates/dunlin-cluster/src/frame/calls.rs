@@ -98,6 +98,9 @@ pub struct Client {
     /// Begin of the session's login on its gate's clock, in Unix microseconds; 0 without a login.
     #[prost(uint64, tag = "10")]
     pub login_since_us: u64,
+    /// How often a user has logged out of the session. A copy with a smaller number has missed a logout.
+    #[prost(uint32, tag = "11")]
+    pub logouts: u32,
 }
 
 /// The answer to a call.

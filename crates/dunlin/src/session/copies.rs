@@ -181,6 +181,7 @@ impl Session {
             claims: Claims::encode(state.attributes.get()),
             is_bound_by_handler: state.uid.is_some() && !state.is_bound_by_validator,
             is_manual: state.is_manual,
+            logouts: state.logouts,
         }
     }
 
@@ -234,7 +235,7 @@ impl Session {
     /// Sends the current user to a node that may have missed a logout. It would take the whole state without
     /// a user for one that lacks its own login, and log the earlier user in again.
     fn send_logout(&self, state: &State, peer: &Peer) {
-        if state.has_logged_out {
+        if state.logouts > 0 {
             let uid = Some(state.uid.as_deref().unwrap_or_default().to_owned());
             // It is repeated on the next link.
             peer.send(Altered { session: self.id().get(), uid, ..Altered::default() }).ok();
@@ -329,6 +330,7 @@ impl Session {
         if let (Some(reason), Home::Gate(gate)) = (self.close_reason(), &*self.home()) {
             gate.request_end(self.id(), &reason);
         }
+        self.take_logouts(client);
         self.set_shared_values(&client.attributes);
         match (&client.uid, self.uid()) {
             (Some(uid), _) => self.set_uid(Some(uid)),
@@ -340,7 +342,24 @@ impl Session {
         self.report_login_change(false);
     }
 
-    /// Applies a logout that this copy has missed during a move of the session.
+    /// Whether this copy and a gate disagree on the login.
+    pub(crate) fn has_other_login(&self, client: &Client) -> bool {
+        self.uid().as_deref() != client.uid.as_deref() || self.logouts() < client.logouts
+    }
+
+    fn logouts(&self) -> u32 {
+        self.state().as_ref().map_or(0, |state| state.logouts)
+    }
+
+    /// Ends the login of this copy if it has missed a logout, even if the same user has logged in again.
+    fn take_logouts(&self, client: &Client) {
+        if self.logouts() < client.logouts {
+            self.set_uid(None);
+            self.state().get_or_insert_default().logouts = client.logouts;
+        }
+    }
+
+    /// Applies a logout that this copy has missed during a move, also if the gate does not count logouts.
     pub(crate) fn drop_earlier_user(&self, client: &Client) {
         if self.uid().is_some_and(|uid| client.uid.as_deref() != Some(&uid)) {
             self.set_uid(None);
@@ -356,6 +375,7 @@ impl Session {
 
     /// Takes the state of a session that has moved to this gate, and logs it in here.
     pub(crate) fn restore(&self, client: &Client) {
+        self.take_logouts(client);
         self.set_shared_values(&client.attributes);
         self.set_claims(&client.claims);
         // The login of a session that moves is no new one.

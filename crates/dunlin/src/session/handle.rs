@@ -115,8 +115,8 @@ pub(super) struct State {
     pub(super) uid: Option<Arc<str>>,
     /// When this node got the uid. It stays after a logout.
     pub(super) bound_at: Option<Instant>,
-    /// A user has logged out, which a copy on another node may have missed.
-    pub(super) has_logged_out: bool,
+    /// How often a user has logged out. A copy on another node with a smaller number has missed that.
+    pub(super) logouts: u32,
     /// The login was renewed, which a copy may have missed too.
     pub(super) has_renewed: bool,
     /// Set with [`App::logins`](crate::App::logins). Boxed, because most applications do not use it.

@@ -186,7 +186,7 @@ impl GateLink {
     }
 
     /// The session of a call, created if this node has no copy of it yet. `client` is its whole state, if the gate has sent that with the call.
-    /// Fails if the gate counts on a copy that this node has ended.
+    /// Fails if the gate counts on a copy that this node has ended, or if another gate's copy has another login.
     pub(in crate::cluster) fn session(
         self: &Arc<Self>,
         id: SessionId,
@@ -205,9 +205,15 @@ impl GateLink {
         }
         let session = known.or_else(|| self.first_session(id, client));
         let session = session.ok_or_else(copy_lost)?;
-        // While a session moves, the state of its other gate may be older.
-        if let Some(client) = client.filter(|_| self.is_home_of(&session)) {
+        let Some(client) = client else { return Ok(session) };
+        if self.is_home_of(&session) {
             session.refresh(client);
+        } else if session.gate().is_some() && session.has_other_login(client) {
+            // Either this call has crossed a move, or this node has missed the move. The copy may have
+            // values and rooms of another login, with which the call must not run.
+            self.forget_session(id);
+            self.app.cluster.get().iter().for_each(|cluster| cluster.end_copy(&session));
+            return Err(copy_lost());
         }
         Ok(session)
     }
@@ -226,7 +232,7 @@ impl GateLink {
     }
 
     /// Ends a session of the gate, with its callbacks. Hooks of the application run if `has_hooks` is set.
-    pub(super) fn end_session(&self, id: SessionId, reason: &CloseReason, has_hooks: bool) {
+    pub(in crate::cluster) fn end_session(&self, id: SessionId, reason: &CloseReason, has_hooks: bool) {
         let ended = self.remove_session(id);
         // It may have moved to another gate.
         let Some(session) = ended.filter(|session| self.is_home_of(session)) else { return };

@@ -1,6 +1,7 @@
 //! Clients that return to other gates than before.
 
 mod groups;
+mod logins;
 mod player;
 mod races;
 mod rooms;

@@ -211,8 +211,20 @@ impl ClusterHost {
         }
         let sessions = gate.known_sessions();
         gate.end_all(&CloseReason::GateLost, |_| true);
+        self.report_ended_copies(&sessions);
+    }
+
+    /// Ends the copy of one session, and notifies each gate that uses it.
+    pub(in crate::cluster) fn end_copy(&self, session: &Session) {
+        let Some(gate) = session.gate().and_then(|gate| self.gate(gate)) else { return };
+        gate.end_session(session.id(), &CloseReason::GateLost, true);
+        gate.send_state_lost([session.id()]);
+        self.report_ended_copies(std::slice::from_ref(session));
+    }
+
+    fn report_ended_copies(&self, sessions: &[Session]) {
         let others: Vec<Arc<GateLink>> = self.gates().values().cloned().collect();
-        for session in &sessions {
+        for session in sessions {
             self.kicks.handle_lost_copy(session);
             // The session's next gate has called this node before it has announced the move.
             let has_copy = |other: &&Arc<GateLink>| {

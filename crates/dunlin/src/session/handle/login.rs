@@ -169,7 +169,7 @@ impl Session {
     pub(in crate::session) fn clear_login(&self) {
         if let Some(state) = self.state().as_mut() {
             state.attributes.remove::<Claims>();
-            (state.is_bound_by_validator, state.has_logged_out) = (false, true);
+            (state.is_bound_by_validator, state.logouts) = (false, state.logouts.saturating_add(1));
         }
         self.clear_expiry();
     }
