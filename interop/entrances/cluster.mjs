@@ -40,12 +40,12 @@ export class Cluster extends Deployment {
     });
   }
 
-  /** Replaces the nodes one by one. */
-  async deploy() {
+  /** Replaces the nodes one by one, and awaits `settle` after each. */
+  async deploy(settle = () => sleep(500)) {
     for (const number of NODES) {
       assert.equal(await this.end(number, "SIGTERM"), 0, this.log(number));
       await this.start(number);
-      await sleep(500);
+      await settle();
     }
   }
 

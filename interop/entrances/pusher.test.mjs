@@ -46,7 +46,17 @@ test("replacing all nodes loses and repeats no event, and causes no event of pre
   const earlier = await Promise.all(readers.map(async (lines) => (await lines()).length));
 
   let [count, refused, isDeployed] = [0, 0, false];
-  const deployment = cluster.deploy().finally(() => (isDeployed = true));
+  // The tabs look the same, so they would get a reset if a gate stopped before those of the last one are back.
+  const clientsAreBack = async () => {
+    const next = channels.map((channel) => `${channel} n ${count + 1}`);
+    for (const reader of readers) {
+      await eventually(async () => {
+        const lines = await reader();
+        assert.deepEqual(next.filter((line) => !lines.includes(line)), []);
+      });
+    }
+  };
+  const deployment = cluster.deploy(clientsAreBack).finally(() => (isDeployed = true));
   for (; !isDeployed; count++) {
     // nginx answers 502 for a connection that a closing listener has not accepted.
     while (await parties.server.trigger(channels, "n", `${count}`).then(() => false, (error) => error.status === 502 || Promise.reject(error))) refused++;

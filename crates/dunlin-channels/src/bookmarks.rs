@@ -2,7 +2,8 @@
 //!
 //! Such a client has a *mark*, by which its next connection is recognized. Several clients can have the same
 //! one, so a stopping gate *parks* all its subscriptions with a mark at one position: then it does not matter
-//! which of them gets which bookmark.
+//! which of them gets which bookmark. If another gate parks that mark at another position before those are
+//! taken, it does matter, and the mark is *ambiguous* until it has no bookmarks left.
 //!
 //! Invariant: `by_mark` has one entry for each of `sessions`.
 
@@ -28,6 +29,9 @@ pub(crate) struct Bookmark {
     pub(crate) session: SessionId,
     pub(crate) socket: Box<str>,
     pub(crate) position: Position,
+    /// Whether its client may have been at another position.
+    #[serde(default)]
+    pub(crate) is_ambiguous: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -41,6 +45,9 @@ struct Marked {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Bookmarks {
     sessions: HashMap<SessionId, Marked>,
+    /// The ambiguous marks.
+    #[serde(default)]
+    ambiguous: BTreeSet<u64>,
     /// Each with the number of its position if it is parked.
     #[serde(skip)]
     by_mark: BTreeSet<(u64, Option<u64>, SessionId)>,
@@ -72,10 +79,16 @@ impl Bookmarks {
         if let Some(marked) = self.sessions.get(&session) {
             return marked.taken.as_deref().cloned();
         }
-        let &(.., session) =
-            self.by_mark.range((mark, Some(0), FIRST)..=(mark, Some(u64::MAX), LAST)).next_back()?;
+        let session = self.parked(mark).next_back()?;
         let Marked { client, parked_at, .. } = self.sessions.get(&session)?;
-        Some(Bookmark { session, socket: client.socket.clone(), position: (*parked_at)? })
+        let is_ambiguous = self.ambiguous.contains(&mark);
+        Some(Bookmark { session, socket: client.socket.clone(), position: (*parked_at)?, is_ambiguous })
+    }
+
+    /// The parked sessions with a mark, in the order of their positions.
+    fn parked(&self, mark: u64) -> impl DoubleEndedIterator<Item = SessionId> {
+        let entries = self.by_mark.range((mark, Some(0), FIRST)..=(mark, Some(u64::MAX), LAST));
+        entries.map(|(.., session)| *session)
     }
 
     /// Adds a subscription, or replaces that of the session. It uses up the bookmark that it has taken.
@@ -97,11 +110,15 @@ impl Bookmarks {
 
     /// Makes a bookmark of a subscription. These times must not decrease.
     pub(crate) fn park(&mut self, session: SessionId, position: Position, expires_at: Instant) {
-        if let Some(marked) = self.sessions.get_mut(&session) {
-            self.by_mark.remove(&marked.entry(session));
-            (marked.parked_at, marked.taken) = (Some(position), None);
-            self.by_mark.insert(marked.entry(session));
-            self.expiries.push_back((expires_at, session));
+        let Some(marked) = self.sessions.get_mut(&session) else { return };
+        self.by_mark.remove(&marked.entry(session));
+        (marked.parked_at, marked.taken) = (Some(position), None);
+        self.by_mark.insert(marked.entry(session));
+        self.expiries.push_back((expires_at, session));
+        let mark = marked.client.mark;
+        let oldest = self.parked(mark).next().and_then(|oldest| self.sessions.get(&oldest)?.parked_at);
+        if oldest != Some(position) {
+            self.ambiguous.insert(mark);
         }
     }
 
@@ -112,6 +129,9 @@ impl Bookmarks {
     pub(crate) fn remove(&mut self, session: SessionId) {
         if let Some(marked) = self.sessions.remove(&session) {
             self.by_mark.remove(&marked.entry(session));
+            if self.parked(marked.client.mark).next().is_none() {
+                self.ambiguous.remove(&marked.client.mark);
+            }
         }
         if self.sessions.len() <= self.sessions.capacity() / 8 {
             self.sessions.shrink_to_fit();

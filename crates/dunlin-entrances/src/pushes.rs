@@ -48,6 +48,9 @@ pub(crate) struct Page {
     pub(crate) cut: bool,
     /// The connection whose bookmark the subscription has taken.
     pub(crate) earlier_socket: Option<Box<str>>,
+    /// Whether that bookmark may be at another position than the client was.
+    #[serde(default)]
+    pub(crate) ambiguous: bool,
     pub(crate) members: Option<Box<RawValue>>,
 }
 

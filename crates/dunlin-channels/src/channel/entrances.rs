@@ -27,6 +27,8 @@ use crate::rules::Basis;
 struct Extension<'a> {
     /// The connection whose bookmark the subscription has taken.
     earlier_socket: Option<&'a str>,
+    /// Whether that bookmark may be at another position than the client was.
+    ambiguous: bool,
     members: Option<BTreeMap<&'a str, &'a RawValue>>,
 }
 
@@ -58,6 +60,7 @@ impl Channel {
         let users = self.members.users_after(None).map(|(uid, info)| (uid, info.json()));
         let extension = Extension {
             earlier_socket: taken.as_ref().map(|bookmark| &*bookmark.socket),
+            ambiguous: taken.as_ref().is_some_and(|bookmark| bookmark.is_ambiguous),
             members: self.has_presence().then(|| users.collect()),
         };
         // Two objects become one.

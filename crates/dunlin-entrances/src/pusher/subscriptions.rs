@@ -82,7 +82,7 @@ impl Subscription {
             message::write_succeeded(name, page.members.as_deref(), out);
         }
         match page.recovered {
-            Some(false) => self.write_reset(out),
+            Some(recovered) if !recovered || page.ambiguous => self.write_reset(out),
             None if page.items.is_empty() && name::is_cache(name) => {
                 message::write("pusher:cache_miss", Some(name), &json!({}), out);
             }

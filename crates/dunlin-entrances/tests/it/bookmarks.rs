@@ -141,6 +141,38 @@ async fn a_bookmark_outlasts_a_refused_upgrade_and_is_taken_once_and_only_with_t
 }
 
 #[tokio::test(start_paused = true)]
+async fn tabs_that_may_have_swapped_their_bookmarks_get_a_reset() {
+    for (between, expected) in [(0, &[][..]), (1, &["dunlin:reset={}"])] {
+        let mut nodes = Nodes::start(app).await;
+        nodes.add("d").await;
+        let mut tabs = Vec::new();
+        for gate in ["a", "b"] {
+            let mut tab = Socket::connect(&nodes.node(gate)).await;
+            tab.subscribe("private-a", None).await;
+            tabs.push(tab);
+        }
+        let event = json!({"name": "n", "channel": "private-a", "data": 1});
+        nodes.stop("a").await;
+        for _ in 0..between {
+            trigger(&nodes.node("c"), event.clone()).await;
+        }
+        nodes.stop("b").await;
+        for _ in 0..2 {
+            let mut tab = Socket::connect(&nodes.node("c")).await;
+            let mut shown = tab.subscribe("private-a", None).await;
+            shown.retain(|event| event != "n=1");
+            assert_eq!(shown, expected, "{between} events between the stops");
+            tabs.push(tab);
+        }
+
+        // Both tabs are now parked at one position.
+        nodes.stop("c").await;
+        trigger(&nodes.node("d"), event).await;
+        assert_eq!(Socket::connect(&nodes.node("d")).await.subscribe("private-a", None).await, ["n=1"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_bookmark_that_is_not_taken_ends_its_subscription_after_half_a_minute() {
     let hooks = Log::default();
     let mut nodes = Nodes::start(logging(&hooks)).await;
