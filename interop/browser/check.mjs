@@ -9,6 +9,8 @@ import { assert, claim, commandLine, newPage, verdict, WAIT_MS } from "./claims.
 const DESKTOP = { width: 1280, height: 800 };
 const PHONE = { width: 390, height: 844 };
 const COUNTERS = ["lost", "duplicated", "reordered", "leaked"];
+/** After this time the demo restores a link that was cut. */
+const CUT_MS = 8_000;
 
 const [url, folder] = commandLine();
 const complaints = [];
@@ -217,10 +219,26 @@ async function checkKill(a) {
 
 async function checkCut(a) {
   await claim("a link that is cut is red, and is restored by the same button", async () => {
+    const { now_ms } = await state(a);
+    // The page presses both times: on a busy machine, commands from here can take longer than the cut lasts.
+    await waitFor(a, () => {
+      const button = document.querySelector('[data-action="cut-link"]');
+      if (!window.__hasCut) button.click();
+      window.__hasCut = true;
+      const isCut = button.textContent === "Restore it" && document.querySelector('.link[data-phase="cut"]');
+      if (isCut) button.click();
+      return Boolean(isCut);
+    });
+    await waitWhole(a);
+    const events = (await state(a)).events.filter(({ at_ms }) => at_ms >= now_ms);
+    const [cut, restored] = ["cut", "restored"].map((verb) => events.find(({ text }) => text.startsWith(`${verb} the link`)).at_ms);
+    assert(restored - cut < CUT_MS, `the link returned by itself, after ${restored - cut} ms`);
+    await assertZeros(a);
+  });
+  await claim("a link that is cut returns by itself", async () => {
     await action(a, "cut-link").click();
     await a.locator('.link[data-phase="cut"]').waitFor();
     await shoot(a, "cut");
-    await a.getByRole("button", { name: "Restore it" }).first().click();
     await waitWhole(a);
     await assertZeros(a);
   });
