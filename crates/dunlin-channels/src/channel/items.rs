@@ -39,10 +39,14 @@ impl Channel {
             return;
         }
         let (is_empty, place) = (lock(&self.history).is_empty(), self.quiet.take());
+        let was_quiet = place.is_some();
         if is_empty && self.members.session_count() == 0 {
             self.quiet = place.or_else(|| namespace.quiet.clone().try_acquire_owned().ok());
         }
-        room.set_expendable(self.quiet.is_some());
+        // Also if it was quiet before: an eviction that this call has prevented has taken the mark.
+        if was_quiet || self.quiet.is_some() {
+            room.set_expendable(self.quiet.is_some());
+        }
         let stays = !is_empty || self.quiet.is_some();
         room.set_idle(if stays {
             namespace.idle().max(namespace.rules.history_age)

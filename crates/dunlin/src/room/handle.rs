@@ -291,7 +291,9 @@ impl Room {
     /// Lets the room end, unless it is in use.
     pub(super) fn evict(&self) -> bool {
         let is_evicted = self.lock().state.evict();
-        self.wake();
+        if is_evicted {
+            self.wake();
+        }
         is_evicted
     }
 

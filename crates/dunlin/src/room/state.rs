@@ -270,8 +270,13 @@ impl<M: Member> RoomState<M> {
 
     /// Notes that the admitted session has to leave after its call. `false`: this is another session.
     pub(super) fn remove_entrant(&mut self, id: u64, parting: Parting) -> bool {
-        let entrant = self.entrant.as_mut().filter(|(session, _)| session.id() == id);
-        entrant.is_some_and(|(_, removal)| removal.is_none() && removal.replace(parting).is_none())
+        match &mut self.entrant {
+            Some((session, removal @ None)) if session.id() == id => {
+                *removal = Some(parting);
+                true
+            }
+            _ => false,
+        }
     }
 
     /// The call of the admitted session has had its effect. Returns how it leaves, if it has to.
