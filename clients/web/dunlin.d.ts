@@ -254,6 +254,7 @@ export type RoomState<A extends Api, R extends Key<A["requests"]>, Otherwise> =
  * Options for the types of all modules. Set them once in a program:
  * `declare module "@dunlin/client" { interface TypeOptions { exactChannels: true } }`.
  *
+ * - `exactCallbacks`: `EachCallbacks` declares `key?: undefined`.
  * - `exactChannels`: an item's `event` selects the type of its body, and `isCut` and `retry` of `useChannel` have exact types.
  * - `partialHandles`: your own implementation of `Client`, `Synced` or `Channel`, such as a mock, can omit the members of `…Extras`.
  */

@@ -1,5 +1,5 @@
 // sync.d.ts: types of sync.js, the synchronized state of a room.
-import type { Api, Client, DunlinError, EnteringRoute, Extras, RoomState, WithBody } from "./dunlin.js";
+import type { Api, Client, DunlinError, EnteringRoute, Extras, RoomState, TypeOptions, WithBody } from "./dunlin.js";
 
 /** Why a handle has ended. */
 export type EndReason =
@@ -47,15 +47,18 @@ export interface SyncOptions<Answer = any> {
   leave?: () => unknown;
 }
 
+/** By default, callbacks can have a member `key` for a purpose of their own. */
+type UnkeyedCallbacks = TypeOptions extends { exactCallbacks: true } ? { key?: undefined } : {};
+
 /** Callbacks for the entries of an object or list. For one push, `removed` runs before the others. */
-export interface EachCallbacks<Item, Key> {
+export interface EachCallbacks<Item, Key> extends UnkeyedCallbacks {
   added?: (item: Item, key: Key) => void;
   changed?: (item: Item, key: Key, before: Item) => void;
   removed?: (item: Item, key: Key) => void;
 }
 
 /** Callbacks for items that have an identity of their own, such as the cards in a hand. Of items with equal keys, the last one counts. */
-export interface KeyedCallbacks<Item, Key> extends EachCallbacks<Item, Key> {
+export interface KeyedCallbacks<Item, Key> extends Omit<EachCallbacks<Item, Key>, "key"> {
   key: (item: Item) => Key;
 }
 

@@ -10,6 +10,7 @@ const OPTIONS = { strict: true, target: ts.ScriptTarget.ES2022, module: ts.Modul
 for (const [claim, files] of [
   ["programs of 84bf08c and 2d1f146 compile without an option", ["84bf08c/use.ts", "2d1f146/use.ts"]],
   ["with `exactChannels`, items narrow as in 2d1f146", ["exact-channels.ts", "2d1f146/use.ts", "2d1f146/exact.ts"]],
+  ["with `exactCallbacks`, callbacks have `key` as in 2d1f146", ["exact-callbacks.ts", "2d1f146/use.ts", "2d1f146/callbacks.ts"]],
   ["with `partialHandles`, mocks of 84bf08c compile", ["partial-handles.ts", "84bf08c/use.ts", "84bf08c/mocks.ts"]],
 ]) {
   test(claim, () => {
