@@ -102,3 +102,16 @@ fn positions(id: &str, count: usize) -> Vec<ChannelPosition> {
     let positions: Option<Vec<_>> = id.splitn(count + 1, ',').map(read).collect();
     positions.filter(|positions| positions.len() == count).unwrap_or_else(|| vec![UNKNOWN; count])
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_event_id_has_the_position_of_each_channel() {
+        // Sent by a node of 2d1f146.
+        let id = "5-1798581800308297,3-1798581800394797";
+        let at = |number, time_us| ChannelPosition { number, time_us };
+        assert_eq!(positions(id, 2), [at(5, 1_798_581_800_308_297), at(3, 1_798_581_800_394_797)]);
+    }
+}
