@@ -88,6 +88,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_network_snapshot_send_success", "Deprecated: dunlin_network_snapshot_send_success_total."),
     ("dunlin_network_snapshot_send_success_total", "Snapshots to another voter that arrived."),
     ("dunlin_network_snapshot_send_total_duration_seconds", "Time that snapshots to another voter took."),
+    ("dunlin_nodes_removed_total", "Dead nodes that this node removed before their leases expired."),
+    ("dunlin_notifications_lost_total", "Notifications that may not have reached their node or room."),
     ("dunlin_origins_refused_total", "WebSocket upgrades refused because of their `Origin` header."),
     ("dunlin_overloads_total", "Calls refused with code 529 because too many waited."),
     ("dunlin_panics_total", "Handlers, ticks and hooks of rooms that panicked."),
@@ -154,7 +156,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_rooms_opened_total", "Rooms that were opened, or refused by their service, by result."),
     (
         "dunlin_session_gaps_total",
-        "Notices to clients that pushes or state of another node may be missing, by reason.",
+        "Notices to clients that pushes, notifications or state may be missing, by reason.",
     ),
     ("dunlin_sessions", "Open sessions."),
     ("dunlin_sessions_closed_total", "Sessions that ended."),

@@ -90,7 +90,7 @@ pub(crate) const DOUBT_CHECK: Duration = Duration::from_millis(500);
 pub(crate) const OUTDATE_ATTEMPTS_MAX: usize = 10;
 /// Changes of members that such a channel holds back. Beyond it they are reported all the same.
 pub(crate) const HELD_CHANGES_MAX: usize = 100_000;
-/// How long a removal waits for all nodes: a dead one leaves the registry within 5 s.
+/// How long a removal waits for all nodes. It fails after that, and can be retried.
 pub(crate) const CONFIRM_TIME: Duration = Duration::from_secs(6);
 /// Time limit of one attempt to reach them.
 pub(crate) const CONFIRM_ATTEMPT_TIME: Duration = Duration::from_secs(1);

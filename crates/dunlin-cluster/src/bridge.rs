@@ -8,6 +8,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use dunlin_ids::NodeId;
 use dunlin_registry::Registry;
@@ -23,13 +24,16 @@ use tonic::service::RoutesBuilder;
 /// Another name of [`ForeignNodes`].
 pub use self::ForeignNodes as Bridge;
 use crate::config::ClusterConfig;
+use crate::core::Replay;
 use crate::frame::Answer;
 use crate::host::{Host, LinkHandler};
 pub use crate::link::{BatchStream, FrameSender, redial_backoff};
-use crate::link::{IncomingLink, Peer, send_alive};
+use crate::link::{IncomingLink, Peer, Sequence, send_alive};
+use crate::membership::Membership;
 pub use crate::net::Connector;
 use crate::net::host_and_port;
 use crate::tls::Tls;
+use crate::waits::Waits;
 
 /// Starts the bridge of a node.
 pub type StartBridge = fn(LocalNode) -> Arc<dyn ForeignNodes>;
@@ -75,6 +79,9 @@ pub struct LocalNode {
     /// Tasks that the node waits for when it stops.
     pub tasks: TaskTracker,
     pub(crate) started_at: Instant,
+    pub(crate) waits: Waits,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) is_draining: Arc<AtomicBool>,
 }
 
 impl LocalNode {
@@ -84,7 +91,11 @@ impl LocalNode {
         host: Arc<dyn Host>,
         tls: Option<Tls>,
     ) -> Self {
+        let waits = config.timing.waits();
         Self {
+            membership: Membership::new(record.node_id(), waits),
+            waits,
+            is_draining: Arc::default(),
             record,
             config: config.clone(),
             host,
@@ -105,7 +116,7 @@ impl LocalNode {
     #[must_use]
     pub fn accept(&self, gate: NodeId, name: &str) -> (Box<dyn LinkHandler>, Arc<FrameSender>) {
         let sender = Arc::new(FrameSender::default());
-        let link = IncomingLink::new(gate, name.to_owned(), sender.clone());
+        let link = IncomingLink::new(gate, name.to_owned(), Sequence::new(0, Replay::None, sender.clone()));
         (self.host.accept(Arc::new(link)), sender)
     }
 
@@ -149,8 +160,8 @@ impl BridgedPeer {
     #[must_use]
     pub fn connect(&self, node: &LocalNode) -> Arc<FrameSender> {
         let sender = Arc::new(FrameSender::default());
-        self.0.begin(sender.clone());
-        send_alive(&*node.host, &self.0, &sender);
+        self.0.begin(Sequence::new(0, Replay::None, sender.clone()));
+        send_alive(&*node.host, &self.0);
         self.0.set_up();
         sender
     }

@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use dunlin_files::UsedCertificate;
@@ -15,6 +16,7 @@ use dunlin_registry::nodes::{
     AnnounceError, Announced, NodeFault, NodeRecord, NodeReport, NodeRole, NodeState, NodeTable, Nodes,
     remove_earlier,
 };
+use dunlin_registry::relay::RelayedRegistry;
 use dunlin_registry::{Health, Node as Voter, Registry, RegistryError};
 use futures_util::FutureExt as _;
 use tokio::sync::watch;
@@ -25,17 +27,20 @@ use tonic::service::Routes;
 
 use crate::bridge::{ForeignNodes, LocalNode, StartBridge};
 use crate::config::{ClusterConfig, Offer};
+use crate::core::{Lease, Sign};
 use crate::error::StartError;
 use crate::fitness::{Monitor, Observed};
 use crate::frame::Hello;
 use crate::host::Host;
 use crate::limits::STOP_TIMEOUT;
 use crate::link::{Dialer, FRAMED_FEATURE, IncomingLinks, KnownGroup, Peer, service};
+use crate::membership::Membership;
 use crate::missing::Reporter;
 use crate::net::Listening;
 use crate::peers::{PeerUpdater, SharedPeers};
 use crate::port::Port;
 use crate::quorum;
+use crate::relay::{RELAY_FEATURE, relays};
 use crate::retry::{patiently, retry};
 use crate::tls::Tls;
 use crate::{sole, voter};
@@ -45,7 +50,9 @@ use crate::{sole, voter};
 pub struct Cluster {
     record: NodeRecord,
     registry: Arc<dyn Registry>,
-    nodes: Nodes,
+    relayed: RelayedRegistry,
+    membership: Arc<Membership>,
+    is_draining: Arc<AtomicBool>,
     announced: tokio::sync::Mutex<Option<Announced>>,
     renewals: watch::Receiver<Instant>,
     absences: watch::Receiver<Option<Instant>>,
@@ -149,7 +156,10 @@ impl Cluster {
         let (me, group) = (hello(&node), KnownGroup::default());
         let voter = start_voter(&node, &group, &mut *listening).await?;
         let bridge = options.bridge.map(|start| start(node.clone()));
-        let incoming = IncomingLinks::new(me.clone(), group.clone(), node.clone());
+        let direct = registry(&node, voter.as_ref(), &group)?;
+        let relayed = relayed(&node, direct.clone());
+        let registry: Arc<dyn Registry> = Arc::new(relayed.clone());
+        let incoming = IncomingLinks::new(me.clone(), group.clone(), node.clone(), relayed.clone());
         follow_files(tls.as_ref(), &node);
         let port = Port {
             links: Some(incoming.clone()),
@@ -163,23 +173,23 @@ impl Cluster {
         let host = node.host.clone();
         node.tasks.spawn(async move { port.serve(&mut *listening, &*host).await });
 
-        let registry = registry(&node, voter.as_ref(), &group)?;
         #[expect(deprecated, reason = "programs of earlier versions use it")]
         let sole_services = options.sole_services;
-        sole::claim(config, &registry, sole_services, &node.stop, &node.tasks).await?;
+        sole::claim(config, &direct, sole_services, &node.stop, &node.tasks).await?;
         let announced = announce(&node, &registry, voter.as_ref()).await?;
         let nodes = patiently(config, || Nodes::watch(registry.clone())).await?;
         warn_of_shared_name(&nodes.table(), &announced.record());
+        let LocalNode { stop, tasks, membership, is_draining, waits, .. } = node.clone();
+        let following = membership.clone().follow(nodes, &announced, relayed.clone());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(following));
+        let table = membership.table.subscribe();
         if let Some(bridge) = &bridge {
-            bridge.start(registry.clone(), nodes.subscribe());
+            bridge.start(registry.clone(), table.clone());
         }
-        let (stop, tasks, host) = (node.stop.clone(), node.tasks.clone(), node.host.clone());
-        let updater = PeerUpdater::new(Dialer { me, group, node }, bridge.clone());
-        let peers = updater.peers();
-        updater.update(&nodes.table(), &[]);
-        tasks.spawn(updater.run(nodes.subscribe()));
-        tasks.spawn(Reporter::new(config.timing, &registry, &announced, &peers).run(stop.clone()));
-        let observed = Observed::new(host, &announced, &nodes, peers.clone(), incoming);
+        let updater = PeerUpdater::new(Dialer { me, group, node: node.clone() }, bridge.clone());
+        let peers = updater.start(table);
+        tasks.spawn(Reporter::new(waits, &registry, &announced, &peers).run(stop.clone()));
+        let observed = Observed::new(node, &announced, peers.clone(), incoming, relayed.clone());
         let monitor = Monitor::start(config, observed).await.map_err(AnnounceError::from)?;
         let report = monitor.subscribe();
         tasks.spawn(stop.clone().run_until_cancelled_owned(monitor.run()));
@@ -189,14 +199,16 @@ impl Cluster {
             renewals: announced.renewals(),
             absences: announced.absences(),
             announced: tokio::sync::Mutex::new(Some(announced)),
-            registry,
-            nodes,
+            registry: direct,
+            relayed,
+            membership,
+            is_draining,
             report,
             peers,
             bridge,
             voter,
             tls,
-            step_time: STOP_TIMEOUT * config.timing.slowness(),
+            step_time: waits.stop_step,
             stop,
             tasks,
         })
@@ -245,6 +257,19 @@ impl Cluster {
         self.registry.clone()
     }
 
+    /// The registry, through another node while this one cannot reach it. Its watches end when the route
+    /// changes.
+    #[must_use]
+    pub fn relayed_registry(&self) -> Arc<dyn Registry> {
+        Arc::new(self.relayed.clone())
+    }
+
+    /// The period in which the other nodes count on this one, and all changes of it.
+    #[must_use]
+    pub fn lease(&self) -> watch::Receiver<Lease> {
+        self.membership.lease.subscribe()
+    }
+
     /// The voter of this node, if it is one.
     #[must_use]
     pub const fn voter(&self) -> Option<&Voter> {
@@ -259,16 +284,16 @@ impl Cluster {
         certificates
     }
 
-    /// The nodes in the registry.
+    /// The nodes in the registry. One that has announced its stop on a link is draining, whatever its record says.
     #[must_use]
     pub fn nodes(&self) -> Arc<NodeTable> {
-        self.nodes.table()
+        self.membership.table.borrow().clone()
     }
 
     /// The nodes in the registry, and all changes of them.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Arc<NodeTable>> {
-        self.nodes.subscribe()
+        self.membership.table.subscribe()
     }
 
     /// Runs a task until it ends or the node stops.
@@ -327,25 +352,34 @@ impl Cluster {
         self.peers.all()
     }
 
+    /// The nodes to which this one has a link, including those that have just left the registry.
+    #[must_use]
+    pub fn linked_nodes(&self) -> Vec<NodeId> {
+        self.peers.linked()
+    }
+
     /// Waits for a request to stop this node, which operators send through the registry.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future has no effect.
     pub async fn stop_asked(&self) {
-        dunlin_registry::nodes::stop_asked(&self.registry, self.node_id()).await;
+        dunlin_registry::nodes::stop_asked(&self.relayed, self.node_id()).await;
     }
 
     /// Announces that this node accepts no new sessions and calls, and transfers the leadership if its voter is the leader.
     ///
     /// # Errors
     ///
-    /// [`RegistryError`] when the state could not be announced yet. It is announced as soon as possible.
+    /// [`RegistryError`] when the state is not in the registry yet. It is written as soon as possible, and
+    /// linked nodes learn of it within a heartbeat either way.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future has the effect of an error.
     pub async fn drain(&self) -> Result<(), RegistryError> {
+        self.is_draining.store(true, Ordering::Relaxed);
+        self.membership.handle_sign(self.node_id(), Sign::Draining);
         if let Some(voter) = &self.voter {
             voter.hand_over().await;
         }
@@ -418,7 +452,7 @@ impl Drop for Cluster {
 
 fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {
     let Offer { services, idempotent_routes, is_gate, mut features, rooms } = offer;
-    features.extend([NodeRecord::FITNESS, FRAMED_FEATURE].map(str::to_owned));
+    features.extend([NodeRecord::FITNESS, FRAMED_FEATURE, RELAY_FEATURE].map(str::to_owned));
     let addr = config.advertise.as_deref().unwrap_or(addr);
     let roles = [
         (NodeRole::Backend, !services.is_empty()),
@@ -508,6 +542,15 @@ fn registry(
         (None, None) if node.config.voters.is_empty() => Err(StartError::NoRegistry),
         (None, None) => Ok(Arc::new(remote(node, group)?)),
     }
+}
+
+/// Wraps the registry, so that this node reaches it through others when necessary.
+fn relayed(node: &LocalNode, direct: Arc<dyn Registry>) -> RelayedRegistry {
+    let registry = RelayedRegistry::new(direct, node.waits.registry);
+    let (routed, local) = (registry.clone(), node.clone());
+    let routing = async move { routed.keep_route(|| relays(&local)).await };
+    node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(routing));
+    registry
 }
 
 /// Adds the record of this node to the registry, as soon as there is a quorum.

@@ -109,11 +109,12 @@ impl VoterConfig {
 pub struct Timing {
     /// Interval of pings on a link, in each direction. Default 500 ms.
     pub heartbeat: Duration,
-    /// Silence after which a link ends, and its node gets no calls. Default 2 s.
+    /// Silence after which a link gives up its connection. Default 2 s.
     pub silence_max: Duration,
-    /// Time in which a node may restore a lost link before its sessions end here. Default 1 s.
+    /// How long a link survives without a connection. Calls and pushes wait meanwhile. Default 1 s.
     pub comeback: Duration,
-    /// How long the record of a crashed node stays in the registry. Default 5 s.
+    /// How long the record of a silent node stays in the registry. Default 5 s. A node whose process has died
+    /// is usually removed sooner.
     pub lease_ttl: Duration,
     /// How long a starting node waits for the registry. Default 60 s.
     pub join_timeout: Duration,

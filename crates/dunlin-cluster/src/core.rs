@@ -3,20 +3,27 @@
 //! - `core/dispatch.rs`: which node a call goes to.
 //! - `core/queue.rs`: the bounded queue of frames for a link.
 //! - `core/batching.rs`: how long frames wait for others.
-//! - `core/replay.rs`: the frames that the next link sends again.
-//! - `core/liveness.rs`: how long a link may be silent.
+//! - `core/replay.rs`: the frames that the next connection resends.
+//! - `core/liveness.rs`: how long a connection may be silent. `core/peer_state.rs`: the state of a link.
+//! - `core/contacts.rs`: which nodes are alive. `core/lease.rs`: whether the others count on this one.
 //! - `core/verdict.rs`: when a fault counts as the node's own.
 
 mod batching;
+mod contacts;
 mod dispatch;
+mod lease;
 mod liveness;
+mod peer_state;
 mod queue;
 mod replay;
 mod verdict;
 
 pub(crate) use self::batching::Batching;
+pub(crate) use self::contacts::{Contacts, Life, Listed, Sign};
 pub use self::dispatch::{Candidate, Policy, choose};
+pub use self::lease::Lease;
 pub(crate) use self::liveness::Liveness;
+pub(crate) use self::peer_state::{LinkState, PeerState};
 pub(crate) use self::queue::{FrameQueue, QueueError};
-pub(crate) use self::replay::{Backlog, Receipt};
+pub(crate) use self::replay::{Backlog, Receipt, Replay};
 pub(crate) use self::verdict::Verdict;

@@ -1,4 +1,4 @@
-//! Observes the links and stores of this node, and keeps its report in the registry.
+//! Observes this node's links, stores and connection to the registry, and keeps its report in the registry.
 //!
 //! [`NodeTable::is_at_fault`] decides whether a fault is the node's own, and `core/verdict.rs` when that
 //! counts. A node that starts with a fault of its own stays `Joining`, so no node of any version gives it
@@ -8,28 +8,30 @@
 //! that they share a fault, add no mark.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
-use dunlin_registry::RegistryError;
 use dunlin_registry::limits::MISSING_LINKS_MAX;
 use dunlin_registry::nodes::{
-    Announced, FaultKind, NodeFault, NodeRecord, NodeReport, NodeRole, NodeState, NodeTable, Nodes, Reporter,
+    Announced, FaultKind, NodeFault, NodeRecord, NodeReport, NodeRole, NodeState, NodeTable, Reporter,
 };
+use dunlin_registry::relay::RelayedRegistry;
+use dunlin_registry::{Registry as _, RegistryError};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::bridge::is_bridged;
+use crate::bridge::{LocalNode, address, is_bridged};
 use crate::config::ClusterConfig;
 use crate::core::Verdict;
-use crate::host::Host;
 use crate::limits::{FIRST_LINKS_TIMEOUT, FITNESS_INTERVAL, LINKS_PATIENCE, STORE_PATIENCE};
-use crate::link::IncomingLinks;
+use crate::link::{IncomingLinks, SELF_ROUTE, ask_built_in};
 use crate::peers::SharedPeers;
 use crate::retry::patiently;
 
@@ -38,8 +40,10 @@ const NAMES_MAX: usize = 3;
 
 /// What the monitor observes, and where it reports.
 pub(crate) struct Observed {
-    record: NodeRecord,
-    host: Arc<dyn Host>,
+    node: LocalNode,
+    registry: RelayedRegistry,
+    /// The result of the last check of this node's address.
+    has_wrong_address: AtomicBool,
     peers: SharedPeers,
     incoming: Arc<IncomingLinks>,
     nodes: watch::Receiver<Arc<NodeTable>>,
@@ -48,10 +52,8 @@ pub(crate) struct Observed {
 
 /// Keeps the report of this node.
 pub(crate) struct Monitor {
-    observed: Observed,
+    observed: Arc<Observed>,
     began: Instant,
-    /// The shortest outage that a running node reports. Crashed nodes leave the registry before.
-    outage_min: Duration,
     /// Since when each link is missing.
     outages: BTreeMap<(Direction, NodeId), Instant>,
     /// The result of the last check of the stores.
@@ -73,11 +75,10 @@ impl Monitor {
     /// Waits a limited time for links and stores. Then the node gets the state `Up`, unless it is at fault.
     pub(crate) async fn start(config: &ClusterConfig, observed: Observed) -> Result<Self, RegistryError> {
         let linking = timeout(FIRST_LINKS_TIMEOUT, observed.all_linked());
-        let (_, stores) = tokio::join!(linking, observed.host.check_stores());
+        let (_, stores) = tokio::join!(linking, observed.node.host.check_stores());
         let mut monitor = Self {
-            observed,
+            observed: Arc::new(observed),
             began: Instant::now(),
-            outage_min: config.timing.lease_ttl,
             outages: BTreeMap::new(),
             stores: watch::Sender::new(stores),
             verdicts: BTreeMap::new(),
@@ -92,8 +93,9 @@ impl Monitor {
             if !monitor.is_joining {
                 break;
             }
-            let (id, report) = (monitor.observed.record.node_id(), monitor.report.borrow().clone());
-            let shown = monitor.observed.nodes.wait_for(|table| table.report(id) == Some(&report));
+            let (id, report) = (monitor.observed.node.record.node_id(), monitor.report.borrow().clone());
+            let mut nodes = monitor.observed.nodes.clone();
+            let shown = nodes.wait_for(|table| table.report(id) == Some(&report));
             timeout(FIRST_LINKS_TIMEOUT, shown).await.ok();
         }
         monitor.is_written = true;
@@ -117,11 +119,12 @@ impl Monitor {
 
     /// Keeps the report current until the node drains.
     pub(crate) async fn run(mut self) {
-        let (host, stores) = (self.observed.host.clone(), self.stores.clone());
+        let (observed, stores) = (self.observed.clone(), self.stores.clone());
         let checking = async {
             loop {
                 sleep(FITNESS_INTERVAL).await;
-                stores.send_replace(host.check_stores().await);
+                let (faults, ()) = tokio::join!(observed.node.host.check_stores(), observed.check_address());
+                stores.send_replace(faults);
             }
         };
         tokio::select! {
@@ -161,11 +164,11 @@ impl Monitor {
 
     /// Makes the next report.
     fn assess(&mut self) {
-        let (table, id) = (self.observed.nodes.borrow().clone(), self.observed.record.node_id());
+        let (table, id) = (self.observed.nodes.borrow().clone(), self.observed.node.record.node_id());
         let before = self.report.borrow().clone();
         let mut report = self.link_report(&table);
-        report.is_blocked = self.observed.host.is_blocked();
-        for fault in self.stores.borrow().iter() {
+        report.is_blocked = self.observed.node.host.is_blocked();
+        for fault in self.stores.borrow().iter().chain(&self.observed.registry_fault()) {
             // The first cause stays, so that a text with changing details is not written again and again.
             let known = before.faults.iter().find(|known| known.kind == fault.kind);
             report.faults.push(known.unwrap_or(fault).clone());
@@ -206,7 +209,7 @@ impl Monitor {
         self.outages = missing.into_iter().map(since).collect();
         let lasting = |meant: Direction| -> Vec<u64> {
             let outages = self.outages.iter().filter(|((direction, _), since)| {
-                *direction == meant && (self.is_joining || now >= **since + self.outage_min)
+                *direction == meant && (self.is_joining || now >= **since + self.observed.node.waits.outage)
             });
             outages.map(|((_, node), _)| node.0).take(MISSING_LINKS_MAX).collect()
         };
@@ -214,10 +217,12 @@ impl Monitor {
         (report.unreached, report.not_reached_by) =
             (lasting(Direction::Outgoing), lasting(Direction::Incoming));
         if !report.unreached.is_empty() {
-            report.login_view = self.observed.host.login_view();
+            report.login_view = self.observed.node.host.login_view();
         }
-        let url = self.observed.record.urls.first().map_or("", String::as_str);
+        let url = self.observed.node.record.urls.first().map_or("", String::as_str);
+        report.has_wrong_address = self.observed.has_wrong_address.load(Ordering::Relaxed);
         let parts = [
+            report.has_wrong_address.then(|| format!("its advertised address {url} does not lead to it")),
             names(table, &report.not_reached_by).map(|names| format!("{names} cannot reach it at {url}")),
             names(table, &report.unreached).map(|names| format!("it cannot reach {names}")),
         ];
@@ -231,14 +236,44 @@ impl Monitor {
 
 impl Observed {
     pub(crate) fn new(
-        host: Arc<dyn Host>,
+        node: LocalNode,
         announced: &Announced,
-        nodes: &Nodes,
         peers: SharedPeers,
         incoming: Arc<IncomingLinks>,
+        registry: RelayedRegistry,
     ) -> Self {
-        let (record, reporter) = (announced.record(), announced.reporter());
-        Self { record, host, peers, incoming, nodes: nodes.subscribe(), reporter }
+        let (nodes, reporter) = (node.membership.table.subscribe(), announced.reporter());
+        Self { node, registry, has_wrong_address: AtomicBool::new(false), peers, incoming, nodes, reporter }
+    }
+
+    /// The fault of a node that needs another one to reach the registry.
+    fn registry_fault(&self) -> Option<NodeFault> {
+        let relay = self.registry.relay()?;
+        let cause = self.registry.last_failure().map(|cause| format!(": {cause}")).unwrap_or_default();
+        let reason = format!("it reaches the registry only through {}{cause}", relay.name());
+        let services = self.node.record.rooms.iter().map(|service| service.name.clone()).collect();
+        Some(NodeFault::new(FaultKind::Registry, &reason, services))
+    }
+
+    /// Tests this node's own address if other nodes fail to reach it and none succeeds. Without that evidence
+    /// a new node takes the blame, and could never replace this one.
+    async fn check_address(&self) {
+        let (own, table) = (&self.node.record, self.nodes.borrow().clone());
+        let is_failing = |other: &&NodeRecord| {
+            table.report(other.node_id()).is_some_and(|report| report.unreached.contains(&own.id))
+        };
+        let is_reached = table.iter().any(|other| self.incoming.has_link_from(other.node_id()));
+        let is_wrong = match (table.iter().find(is_failing), own.urls.first()) {
+            (Some(other), Some(url)) if !is_reached => {
+                let channel = self.node.connector.lazy_channel(url);
+                (is_local(own) && !is_local(other))
+                    || ask_built_in(channel, own.node_id(), SELF_ROUTE, Bytes::new(), FITNESS_INTERVAL)
+                        .await
+                        .is_none()
+            }
+            _ => false,
+        };
+        self.has_wrong_address.store(is_wrong, Ordering::Relaxed);
     }
 
     /// The links that this node should have, and lacks. A running node does not report nodes that join.
@@ -249,14 +284,18 @@ impl Observed {
         let calls =
             |node: &NodeRecord| !node.services.is_empty() || node.roles().any(|role| role == NodeRole::Gate);
         let mut missing = Vec::new();
-        for node in table.iter().filter(|node| node.id != self.record.id && !is_bridged(node)) {
+        for node in table.iter().filter(|node| node.id != self.node.record.id && !is_bridged(node)) {
             let (id, is_up) = (node.node_id(), node.state() == NodeState::Up);
             let is_needed = (is_up || (is_joining && node.state() == NodeState::Joining))
                 && (!has_backends || !node.services.is_empty());
-            if is_needed && calls(&self.record) && self.peers.get(id).is_some_and(|peer| !peer.is_up()) {
+            if is_needed && calls(&self.node.record) && self.peers.get(id).is_some_and(|peer| !peer.is_up()) {
                 missing.push((Direction::Outgoing, id));
             }
-            if is_up && calls(node) && !self.record.services.is_empty() && !self.incoming.has_link_from(id) {
+            if is_up
+                && calls(node)
+                && !self.node.record.services.is_empty()
+                && !self.incoming.has_link_from(id)
+            {
                 missing.push((Direction::Incoming, id));
             }
         }
@@ -284,6 +323,13 @@ impl Observed {
             }
         }
     }
+}
+
+/// Whether a node's address leads to it only from its own machine.
+fn is_local(node: &NodeRecord) -> bool {
+    let addr = address(node).unwrap_or_default();
+    let ip = addr.parse().map(|addr: SocketAddr| addr.ip());
+    ip.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified()) || addr.starts_with("localhost:")
 }
 
 /// The names of some nodes; `None` without any.

@@ -12,7 +12,7 @@
 //! - `frame/handover.rs`: sessions that move to another gate
 //! - `frame/rooms.rs`: rooms
 //! - `frame/keys.rs`: the keys of calls
-//! - `frame/replay.rs`: frames with which a link continues the previous one
+//! - `frame/replay.rs`: frames with which a link survives its connection
 
 mod calls;
 mod handover;
@@ -36,7 +36,7 @@ pub use self::logins::{
     Bind, BindResult, BindStatus, Check, Displace, Displaced, Login, LoginResult, LoginStatus, Logout,
     Owners, PartitionSum, Report, ToUser, ToUserResult,
 };
-pub use self::replay::{Gap, Parting, Position};
+pub use self::replay::{Draining, Gap, Parting, Position};
 pub use self::rooms::{
     Address, Carried, Carry, Find, FindMode, Found, FoundStatus, Hosted, HostedRoom, List, Listed, Open,
     Opened, RoomState, Shut, StayState,
@@ -84,7 +84,7 @@ pub struct Frame {
     /// The message. `None` means a type from a newer version; it is ignored.
     #[prost(
         oneof = "Said",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 65"
     )]
     pub said: Option<Said>,
 }
@@ -224,6 +224,13 @@ pub enum Said {
     /// A session waits for the answer to a patient call.
     #[prost(message, tag = "63")]
     Hurry(Hurry),
+    /// How many frames of the link the sender has received. Nodes that resend all frames use it instead of
+    /// [`Position`](Self::Position).
+    #[prost(message, tag = "64")]
+    Received(Position),
+    /// The sender has begun to stop.
+    #[prost(message, tag = "65")]
+    Draining(Draining),
 }
 
 impl From<Said> for Frame {
@@ -246,7 +253,7 @@ said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, Bind
 said!(Claim, Claimed, Installed, Late, Rehome, Revoke);
 said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, Carried, List, Listed);
 said!(ClaimKey, KeyClaimed, Keys);
-said!(Position, Gap, Parting);
+said!(Position, Gap, Parting, Draining);
 
 impl Frame {
     /// Approximate size on a link in bytes.
@@ -302,6 +309,8 @@ impl Frame {
                 | Said::ClaimKey(_)
                 | Said::KeyClaimed(_)
                 | Said::Position(_)
+                | Said::Received(_)
+                | Said::Draining(_)
                 | Said::Parting(_),
             )
             | None => 0,
@@ -338,12 +347,13 @@ impl Frame {
                     | Said::Listed(_)
                     | Said::Keys(_)
                     | Said::Gap(_)
+                    | Said::Parting(_)
             )
         )
     }
 
-    /// Whether the node that was dialed sends the frame again on the next link unless it has arrived. Both ends count these frames, so all versions have to
-    /// agree on this list.
+    /// Whether the frame is for the clients of the node that dialed. Nodes up to 0.1.2 resend and count only
+    /// these frames, so the list cannot change.
     #[must_use]
     pub const fn is_replayed(&self) -> bool {
         matches!(

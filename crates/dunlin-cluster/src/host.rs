@@ -13,7 +13,8 @@ use crate::link::{IncomingLink, Peer};
 
 /// Has the sessions and services of a node, and handles the frames of its links. No method may block or wait.
 pub trait Host: Send + Sync + 'static {
-    /// Another node has opened a link. The returned handler gets its frames in order, until the link ends.
+    /// Another node has opened a link. The returned handler gets its frames once and in order, over any number of
+    /// connections, and is dropped when the link ends.
     fn accept(&self, link: Arc<IncomingLink>) -> Box<dyn LinkHandler>;
 
     /// The last link of another node has ended, and the node did not open a new one in time, or one that cannot continue it. Its sessions have ended here.
@@ -30,7 +31,7 @@ pub trait Host: Send + Sync + 'static {
         let _ = peer;
     }
 
-    /// The link to a peer has ended.
+    /// The link to a peer has ended. A break shorter than `comeback` does not end it, unless the peer is older.
     fn unlinked(&self, peer: &Peer) {
         let _ = peer;
     }
@@ -96,6 +97,7 @@ pub(crate) async fn settled(host: &dyn Host) {
 #[non_exhaustive]
 pub enum Loss {
     /// Frames may be missing. The peer has a version that does not replay them, and may still know the sessions of this node.
+    /// Links no longer report this: such a peer has to end its copies too.
     Frames,
     /// Frames may be missing, and the peer has ended its copies of the sessions of this node, or does so before the next link begins.
     Sessions,

@@ -5,6 +5,8 @@
 //! # The code
 //!
 //! - `cluster.rs`: the start and the end of a node. `peers.rs`: the other nodes that it dials. `missing.rs`: reports of missing links.
+//! - `membership.rs`: which nodes are alive. `relay.rs`: the registry through another node. `waits.rs`: the
+//!   timeouts that follow from [`Timing`].
 //! - `fitness.rs`: the faults of this node, and whether they make it unfit.
 //! - [`frame`]: the messages between nodes. `link.rs` and its folder: the streams that carry them.
 //! - [`core`]: decisions without IO, clock or randomness, such as which node a call goes to.
@@ -27,16 +29,19 @@ pub mod frame;
 mod host;
 pub mod limits;
 mod link;
+mod membership;
 mod missing;
 mod net;
 mod peers;
 mod port;
 mod quorum;
+mod relay;
 mod remote;
 mod retry;
 mod sole;
 mod tls;
 mod voter;
+mod waits;
 
 pub use cluster::{Cluster, StartOptions};
 pub use config::{ClusterConfig, Offer, Timing, VoterConfig};
@@ -48,6 +53,7 @@ pub use net::{Io, Listening, MemoryNetwork, Network, TcpNetwork};
 pub use remote::{RemoteRegistryError, registry_over_tls};
 pub use tls::{TlsConfig, TlsError};
 pub use voter::VoterRefusal;
+pub use waits::Waits;
 
 /// Former name of [`IncomingLink`].
 #[deprecated(note = "renamed to `IncomingLink`")]

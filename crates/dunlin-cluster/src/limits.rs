@@ -47,6 +47,9 @@ pub const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// The shortest pause before a node is dialed again.
 pub const REDIAL_PAUSE_MIN: Duration = Duration::from_millis(50);
 
+/// The pause between two attempts to continue an interrupted link: a small part of `comeback`.
+pub(crate) const RESUME_PAUSE: Duration = Duration::from_millis(20);
+
 /// The longest pause before a node is dialed again.
 pub const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(1_000);
 

@@ -1,17 +1,17 @@
-//! A link between two nodes: a stream of batches in each direction. The node whose sessions it is about dials it.
+//! A link between two nodes: a stream of frames in each direction, over one connection at a time. The node whose
+//! sessions it is about dials it.
 //!
-//! - `link/peer.rs`: the other node for the node that dials. `link/dial.rs`: dials, and dials again.
+//! - `link/peer.rs`: the other node for the node that dials. `link/dial.rs`: dials and redials.
 //! - `link/incoming.rs`: links that other nodes have dialed.
 //! - `link/exchange.rs`: frames and health checks while a link is connected, the same at both ends.
-//! - `link/sender.rs`: the send queue of either end.
+//! - `link/sequence.rs`: the unacknowledged frames of either end. `link/sender.rs`: a connection's send queue.
 //! - `link/framed.rs`: batches on a connection of their own. `link/codec.rs`: batches as gRPC messages.
-//! - `link/sequence.rs`: frames for clients, which the next link sends again.
-//! - `link/group.rs`: checks that both nodes use the same registry.
+//! - `link/group.rs`: checks that both nodes use the same Raft group.
 //! - `link/ask.rs`: requests without a link.
 //!
-//! Invariants: frames arrive in the order in which they were sent, or the link ends; when it ends, all calls that wait for an answer fail at once;
-//! sending never waits: a frame that does not fit into the queue is refused; the dialing node gets each [replayed](crate::frame::Frame::is_replayed)
-//! frame once and in order, over any number of links, or its host is [notified](crate::Host::lost) before any later frame.
+//! Invariants: each frame arrives once and in order, or the link ends; a link survives any break shorter than
+//! `comeback`; when it ends, all pending calls fail, and the host is [notified](crate::Host::lost) before any
+//! later frame; sending never waits: a frame that does not fit into the queue is rejected.
 
 mod ask;
 mod codec;
@@ -37,6 +37,7 @@ mod generated {
 }
 
 pub use self::ask::{AskError, NodeClient};
+pub(crate) use self::ask::{RELAY_ROUTE, SELF_ROUTE, ask_built_in};
 pub(crate) use self::codec::BatchCodec;
 pub use self::dial::redial_backoff;
 pub(crate) use self::dial::{Dialer, keep_connected, send_alive};
@@ -46,3 +47,4 @@ pub use self::incoming::IncomingLink;
 pub(crate) use self::incoming::{IncomingLinks, service};
 pub use self::peer::{Lost, Outage, Peer, PendingAnswer};
 pub use self::sender::{BatchStream, FrameSender};
+pub(crate) use self::sequence::Sequence;

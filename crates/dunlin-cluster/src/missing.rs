@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Timing;
 use crate::limits::REPORT_INTERVAL;
 use crate::link::{Outage, Peer};
 use crate::peers::SharedPeers;
+use crate::waits::Waits;
 
 /// Compares the peers without a link with those in the last report.
 pub(crate) struct Reporter {
@@ -28,7 +28,7 @@ pub(crate) struct Reporter {
 
 impl Reporter {
     pub(crate) fn new(
-        timing: Timing,
+        waits: Waits,
         registry: &Arc<dyn Registry>,
         announced: &Announced,
         peers: &SharedPeers,
@@ -37,7 +37,7 @@ impl Reporter {
             registry: registry.clone(),
             peers: peers.clone(),
             record: announced.subscribe(),
-            outage_min: timing.lease_ttl * 2,
+            outage_min: waits.outage * 2,
         }
     }
 

@@ -48,6 +48,13 @@ impl SharedPeers {
         self.read().by_id.values().cloned().collect()
     }
 
+    /// The nodes to which this one has a link, including those that have left the registry.
+    pub(crate) fn linked(&self) -> Vec<NodeId> {
+        let peers = self.read();
+        let all = peers.by_id.iter().chain(&peers.leaving);
+        all.filter(|(_, peer)| peer.has_link()).map(|(id, _)| *id).collect()
+    }
+
     pub(crate) fn get(&self, id: NodeId) -> Option<Arc<Peer>> {
         self.read().by_id.get(&id).cloned()
     }
@@ -136,12 +143,15 @@ impl PeerUpdater {
         Self { dialer: Arc::new(dialer), bridge, peers: SharedPeers::default() }
     }
 
-    pub(crate) fn peers(&self) -> SharedPeers {
-        self.peers.clone()
+    /// Makes the first peers, and updates them until the node stops.
+    pub(crate) fn start(self, nodes: watch::Receiver<Arc<NodeTable>>) -> SharedPeers {
+        let (peers, table) = (self.peers.clone(), nodes.borrow().clone());
+        self.update(&table, &[]);
+        self.dialer.node.tasks.clone().spawn(self.run(nodes));
+        peers
     }
 
-    /// Updates the peers until the node stops.
-    pub(crate) async fn run(self, mut nodes: watch::Receiver<Arc<NodeTable>>) {
+    async fn run(self, mut nodes: watch::Receiver<Arc<NodeTable>>) {
         // Without a bridge there are no other members. The sender is kept, since a closed channel would end the loop.
         let (_sender, none) = watch::channel(Arc::default());
         let mut members = self.bridge.as_ref().map_or(none, |bridge| bridge.members());
@@ -166,7 +176,7 @@ impl PeerUpdater {
     }
 
     /// Takes the nodes in the registry, and the members that the bridge knows of.
-    pub(crate) fn update(&self, table: &NodeTable, members: &[NodeRecord]) {
+    fn update(&self, table: &NodeTable, members: &[NodeRecord]) {
         let known: BTreeSet<&str> = table.iter().filter_map(address).collect();
         let is_new = |node: &&NodeRecord| address(node).is_some_and(|addr| !known.contains(addr));
         let nodes: Vec<&NodeRecord> = table.iter().chain(members.iter().filter(is_new)).collect();

@@ -62,8 +62,8 @@ pub(crate) const LAST_FIND_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node waits before it asks an owner again that could not decide.
 pub const FIND_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long an owner keeps a request while hosts have not reported their rooms, or the host of the room has no link to the owner. A dead host leaves the
-/// registry within 5 s.
+/// How long an owner keeps a request while hosts have not reported their rooms, or the host of the room has no
+/// link to the owner. The request then fails; only the list of hosts decides that a host is gone.
 pub const HOST_WAIT: Duration = Duration::from_secs(6);
 
 /// How long an owner waits for a host that opens a room, before it tries another one.

@@ -64,6 +64,10 @@ impl<T: Default> Tenure<T> {
         true
     }
 
+    pub(crate) fn is_in_view(&self, node: NodeId) -> bool {
+        self.placement.nodes().contains(&node)
+    }
+
     pub(crate) fn has_partitions(&self) -> bool {
         !self.since.is_empty()
     }

@@ -19,7 +19,7 @@
 //! - `store.rs`: the value that programs use. `schema.rs` applies `migrations/`, which have the tables and the functions.
 //! - `rooms.rs`, `history.rs`: the two interfaces of a store. `rows.rs`: pages of items. `batches.rs`: items that share a transaction.
 //!   `copy.rs`: from a directory.
-//! - `registry.rs`: the log of a registry.
+//! - `registry.rs`: the log of a registry. `neighbors.rs`: other servers on the same database.
 //! - `pool.rs`: connections. `dialer.rs`, `tls.rs`: how they are made. `config.rs`, `url.rs`, `settings.rs`: from what. `limits.rs`, `error.rs`.
 //!
 //! Invariants: each statement is a transaction of its own and leaves nothing in its session, so a pooler can be in between; names and payloads are
@@ -32,6 +32,7 @@ mod dialer;
 mod error;
 mod history;
 mod limits;
+mod neighbors;
 mod pool;
 #[cfg(feature = "registry")]
 mod registry;

@@ -49,6 +49,8 @@ pub(crate) const DELETE_COUNT_MAX: i64 = 5_000;
 pub(crate) const EXPIRE_TIME: Duration = Duration::from_millis(1_500);
 /// Time between two searches for unused channels and closed rooms, which read both tables.
 pub(crate) const FORGET_EVERY: Duration = Duration::from_secs(30 * 60);
+/// Time between two searches for other servers on the same database.
+pub(crate) const NEIGHBORS_EVERY: Duration = Duration::from_secs(5);
 
 /// How long the start of a node waits for the database.
 pub(crate) const START_TIME: Duration = Duration::from_secs(3);

@@ -21,6 +21,7 @@
 //!   service), [`shared_log`] (a log in a database) and `memory.rs` (a single process). [`http`]: a service with four routes.
 //! - `watch.rs` and its folder: watches. `lock.rs`: locks. [`nodes`]: records of the nodes in a cluster. `numbers.rs`: numbers commands, so
 //!   that each one is applied once.
+//! - [`relay`]: reaches a registry through another node while the direct connection is down.
 //! - `error.rs`: [`RegistryError`]. [`limits`]: all limits with their reasons.
 //! - `conformance.rs` and its folder: checks for implementations of the trait, behind the feature `conformance`.
 #![cfg_attr(not(test), warn(clippy::indexing_slicing, clippy::string_slice))]
@@ -43,6 +44,7 @@ mod node;
 pub mod nodes;
 mod numbers;
 mod registry;
+pub mod relay;
 mod replace;
 pub mod shared_log;
 pub mod store;

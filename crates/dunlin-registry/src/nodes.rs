@@ -6,7 +6,8 @@
 //! - `nodes/record.rs`: the record. `nodes/table.rs`: the records of all nodes.
 //! - `nodes/announce.rs`: keeps a node's own record. `nodes/watch.rs`: keeps the copy of all records.
 //! - `nodes/report.rs`: what does not work for a node. `nodes/fitness.rs`: what it is fit for.
-//! - `nodes/stop.rs`: asks a node to stop. `nodes/missing.rs`: reports which nodes cannot reach each other.
+//! - `nodes/stop.rs`: asks a node to stop. `nodes/question.rs`: asks whether a node is alive.
+//! - `nodes/missing.rs`: reports which nodes cannot reach each other.
 //!
 //! Invariants: the ID of a node identifies one process and is never used again; two nodes that are announced at the same time have
 //! different numbers; while the registry cannot be reached, the last copy is kept.
@@ -16,6 +17,7 @@ use bytes::Bytes;
 mod announce;
 mod fitness;
 mod missing;
+mod question;
 mod record;
 mod report;
 mod stop;
@@ -24,6 +26,7 @@ mod watch;
 
 pub use self::announce::{AnnounceError, Announced, Reporter, remove_earlier};
 pub use self::missing::{MissingLink, missing_links, report_missing_links};
+pub use self::question::Question;
 pub use self::record::{NodeRecord, NodeRole, NodeState, RoomService};
 pub use self::report::{FaultKind, NodeFault, NodeReport};
 pub use self::stop::{ask_to_stop, stop_asked};

@@ -130,6 +130,12 @@ pub trait Registry: fmt::Debug + Send + Sync + 'static {
     fn certificates(&self) -> Vec<UsedCertificate> {
         Vec::new()
     }
+
+    /// Whether a node that cannot reach this registry may use it [through another node](crate::relay).
+    /// Default: yes.
+    fn allows_relay(&self) -> bool {
+        true
+    }
 }
 
 impl<R: Registry + ?Sized> Registry for Arc<R> {
@@ -169,6 +175,10 @@ impl<R: Registry + ?Sized> Registry for Arc<R> {
 
     fn certificates(&self) -> Vec<UsedCertificate> {
         (**self).certificates()
+    }
+
+    fn allows_relay(&self) -> bool {
+        (**self).allows_relay()
     }
 }
 

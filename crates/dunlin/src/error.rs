@@ -53,6 +53,8 @@ struct Inner {
     message: Cow<'static, str>,
     details: Option<serde_json::Value>,
     cause: Option<Cause>,
+    #[cfg(feature = "cluster")]
+    is_undelivered: bool,
 }
 
 impl Error {
@@ -82,7 +84,14 @@ impl Error {
     /// An error with a code and a message.
     #[must_use]
     pub fn new(code: u32, message: impl Into<Cow<'static, str>>) -> Self {
-        Self(Box::new(Inner { code, message: message.into(), details: None, cause: None }))
+        Self(Box::new(Inner {
+            code,
+            message: message.into(),
+            details: None,
+            cause: None,
+            #[cfg(feature = "cluster")]
+            is_undelivered: false,
+        }))
     }
 
     /// Adds details for programs. A value that cannot be encoded as JSON is ignored.
@@ -207,6 +216,18 @@ impl Error {
     #[must_use]
     pub fn cause(&self) -> Option<&(dyn std::error::Error + Send + Sync + 'static)> {
         self.0.cause.as_deref()
+    }
+
+    /// Marks the error of a call that may not have reached the node of its handler.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn undelivered(mut self) -> Self {
+        self.0.is_undelivered = true;
+        self
+    }
+
+    #[cfg(feature = "cluster")]
+    pub(crate) fn is_undelivered(&self) -> bool {
+        self.0.is_undelivered
     }
 
     /// A copy of the error for another caller. Its cause is not copied.

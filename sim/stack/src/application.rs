@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::plan::{LoginRule, Plan};
 use crate::store::Store;
-use crate::tokens;
+use crate::{staging, tokens};
 
 /// Time for which a session waits for its client.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
@@ -200,7 +200,10 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: 
         LoginRule::Strict => app.logins(Logins::newest_wins().strict()),
     };
     if role.is_backend {
-        app = rooms::add_to(app).service(feed::Feed).service(feed::Work).room_store(store.clone());
+        app = rooms::add_to(staging::add_to(app), plan)
+            .service(feed::Feed)
+            .service(feed::Work)
+            .room_store(store.clone());
         app = app.rooms::<parlor::Parlor>().rooms::<track::Track>();
         app = chat::add_to(desk::add_to(app), plan, store, bans);
     }

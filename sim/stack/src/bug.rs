@@ -63,6 +63,14 @@ pub enum Bug {
     QueueNotMoved,
     /// A room loses its numbered inputs when it moves.
     InputsNotMoved,
+    /// A short break of a connection ends its link.
+    BreakEndsLink,
+    /// A node that is late at the registry gets no help from the others.
+    RelayMissing,
+    /// Nodes accept the staging node.
+    RegistryNotCopied,
+    /// A dead process keeps its record until its lease expires.
+    DeathUnnoticed,
     /// A service without state waits for the slow room.
     EchoWaitsForMill,
     /// A room or a permission check stays slow long after the end of its trouble.
@@ -106,7 +114,9 @@ impl Bug {
             Self::ScheduledCallLost => "the scheduled calls",
             Self::TimerNotReplaced => "a replaced timer",
             Self::SaveNotWritten => "was left as",
-            Self::StopCrashes => "in a deployment",
+            Self::StopCrashes | Self::BreakEndsLink | Self::RelayMissing => "in a deployment",
+            Self::RegistryNotCopied => "a copy of the registry",
+            Self::DeathUnnoticed => "after the death",
             Self::RoomStaysOpen => "leak:",
             Self::UserNotListed => "has the presence",
             Self::RemovalSkipped => "after the removal",

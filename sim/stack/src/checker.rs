@@ -237,6 +237,9 @@ impl Checker {
                 self.totals.events += u64::from(matches!(seen, AtReader::Item { .. }));
                 self.channel.handle_reader(seen).map_err(|error| format!("the reader {error}"))
             }
+            Observation::Intrusion => {
+                Err("a node on a copy of the registry has reached a handler".to_owned())
+            }
             Observation::Track(seen) => self.track.handle(self.phase, *seen),
             Observation::Parlor(InParlor::StaleTimer) => Err("a replaced timer has run".to_owned()),
             Observation::Parlor(InParlor::Visited(outcome)) => {

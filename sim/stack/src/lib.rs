@@ -6,7 +6,7 @@
 //! Raft. In some runs the registry is a `log` in a database. Some also have a `kiosk`, a client whose user
 //! changes and keeps a `diary`, a `visitor` of a room with a timer, a tied handle and a spectator, a `runner`
 //! with numbered inputs, and a `reader` of Server-Sent Events. Others have a few users who are a `contender` in
-//! matchmaking.
+//! matchmaking. Some begin with the `death` of a process, or with a `staging` node on a copy of the registry.
 //!
 //! A run with a *trouble* has one part that is slow or half broken, and no other fault. There a `witness` at
 //! each gate measures how long its calls take, and `monitoring` reports what the alerts would.
@@ -23,6 +23,7 @@ mod balancer;
 mod bug;
 mod checker;
 mod contender;
+mod death;
 mod diary;
 mod kiosk;
 mod log;
@@ -36,6 +37,7 @@ mod reader;
 mod run;
 mod runner;
 mod seat;
+mod staging;
 mod store;
 mod subscriber;
 mod system;

@@ -35,6 +35,8 @@ pub(crate) enum Observation {
     Stopped(Stopped),
     /// The node of the channel reports that a user has joined or left.
     Presence { user: usize, is_listed: bool },
+    /// The staging node has reached a handler of the cluster.
+    Intrusion,
     /// The trouble of the run begins.
     Trouble,
     /// A probe of a witness has ended.

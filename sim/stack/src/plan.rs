@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dunlin::Timing;
 use fastrand::Rng;
 
 use crate::application::{KINDS, RoomId};
@@ -9,8 +10,8 @@ use crate::application::{KINDS, RoomId};
 /// The kind of a run, which determines how much clients may lose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scenario {
-    /// Nodes are restarted one after another, or replaced as containers are. Clients keep their sessions, and
-    /// their seats in rooms that move.
+    /// Nodes are restarted one after another, or replaced as containers are. Some runs add faults that
+    /// nobody may notice. Clients keep their sessions, and their seats in rooms that move.
     Deployment,
     /// All nodes stop, and start again with an old backup of the registry. Stored rooms lose nothing.
     Restore,
@@ -51,6 +52,10 @@ pub(crate) enum Fault {
     Cut(usize, usize, Duration),
     /// The connections between two nodes are reset, after they have stalled for the duration.
     Reset(usize, usize, Duration),
+    /// The connections between two nodes are reset, and no new one succeeds for the duration.
+    Break(usize, usize, Duration),
+    /// No node reaches the registry during `outage`. This node's own connection fails for all of `time`.
+    LateRegistry { node: usize, outage: Duration, time: Duration },
     /// The node cannot reach the registry.
     CutRegistry(usize, Duration),
     /// The node reaches neither the registry nor other nodes.
@@ -85,6 +90,8 @@ impl Fault {
             | Self::Pause(_, time)
             | Self::Cut(_, _, time)
             | Self::Reset(_, _, time)
+            | Self::Break(_, _, time)
+            | Self::LateRegistry { time, .. }
             | Self::CutRegistry(_, time)
             | Self::Isolate(_, time)
             | Self::OneWay(_, _, time)
@@ -168,6 +175,11 @@ pub(crate) struct Plan {
     pub(crate) is_balanced: bool,
     /// The only fault, if the run has witnesses.
     pub(crate) trouble: Option<Fault>,
+    pub(crate) timing: Timing,
+    /// A backend that dies before the other faults, and whose saved rooms have to serve again in time.
+    pub(crate) death: Option<usize>,
+    /// Whether a further node starts on a copy of the registry.
+    pub(crate) has_staging: bool,
 }
 
 impl Plan {
@@ -212,6 +224,9 @@ impl Plan {
             has_log: false,
             is_balanced: false,
             trouble: None,
+            timing: Timing::default(),
+            death: None,
+            has_staging: false,
             users,
         };
         if scenario == Scenario::Faults {
@@ -227,7 +242,53 @@ impl Plan {
         plan.has_log = scenario != Scenario::Restore && rng.u8(..3) == 0;
         plan.is_balanced = rng.u8(..3) == 0;
         plan.has_queue = plan.trouble.is_none() && rng.u8(..3) == 0;
+        if plan.trouble.is_none() {
+            plan.vary_liveness(rng);
+        }
         plan
+    }
+
+    /// Adds the cases that decide which nodes count as alive.
+    fn vary_liveness(&mut self, rng: &mut Rng) {
+        let (count, seconds) = (self.nodes.len(), Duration::from_secs);
+        self.timing = match rng.u8(..6) {
+            0 => Timing { lease_ttl: seconds(12), ..self.timing },
+            1 => Timing {
+                silence_max: seconds(4),
+                comeback: seconds(2),
+                lease_ttl: seconds(10),
+                ..self.timing
+            },
+            _ => self.timing,
+        };
+        self.has_staging = self.scenario != Scenario::Restore && !self.has_log && rng.u8(..8) == 0;
+        let is_lenient = self.logins != LoginRule::Strict && !self.has_strict_rooms();
+        if self.scenario == Scenario::Faults && self.timing == Timing::default() && is_lenient {
+            self.death = (rng.u8(..3) == 0).then(|| count - rng.usize(1..=2));
+        }
+        if self.scenario != Scenario::Deployment || self.nodes.iter().any(|role| role.generation > 0) {
+            return;
+        }
+        for _ in 0..rng.u8(..6) {
+            let (node, time) = (rng.usize(..count), self.timing.comeback * rng.u32(..70) / 100);
+            let other = (node + rng.usize(1..count)) % count;
+            let fault = pick(rng, [Fault::Break(node, other, time), Fault::Reset(node, other, time)]);
+            self.faults.insert(rng.usize(..=self.faults.len()), (ms(rng, 300..1_500), fault));
+        }
+        if rng.u8(..3) == 0 {
+            // Only a log stops its leases during an outage, and strict rooms and logins pause in one.
+            let outage = if self.has_log && is_lenient { ms(rng, 0..8_000) } else { Duration::ZERO };
+            let late = Fault::LateRegistry {
+                node: rng.usize(..count),
+                outage,
+                time: outage + ms(rng, 6_000..20_000),
+            };
+            self.faults.push((ms(rng, 1_000..2_000), late));
+        }
+    }
+
+    pub(crate) fn has_strict_rooms(&self) -> bool {
+        self.users.iter().flat_map(|habits| &habits.rooms).any(|room| room.kind.is_strict)
     }
 
     /// Goes from one node to another, to five, to five others and back to one, and never reuses a name.

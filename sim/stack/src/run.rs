@@ -21,7 +21,7 @@ use crate::checker::{Checker, RECOVERY, Totals};
 use crate::plan::{Fault, Plan, Scenario};
 use crate::player::{Phase, Player};
 use crate::world::World;
-use crate::{contender, kiosk, monitoring, reader, runner, trace, visitor, witness};
+use crate::{contender, death, kiosk, monitoring, reader, runner, staging, trace, visitor, witness};
 
 /// Time limit for each recovery. The longest pause of `stay` is 30 s.
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -177,7 +177,20 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
 }
 
 fn apply_faults(world: &mut World<'_>, plan: &Plan) -> Result<(), String> {
-    let backup = backup(&world.registry);
+    let backup: Vec<KeyValue> = dump(&world.registry).into_iter().filter(|entry| entry.lease == 0).collect();
+    if plan.has_staging {
+        let _outside = world.outside.handle().enter();
+        let copy = if Bug::RegistryNotCopied.is_planted() {
+            world.registry.clone()
+        } else {
+            load(&dump(&world.registry))
+        };
+        tokio::spawn(staging::run(world.network.clone(), copy));
+    }
+    if let Some(victim) = plan.death {
+        death::check(world, plan, victim)?;
+        world.run_until(PATIENCE, is_calm)?;
+    }
     for (delay, fault) in &plan.faults {
         world.run_for(*delay)?;
         world.apply(*fault);
@@ -197,11 +210,19 @@ fn apply_faults(world: &mut World<'_>, plan: &Plan) -> Result<(), String> {
     world.run_until(PATIENCE, is_calm)
 }
 
-/// The keys that a restore brings back: those without a lease.
-fn backup(registry: &MemoryRegistry) -> Vec<KeyValue> {
+fn dump(registry: &MemoryRegistry) -> Vec<KeyValue> {
     let read = registry.range(KeyRange::all(), 0, Consistency::Linearizable).now_or_never();
     let (answer, _) = read.and_then(Result::ok).expect("a registry in memory answers at once");
-    answer.entries.into_iter().filter(|entry| entry.lease == 0).collect()
+    answer.entries
+}
+
+fn load(entries: &[KeyValue]) -> MemoryRegistry {
+    let registry = MemoryRegistry::new();
+    for entry in entries {
+        let written = registry.put(entry.key.clone(), entry.value.clone(), 0).now_or_never();
+        written.and_then(Result::ok).expect("a registry in memory answers at once");
+    }
+    registry
 }
 
 fn restore(world: &mut World<'_>, backup: &[KeyValue]) -> Result<(), String> {
@@ -212,11 +233,7 @@ fn restore(world: &mut World<'_>, backup: &[KeyValue]) -> Result<(), String> {
         None => Ok(()),
     })?;
     let _outside = world.outside.handle().enter();
-    world.registry = MemoryRegistry::new();
-    for entry in backup {
-        let written = world.registry.put(entry.key.clone(), entry.value.clone(), 0).now_or_never();
-        written.and_then(Result::ok).expect("a registry in memory answers at once");
-    }
+    world.registry = load(backup);
     world.nodes.iter_mut().for_each(|node| node.start_now());
     Ok(())
 }

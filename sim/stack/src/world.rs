@@ -32,6 +32,8 @@ enum Outage {
     /// The connections between two nodes are reset at its end.
     Reset(usize, usize),
     Registry(usize),
+    /// The node reaches the registry only through other nodes.
+    RegistryConnection(usize),
     /// The node advertises a wrong address, and restarts at the end.
     Address(usize),
 }
@@ -48,7 +50,7 @@ pub(crate) struct World<'a> {
     /// Takes the place of `registry` if the plan says so.
     log: Log,
     pub(crate) surroundings: Surroundings,
-    network: MemoryNetwork,
+    pub(crate) network: MemoryNetwork,
     /// Outages with their ends.
     outages: Vec<(Duration, Outage)>,
     /// The time at which the last fault is over.
@@ -156,6 +158,10 @@ impl<'a> World<'a> {
         for (index, node) in self.nodes.iter_mut().enumerate().filter(|(_, node)| node.is_due(self.now)) {
             let name = node.role.name;
             let mut config = ClusterConfig::new(name, &node.addr).network(self.network.clone());
+            config.timing = self.plan.timing;
+            if Bug::BreakEndsLink.is_planted() {
+                config.timing.comeback /= 20;
+            }
             if self.outages.iter().any(|(_, outage)| matches!(outage, Outage::Address(of) if *of == index)) {
                 config.advertise = Some("wrong.memory:1".to_owned());
             }
@@ -179,6 +185,10 @@ impl<'a> World<'a> {
         let (now, store) = (self.now, &self.surroundings.store);
         let others = |node| (0..self.plan.nodes.len()).filter(move |other| *other != node);
         let both_ways = |one, other| [Outage::OneWay(one, other), Outage::OneWay(other, one)];
+        let obstruct = |node, obstacle| {
+            store.obstruct(node, obstacle, fault.time());
+            Vec::new()
+        };
         let mut time = fault.time();
         let outages = match fault {
             Fault::Stop(node, downtime) if Bug::StopCrashes.is_planted() => {
@@ -200,6 +210,18 @@ impl<'a> World<'a> {
             Fault::Reset(one, other, _) => {
                 both_ways(one, other).into_iter().chain([Outage::Reset(one, other)]).collect()
             }
+            Fault::Break(one, other, _) => {
+                self.network.reset(self.plan.nodes[one].name, self.plan.nodes[other].name);
+                both_ways(one, other).to_vec()
+            }
+            Fault::LateRegistry { node, outage, .. } => {
+                self.outages.extend(others(node).map(|other| (now + outage, Outage::Registry(other))));
+                vec![if Bug::RelayMissing.is_planted() {
+                    Outage::Registry(node)
+                } else {
+                    Outage::RegistryConnection(node)
+                }]
+            }
             Fault::CutRegistry(node, _) => vec![Outage::Registry(node)],
             Fault::Isolate(node, _) => others(node)
                 .flat_map(|other| both_ways(node, other))
@@ -209,18 +231,9 @@ impl<'a> World<'a> {
                 self.nodes[node].stop(Duration::ZERO);
                 vec![Outage::Address(node)]
             }
-            Fault::StoreDown(_) => {
-                store.obstruct(None, Obstacle::Down, time);
-                Vec::new()
-            }
-            Fault::StoreAway(node, _) => {
-                store.obstruct(Some(node), Obstacle::Down, time);
-                Vec::new()
-            }
-            Fault::StoreSlow { node, delay, .. } => {
-                store.obstruct(Some(node), Obstacle::Slow(delay), time);
-                Vec::new()
-            }
+            Fault::StoreDown(_) => obstruct(None, Obstacle::Down),
+            Fault::StoreAway(node, _) => obstruct(Some(node), Obstacle::Down),
+            Fault::StoreSlow { node, delay, .. } => obstruct(Some(node), Obstacle::Slow(delay)),
             Fault::SlowChecks { .. } | Fault::SlowHandler { .. } | Fault::Burst(_) => {
                 self.outside.handle().spawn(self.surroundings.load.lasting(fault));
                 Vec::new()
@@ -257,14 +270,19 @@ impl<'a> World<'a> {
             match (*outage, *end <= self.now) {
                 (Outage::OneWay(from, to), false) => self.network.cut_one_way(name(from), name(to)),
                 (Outage::Registry(node), false) => self.network.cut(name(node), MemoryNetwork::REGISTRY),
+                (Outage::RegistryConnection(node), false) => {
+                    self.network.cut(name(node), MemoryNetwork::REGISTRY_CONNECTION);
+                }
                 (Outage::Reset(one, other), true) => self.network.reset(name(one), name(other)),
                 (Outage::Address(node), true) => self.nodes[node].stop(Duration::ZERO),
                 _ => {}
             }
         }
         self.outages.retain(|(end, _)| *end > self.now);
-        let cut_off =
-            |(_, outage): &(_, Outage)| if let Outage::Registry(node) = outage { Some(*node) } else { None };
+        let cut_off = |(_, outage): &(_, Outage)| match outage {
+            Outage::Registry(node) | Outage::RegistryConnection(node) => Some(*node),
+            _ => None,
+        };
         self.log.set_cut_off(self.outages.iter().filter_map(cut_off).collect());
     }
 }

@@ -119,6 +119,10 @@ impl FrameQueue {
         self.make_due();
     }
 
+    pub(crate) const fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
     /// Whether the queue is closed and empty.
     pub(crate) fn is_done(&self) -> bool {
         self.is_closed && self.frames.is_empty()

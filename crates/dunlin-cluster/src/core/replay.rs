@@ -1,4 +1,5 @@
-//! The frames for the clients of another node, as a sequence that outlives single links: [`Backlog`] at the sender, [`Receipt`] at the receiver.
+//! The frames in one direction of a link, which outlive its connections: [`Backlog`] at the sender, [`Receipt`]
+//! at the receiver.
 //!
 //! Invariants: the receiver gets each accepted frame once and in order, or the sequence ends; a session for which a push was refused is named in a [`Gap`]
 //! before any later frame.
@@ -9,20 +10,53 @@ use super::QueueError;
 use crate::frame::{Frame, Gap, Position, Said};
 use crate::limits::{ACK_LEN, FRAME_SESSIONS_MAX, LINK_QUEUE_LEN_MAX};
 
+/// Which frames of one direction are kept until they are acknowledged. Both ends count the same ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Replay {
+    /// The other end has an old version or another protocol.
+    #[default]
+    None,
+    /// The frames for the clients of a node up to 0.1.2. That bounds them, but the link ends with its connection.
+    Pushes,
+    /// All but those that concern only the connection.
+    All,
+}
+
+impl Replay {
+    pub(crate) const fn covers(self, frame: &Frame) -> bool {
+        match self {
+            Self::None => false,
+            Self::Pushes => frame.is_replayed(),
+            Self::All => !matches!(
+                frame.said,
+                Some(
+                    Said::Hello(_)
+                        | Said::Ping(_)
+                        | Said::Pong(_)
+                        | Said::Position(_)
+                        | Said::Received(_)
+                        | Said::Draining(_)
+                )
+            ),
+        }
+    }
+}
+
 /// The frames that the receiver has not acknowledged.
 #[derive(Debug)]
 pub(crate) struct Backlog {
     frames: VecDeque<Frame>,
     /// Number of frames before the first one in `frames`.
     acked: u64,
-    /// Number of `frames` that the current link has taken.
+    /// Number of `frames` that the current connection has taken.
     sent: usize,
     len: usize,
     len_max: usize,
     /// Sessions whose pushes were refused. While there are any, all pushes are refused, so an overload causes one gap and not one for each push.
     refused: BTreeSet<u64>,
-    is_closed: bool,
-    /// A frame that must arrive did not fit, so no link can continue the sequence.
+    /// No more frames for clients are accepted.
+    has_parted: bool,
+    /// The link has ended, or has to because a frame that must arrive did not fit.
     is_broken: bool,
 }
 
@@ -35,16 +69,16 @@ impl Default for Backlog {
             len: 0,
             len_max: LINK_QUEUE_LEN_MAX,
             refused: BTreeSet::new(),
-            is_closed: false,
+            has_parted: false,
             is_broken: false,
         }
     }
 }
 
 impl Backlog {
-    /// Appends a frame. For frames other than pushes the limit is twice as high.
+    /// Appends a frame. For frames that must arrive the limit is twice as high.
     pub(crate) fn push(&mut self, frame: Frame) -> Result<(), QueueError> {
-        if self.is_closed {
+        if self.is_broken || (self.has_parted && frame.is_replayed()) {
             return Err(QueueError::Closed);
         }
         match &frame.said {
@@ -53,15 +87,17 @@ impl Backlog {
                 return Err(QueueError::Full);
             }
             Some(Said::Push(_)) => {}
+            _ if self.len >= self.len_max && !frame.must_arrive() => return Err(QueueError::Full),
             _ if self.len >= 2 * self.len_max => {
-                (self.is_closed, self.is_broken) = (true, true);
+                self.is_broken = true;
                 return Err(QueueError::Overflowed);
             }
-            said => {
-                self.is_closed = matches!(said, Some(Said::Parting(_)));
+            said if frame.is_replayed() => {
+                self.has_parted = matches!(said, Some(Said::Parting(_)));
                 // The frame may lead a session to another node, whose pushes must not arrive before the gap.
                 self.report_refused();
             }
+            _ => {}
         }
         self.append(frame);
         Ok(())
@@ -91,13 +127,13 @@ impl Backlog {
         true
     }
 
-    /// A new link has begun, whose other end has `count` frames. Returns whether the link can continue the sequence.
+    /// A new connection has begun, whose other end has `count` frames. Returns whether it can continue the link.
     pub(crate) fn handle_link(&mut self, count: u64) -> bool {
         self.sent = 0;
         !self.is_broken && self.handle_ack(count)
     }
 
-    /// The next frame for the current link.
+    /// The next frame for the current connection.
     pub(crate) fn poll_frame(&mut self) -> Option<Frame> {
         let frame = self.frames.get(self.sent)?.clone();
         self.sent += 1;
@@ -109,15 +145,20 @@ impl Backlog {
         self.frames.is_empty() || self.is_broken
     }
 
+    pub(crate) const fn is_broken(&self) -> bool {
+        self.is_broken
+    }
+
     /// Ends the sequence, and drops its frames.
     pub(crate) fn end(&mut self) {
-        *self = Self { is_closed: true, is_broken: true, ..Self::default() };
+        *self = Self { is_broken: true, ..Self::default() };
     }
 }
 
-/// What the receiver has of a sequence. The default is no sequence, as with a node of an earlier version.
+/// What the receiver has of a sequence.
 #[derive(Debug, Default)]
 pub(crate) struct Receipt {
+    replay: Replay,
     position: Position,
     /// Bytes of the frames that were not acknowledged.
     unacked_len: usize,
@@ -126,12 +167,17 @@ pub(crate) struct Receipt {
 
 impl Receipt {
     /// The beginning of a sequence.
-    pub(crate) fn new(sequence: u64) -> Self {
-        Self { position: Position { sequence, count: 0 }, ..Self::default() }
+    pub(crate) fn new(sequence: u64, replay: Replay) -> Self {
+        Self { replay, position: Position { sequence, count: 0 }, ..Self::default() }
     }
 
     pub(crate) const fn position(&self) -> Position {
         self.position
+    }
+
+    /// The frame that acknowledges all frames so far.
+    pub(crate) fn ack(&self) -> Frame {
+        if self.replay == Replay::All { Said::Received(self.position).into() } else { self.position.into() }
     }
 
     /// Whether the sender has stopped in order, and all of its frames have arrived.
@@ -141,10 +187,10 @@ impl Receipt {
 
     /// Counts a frame of any type. Returns whether an acknowledgement is due.
     pub(crate) fn handle_frame(&mut self, frame: &Frame) -> bool {
-        if self.position.sequence != 0 && frame.is_replayed() {
+        if self.replay.covers(frame) {
             self.position.count += 1;
             self.unacked_len += frame.size();
-            self.is_complete = matches!(frame.said, Some(Said::Parting(_)));
+            self.is_complete |= matches!(frame.said, Some(Said::Parting(_)));
         }
         let is_time = self.is_complete || matches!(frame.said, Some(Said::Ping(_)));
         self.unacked_len >= ACK_LEN || (self.unacked_len > 0 && is_time)
@@ -199,7 +245,7 @@ mod tests {
         fn a_session_gets_each_push_once_or_a_gap_before_the_next_one(
             steps in proptest::collection::vec((0_u8..12, 0_u8..3), 0..400),
         ) {
-            let (mut backlog, mut receipt) = (Backlog { len_max: 1_000, ..Backlog::default() }, Receipt::new(1));
+            let (mut backlog, mut receipt) = (Backlog { len_max: 1_000, ..Backlog::default() }, Receipt::new(1, Replay::All));
             let (mut link, mut clients, mut made) = (VecDeque::new(), Clients::default(), [0; 3]);
             // The last steps deliver everything.
             let rest = [(0, 0); 100].into_iter().chain([(3, 0)]).chain([(0, 0); 2]);
@@ -250,7 +296,7 @@ mod tests {
 
     #[test]
     fn frames_are_acknowledged_at_the_next_ping_and_the_last_one_at_once() {
-        let mut receipt = Receipt::new(1);
+        let mut receipt = Receipt::new(1, Replay::All);
         let frames = [Ping::default().into(), push(1, 0), Ping::default().into(), Parting {}.into()];
         assert_eq!(frames.each_ref().map(|frame| receipt.handle_frame(frame)), [false, false, true, true]);
         assert!(receipt.is_complete());

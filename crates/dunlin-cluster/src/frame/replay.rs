@@ -1,14 +1,12 @@
-//! Frames with which a new link continues the one before, or reports what is missing.
+//! Frames with which a link continues on a new connection, reports what is missing, or ends.
 
 use prost::Message;
 
-/// A place in the sequence of [replayed](super::Frame::is_replayed) frames that one node sends to a node that dials it. A sequence outlives single links.
-///
-/// Both ends send it directly behind [`Hello`](super::Hello): the dialing node the place that it has reached, the other one the place from which it
-/// continues. Later ones of the dialing node acknowledge frames.
+/// A position in the frames that one end of a link sends. It follows [`Hello`](super::Hello) on each
+/// connection, and later ones acknowledge frames.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Position {
-    /// Random ID of the sequence; 0 asks for a new one.
+    /// Random ID of the link; 0 asks for a new one.
     #[prost(fixed64, tag = "1")]
     pub sequence: u64,
     /// Number of frames before this place.
@@ -30,6 +28,10 @@ pub struct Gap {
     pub from: u64,
 }
 
-/// The sender stops in order. This is the last frame of its sequence, so the receiver has missed nothing.
+/// The sender stops in order. No push follows, so the receiver has missed none.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Parting {}
+
+/// The sender has begun to stop. It accompanies each ping, because the registry may be down.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Draining {}

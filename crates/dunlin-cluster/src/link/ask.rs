@@ -1,17 +1,25 @@
-//! Single requests to nodes, without a link: for programs that are not nodes, such as the tools of operators.
+//! Single requests to nodes, without a link: those of operators' tools, and two of nodes themselves.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use dunlin_ids::NodeId;
 use tokio::time::timeout;
-use tonic::transport::Error as ConnectError;
+use tonic::transport::{Channel, Error as ConnectError};
 use tonic::{Code, Status};
 
 use super::generated::link_client::LinkClient;
-use crate::frame::{Batch, Call, Outcome, Said};
+use super::incoming::IncomingLinks;
+use crate::frame::{Answer, Batch, Call, Outcome, Reply, Said};
 use crate::limits::MESSAGE_LEN_MAX;
 use crate::net::{Connector, TcpNetwork};
 use crate::tls::{Tls, TlsConfig, TlsError};
+
+/// Passes a member's request to the registry.
+pub(crate) const RELAY_ROUTE: &str = "$registry.relay";
+/// Succeeds only if the caller has reached itself.
+pub(crate) const SELF_ROUTE: &str = "$node.self";
 
 /// Sends requests to nodes.
 #[derive(Debug, Clone)]
@@ -57,19 +65,57 @@ impl NodeClient {
     /// If the future is dropped early, the node may or may not handle the request.
     pub async fn ask(&self, url: &str, call: Call) -> Result<Outcome, AskError> {
         let time_max = Duration::from_millis(call.timeout_ms.into());
-        let failed = |status: Status| match status.code() {
-            Code::Unimplemented => AskError::Unsupported,
-            _ => AskError::Failed(Box::new(status)),
-        };
         let asking = async {
             let channel = self.0.channel(url).await.map_err(|error| AskError::Connect(Box::new(error)))?;
-            let mut client = LinkClient::new(channel).max_decoding_message_size(MESSAGE_LEN_MAX);
-            let answer = client.ask(Batch { frames: vec![call.into()] }).await.map_err(failed)?.into_inner();
-            match answer.frames.into_iter().next().and_then(|frame| frame.said) {
-                Some(Said::Answer(answer)) => answer.outcome.ok_or(AskError::Unsupported),
-                _ => Err(AskError::Unsupported),
-            }
+            ask(channel, call).await
         };
         timeout(time_max, asking).await.unwrap_or(Err(AskError::TimedOut))
     }
+}
+
+async fn ask(channel: Channel, call: Call) -> Result<Outcome, AskError> {
+    let failed = |status: Status| match status.code() {
+        Code::Unimplemented => AskError::Unsupported,
+        _ => AskError::Failed(Box::new(status)),
+    };
+    let mut client = LinkClient::new(channel).max_decoding_message_size(MESSAGE_LEN_MAX);
+    let answer = client.ask(Batch { frames: vec![call.into()] }).await.map_err(failed)?.into_inner();
+    match answer.frames.into_iter().next().and_then(|frame| frame.said) {
+        Some(Said::Answer(answer)) => answer.outcome.ok_or(AskError::Unsupported),
+        _ => Err(AskError::Unsupported),
+    }
+}
+
+/// Calls [`RELAY_ROUTE`] or [`SELF_ROUTE`] as the node `from`. Returns `None` after any failure.
+pub(crate) async fn ask_built_in(
+    channel: Channel,
+    from: NodeId,
+    route: &str,
+    body: Bytes,
+    time: Duration,
+) -> Option<Bytes> {
+    let timeout_ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+    let call = Call { session: from.0, route: route.to_owned(), body, timeout_ms, ..Call::default() };
+    let Outcome::Reply(reply) = timeout(time, ask(channel, call)).await.ok()?.ok()? else { return None };
+    Some(reply.body)
+}
+
+/// Responds to a request without a link.
+pub(super) async fn answer(links: &IncomingLinks, request: Batch) -> Result<Batch, Status> {
+    let call = request.frames.into_iter().next().and_then(|frame| frame.said);
+    let Some(Said::Call(call)) = call else {
+        return Err(Status::invalid_argument("the frame is not `Call`"));
+    };
+    let (id, from, time) = (call.id, NodeId(call.session), Duration::from_millis(call.timeout_ms.into()));
+    let answering = async {
+        let body = match &*call.route {
+            RELAY_ROUTE if links.is_member(from).await => links.registry.serve(call.body).await,
+            SELF_ROUTE if from == links.node.record.node_id() => Some(Bytes::new()),
+            _ => return Some(links.node.host.answer(call).await),
+        };
+        body.map(|body| Outcome::Reply(Reply { body, is_text: false }))
+    };
+    let outcome = timeout(time, answering).await;
+    let outcome = outcome.map_err(|_| Status::deadline_exceeded("the request took too long"))?;
+    Ok(Batch { frames: vec![Answer { id, outcome }.into()] })
 }

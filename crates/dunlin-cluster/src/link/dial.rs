@@ -1,26 +1,31 @@
-//! Dials other nodes, and dials them again when a link ends. A new link continues the one before, or the host is notified of the loss.
+//! Dials other nodes, and redials when a connection ends. The new connection continues the link, or the host is
+//! notified of its loss.
 
+use std::io;
 use std::sync::Arc;
 
 use dunlin_files::chain;
 use dunlin_net::Backoff;
 use dunlin_registry::nodes::NodeState;
+use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::exchange::{Batches, Cause, LinkEnd, exchange_frames, introduction};
+use super::exchange::{Batches, Cause, End, Introduction, LinkEnd};
 use super::framed::{self, FRAMED_FEATURE};
 use super::generated::link_client::LinkClient;
 use super::group::KnownGroup;
 use super::peer::Peer;
 use super::sender::{BatchStream, FrameSender};
+use super::sequence::Sequence;
 use crate::bridge::LocalNode;
-use crate::core::Receipt;
+use crate::core::{Receipt, Replay};
 use crate::frame::{Alive, Frame, Hello, Position, Said};
 use crate::host::{Host, Loss, settled};
 use crate::limits::{
-    CALL_HOLD_TIME, FRAME_SESSIONS_MAX, HELLO_TIMEOUT, MESSAGE_LEN_MAX, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN,
+    CALL_HOLD_TIME, FRAME_SESSIONS_MAX, MESSAGE_LEN_MAX, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN, RESUME_PAUSE,
 };
+use crate::net::Io;
 
 /// What all links need that this node dials.
 #[derive(Debug)]
@@ -51,32 +56,29 @@ enum LinkError {
     OtherNode,
 }
 
-/// A link whose other end has introduced itself.
+/// A connection whose other end has introduced itself.
 struct Opened {
     sender: Arc<FrameSender>,
     stream: Batches,
-    /// ID of the sequence of replayed frames; 0 if the node has a version without them.
-    sequence: u64,
-    /// The rest of the first batch.
-    early: Vec<Frame>,
+    introduction: Introduction,
 }
 
 /// The links to one node, one after another.
 struct Links<'a> {
     dialer: &'a Dialer,
     peer: &'a Arc<Peer>,
-    receipt: Receipt,
-    /// Time until which a new link may continue the one that has ended.
-    resumable_until: Option<Instant>,
+    /// The current link, unless it has ended.
+    link: Option<End>,
+    /// Set between two connections: when the link counts as lost.
+    lost_at: Option<Instant>,
 }
 
 /// Keeps a link to a node until the node has left the registry or this node stops.
 pub(crate) async fn keep_connected(dialer: &Dialer, peer: &Arc<Peer>) {
-    let links = Links { dialer, peer, receipt: Receipt::default(), resumable_until: None };
+    let mut links = Links { dialer, peer, link: None, lost_at: None };
     dialer.node.stop.run_until_cancelled(links.keep()).await;
     settled(&*dialer.node.host).await;
-    peer.end();
-    dialer.node.host.unlinked(peer);
+    links.end_link();
 }
 
 /// The pauses before a node is dialed again.
@@ -86,15 +88,14 @@ pub fn redial_backoff() -> Backoff {
 }
 
 impl Links<'_> {
-    async fn keep(mut self) {
+    async fn keep(&mut self) {
         let (dialer, peer, mut backoff) = (self.dialer, self.peer, redial_backoff());
         let mut has_proxy = false;
         while !peer.is_gone() {
             let is_framed = !has_proxy && peer.record().can(FRAMED_FEATURE);
-            let opening = timeout(
-                HELLO_TIMEOUT * dialer.node.config.timing.slowness(),
-                open(dialer, peer, self.receipt.position(), is_framed),
-            );
+            let resumed = self.link.as_ref().filter(|link| link.sequence.can_resume());
+            let position = resumed.map(|link| link.receipt.position());
+            let opening = timeout(dialer.node.waits.hello, open(dialer, peer, position, is_framed));
             let Some(opened) = self.or_give_up(opening).await else { continue };
             match opened.unwrap_or(Err(LinkError::TimedOut)) {
                 Ok(opened) => {
@@ -106,16 +107,18 @@ impl Links<'_> {
                     log_failure(peer, &error);
                 }
             }
-            self.or_give_up(sleep(backoff.pause(fastrand::f64()))).await;
+            // A backoff would miss the end of a break that is just shorter than `comeback`.
+            let pause = if self.link.is_some() { RESUME_PAUSE } else { backoff.pause(fastrand::f64()) };
+            self.or_give_up(sleep(pause)).await;
         }
-        if self.resumable_until.is_some() {
+        if self.lost_at.is_some() {
             self.give_up(Loss::Sessions).await;
         }
     }
 
-    /// Waits for `work`. If the time for a new link ends first, the last link counts as lost, and `work` is dropped.
+    /// Waits for `work`. If the time for a new connection ends first, the link is lost, and `work` is dropped.
     async fn or_give_up<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
-        let Some(deadline) = self.resumable_until else { return Some(work.await) };
+        let Some(deadline) = self.lost_at else { return Some(work.await) };
         let result = timeout_at(deadline, work).await.ok();
         if result.is_none() {
             self.give_up(Loss::Sessions).await;
@@ -123,79 +126,84 @@ impl Links<'_> {
         result
     }
 
-    /// The next link asks for a new sequence, for which the node ends its copies of this node's sessions.
+    /// Fails the pending calls. The next connection asks for a new link, for which the other node ends its
+    /// copies of this node's sessions.
+    fn end_link(&mut self) {
+        if self.link.take().is_some() {
+            self.peer.end();
+            self.dialer.node.host.unlinked(self.peer);
+        }
+    }
+
     async fn give_up(&mut self, loss: Loss) {
-        (self.receipt, self.resumable_until) = (Receipt::default(), None);
+        self.end_link();
+        self.lost_at = None;
         self.peer.set_lost();
         let (host, peer) = (self.dialer.node.host.clone(), self.peer.clone());
         self.dialer.node.host.defer(Box::new(move || host.lost(&peer, loss)));
         settled(&*self.dialer.node.host).await;
     }
 
-    /// Handles the frames of a link until it ends.
-    async fn run(&mut self, Opened { sender, mut stream, sequence, early }: Opened) {
-        let (peer, host, timing) = (self.peer, &*self.dialer.node.host, self.dialer.node.config.timing);
-        self.begin(sequence).await;
-        // Before the list of sessions is made: a session that ends from now on is reported on this link, so the other node misses no end.
-        peer.begin(sender.clone());
-        send_alive(host, peer, &sender);
-        host.linked(peer);
-        peer.set_up();
-        let name = peer.record().name.clone();
-        tracing::info!(node = %name, "opened the link to the node");
-        for frame in early {
-            self.handle_frame(&sender, frame);
+    /// Handles the frames of a connection until it ends.
+    async fn run(&mut self, Opened { sender, stream, introduction }: Opened) {
+        let (local, peer, name) = (&self.dialer.node, self.peer, self.peer.record().name.clone());
+        let Introduction { replay, position, early, .. } = introduction;
+        if self.link.as_ref().is_none_or(|link| link.sequence.id != position.sequence) {
+            self.begin(position.sequence, replay, sender.clone()).await;
+        } else if !peer.resume(position, &sender) {
+            return self.give_up(Loss::Sessions).await;
         }
+        let Some(link) = &mut self.link else { return };
+        tracing::info!(node = %name, "opened the link to the node");
+        let timing = local.config.timing;
         let end = tokio::select! {
-            end = exchange_frames(&self.dialer.node, &sender, &mut stream, |frame| self.handle_frame(&sender, frame)) => end,
+            end = link.exchange_frames(local, early, stream, |frame| handle_frame(local, peer, frame)) => end,
             // Other nodes take over its rooms and keys, so its sessions have to leave it, as they leave a node that is cut off.
             () = peer.gone_for(timing.silence_max + timing.comeback) => LinkEnd::Unregistered,
         };
-        // Answers that have arrived count.
-        settled(host).await;
-        peer.end();
-        host.unlinked(peer);
+        let (has_stopped, can_resume) = (link.receipt.is_complete(), link.sequence.can_resume());
+        self.lost_at = Some(Instant::now() + timing.comeback);
+        peer.interrupt();
+        // Responses that have arrived count.
+        settled(&*local.host).await;
         // The record of a node that stops in order is in one of these states before its links end.
-        if matches!(peer.record().state(), NodeState::Draining | NodeState::Down)
-            || self.receipt.is_complete()
-        {
+        if has_stopped || matches!(peer.record().state(), NodeState::Draining | NodeState::Down) {
             tracing::info!(node = %name, "the node stopped, and its link ended");
         } else {
             tracing::warn!(node = %name, error = chain(&end), "the link to the node ended");
         }
-        if self.receipt.is_complete() {
+        if has_stopped {
             self.give_up(Loss::Stopped).await;
-        } else {
-            self.resumable_until = Some(Instant::now() + timing.comeback);
+        } else if !can_resume {
+            // The loss is reported later, when the other end has noticed the break too.
+            self.end_link();
         }
     }
 
-    /// Notifies the host unless the new link continues the one before.
-    async fn begin(&mut self, sequence: u64) {
-        let is_in_time = self.resumable_until.take().is_some();
-        if sequence != 0 && sequence == self.receipt.position().sequence {
-            return;
+    /// Begins a new link. `replay` applies to the frames of the other end.
+    async fn begin(&mut self, id: u64, replay: Replay, sender: Arc<FrameSender>) {
+        let (peer, host) = (self.peer, &*self.dialer.node.host);
+        if peer.generation() > 0 {
+            self.give_up(Loss::Sessions).await;
         }
-        if self.peer.links() > 0 {
-            self.give_up(if sequence == 0 && is_in_time { Loss::Frames } else { Loss::Sessions }).await;
-        }
-        self.receipt = Receipt::new(sequence);
+        let own_replay = if replay == Replay::All { Replay::All } else { Replay::None };
+        let sequence = Sequence::new(id, own_replay, sender);
+        let receipt = Receipt::new(id, replay);
+        self.link = Some(End { node: peer.node_id(), sequence: sequence.clone(), receipt });
+        // Before the list of sessions is made: a session that ends from now on is reported on this link, so the other node misses no end.
+        peer.begin(sequence);
+        send_alive(host, peer);
+        host.linked(peer);
+        peer.set_up();
     }
+}
 
-    fn handle_frame(&mut self, sender: &FrameSender, frame: Frame) {
-        // If the queue is full, the next frame causes another attempt.
-        if self.receipt.handle_frame(&frame) && sender.send(self.receipt.position().into()).is_ok() {
-            self.receipt.handle_acked();
-        }
-        if matches!(frame.said, Some(Said::Ping(_) | Said::Pong(_) | Said::Parting(_)) | None) {
-            return;
-        }
-        let (host, peer) = (self.dialer.node.host.clone(), self.peer.clone());
-        self.dialer.node.host.defer(Box::new(move || match frame.said {
-            Some(Said::Answer(answer)) => peer.handle_answer(answer),
-            _ => host.handle_peer_frame(&peer, frame),
-        }));
-    }
+fn handle_frame(local: &LocalNode, peer: &Arc<Peer>, frame: Frame) {
+    let (host, peer) = (local.host.clone(), peer.clone());
+    local.host.defer(Box::new(move || match frame.said {
+        Some(Said::Answer(answer)) => peer.handle_answer(answer),
+        _ => host.handle_peer_frame(&peer, frame),
+    }));
 }
 
 /// Logs why there is no link: a new cause as a warning, and repetitions at `debug`, because a node is dialed every second.
@@ -208,16 +216,18 @@ fn log_failure(peer: &Peer, error: &LinkError) {
     }
 }
 
-/// Opens a link that continues at `position` if the node can do that.
+/// Opens a connection. With a `position`, it continues that link if the node can.
 async fn open(
     dialer: &Dialer,
     peer: &Peer,
-    position: Position,
+    position: Option<Position>,
     is_framed: bool,
 ) -> Result<Opened, LinkError> {
     let sender = Arc::new(FrameSender::default());
     sender.append(Hello { to: peer.node_id().0, group: dialer.group.get(), ..dialer.me.clone() }.into());
-    sender.append(position.into());
+    // An older node reads only this position. It would not resend responses, so it always gets a new link.
+    sender.append(Position::default().into());
+    sender.append(Said::Received(position.unwrap_or_default()).into());
     let batches = sender.clone().timed_batches(dialer.node.started_at, CALL_HOLD_TIME);
     let mut stream = connect(&dialer.node, peer, batches, is_framed).await?;
     let first = match stream.try_next().await {
@@ -230,14 +240,15 @@ async fn open(
     if let Some(reason) = framed::refusal(&first) {
         return Err(LinkError::Refused(reason.into()));
     }
-    let (hello, position, early) = introduction(first).ok_or(LinkError::NoHello)?;
+    let introduction = Introduction::of(first).ok_or(LinkError::NoHello)?;
+    let hello = &introduction.hello;
     if !dialer.group.matches(hello.group, &hello.name, &hello.url) {
         return Err(LinkError::OtherGroup);
     }
     if peer.node_id() != hello.node {
         return Err(LinkError::OtherNode);
     }
-    Ok(Opened { sender, stream, sequence: position.map_or(0, |position| position.sequence), early })
+    Ok(Opened { sender, stream, introduction })
 }
 
 /// Connects to a node. Sends `batches`, and returns those of the node.
@@ -250,7 +261,7 @@ async fn connect(
     let record = peer.record();
     let url = record.urls.first().ok_or(LinkError::NoAddress)?;
     if is_framed {
-        let io = node.connector.dial(url).await.map_err(|error| LinkError::Dial(error.into()))?;
+        let io = dial(node, peer, url).await.map_err(|error| LinkError::Dial(error.into()))?;
         let (stream, writer) = framed::split(io);
         tokio::spawn(writer.send(batches));
         return Ok(stream);
@@ -263,15 +274,27 @@ async fn connect(
     Ok(response.into_inner().err_into().boxed())
 }
 
+/// While a link is interrupted, attempts overlap: TCP retransmits a lost SYN only after a second.
+async fn dial(node: &LocalNode, peer: &Peer, url: &str) -> io::Result<Box<dyn Io>> {
+    let mut attempts = FuturesUnordered::new();
+    loop {
+        attempts.push(node.connector.dial(url));
+        let patience = if peer.has_link() { node.config.timing.comeback / 10 } else { node.waits.hello };
+        if let Ok(Some(result)) = timeout(patience.max(RESUME_PAUSE), attempts.next()).await {
+            return result;
+        }
+    }
+}
+
 /// Sends the list of sessions that are alive, as the first frames of a link.
-pub(crate) fn send_alive(host: &dyn Host, peer: &Peer, sender: &FrameSender) {
+pub(crate) fn send_alive(host: &dyn Host, peer: &Peer) {
     let sessions = host.alive(peer);
     let mut chunks = sessions.chunks(FRAME_SESSIONS_MAX).peekable();
     loop {
         let sessions = chunks.next().map(<[u64]>::to_vec).unwrap_or_default();
         let is_last = chunks.peek().is_none();
         // If the link has ended already, the next one gets a new list.
-        sender.send(Alive { sessions, is_last }.into()).ok();
+        peer.send(Alive { sessions, is_last }).ok();
         if is_last {
             return;
         }

@@ -1,18 +1,24 @@
-//! What both ends of a link do while it is connected: handle frames, send pings, and end the link after too long a silence.
+//! What both ends of a link do while it is connected: handle and acknowledge frames, send pings, and end a
+//! connection that is silent for too long.
 
 use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use dunlin_ids::NodeId;
 use futures_util::StreamExt as _;
 use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _};
 use futures_util::stream::BoxStream;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::sender::FrameSender;
+use super::sequence::Sequence;
 use crate::bridge::LocalNode;
-use crate::core::Liveness;
-use crate::frame::{Batch, Frame, Hello, Ping, Pong, Position, Said};
+use crate::core::{Liveness, Receipt, Replay, Sign};
+use crate::frame::{Batch, Draining, Frame, Hello, Ping, Pong, Position, Said};
 use crate::host::settled;
 use crate::limits::BATCHES_AHEAD_MAX;
+use crate::membership::Membership;
 
 /// A failure of a connection, of gRPC, or of a batch.
 pub(super) type Cause = Box<dyn std::error::Error + Send + Sync>;
@@ -20,7 +26,7 @@ pub(super) type Cause = Box<dyn std::error::Error + Send + Sync>;
 /// The batches that arrive on a link.
 pub(super) type Batches = BoxStream<'static, Result<Batch, Cause>>;
 
-/// Why a link has ended.
+/// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkEnd {
     #[error("the node closed the link")]
@@ -35,37 +41,108 @@ pub(super) enum LinkEnd {
     Unregistered,
 }
 
-/// Splits the first batch of a link: the sender, its position unless its version has none, and all other frames. `None` without a [`Hello`].
-pub(super) fn introduction(first: Batch) -> Option<(Hello, Option<Position>, Vec<Frame>)> {
-    let mut frames = first.frames.into_iter().peekable();
-    let Said::Hello(hello) = frames.next()?.said? else { return None };
-    let position = match frames.peek() {
-        Some(Frame { said: Some(Said::Position(position)) }) => Some(*position),
-        _ => None,
-    };
-    Some((hello, position, frames.skip(usize::from(position.is_some())).collect()))
+/// The first batch of a connection.
+pub(super) struct Introduction {
+    pub(super) hello: Hello,
+    /// The most that the other end's version can replay.
+    pub(super) replay: Replay,
+    /// The link that it continues or begins.
+    pub(super) position: Position,
+    /// All other frames.
+    pub(super) early: Vec<Frame>,
 }
 
-/// Passes all frames but pongs to `handle` until the link ends. While the host is behind, the link reads nothing,
-/// and only sends pings.
-pub(super) async fn exchange_frames(
+impl Introduction {
+    /// Returns `None` without a [`Hello`].
+    pub(super) fn of(first: Batch) -> Option<Self> {
+        let mut frames = first.frames.into_iter().peekable();
+        let Said::Hello(hello) = frames.next()?.said? else { return None };
+        let (mut replay, mut position) = (Replay::None, Position::default());
+        loop {
+            (replay, position) = match frames.peek().and_then(|frame| frame.said.as_ref()) {
+                Some(Said::Position(position)) if replay == Replay::None => (Replay::Pushes, *position),
+                Some(Said::Received(position)) if replay != Replay::All => (Replay::All, *position),
+                _ => return Some(Self { hello, replay, position, early: frames.collect() }),
+            };
+            frames.next();
+        }
+    }
+}
+
+/// One end of a link.
+pub(super) struct End {
+    /// The node at the other end.
+    pub(super) node: NodeId,
+    pub(super) sequence: Arc<Sequence>,
+    pub(super) receipt: Receipt,
+}
+
+/// Reports the end of a connection to the membership, even if its task is cancelled.
+struct Presence<'a> {
+    membership: &'a Membership,
+    node: NodeId,
+    last_sign: Sign,
+}
+
+impl Drop for Presence<'_> {
+    fn drop(&mut self) {
+        self.membership.handle_sign(self.node, self.last_sign);
+    }
+}
+
+impl End {
+    /// Passes the frames for the host to `handle` until the current connection ends.
+    pub(super) async fn exchange_frames(
+        &mut self,
+        local: &LocalNode,
+        early: Vec<Frame>,
+        stream: Batches,
+        mut handle: impl FnMut(Frame),
+    ) -> LinkEnd {
+        let (membership, node, sender) = (&*local.membership, self.node, self.sequence.sender());
+        membership.handle_sign(node, Sign::Connected);
+        let mut presence = Presence { membership, node, last_sign: Sign::Abandoned };
+        let mut handle_frame = |frame: Frame| {
+            // If the queue is full, the next frame causes another attempt.
+            if self.receipt.handle_frame(&frame) && sender.send(self.receipt.ack()).is_ok() {
+                self.receipt.handle_acked();
+            }
+            match frame.said {
+                // A full queue proves as much as a pong.
+                Some(Said::Ping(Ping { sent_us })) => drop(sender.send(Pong { sent_us }.into())),
+                Some(Said::Pong(Pong { sent_us })) => {
+                    sender.set_round_trip_us(now_us(local).saturating_sub(sent_us));
+                }
+                Some(Said::Position(position) | Said::Received(position)) => {
+                    self.sequence.handle_ack(position);
+                }
+                Some(Said::Draining(_)) => membership.handle_sign(node, Sign::Draining),
+                Some(Said::Parting(_)) => membership.handle_sign(node, Sign::Parted),
+                Some(_) => handle(frame),
+                None => {}
+            }
+        };
+        early.into_iter().for_each(&mut handle_frame);
+        let end = read_frames(local, &sender, stream, handle_frame).await;
+        if matches!(end, LinkEnd::Closed | LinkEnd::Failed(_)) {
+            presence.last_sign = Sign::Closed;
+        }
+        end
+    }
+}
+
+fn now_us(local: &LocalNode) -> u64 {
+    u64::try_from(local.started_at.elapsed().as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Reads frames and sends pings until the connection ends. While the host is behind, it only sends pings.
+async fn read_frames(
     node: &LocalNode,
     sender: &FrameSender,
-    stream: &mut Batches,
-    mut handle: impl FnMut(Frame),
+    mut stream: Batches,
+    mut handle_frame: impl FnMut(Frame),
 ) -> LinkEnd {
     let (timing, started_at) = (&node.config.timing, Instant::now());
-    let now_us = || u64::try_from(started_at.elapsed().as_micros()).unwrap_or(u64::MAX);
-    let mut handle_frame = |frame: Frame| match frame.said {
-        Some(Said::Ping(Ping { sent_us })) => {
-            // A full queue proves as much as a pong.
-            sender.send(Pong { sent_us }.into()).ok();
-            handle(frame);
-        }
-        Some(Said::Pong(Pong { sent_us })) => sender.set_round_trip_us(now_us().saturating_sub(sent_us)),
-        Some(_) => handle(frame),
-        None => {}
-    };
     let mut liveness = Liveness::new(started_at.into_std(), timing.silence_max);
     let mut pings = interval(timing.heartbeat);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -88,8 +165,13 @@ pub(super) async fn exchange_frames(
                 None => return LinkEnd::Closed,
             },
             () = &mut settling, if !is_reading => liveness.handle_received(Instant::now().into_std()),
-            // A full queue proves as much as a ping.
-            _ = pings.tick() => drop(sender.send(Ping { sent_us: now_us() }.into())),
+            _ = pings.tick() => {
+                // A full queue proves as much as a ping.
+                sender.send(Ping { sent_us: now_us(node) }.into()).ok();
+                if node.is_draining.load(Ordering::Relaxed) {
+                    sender.send(Draining {}.into()).ok();
+                }
+            }
             () = &mut silence, if is_reading => match Instant::from_std(liveness.expires_at()) {
                 later if later > silence.deadline() => silence.as_mut().reset(later),
                 _ => return LinkEnd::Silent,

@@ -4,26 +4,29 @@ use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
+use dunlin_net::LogLimit;
+use dunlin_registry::relay::RelayedRegistry;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::exchange::{Batches, exchange_frames, introduction};
+use super::ask::answer;
+use super::exchange::{Batches, End, Introduction};
 use super::framed;
 use super::generated::link_server::{Link, LinkServer};
 use super::group::KnownGroup;
 use super::sender::{BatchStream, FrameSender};
 use super::sequence::Sequence;
 use crate::bridge::LocalNode;
+use crate::core::{Receipt, Replay};
 use crate::error::SendError;
-use crate::frame::{Answer, Batch, Frame, Hello, Parting, Position, Said};
-use crate::host::settled;
+use crate::frame::{Answer, Batch, Frame, Hello, Parting, Said};
+use crate::host::{LinkHandler, settled};
 use crate::limits::{ANSWER_HOLD_TIME, HELLO_TIMEOUT, MESSAGE_LEN_MAX};
 use crate::net::Io;
 
@@ -32,17 +35,16 @@ use crate::net::Io;
 pub struct IncomingLink {
     node: NodeId,
     name: String,
-    sender: Arc<FrameSender>,
-    /// `None` for nodes of earlier versions and of other protocols.
-    sequence: Option<Arc<Sequence>>,
+    sequence: Arc<Sequence>,
+    is_resumable: bool,
     /// The last call in a [`Hurry`](crate::frame::Hurry). The lock of the queue orders it with the answers.
     hurried: AtomicU64,
 }
 
 impl IncomingLink {
     /// A link from the node with this ID and name.
-    pub(crate) fn new(node: NodeId, name: String, sender: Arc<FrameSender>) -> Self {
-        Self { node, name, sender, sequence: None, hurried: AtomicU64::new(0) }
+    pub(crate) fn new(node: NodeId, name: String, sequence: Arc<Sequence>) -> Self {
+        Self { node, name, is_resumable: sequence.id != 0, sequence, hurried: AtomicU64::new(0) }
     }
 
     /// ID of the node that dialed.
@@ -67,27 +69,30 @@ impl IncomingLink {
     /// Approximate bytes that wait in the send queue.
     #[must_use]
     pub fn queued_len(&self) -> usize {
-        self.sender.queued_len()
+        self.sequence.sender().queued_len()
     }
 
-    /// Whether the next link may continue this one. Not so with nodes of earlier versions and of other protocols.
+    /// Whether the link has a connection at this moment.
+    #[must_use]
+    pub fn is_connected(&self) -> bool {
+        !self.sequence.sender().is_closed()
+    }
+
+    /// Whether the other node acknowledges frames, so that it receives all of them or learns of the loss.
+    /// Nodes before `84bf08c` and nodes of other protocols do not.
     #[must_use]
     pub const fn is_resumable(&self) -> bool {
-        self.sequence.is_some()
+        self.is_resumable
     }
 
-    /// Sends a frame after all earlier ones. A [replayed](Frame::is_replayed) frame is also accepted after the end of the link, as long as the next one may
-    /// continue it. The sessions of a push that is refused as [`SendError::Overloaded`] get a [`Gap`](crate::frame::Gap).
+    /// Sends a frame after all earlier ones. Between two connections it waits for the next one. The sessions of
+    /// a push that is rejected as [`SendError::Overloaded`] get a [`Gap`](crate::frame::Gap).
     ///
     /// # Errors
     ///
     /// [`SendError`]; [`SendError::Unreachable`] once the link has ended.
     pub fn send(&self, frame: impl Into<Frame>) -> Result<(), SendError> {
-        let frame = frame.into();
-        match &self.sequence {
-            Some(sequence) if frame.is_replayed() => sequence.send(frame),
-            _ => self.sender.send(frame),
-        }
+        self.sequence.send(frame.into(), || false)
     }
 
     /// Sends the answer to a [patient](crate::frame::Call::is_patient) call. On a busy link it waits for other
@@ -98,19 +103,19 @@ impl IncomingLink {
     /// As [`send`](Self::send).
     pub fn send_patient(&self, answer: Answer) -> Result<(), SendError> {
         let id = answer.id;
-        self.sender.send_as(answer.into(), || id > self.hurried.load(Ordering::Relaxed))
+        self.sequence.send(answer.into(), || id > self.hurried.load(Ordering::Relaxed))
     }
 
-    /// Notifies the node that this one stops in order, and waits until it has all replayed frames. Later ones are refused.
+    /// Notifies the node that this one stops in order, and waits until it has all frames. Later pushes are rejected.
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped early, the frames are still sent while there is a link.
     pub async fn part(&self) {
-        if let Some(sequence) = &self.sequence {
-            // A sequence that has ended counts as lost at the other end.
-            sequence.send(Parting {}.into()).ok();
-            sequence.settled().await;
+        if self.is_resumable {
+            // A link that has ended counts as lost at the other end.
+            self.send(Parting {}).ok();
+            self.sequence.settled().await;
         }
     }
 }
@@ -119,35 +124,51 @@ impl IncomingLink {
 pub(crate) struct IncomingLinks {
     me: Hello,
     group: KnownGroup,
-    node: LocalNode,
+    pub(super) node: LocalNode,
+    pub(super) registry: RelayedRegistry,
     by_node: Mutex<HashMap<NodeId, NodeLinks>>,
     /// Notifies of each new link.
     opened: watch::Sender<()>,
+    strangers: LogLimit,
 }
 
-/// The links of one node, of which only the last one counts.
+/// The connections of one node, of which only the last one counts.
 struct NodeLinks {
-    /// Ends the current link.
+    /// Ends the current connection.
     stop: CancellationToken,
-    /// Locked by the current link, so that the next one starts after its end. It has the sequence that the next one may continue.
-    current: Arc<tokio::sync::Mutex<Option<Arc<Sequence>>>>,
-    /// Number of links so far.
+    /// Locked by the current connection, so that the next one starts after its end.
+    current: Arc<tokio::sync::Mutex<Option<Accepted>>>,
+    /// Number of connections so far.
     count: u64,
 }
 
-/// The right to run a link of a node.
+/// A link with the state that outlives its connections.
+struct Accepted {
+    link: Arc<IncomingLink>,
+    end: End,
+    /// For the host, the link ends when this is dropped.
+    handler: Option<Box<dyn LinkHandler>>,
+}
+
+/// The right to run a connection of a node.
 struct Turn {
     node: NodeId,
-    /// Number of the link among those of its node.
+    /// Number of the connection among those of its node.
     number: u64,
-    /// Cancelled by the next link of the node, and when this node stops.
+    /// Cancelled by the node's next connection, and when this node stops.
     stop: CancellationToken,
-    current: OwnedMutexGuard<Option<Arc<Sequence>>>,
+    current: OwnedMutexGuard<Option<Accepted>>,
 }
 
 impl IncomingLinks {
-    pub(crate) fn new(me: Hello, group: KnownGroup, node: LocalNode) -> Arc<Self> {
-        Arc::new(Self { me, group, node, by_node: Mutex::default(), opened: watch::Sender::default() })
+    pub(crate) fn new(me: Hello, group: KnownGroup, node: LocalNode, registry: RelayedRegistry) -> Arc<Self> {
+        let (by_node, opened, strangers) = Default::default();
+        Arc::new(Self { me, group, node, registry, by_node, opened, strangers })
+    }
+
+    /// Whether another node belongs to this cluster. One whose record has just expired keeps its link.
+    pub(super) async fn is_member(&self, node: NodeId) -> bool {
+        self.has_link_from(node) || self.node.membership.lists(node).await
     }
 
     /// Whether a node has a link to this one, or may still continue its last one.
@@ -164,7 +185,7 @@ impl IncomingLinks {
         self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends the current link of a node, and waits for its end.
+    /// Ends the current connection of a node, and waits for its end.
     async fn take_turn(&self, node: NodeId) -> Turn {
         let (current, stop, number) = {
             let mut by_node = self.by_node();
@@ -181,39 +202,41 @@ impl IncomingLinks {
         Turn { node, number, stop, current: current.lock_owned().await }
     }
 
-    /// The sequence for a new link: the current one if it can continue at `position`, or else a new one.
-    async fn sequence(
-        &self,
-        turn: &mut Turn,
-        position: Position,
-        sender: &Arc<FrameSender>,
-    ) -> Arc<Sequence> {
-        match turn.current.take() {
-            Some(sequence) if sequence.resume(position, sender) => {
-                return turn.current.insert(sequence).clone();
-            }
-            Some(lost) => {
-                lost.end();
-                self.node.forget(turn.node);
-                settled(&*self.node.host).await;
-            }
-            None => {}
+    /// Continues the node's link on a new connection if possible, and begins a new link otherwise.
+    async fn attach(&self, turn: &mut Turn, introduction: &Introduction, sender: &Arc<FrameSender>) {
+        let &Introduction { replay, position, .. } = introduction;
+        match turn.current.as_ref().map(|accepted| &accepted.end) {
+            Some(end) if end.sequence.resume(position, sender, Some(end.receipt.ack())) => return,
+            // A node before `84bf08c` cannot notify its clients. It lists the sessions that still exist instead.
+            Some(_) if replay != Replay::None => self.end_link(turn.node, turn.current.take()).await,
+            _ => {}
         }
-        turn.current.insert(Arc::new(Sequence::begin(sender))).clone()
+        let id = if replay == Replay::None { 0 } else { fastrand::u64(1..) };
+        if id != 0 {
+            sender.append(Receipt::new(id, replay).ack());
+        }
+        let sequence = Sequence::new(id, replay, sender.clone());
+        let link = Arc::new(IncomingLink::new(turn.node, introduction.hello.name.clone(), sequence.clone()));
+        let receipt = Receipt::new(id, if replay == Replay::All { Replay::All } else { Replay::None });
+        *turn.current =
+            Some(Accepted { link, end: End { node: turn.node, sequence, receipt }, handler: None });
     }
 
-    /// Forgets the node of a link that has ended, unless it comes back in time.
+    /// Ends a link, and with it the sessions of its node.
+    async fn end_link(&self, node: NodeId, accepted: Option<Accepted>) {
+        accepted.into_iter().for_each(|accepted| accepted.end.sequence.end());
+        self.node.forget(node);
+        settled(&*self.node.host).await;
+    }
+
+    /// Ends the link of a connection that has ended, unless its node comes back in time.
     async fn forget(&self, node: NodeId, number: u64) {
         self.node.stop.run_until_cancelled(sleep(self.node.config.timing.comeback)).await;
         let is_last = |links: &&NodeLinks| links.count == number;
         let current = self.by_node().get(&node).filter(is_last).map(|links| links.current.clone());
         // With the lock, so that a link which comes at this moment begins when the host has forgotten the node.
         let Some(mut current) = current.and_then(|current| current.try_lock_owned().ok()) else { return };
-        if let Some(sequence) = current.take() {
-            sequence.end();
-        }
-        self.node.forget(node);
-        settled(&*self.node.host).await;
+        self.end_link(node, current.take()).await;
         let mut by_node = self.by_node();
         if by_node.get(&node).filter(is_last).is_some() {
             by_node.remove(&node);
@@ -236,25 +259,20 @@ impl IncomingLinks {
             .map_err(|_| Status::deadline_exceeded("no `Hello` in time"))?
             .map_err(Status::from_error)?;
         let first = first.ok_or_else(|| Status::cancelled("the link has ended"))?;
-        let (hello, position, early) =
-            introduction(first).ok_or_else(|| Status::invalid_argument("the first frame is not `Hello`"))?;
-        // Before the turn: a refused link must not end the current one.
-        self.check(&hello)?;
-        let node = NodeId(hello.node);
-        let mut turn = self.take_turn(node).await;
+        let introduction = Introduction::of(first)
+            .ok_or_else(|| Status::invalid_argument("the first frame is not `Hello`"))?;
+        // Before the turn: a rejected connection must not end the current one.
+        self.check(&introduction.hello).await?;
+        let mut turn = self.take_turn(NodeId(introduction.hello.node)).await;
         let sender = Arc::new(FrameSender::default());
         sender.append(Hello { group: self.group.get(), ..self.me.clone() }.into());
-        let sequence = match position {
-            Some(position) => Some(self.sequence(&mut turn, position, &sender).await),
-            None => None,
-        };
-        let link = Arc::new(IncomingLink { sequence, ..IncomingLink::new(node, hello.name, sender.clone()) });
-        self.node.tasks.spawn(run(self.clone(), link, stream, early, turn));
+        self.attach(&mut turn, &introduction, &sender).await;
+        self.node.tasks.spawn(run(self.clone(), stream, introduction.early, turn));
         Ok(sender.timed_batches(self.node.started_at, ANSWER_HOLD_TIME))
     }
 
     /// Checks that a node may open a link with this one.
-    fn check(&self, hello: &Hello) -> Result<(), Status> {
+    async fn check(&self, hello: &Hello) -> Result<(), Status> {
         if hello.cluster != self.me.cluster {
             let why = format!("this node belongs to the cluster `{}`", self.me.cluster);
             return Err(Status::permission_denied(why));
@@ -265,6 +283,20 @@ impl IncomingLinks {
         }
         if hello.to != 0 && hello.to != self.me.node {
             return Err(Status::failed_precondition("the link is for another node"));
+        }
+        if !self.is_member(NodeId(hello.node)).await {
+            if self.strangers.admit().is_some() {
+                tracing::warn!(
+                    node = hello.name,
+                    url = hello.url,
+                    "rejected a link from a node that is not in the registry"
+                );
+            }
+            return Err(Status::permission_denied(format!(
+                "the registry of `{}` does not list this node. If that lasts, this node uses a copy of that \
+                 registry, such as a dump or a branch of its database",
+                self.me.name
+            )));
         }
         Ok(())
     }
@@ -289,53 +321,31 @@ impl Link for Service {
     }
 
     async fn ask(&self, request: Request<Batch>) -> Result<Response<Batch>, Status> {
-        answer(&self.0.node, request.into_inner()).await.map(Response::new)
+        answer(&self.0, request.into_inner()).await.map(Response::new)
     }
 }
 
-/// Answers a request without a link.
-async fn answer(node: &LocalNode, request: Batch) -> Result<Batch, Status> {
-    let call = request.frames.into_iter().next().and_then(|frame| frame.said);
-    let Some(Said::Call(call)) = call else {
-        return Err(Status::invalid_argument("the frame is not `Call`"));
-    };
-    let (id, timeout_ms) = (call.id, call.timeout_ms);
-    let answering = timeout(Duration::from_millis(timeout_ms.into()), node.host.answer(call));
-    let outcome = answering.await.map_err(|_| Status::deadline_exceeded("the request took too long"))?;
-    Ok(Batch { frames: vec![Answer { id, outcome: Some(outcome) }.into()] })
-}
-
-/// Handles the frames of a link until it ends.
-async fn run(
-    links: Arc<IncomingLinks>,
-    link: Arc<IncomingLink>,
-    mut stream: Batches,
-    early: Vec<Frame>,
-    turn: Turn,
-) {
+/// Handles the frames of a connection until it ends.
+async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut turn: Turn) {
+    let Some(Accepted { link, end, handler: kept }) = &mut *turn.current else { return };
     tracing::info!(node = %link.name, "a node opened a link");
-    let mut handler = links.node.host.accept(link.clone());
+    let mut handler = kept.take().unwrap_or_else(|| links.node.host.accept(link.clone()));
     links.opened.send_replace(());
-    let mut handle = |frame: Frame| match (&frame.said, &link.sequence) {
-        (Some(Said::Position(position)), Some(sequence)) => sequence.handle_ack(*position),
-        (Some(Said::Hurry(hurry)), _) => {
+    let handle = |frame: Frame| match &frame.said {
+        Some(Said::Hurry(hurry)) => {
             link.hurried.fetch_max(hurry.call, Ordering::Relaxed);
-            link.sender.hurry();
+            link.sequence.sender().hurry();
         }
-        (Some(Said::Ping(_)), _) => {}
         _ => handler.handle_frame(frame),
     };
-    early.into_iter().for_each(&mut handle);
-    let exchanging = exchange_frames(&links.node, &link.sender, &mut stream, handle);
-    let end = turn.stop.run_until_cancelled(exchanging).await;
-    let reason =
-        end.map_or_else(|| "the node opened another link, or this node stops".to_owned(), |end| chain(&end));
-    link.sender.close();
-    drop(stream);
-    drop(handler);
-    // The next link may have another runtime.
+    let ended = turn.stop.run_until_cancelled(end.exchange_frames(&links.node, early, stream, handle)).await;
+    let reason = ended
+        .map_or_else(|| "the node opened another link, or this node stops".to_owned(), |end| chain(&end));
+    link.sequence.sender().close();
+    *kept = Some(handler).filter(|_| link.sequence.can_resume());
+    // The next connection may have another runtime.
     settled(&*links.node.host).await;
-    drop(turn.current);
     tracing::info!(node = %link.name, reason, "the link of a node ended");
+    drop(turn.current);
     links.forget(turn.node, turn.number).await;
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -13,9 +13,10 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 use super::sender::FrameSender;
-use crate::core::Candidate;
+use super::sequence::Sequence;
+use crate::core::{Candidate, LinkState, PeerState};
 use crate::error::SendError;
-use crate::frame::{Answer, Call, Frame, Hurry, Outcome};
+use crate::frame::{Answer, Call, Frame, Hurry, Outcome, Position};
 use crate::limits::WAITING_CALLS_MAX;
 
 /// The link ended before the answer to a call arrived. It is unknown whether the call was handled.
@@ -44,30 +45,33 @@ impl Outage {
 pub struct Peer {
     id: NodeId,
     record: Mutex<Arc<NodeRecord>>,
-    /// Send queue of the current link; `None` while disconnected.
-    sender: Mutex<Option<Arc<FrameSender>>>,
-    is_up: watch::Sender<bool>,
+    state: watch::Sender<PeerState>,
     /// `None` while connected.
     outage: Mutex<Option<Outage>>,
-    /// The node has left the registry: it gets nothing new.
-    is_gone: AtomicBool,
-    is_lost: AtomicBool,
-    /// The node is connected, in the registry, and not draining. Read for each call.
-    takes_new: AtomicBool,
-    pending: Mutex<PendingCalls>,
+    link: Mutex<Link>,
     in_flight: AtomicUsize,
-    links: AtomicU64,
 }
 
-/// Calls that wait for an answer.
+/// The current link, with the calls that wait for a response.
 #[derive(Debug, Default)]
-struct PendingCalls {
+struct Link {
+    /// `None` without a link.
+    sequence: Option<Arc<Sequence>>,
     last_id: u64,
+    /// While the link is interrupted: the last call that a connection may have carried.
+    last_sent: Option<u64>,
     /// Session of the last call.
     last_session: u64,
     /// The last patient call, unless a [`Hurry`] has followed it.
     last_patient: Option<u64>,
-    by_id: HashMap<u64, oneshot::Sender<Result<Outcome, Lost>>>,
+    pending: HashMap<u64, oneshot::Sender<Result<Outcome, Unanswered>>>,
+}
+
+/// Why a call gets no response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Unanswered {
+    Lost,
+    Unsent,
 }
 
 impl Peer {
@@ -77,18 +81,14 @@ impl Peer {
 
     /// A peer whose calls have IDs greater than `last_id`.
     pub(crate) fn with_calls_after(record: NodeRecord, last_id: u64) -> Self {
+        let state = PeerState { is_serving: record.state() == NodeState::Up, ..PeerState::default() };
         Self {
             id: record.node_id(),
             record: Mutex::new(Arc::new(record)),
-            sender: Mutex::new(None),
-            is_up: watch::Sender::new(false),
+            state: watch::Sender::new(state),
             outage: Mutex::new(Some(Outage::begin())),
-            is_gone: AtomicBool::new(false),
-            is_lost: AtomicBool::new(true),
-            takes_new: AtomicBool::new(false),
-            pending: Mutex::new(PendingCalls { last_id, ..PendingCalls::default() }),
+            link: Mutex::new(Link { last_id, ..Link::default() }),
             in_flight: AtomicUsize::new(0),
-            links: AtomicU64::new(0),
         }
     }
 
@@ -117,61 +117,54 @@ impl Peer {
             *current = Arc::new(record.clone());
         }
         drop(current);
-        self.update_takes_new();
+        self.state.send_modify(|state| state.is_serving = record.state() == NodeState::Up);
     }
 
-    /// Computes `takes_new` after a change of the fields that it depends on.
-    fn update_takes_new(&self) {
-        // Under this lock, so that the last of several concurrent updates sees all changes.
-        let record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
-        let takes_new = self.is_up() && !self.is_gone() && record.state() == NodeState::Up;
-        self.takes_new.store(takes_new, Ordering::Release);
+    fn state(&self) -> PeerState {
+        *self.state.borrow()
+    }
+
+    async fn wait_for(&self, is_awaited: impl Fn(&PeerState) -> bool) {
+        // The channel stays open: its sender is in `self`.
+        self.state.subscribe().wait_for(is_awaited).await.ok();
     }
 
     pub(crate) fn set_gone(&self, is_gone: bool) {
-        self.is_gone.store(is_gone, Ordering::Release);
-        self.update_takes_new();
-        // Wakes callers of `gone_for`.
-        self.is_up.send_modify(|_| {});
+        self.state.send_modify(|state| state.is_gone = is_gone);
     }
 
     /// Waits until the node has been missing from the registry for `time` without a break.
     pub(crate) async fn gone_for(&self, time: Duration) {
-        let mut changes = self.is_up.subscribe();
         loop {
-            // The channel stays open: its sender is in `self`.
-            changes.wait_for(|_| self.is_gone()).await.ok();
-            if timeout(time, changes.wait_for(|_| !self.is_gone())).await.is_err() {
+            self.wait_for(|state| state.is_gone).await;
+            if timeout(time, self.wait_for(|state| !state.is_gone)).await.is_err() {
                 return;
             }
         }
     }
 
-    /// Whether there is no link, and the next one will not continue an earlier one: before the first link, and after [`Host::lost`](crate::Host::lost).
+    /// Whether there is no link and no loss left to report: before the first link, and after
+    /// [`Host::lost`](crate::Host::lost).
     #[must_use]
     pub fn is_lost(&self) -> bool {
-        self.is_lost.load(Ordering::SeqCst)
-    }
-
-    pub(crate) fn set_lost(&self) {
-        self.is_lost.store(true, Ordering::SeqCst);
+        self.state().link == LinkState::Lost
     }
 
     pub(crate) fn is_gone(&self) -> bool {
-        self.is_gone.load(Ordering::Acquire)
+        self.state().is_gone
     }
 
-    /// Whether there is a link to the node.
+    /// Whether the link to the node is connected.
     #[must_use]
     pub fn is_up(&self) -> bool {
-        *self.is_up.borrow()
+        self.state().link == LinkState::Up
     }
 
-    /// Like [`is_up`](Self::is_up), but already `true` during [`Host::linked`](crate::Host::linked). A part of
-    /// the host that begins to follow links reads this, or it could miss a link that is just beginning.
+    /// Whether a link accepts frames: from [`Host::linked`](crate::Host::linked) until
+    /// [`Host::unlinked`](crate::Host::unlinked), even while it waits for its next connection.
     #[must_use]
     pub fn has_link(&self) -> bool {
-        self.sender().is_some()
+        self.state().has_link()
     }
 
     /// Cause and duration of a missing link; `None` while connected.
@@ -186,19 +179,20 @@ impl Peer {
 
     /// Notes why an attempt to connect has failed. Returns whether the cause differs from that of the attempt before.
     pub(crate) fn set_cause(&self, cause: &str) -> bool {
-        let mut outage = self.lock_outage();
-        let outage = outage.get_or_insert_with(Outage::begin);
+        let mut guard = self.lock_outage();
+        let outage = guard.get_or_insert_with(Outage::begin);
         let is_new = outage.cause != cause;
         cause.clone_into(&mut outage.cause);
+        drop(guard);
         // Wakes callers of `linked`.
-        self.is_up.send_modify(|_| {});
+        self.state.send_modify(|_| {});
         is_new
     }
 
     /// Round trip time of the last ping; `None` while disconnected and before the first ping.
     #[must_use]
     pub fn round_trip(&self) -> Option<Duration> {
-        self.sender().as_ref()?.round_trip()
+        self.sequence().filter(|_| self.is_up())?.sender().round_trip()
     }
 
     /// Number of calls that wait for an answer.
@@ -207,44 +201,53 @@ impl Peer {
         self.in_flight.load(Ordering::Relaxed)
     }
 
-    /// Number of links to the node so far. Frames that this node has sent on a link that has ended may not have arrived.
+    /// Number of connections to the node so far.
     #[must_use]
     pub fn links(&self) -> u64 {
-        self.links.load(Ordering::Acquire)
+        self.state().connections
     }
 
-    /// Whether the node accepts calls of sessions that it does not know yet.
+    /// Number of the current or last link. Frames that were sent on an older one may not have arrived.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.state().generation
+    }
+
+    /// Whether the node accepts calls of sessions that it does not know yet, and is connected.
     #[must_use]
     pub fn takes_new(&self) -> bool {
-        self.takes_new.load(Ordering::Acquire)
+        self.takes_calls() && self.is_up()
     }
 
-    /// Waits until there is a link to the node.
+    /// Whether the node is in the registry, is not draining, and has a link, which may be interrupted.
+    #[must_use]
+    pub fn takes_calls(&self) -> bool {
+        self.state().takes_calls()
+    }
+
+    /// Waits until the link to the node is connected.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future has no effect.
     pub async fn wait_up(&self) {
-        // The channel stays open: its sender is in `self`.
-        self.is_up.subscribe().wait_for(|is_up| *is_up).await.ok();
+        self.wait_for(|state| state.link == LinkState::Up).await;
     }
 
-    /// Waits for a link to the node. Returns `false` when an attempt to connect has failed.
+    /// Waits for a connected link. Returns `false` once an interrupted link is lost, or an attempt to begin
+    /// one has failed.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future has no effect.
     pub async fn linked(&self) -> bool {
-        let mut is_up = self.is_up.subscribe();
-        loop {
-            if *is_up.borrow_and_update() {
-                return true;
-            }
-            let has_failed = self.outage().is_some_and(|outage| !outage.cause.is_empty());
-            if has_failed || is_up.changed().await.is_err() {
-                return false;
-            }
-        }
+        let has_failed = || self.outage().is_some_and(|outage| !outage.cause.is_empty());
+        let began = self.state();
+        let is_decided = |state: &PeerState| {
+            state.link == LinkState::Up || (!state.has_link() && (began.has_link() || has_failed()))
+        };
+        self.wait_for(is_decided).await;
+        self.has_link()
     }
 
     /// The node as a candidate for [`choose`](crate::core::choose).
@@ -259,8 +262,7 @@ impl Peer {
     ///
     /// [`SendError`].
     pub fn send(&self, frame: impl Into<Frame>) -> Result<(), SendError> {
-        let sender = self.sender().clone();
-        sender.ok_or(SendError::Unreachable)?.send(frame.into())
+        self.sequence().ok_or(SendError::Unreachable)?.send(frame.into(), || false)
     }
 
     /// Sends a call, and sets its ID. The frame is queued when this returns.
@@ -270,31 +272,27 @@ impl Peer {
     /// [`SendError`].
     pub fn call(self: &Arc<Self>, mut call: Call) -> Result<PendingAnswer, SendError> {
         let (sender, receiver) = oneshot::channel();
-        {
-            let mut pending = self.pending();
-            if pending.by_id.len() >= WAITING_CALLS_MAX {
-                return Err(SendError::Overloaded);
-            }
-            pending.last_id += 1;
-            call.id = pending.last_id;
-            pending.by_id.insert(call.id, sender);
-            // A link that only one session uses is never busy: that session would wait for itself.
-            call.is_patient &= std::mem::replace(&mut pending.last_session, call.session) != call.session;
-            if call.is_patient {
-                pending.last_patient = Some(call.id);
-            }
+        let mut link = self.link();
+        if link.pending.len() >= WAITING_CALLS_MAX {
+            return Err(SendError::Overloaded);
         }
+        let id = link.last_id + 1;
+        // A link that only one session uses is never busy: that session would wait for itself.
+        let is_patient =
+            std::mem::replace(&mut link.last_session, call.session) != call.session && call.is_patient;
+        (call.id, call.is_patient) = (id, is_patient);
+        // Under the lock, so that calls are queued in the order of their IDs.
+        link.sequence.as_ref().ok_or(SendError::Unreachable)?.send(call.into(), || is_patient)?;
+        link.last_id = id;
+        link.last_patient = is_patient.then_some(id).or(link.last_patient);
+        link.pending.insert(id, sender);
         self.in_flight.fetch_add(1, Ordering::Relaxed);
-        // If sending fails, this is dropped and removes the call.
-        let answer = PendingAnswer { peer: self.clone(), id: call.id, receiver };
-        let (sender, is_patient) = (self.sender().clone(), call.is_patient);
-        sender.ok_or(SendError::Unreachable)?.send_as(call.into(), || is_patient)?;
-        Ok(answer)
+        Ok(PendingAnswer { peer: self.clone(), id, receiver, is_unsent: false })
     }
 
     /// Ends the wait of all [patient](Call::is_patient) calls so far, and of their answers.
     pub fn hurry(&self) {
-        let call = self.pending().last_patient.take();
+        let call = self.link().last_patient.take();
         // Without a link the calls have failed, and a full queue is due anyway.
         call.and_then(|call| self.send(Hurry { call }).ok());
     }
@@ -302,53 +300,87 @@ impl Peer {
     /// Whether a call waits for its answer.
     #[must_use]
     pub fn awaits(&self, call: u64) -> bool {
-        self.pending().by_id.contains_key(&call)
+        self.link().pending.contains_key(&call)
     }
 
-    fn sender(&self) -> MutexGuard<'_, Option<Arc<FrameSender>>> {
-        self.sender.lock().unwrap_or_else(PoisonError::into_inner)
+    fn link(&self) -> MutexGuard<'_, Link> {
+        self.link.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn pending(&self) -> MutexGuard<'_, PendingCalls> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// A link has begun: frames go to its queue from now on.
-    pub(crate) fn begin(&self, sender: Arc<FrameSender>) {
-        self.links.fetch_add(1, Ordering::AcqRel);
-        *self.sender() = Some(sender);
-        self.is_lost.store(false, Ordering::SeqCst);
-    }
-
-    /// The link works in both directions.
-    pub(crate) fn set_up(&self) {
-        *self.lock_outage() = None;
-        self.is_up.send_replace(true);
-        self.update_takes_new();
-    }
-
-    /// The link has ended: all pending calls fail.
-    pub(crate) fn end(&self) {
-        self.lock_outage().get_or_insert_with(Outage::begin);
-        self.is_up.send_replace(false);
-        self.update_takes_new();
-        if let Some(sender) = self.sender().take() {
-            sender.close();
-        }
-        // A call is added to `pending` before it is sent, and can no longer be sent now. So no call is missed here.
-        let lost = std::mem::take(&mut self.pending().by_id);
-        for sender in lost.into_values() {
-            // The caller may have stopped waiting.
-            sender.send(Err(Lost)).ok();
-        }
+    fn sequence(&self) -> Option<Arc<Sequence>> {
+        self.link().sequence.clone()
     }
 
     pub(crate) fn handle_answer(&self, answer: Answer) {
-        let sender = self.pending().by_id.remove(&answer.id);
+        let sender = self.link().pending.remove(&answer.id);
         // A late answer has no caller any more.
         if let (Some(sender), Some(outcome)) = (sender, answer.outcome) {
             sender.send(Ok(outcome)).ok();
         }
+    }
+}
+
+/// The transitions of the link, see [`LinkState`].
+impl Peer {
+    fn set_link(&self, link: LinkState) {
+        let mut outage = self.lock_outage();
+        *outage = (link != LinkState::Up).then(|| outage.take().unwrap_or_else(Outage::begin));
+        drop(outage);
+        self.state.send_modify(|state| {
+            state.generation += u64::from(link == LinkState::Beginning);
+            state.connections += u64::from(link == LinkState::Up);
+            state.link = link;
+        });
+    }
+
+    pub(crate) fn begin(&self, sequence: Arc<Sequence>) {
+        // Under the lock, so that whoever sees the new generation sends on the new link.
+        let mut link = self.link();
+        (link.sequence, link.last_sent) = (Some(sequence), None);
+        self.set_link(LinkState::Beginning);
+    }
+
+    pub(crate) fn set_up(&self) {
+        self.set_link(LinkState::Up);
+    }
+
+    pub(super) fn interrupt(&self) {
+        let mut link = self.link();
+        link.sequence.iter().for_each(|sequence| sequence.sender().close());
+        link.last_sent = Some(link.last_id);
+        self.set_link(LinkState::Interrupted);
+    }
+
+    /// Continues the link on a new connection. Returns `false` if frames after `position` are missing.
+    pub(super) fn resume(&self, position: Position, sender: &Arc<FrameSender>) -> bool {
+        let mut link = self.link();
+        let has_resumed =
+            link.sequence.as_ref().is_some_and(|sequence| sequence.resume(position, sender, None));
+        if has_resumed {
+            link.last_sent = None;
+            self.set_up();
+        }
+        has_resumed
+    }
+
+    /// The link has ended: all pending calls fail.
+    pub(crate) fn end(&self) {
+        self.set_link(LinkState::Ended);
+        let mut link = self.link();
+        link.sequence.take().iter().for_each(|sequence| sequence.end());
+        let (last_sent, mut calls) = (link.last_sent, Vec::from_iter(std::mem::take(&mut link.pending)));
+        drop(link);
+        // In order, because calls that were never sent go on to other nodes.
+        calls.sort_unstable_by_key(|(id, _)| *id);
+        for (id, caller) in calls {
+            let is_unsent = last_sent.is_some_and(|last| id > last);
+            // The caller may have stopped waiting.
+            caller.send(Err(if is_unsent { Unanswered::Unsent } else { Unanswered::Lost })).ok();
+        }
+    }
+
+    pub(super) fn set_lost(&self) {
+        self.set_link(LinkState::Lost);
     }
 }
 
@@ -357,21 +389,31 @@ impl Peer {
 pub struct PendingAnswer {
     peer: Arc<Peer>,
     id: u64,
-    receiver: oneshot::Receiver<Result<Outcome, Lost>>,
+    receiver: oneshot::Receiver<Result<Outcome, Unanswered>>,
+    is_unsent: bool,
+}
+
+impl PendingAnswer {
+    /// After [`Lost`]: whether the call never left this node, so that it can safely go to another one.
+    #[must_use]
+    pub const fn is_unsent(&self) -> bool {
+        self.is_unsent
+    }
 }
 
 impl Future for PendingAnswer {
     type Output = Result<Outcome, Lost>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let received = ready!(Pin::new(&mut self.receiver).poll(cx));
-        Poll::Ready(received.unwrap_or(Err(Lost)))
+        let received = ready!(Pin::new(&mut self.receiver).poll(cx)).unwrap_or(Err(Unanswered::Lost));
+        self.is_unsent = matches!(received, Err(Unanswered::Unsent));
+        Poll::Ready(received.map_err(|_| Lost))
     }
 }
 
 impl Drop for PendingAnswer {
     fn drop(&mut self) {
-        self.peer.pending().by_id.remove(&self.id);
+        self.peer.link().pending.remove(&self.id);
         self.peer.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }

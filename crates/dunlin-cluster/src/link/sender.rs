@@ -1,4 +1,4 @@
-//! The sending half of a link: a bounded queue of frames, and the stream of batches that tonic reads from it.
+//! The sending half of a connection: a bounded queue of frames, and the stream of batches that tonic reads from it.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -61,7 +61,12 @@ impl FrameSender {
 
     /// Appends a frame to which the caller has applied a limit of its own. It is dropped if the link has ended.
     pub(super) fn append(&self, frame: Frame) {
-        let appended = self.queue().append(frame, false);
+        self.append_as(frame, || false);
+    }
+
+    /// The same for a frame that may wait for others, as in [`send_as`](Self::send_as).
+    pub(super) fn append_as(&self, frame: Frame, is_patient: impl FnOnce() -> bool) {
+        let appended = self.queue().append(frame, is_patient());
         if appended == Ok(true) {
             self.waker.wake();
         }
@@ -103,6 +108,10 @@ impl FrameSender {
     pub(super) fn round_trip(&self) -> Option<Duration> {
         let us = self.round_trip_us.load(Ordering::Relaxed);
         (us > 0).then(|| Duration::from_micros(us))
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.queue().is_closed()
     }
 
     /// Accepts no more frames. The stream ends after those that are queued.

@@ -1,18 +1,20 @@
-//! The sending end of a sequence of replayed frames: a [`Backlog`] behind a lock, with the link that currently carries its frames.
+//! The sending half of a link: a [`Backlog`] behind a lock, with the connection that currently carries it.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
 use super::sender::FrameSender;
-use crate::core::{Backlog, QueueError};
+use crate::core::{Backlog, QueueError, Replay};
 use crate::error::SendError;
 use crate::frame::{Frame, Position};
 
-/// The frames for the clients of one node that dials this one, over all of its links.
+/// The frames that one end of a link sends, over all of its connections.
 #[derive(Debug)]
-pub(super) struct Sequence {
-    id: u64,
+pub(crate) struct Sequence {
+    /// ID of the link; 0 if the other end does not number links.
+    pub(super) id: u64,
+    replay: Replay,
     state: Mutex<State>,
     /// Notified when the backlog may have become empty.
     acked: Notify,
@@ -21,48 +23,62 @@ pub(super) struct Sequence {
 #[derive(Debug)]
 struct State {
     backlog: Backlog,
-    /// The current link, or the last one.
+    /// The current connection, or the last one.
     sender: Arc<FrameSender>,
 }
 
 impl State {
-    fn flush(&mut self) {
+    fn flush(&mut self, is_patient: impl Fn() -> bool) {
         while let Some(frame) = self.backlog.poll_frame() {
-            self.sender.append(frame);
+            self.sender.append_as(frame, &is_patient);
         }
     }
 }
 
 impl Sequence {
-    /// Begins a sequence on a link.
-    pub(super) fn begin(sender: &Arc<FrameSender>) -> Self {
-        let id = fastrand::u64(1..);
-        sender.append(Position { sequence: id, count: 0 }.into());
-        let state = State { backlog: Backlog::default(), sender: sender.clone() };
-        Self { id, state: Mutex::new(state), acked: Notify::new() }
+    pub(crate) fn new(id: u64, replay: Replay, sender: Arc<FrameSender>) -> Arc<Self> {
+        let state = Mutex::new(State { backlog: Backlog::default(), sender });
+        Arc::new(Self { id, replay, state, acked: Notify::new() })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Continues on a new link with the frames behind `position`. Returns `false` if that is not possible.
-    pub(super) fn resume(&self, position: Position, sender: &Arc<FrameSender>) -> bool {
+    pub(super) fn sender(&self) -> Arc<FrameSender> {
+        self.state().sender.clone()
+    }
+
+    /// Whether the link can continue on another connection.
+    pub(super) fn can_resume(&self) -> bool {
+        self.replay == Replay::All && !self.state().backlog.is_broken()
+    }
+
+    /// Continues on a new connection with `first`, and then the frames after `position`. Returns `false` if
+    /// that is not possible.
+    pub(super) fn resume(&self, position: Position, sender: &Arc<FrameSender>, first: Option<Frame>) -> bool {
         let mut state = self.state();
-        if position.sequence != self.id || !state.backlog.handle_link(position.count) {
+        if self.replay != Replay::All
+            || position.sequence != self.id
+            || !state.backlog.handle_link(position.count)
+        {
             return false;
         }
-        sender.append(position.into());
+        first.into_iter().for_each(|frame| sender.append(frame));
         state.sender = sender.clone();
-        state.flush();
+        state.flush(|| false);
         self.acked.notify_waiters();
         true
     }
 
-    pub(super) fn send(&self, frame: Frame) -> Result<(), SendError> {
+    /// `is_patient` decides whether the frame may wait for others, see [`FrameSender::send_as`].
+    pub(super) fn send(&self, frame: Frame, is_patient: impl Fn() -> bool) -> Result<(), SendError> {
         let mut state = self.state();
+        if !self.replay.covers(&frame) {
+            return state.sender.send_as(frame, is_patient);
+        }
         let pushed = state.backlog.push(frame);
-        state.flush();
+        state.flush(is_patient);
         pushed.map_err(|error| match error {
             QueueError::Full => SendError::Overloaded,
             QueueError::Overflowed => {
@@ -76,12 +92,12 @@ impl Sequence {
     pub(super) fn handle_ack(&self, position: Position) {
         let mut state = self.state();
         if position.sequence == self.id && state.backlog.handle_ack(position.count) {
-            state.flush();
+            state.flush(|| false);
             self.acked.notify_waiters();
         }
     }
 
-    /// Waits until all frames are acknowledged, or the sequence has ended.
+    /// Waits until all frames are acknowledged, or the link has ended.
     pub(super) async fn settled(&self) {
         loop {
             let acked = self.acked.notified();
@@ -93,7 +109,9 @@ impl Sequence {
     }
 
     pub(super) fn end(&self) {
-        self.state().backlog.end();
+        let mut state = self.state();
+        state.backlog.end();
+        state.sender.close();
         self.acked.notify_waiters();
     }
 }

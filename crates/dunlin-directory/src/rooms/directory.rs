@@ -63,6 +63,12 @@ impl RoomDirectory {
         self.mover.carry_timeout = CARRY_TIMEOUT.saturating_mul(factor);
     }
 
+    /// Sets how long hosts keep their rooms after the registry has gone back to a state without them. It must
+    /// exceed the TTL of their records. Default: 6 s.
+    pub const fn set_rollback_wait(&mut self, wait: Time) {
+        self.rollback.wait = Some(wait);
+    }
+
     /// Sets whether a room of this owner that fails to open with code 503 is tried on a second host. It is by
     /// default.
     pub const fn set_retries_opening(&mut self, retries: bool) {

@@ -15,7 +15,8 @@ use dunlin_ids::NodeId;
 
 use super::ended::Ended;
 use super::message::{
-    Find, FindMode, Found, Hosted, HostedRoom, Hosts, OpenError, RoomError, RoomId, RoomKey, RoomMessage,
+    Find, FindMode, Found, HostOffer, Hosted, HostedRoom, Hosts, OpenError, RoomError, RoomId, RoomKey,
+    RoomMessage,
 };
 use super::unfit::Unfit;
 use crate::limits::{HOST_WAIT, OPEN_TIMEOUT, VIEW_WAIT};
@@ -31,6 +32,9 @@ const UNAVAILABLE: u32 = 503;
 #[derive(Debug)]
 pub(super) struct Owner {
     tenure: Tenure<HostData>,
+    /// The hosts in the registry.
+    listed: Arc<Hosts>,
+    /// Those, and the hosts that have left it but are still in the view.
     hosts: Arc<Hosts>,
     unfit: Unfit,
     entries: BTreeMap<Partition, BTreeMap<RoomKey, Entry>>,
@@ -136,6 +140,7 @@ impl Owner {
     pub(super) fn new(node: NodeId) -> Self {
         Self {
             tenure: Tenure::new(node),
+            listed: Arc::default(),
             hosts: Arc::default(),
             unfit: Unfit::default(),
             entries: BTreeMap::new(),
@@ -180,13 +185,23 @@ impl Owner {
                 self.remove(&key, &Found::NewerView);
             }
         }
+        if self.hosts.len() > self.listed.len() {
+            self.handle_hosts(now, &self.listed.clone());
+        }
         self.retry_waiting(now);
     }
 
     /// Takes the list of all hosts. The rooms of a host that has left it are lost, unless the host still has a link: then they count again when it is back.
     pub(super) fn handle_hosts(&mut self, now: Time, hosts: &Arc<Hosts>) {
-        self.hosts = hosts.clone();
-        self.tenure.reporters.set_listed(&hosts.keys().copied().collect(), 0);
+        // A host that returns learns only from a missed view that its rooms may have successors, see `absence.rs`.
+        let mut awaited = hosts.clone();
+        for (host, offer) in self.hosts.iter().filter(|(host, _)| !hosts.contains_key(host)) {
+            if self.tenure.is_in_view(*host) {
+                Arc::make_mut(&mut awaited).insert(*host, HostOffer { takes_new: false, ..offer.clone() });
+            }
+        }
+        (self.listed, self.hosts) = (hosts.clone(), awaited);
+        self.tenure.reporters.set_listed(&self.hosts.keys().copied().collect(), 0);
         self.drop_lost(now);
         self.retry_waiting(now);
     }
@@ -350,7 +365,7 @@ impl Owner {
         if !mode.is_by_key() {
             let late = Decision::Answer(Found::Unavailable);
             // A host that this node does not know may have lost its strict rooms to others.
-            let is_known = !matches!(mode, FindMode::Confirm(_)) || self.hosts.contains_key(&waiting.from);
+            let is_known = !matches!(mode, FindMode::Confirm(_)) || self.listed.contains_key(&waiting.from);
             return if is_complete && is_known { Decision::OfSender } else { wait(HOST_WAIT, late) };
         }
         match self.entry(key) {
@@ -362,18 +377,10 @@ impl Owner {
                     wait(HOST_WAIT, Decision::Answer(Found::Lost))
                 }
             }
-            _ => {
-                let is_looking = *mode == FindMode::Look;
-                let new = if is_looking { Decision::Answer(Found::NoRoom) } else { Decision::Open };
-                match is_complete {
-                    true => new,
-                    // Another host may run the room.
-                    false if self.is_strict(&key.service) => {
-                        wait(HOST_WAIT, Decision::Answer(Found::Unavailable))
-                    }
-                    false => wait(HOST_WAIT, new),
-                }
-            }
+            // Another host may run the room.
+            _ if !is_complete => wait(HOST_WAIT, Decision::Answer(Found::Unavailable)),
+            _ if *mode == FindMode::Look => Decision::Answer(Found::NoRoom),
+            _ => Decision::Open,
         }
     }
 

@@ -16,6 +16,8 @@ use crate::login::Time;
 /// The last state of the registry, and the hosts that it has lost.
 #[derive(Debug, Default)]
 pub(super) struct Rollback {
+    /// How long missing hosts are kept, if the user has set that.
+    pub(super) wait: Option<Time>,
     revision: u64,
     /// The revision at which each node's record was created.
     records: BTreeMap<NodeId, u64>,
@@ -42,7 +44,7 @@ impl Rollback {
         if revision < self.revision || !revived.is_empty() {
             let without_new_rooms = |offer: &HostOffer| HostOffer { takes_new: false, ..offer.clone() };
             self.missing.extend(self.listed.iter().map(|(host, offer)| (*host, without_new_rooms(offer))));
-            self.until = Some(now + HOST_WAIT);
+            self.until = Some(now + self.wait.unwrap_or(HOST_WAIT));
         }
         (self.revision, self.records) = (revision, records);
         revived

@@ -148,7 +148,7 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     }
     let mut cluster =
         config.cluster.listen.as_deref().map(|listen| self::config(&name, listen, &config.cluster));
-    app = super::store::apply(app, config, cluster.as_mut()).await?;
+    app = super::store::apply(app, config, &name, cluster.as_mut()).await?;
     #[cfg(feature = "api")]
     if config.api.is_some() {
         app = dunlin_api::ServerApi::server_api(app);

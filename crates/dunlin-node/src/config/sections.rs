@@ -329,11 +329,11 @@ fn certificate_name() -> String {
 pub struct TimingSection {
     /// Interval of heartbeats on a link.
     pub heartbeat: Time,
-    /// Time without data after which a link is considered dead. The node at its other end gets no more calls.
+    /// Time without data after which a link counts as broken.
     pub silence_max: Time,
-    /// Time that a node has to reconnect after a broken link before its sessions are ended.
+    /// How long calls and pushes wait for a broken link. After that, clients get a gap.
     pub comeback: Time,
-    /// Time after which a dead node is removed from the registry.
+    /// Time after which a silent node is removed from the registry. A crashed process is usually removed sooner.
     pub lease_ttl: Time,
     /// Time that a starting node waits for the registry.
     pub join_timeout: Time,

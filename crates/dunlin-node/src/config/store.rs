@@ -89,13 +89,11 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
 }
 
 /// Gives an application the store of the settings, in the place of its own, and its cluster the registry there.
+#[cfg_attr(not(feature = "postgres"), expect(unused_variables, reason = "only a database is shared"))]
 pub(super) async fn apply(
     app: App,
     config: &Config,
-    #[cfg_attr(
-        not(feature = "postgres"),
-        expect(unused_variables, reason = "only a database has a registry")
-    )]
+    name: &str,
     cluster: Option<&mut ClusterConfig>,
 ) -> anyhow::Result<App> {
     let store = &config.store;
@@ -104,6 +102,7 @@ pub(super) async fn apply(
     if let Some(postgres) = store.postgres()? {
         let prepared = postgres.prepare_or_retry(store.migrate).await;
         prepared.with_context(|| format!("cannot use the database {postgres}"))?;
+        postgres.warn_of_other_servers(name, cluster.as_ref().map(|cluster| &*cluster.cluster));
         if let Some(cluster) = cluster.filter(|_| config.cluster.registry.is_some()) {
             super::registry::apply(cluster, &postgres).await?;
         }

@@ -7,16 +7,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_files::chain;
-use tokio::sync::{Mutex, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::question::respond;
 use super::table::key_of;
 use super::{NUMBERS, NodeRecord, NodeReport, NodeState, NodeTable, RECORDS};
 use crate::error::RegistryError;
 use crate::limits::NODE_NUMBERS_MAX;
 use crate::registry::{Consistency, Registry, RegistryExt as _, all};
-use crate::store::{Compare, Compared, KeyRange, LeaseId, Put, Relation, StoreError, Txn, TxnStep};
+use crate::store::{
+    Answer, Compare, Compared, KeyRange, LeaseId, Operation, Put, Relation, StoreError, Txn, TxnStep,
+};
 
 /// Why a node cannot be announced.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -59,11 +62,14 @@ struct Announcer {
     renewals: watch::Sender<Instant>,
     /// See [`Announced::absences`].
     absences: watch::Sender<Option<Instant>>,
+    /// Triggers a renewal ahead of time, which checks that the record still exists.
+    asked: Notify,
 }
 
 impl Announced {
     /// Announces a node under a lease of `ttl`, and renews the lease from then on. If the lease expires because the registry could not be
-    /// reached, the node is announced again as soon as possible.
+    /// reached, the node is announced again as soon as possible. A node with the feature [`NodeRecord::ANSWERS`]
+    /// also responds to [questions](super::Question).
     ///
     /// # Errors
     ///
@@ -89,16 +95,19 @@ impl Announced {
             revision: AtomicU64::new(0),
             renewals: watch::Sender::new(Instant::now()),
             absences: watch::Sender::default(),
+            asked: Notify::new(),
         });
         announcer.while_renewing(announcer.announce()).await?;
         let alive = CancellationToken::new();
-        let (ended, keeping) = (alive.clone().cancelled_owned(), announcer.clone().keep());
+        let (ended, keeper) = (alive.clone().cancelled_owned(), announcer.clone());
+        let (id, answers) = (current.borrow().node_id(), current.borrow().can(NodeRecord::ANSWERS));
         // The end comes first: a renewal that meets the revoked lease would announce the node again.
         tokio::spawn(async move {
             tokio::select! {
                 biased;
                 () = ended => {}
-                () = keeping => {}
+                () = keeper.keep() => {}
+                () = respond(&keeper.registry, id, || keeper.asked.notify_one()), if answers => {}
             }
         });
         Ok(Self { announcer, current, _alive: alive.drop_guard() })
@@ -235,7 +244,13 @@ impl Announcer {
 
     async fn put(&self, record: &NodeRecord, lease: LeaseId) -> Result<(), RegistryError> {
         let value = self.report.borrow().after(record);
-        self.revision.store(self.registry.put(key_of(record.id), value, lease).await?, Ordering::Relaxed);
+        let put = Put { key: key_of(record.id).into(), value: value.into(), lease: lease.0 };
+        let written = self.registry.execute(Operation::Put(put)).await?;
+        let is_first = self.revision.swap(written.revision, Ordering::Relaxed) == 0;
+        // Another node can remove the record and leave its lease, so any write may be the one that restores it.
+        if !is_first && written.answer == Some(Answer::Put(false)) {
+            self.absences.send_replace(Some(Instant::now()));
+        }
         self.sender.send_replace(record.clone());
         Ok(())
     }
@@ -266,10 +281,10 @@ impl Announcer {
         }
     }
 
-    async fn keep(self: Arc<Self>) {
+    async fn keep(&self) {
         let mut pause = self.ttl / 3;
         loop {
-            sleep(pause).await;
+            timeout(pause, self.asked.notified()).await.ok();
             pause = self.ttl / 3;
             if let Err(error) = self.while_renewing(self.keep_once()).await {
                 let (node, error) = (self.sender.borrow().name.clone(), chain(&error));
@@ -307,6 +322,9 @@ impl Announcer {
             node = announced.name,
             "the node's record is no longer in the registry; announcing the node again"
         );
+        self.absences.send_replace(Some(Instant::now()));
+        // A lease that has outlived the record still reserves this node's number. Usually it is gone.
+        self.registry.revoke_lease(lease).await.ok();
         let announced = self.announce().await;
         self.absences.send_replace(Some(Instant::now()));
         announced
@@ -358,10 +376,11 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use futures_util::future::{BoxFuture, join_all};
+    use tokio::time::sleep;
 
     use super::*;
     use crate::memory::MemoryRegistry;
-    use crate::store::{Answered, Operation, RangeAnswer};
+    use crate::store::{Answered, RangeAnswer};
     use crate::watch::Watch;
 
     /// A registry in which each request takes this long, and which counts the leases that it grants.

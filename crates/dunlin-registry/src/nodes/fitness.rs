@@ -90,7 +90,10 @@ impl NodeTable {
             let running = self.up().filter(|node| excluded.contains(&node.node_id())).count();
             return excluded.contains(&id) && (is_joining || 2 * running <= count);
         }
-        let users = || self.up().filter(|node| fault.services.iter().any(|service| node.has(service)));
+        let uses = |node: &&NodeRecord| {
+            kind == FaultKind::Registry || fault.services.iter().any(|service| node.has(service))
+        };
+        let users = || self.up().filter(uses);
         let failing = users().filter(|node| fault_of(node.node_id()).is_some()).count();
         if is_joining { failing < users().count() } else { fault.is_own || 2 * failing <= users().count() }
     }
@@ -116,12 +119,14 @@ impl NodeTable {
                 *not_reached.entry(to).or_default() += 1;
             }
         }
-        // Among nodes with equally many missing links, the one whose exclusion changes least.
+        // Among nodes with equally many missing links: one that is known to be the cause, or else the one whose
+        // exclusion changes least.
         let rank = |id: u64| {
             let node = nodes.get(&id)?;
             let is_joining = node.state() == NodeState::Joining;
             let is_out = !is_joining && self.is_cut_off(node.node_id());
-            Some((is_out, is_joining, node.services.is_empty(), not_reached.get(&id), id))
+            let has_wrong_address = self.report(node.node_id())?.has_wrong_address;
+            Some((has_wrong_address, is_out, is_joining, node.services.is_empty(), not_reached.get(&id), id))
         };
         let mut excluded = BTreeSet::new();
         while let Some((&id, _)) = partners.iter().max_by_key(|(id, others)| (others.len(), rank(**id))) {

@@ -136,6 +136,10 @@ impl NodeRecord {
     /// Feature of nodes that report their faults, and propose no owner that is cut off.
     pub const FITNESS: &'static str = "fitness/1";
 
+    /// Feature of nodes that respond to a [`Question`](super::Question), and may be removed before their lease
+    /// ends if they do not.
+    pub const ANSWERS: &'static str = "answers/1";
+
     /// ID of the node, as a type of its own.
     #[must_use]
     pub const fn node_id(&self) -> NodeId {

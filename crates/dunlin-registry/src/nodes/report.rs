@@ -28,6 +28,9 @@ pub struct NodeReport {
     /// Whether all of the node's shards are blocked. That is not a fault: its links and rooms still work.
     #[prost(bool, tag = "104")]
     pub is_blocked: bool,
+    /// Whether the node has found that its advertised address does not lead to it.
+    #[prost(bool, tag = "105")]
+    pub has_wrong_address: bool,
 }
 
 /// Something that a node needs, and that does not work for it.
@@ -40,7 +43,7 @@ pub struct NodeFault {
     /// Description for operators, with the cause.
     #[prost(string, tag = "2")]
     pub reason: String,
-    /// Services whose rooms need the failing store.
+    /// Services whose rooms need the failing part.
     #[prost(string, repeated, tag = "3")]
     pub services: Vec<String>,
     /// Whether the fault is this node's own, which makes the node unfit. Otherwise it has just begun, most
@@ -62,11 +65,13 @@ pub enum FaultKind {
     RoomStore = 2,
     /// The store of the items of channels.
     HistoryStore = 3,
+    /// The connection to the registry. The node uses the registry through another node meanwhile.
+    Registry = 4,
 }
 
 impl FaultKind {
     /// All kinds that nodes of this version report.
-    pub const ALL: &[Self] = &[Self::Links, Self::RoomStore, Self::HistoryStore];
+    pub const ALL: &[Self] = &[Self::Links, Self::RoomStore, Self::HistoryStore, Self::Registry];
 
     /// Name of the kind for metrics and scripts.
     #[must_use]
@@ -76,6 +81,7 @@ impl FaultKind {
             Self::Links => "links",
             Self::RoomStore => "room_store",
             Self::HistoryStore => "history_store",
+            Self::Registry => "registry",
         }
     }
 }

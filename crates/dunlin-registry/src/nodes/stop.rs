@@ -46,7 +46,7 @@ pub async fn stop_asked(registry: &impl Registry, id: impl Into<NodeId>) {
 }
 
 /// Waits until a key exists.
-async fn wait_for(registry: &impl Registry, key: &str) -> Result<(), RegistryError> {
+pub(super) async fn wait_for(registry: &impl Registry, key: &str) -> Result<(), RegistryError> {
     let key = KeyRange::key(key.to_owned());
     // Read first, since the request may be older than the watch.
     let (answer, revision) = registry.range(key.clone(), 1, Consistency::Linearizable).await?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dunlin_ids::NodeId;
 use prost::Message as _;
 
-use super::{NodeRecord, NodeReport, RECORDS};
+use super::{NodeRecord, NodeReport, NodeState, RECORDS};
 use crate::store::{Event, EventKind, KeyValue};
 
 /// Records of the current nodes, by ID.
@@ -62,6 +62,13 @@ impl NodeTable {
             _ => {
                 tracing::warn!(key = %entry.key.escape_ascii(), "ignored an invalid node record");
             }
+        }
+    }
+
+    /// Marks a node as draining that has announced its stop outside of the registry.
+    pub fn set_draining(&mut self, id: NodeId) {
+        if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.state() != NodeState::Down) {
+            node.set_state(NodeState::Draining);
         }
     }
 
@@ -147,7 +154,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::nodes::NodeState;
 
     fn entry(id: u64, name: &str) -> KeyValue {
         let record = NodeRecord { id, name: name.to_owned(), ..NodeRecord::default() };

@@ -15,9 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{self, Said};
-use dunlin_ids::NodeId;
+use dunlin_cluster::frame;
 use dunlin_registry::nodes::{NodeRecord, NodeRole};
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +24,7 @@ use self::state::{Kind, State};
 use super::ClusterHost;
 use super::calls::gate_link::GateLink;
 use super::operators::reply;
-use super::subsystem::{Sender, Subsystem};
+use super::subsystem::Subsystem;
 use crate::error::Result;
 use crate::service::Reply;
 
@@ -70,59 +68,48 @@ impl Balance {
     }
 }
 
-impl ClusterHost {
-    fn load(&self) -> Load {
-        let Some(app) = self.app.upgrade() else { return Load::default() };
-        let services = self.router.parts().rooms.services(|service| service.may_move());
-        let rooms = services.iter().map(|(name, service)| (name.to_string(), service.count().try_into()));
-        let sessions = app.stats.sessions_opened.get().saturating_sub(app.stats.sessions_closed.get());
-        Load {
-            sessions: sessions.try_into().unwrap_or(u32::MAX),
-            resumes: app.gate.resume.map(|_| app.dictionary_fingerprint()),
-            rooms: rooms.map(|(name, count)| (name, count.unwrap_or(u32::MAX))).collect(),
-        }
-    }
-
-    /// The kinds of load that this node can have, each with its count.
-    fn counts(&self) -> BTreeMap<Kind, usize> {
-        let (load, mut counts) = (self.load(), BTreeMap::new());
-        let sessions =
-            self.record().filter(|record| is_gate(record)).map(|_| (Kind::Sessions, load.sessions));
-        let rooms = load.rooms.iter().map(|(service, count)| (Kind::of(service), *count));
-        for (kind, count) in rooms.chain(sessions) {
-            *counts.entry(kind).or_default() += usize::try_from(count).unwrap_or_default();
-        }
-        counts
-    }
-
+impl Balance {
     /// The same for an operator, with what this node does about each.
-    pub(super) fn load_shares(&self) -> Vec<LoadShare> {
-        let is_requested = self.balance.is_requested.load(Ordering::Relaxed);
-        let state = |kind| self.balance.states().get(&kind).copied().filter(|_| !is_requested);
+    pub(super) fn load_shares(&self, host: &ClusterHost) -> Vec<LoadShare> {
+        let is_requested = self.is_requested.load(Ordering::Relaxed);
+        let state = |kind| self.states().get(&kind).copied().filter(|_| !is_requested);
         let share = |(kind, count)| LoadShare::new(kind, count, state(kind).unwrap_or(State::Checking));
-        self.counts().into_iter().map(share).collect()
+        counts(host).into_iter().map(share).collect()
     }
+}
+
+fn load(host: &ClusterHost) -> Load {
+    let Some(app) = host.app.upgrade() else { return Load::default() };
+    let services = host.router.parts().rooms.services(|service| service.may_move());
+    let rooms = services.iter().map(|(name, service)| (name.to_string(), service.count().try_into()));
+    let sessions = app.stats.sessions_opened.get().saturating_sub(app.stats.sessions_closed.get());
+    Load {
+        sessions: sessions.try_into().unwrap_or(u32::MAX),
+        resumes: app.gate.resume.map(|_| app.dictionary_fingerprint()),
+        rooms: rooms.map(|(name, count)| (name, count.unwrap_or(u32::MAX))).collect(),
+    }
+}
+
+/// The kinds of load that this node can have, each with its count.
+fn counts(host: &ClusterHost) -> BTreeMap<Kind, usize> {
+    let (load, mut counts) = (load(host), BTreeMap::new());
+    let sessions = host.record().filter(|record| is_gate(record)).map(|_| (Kind::Sessions, load.sessions));
+    let rooms = load.rooms.iter().map(|(service, count)| (Kind::of(service), *count));
+    for (kind, count) in rooms.chain(sessions) {
+        *counts.entry(kind).or_default() += usize::try_from(count).unwrap_or_default();
+    }
+    counts
 }
 
 fn is_gate(node: &NodeRecord) -> bool {
     node.roles().any(|role| role == NodeRole::Gate)
 }
 
-pub(super) struct BalanceSubsystem;
-
-impl Subsystem for BalanceSubsystem {
+impl Subsystem for Balance {
     fn begin(&self, host: &Arc<ClusterHost>) {
         if let Some(links) = host.links() {
             links.spawn(rounds::run(Arc::downgrade(host)));
         }
-    }
-
-    fn handle_link(&self, _host: &ClusterHost, _peer: &Peer, _is_up: bool) {}
-
-    fn handle_gate_link(&self, _host: &ClusterHost, _gate: NodeId, _is_up: bool) {}
-
-    fn handle_frame(&self, _host: &ClusterHost, _sender: Sender<'_>, said: Said) -> Option<Said> {
-        Some(said)
     }
 
     fn answer_at_once(
@@ -132,6 +119,6 @@ impl Subsystem for BalanceSubsystem {
         call: &frame::Call,
     ) -> Option<Result<Reply>> {
         // The answer is for nodes only.
-        (call.route == LOAD && call.session == 0).then(|| reply(&host.load()))
+        (call.route == LOAD && call.session == 0).then(|| reply(&load(host)))
     }
 }

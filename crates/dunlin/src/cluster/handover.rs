@@ -33,14 +33,13 @@ use dunlin_wire::ClientAbilities;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-pub(crate) use self::claims::{ClaimDecision, ClaimOutcome, GateClaim, SessionGate};
+pub(crate) use self::claims::{ClaimDecision, ClaimOutcome, GateClaim, SessionGate, can_hand_over, claim};
 use self::effects::handle;
 pub(crate) use self::frames::{Arrival, Departure};
-pub(crate) use self::groups::GROUPS_FEATURE;
 use self::groups::Splits;
+pub(crate) use self::groups::{GROUPS_FEATURE, handle_broadcast};
 use self::pushes::Transits;
 pub use self::pushes::{Audience, ClusterPush};
-pub(super) use self::subsystem::HandoverSubsystem;
 use self::timers::Timers;
 use super::ClusterHost;
 use super::calls::convert::reason_text;
@@ -50,7 +49,7 @@ use crate::room::with_session_rooms;
 use crate::session::{ClientId, CloseReason, Copies, Home, Session, SessionId, SessionSeed, Transport};
 
 /// The sessions of this node that have moved, or are about to.
-pub(super) struct Handovers {
+pub(crate) struct Handovers {
     began: Instant,
     /// The clock of the machines is this many times slower, so that their waits follow the timing of links.
     slowness: u32,
@@ -155,19 +154,19 @@ impl Handovers {
 }
 
 /// A gate that had the session.
-impl ClusterHost {
+impl Handovers {
     /// Takes a session back from the gate that has claimed it, because its client has returned here.
-    pub(crate) fn reclaim(&self, id: SessionId) -> Reclaimed {
+    pub(crate) fn reclaim(&self, host: &ClusterHost, id: SessionId) -> Reclaimed {
         let (session, may_start, reclaim) = {
-            let mut sessions = self.handovers.sessions();
+            let mut sessions = self.sessions();
             let Some(entry) = sessions.get_mut(&id) else { return Reclaimed::Here { may_start: true } };
             let may_start = entry.residence.has_waiting_calls();
-            (entry.session.clone(), may_start, entry.residence.reclaim(self.handovers.now()))
+            (entry.session.clone(), may_start, entry.residence.reclaim(self.now()))
         };
         match reclaim {
             Reclaim::Here { revoked } => {
-                self.handovers.transits.set_leaving(id, false);
-                self.revoke(id, revoked, None);
+                self.transits.set_leaving(id, false);
+                revoke(host, id, revoked, None);
                 if let Some(Revocation { gate, .. }) = revoked {
                     // That gate may have reported the session as its own.
                     session.app().hooks.moved(&session, gate);
@@ -179,58 +178,63 @@ impl ClusterHost {
     }
 
     /// The agent in this slot runs no ordered call of a session that has left.
-    pub(crate) fn handle_idle(&self, id: SessionId, shard: &ShardHandle, slot: SlotKey) {
+    pub(crate) fn handle_idle(&self, host: &ClusterHost, id: SessionId, shard: &ShardHandle, slot: SlotKey) {
         // The agent of an earlier stay at this gate remains until its concurrent calls have ended.
-        let current =
-            self.handovers.sessions().get(&id).map(|entry| (entry.agent.shard.into(), entry.agent.slot));
+        let current = self.sessions().get(&id).map(|entry| (entry.agent.shard.into(), entry.agent.slot));
         if current == Some((shard.index, slot)) {
-            handle(self, id, Event::Idle);
-        }
-    }
-
-    fn revoke(&self, id: SessionId, revoked: Option<Revocation>, reason: Option<&CloseReason>) {
-        let Some(Revocation { gate, epoch }) = revoked else { return };
-        if let Some(gate) = self.gate(gate) {
-            let reason = reason.map(reason_text).unwrap_or_default();
-            // Without a link, the gate reports the session when it has one.
-            gate.send(Revoke { session: id.get(), epoch, reason }).ok();
+            handle(host, id, Event::Idle);
         }
     }
 
     /// Removes the entry of a session that has ended.
-    fn end_handover(&self, session: &Session, reason: &CloseReason) {
+    fn end_handover(&self, host: &ClusterHost, session: &Session, reason: &CloseReason) {
         let revoked = {
-            let mut sessions = self.handovers.sessions();
+            let mut sessions = self.sessions();
             let is_current = |entry: &Entry| entry.session.is_same(session);
             if !sessions.get(&session.id()).is_some_and(is_current) {
                 return;
             }
             sessions.remove(&session.id()).and_then(|mut entry| entry.residence.end())
         };
-        self.handovers.transits.end(session.id());
-        self.revoke(session.id(), revoked, Some(reason));
-        self.handovers.changed.notify_waiters();
+        self.transits.end(session.id());
+        revoke(host, session.id(), revoked, Some(reason));
+        self.changed.notify_waiters();
+    }
+}
+
+fn revoke(host: &ClusterHost, id: SessionId, revoked: Option<Revocation>, reason: Option<&CloseReason>) {
+    let Some(Revocation { gate, epoch }) = revoked else { return };
+    if let Some(gate) = host.gate(gate) {
+        let reason = reason.map(reason_text).unwrap_or_default();
+        // Without a link, the gate reports the session when it has one.
+        gate.send(Revoke { session: id.get(), epoch, reason }).ok();
     }
 }
 
 /// A gate that gets the session.
-impl ClusterHost {
+impl Handovers {
     /// Takes a session over. Other nodes learn of it when the calls at the other gate have ended.
-    pub(crate) fn install(&self, arrival: &Arrival, shard: &Arc<ShardHandle>, slot: SlotKey) -> Session {
+    pub(crate) fn install(
+        &self,
+        host: &ClusterHost,
+        arrival: &Arrival,
+        shard: &Arc<ShardHandle>,
+        slot: SlotKey,
+    ) -> Session {
         let Arrival { state, from, abilities, .. } = arrival;
         let id = SessionId::of(state.session);
-        self.handovers.transits.expect(state, from.node_id());
-        let creating = self.creating();
-        let has_used_this_node = state.rooms.iter().any(|room| room.from == self.id().0)
-            || state.bound.iter().any(|(_, node)| *node == self.id().0);
-        let has_lost_copy = has_used_this_node && self.remote_copy(id).is_none();
-        let session = self.take_copy(id, Home::Shard { shard: shard.clone(), slot }, *abilities, state);
+        self.transits.expect(state, from.node_id());
+        let creating = host.creating();
+        let has_used_this_node = state.rooms.iter().any(|room| room.from == host.id().0)
+            || state.bound.iter().any(|(_, node)| *node == host.id().0);
+        let has_lost_copy = has_used_this_node && host.remote_copy(id).is_none();
+        let session = take_copy(host, id, Home::Shard { shard: shard.clone(), slot }, *abilities, state);
         session.make_resumable();
         session.expect_answers(state.running.clone(), state.dropped);
-        self.replace_copies(&session, Copies::moved(state.bound.clone()));
-        self.copied.end(id);
-        self.add_copy(&session, from);
-        let mut sessions = self.handovers.sessions();
+        replace_copies(host, &session, Copies::moved(state.bound.clone()));
+        host.copied.end(id);
+        add_copy(host, &session, from);
+        let mut sessions = self.sessions();
         let origin = Origin {
             copies: state.known_to.iter().copied().map(NodeId).collect(),
             detour: session.detour().map(|gate| gate.node()),
@@ -254,51 +258,51 @@ impl ClusterHost {
         session
     }
 
-    /// The session that this node knows from calls, or had before, and otherwise a new one.
-    fn take_copy(
-        &self,
-        id: SessionId,
-        home: Home,
-        abilities: ClientAbilities,
-        state: &SessionState,
-    ) -> Session {
-        if let Some(known) = self.remote_copy(id) {
-            if let Home::Gate(gate) = &*known.home() {
-                known.set_detour(Some(gate.clone()));
-            }
-            // Addresses of rooms that have left this node. The previous gate sends the current ones.
-            with_session_rooms(&known, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
-            known.move_home(home, abilities);
-            return known;
-        }
-        let age = Duration::from_millis(state.age_ms);
-        let began = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
-        // The current address and transport follow with the client's connection.
-        let remote_addr = state.client.as_ref().and_then(|client| client.remote_addr.parse().ok());
-        let transport = Transport::Tcp;
-        Session::since(began, SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya: false })
-    }
-
-    fn add_copy(&self, session: &Session, peer: &Arc<Peer>) {
-        session.add_copy(peer);
-        self.copied.add(session, peer.node_id());
-    }
-
-    fn replace_copies(&self, session: &Session, copies: Copies) {
-        for peer in session.replace_copies(copies).iter().flat_map(|copies| copies.peers()) {
-            self.copied.remove(session.id(), peer.node_id());
-        }
-    }
-
     /// Reports to the application and confirms to the other gate that the session is here.
-    pub(crate) fn confirm(&self, session: &Session, from: &Arc<Peer>) {
+    pub(crate) fn confirm(&self, host: &ClusterHost, session: &Session, from: &Arc<Peer>) {
         let id = session.id();
-        let epoch = self.handovers.sessions().get(&id).map_or(0, |entry| entry.residence.installed_since());
+        let epoch = self.sessions().get(&id).map_or(0, |entry| entry.residence.installed_since());
         session.app().hooks.moved(session, from.node_id());
         // It is repeated on the next link.
         from.send(Installed { session: id.get(), epoch }).ok();
         if from.is_lost() {
-            handle(self, id, Event::Lost(from.node_id()));
+            handle(host, id, Event::Lost(from.node_id()));
         }
+    }
+}
+
+/// The session that this node knows from calls, or had before, and otherwise a new one.
+fn take_copy(
+    host: &ClusterHost,
+    id: SessionId,
+    home: Home,
+    abilities: ClientAbilities,
+    state: &SessionState,
+) -> Session {
+    if let Some(known) = host.remote_copy(id) {
+        if let Home::Gate(gate) = &*known.home() {
+            known.set_detour(Some(gate.clone()));
+        }
+        // Addresses of rooms that have left this node. The previous gate sends the current ones.
+        with_session_rooms(&known, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
+        known.move_home(home, abilities);
+        return known;
+    }
+    let age = Duration::from_millis(state.age_ms);
+    let began = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
+    // The current address and transport follow with the client's connection.
+    let remote_addr = state.client.as_ref().and_then(|client| client.remote_addr.parse().ok());
+    let transport = Transport::Tcp;
+    Session::since(began, SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya: false })
+}
+
+fn add_copy(host: &ClusterHost, session: &Session, peer: &Arc<Peer>) {
+    session.add_copy(peer);
+    host.copied.add(session, peer.node_id());
+}
+
+fn replace_copies(host: &ClusterHost, session: &Session, copies: Copies) {
+    for peer in session.replace_copies(copies).iter().flat_map(|copies| copies.peers()) {
+        host.copied.remove(session.id(), peer.node_id());
     }
 }

@@ -6,16 +6,16 @@ mod notices;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
-use std::time::Duration;
 
 use dunlin_cluster::bridge::is_bridged;
 use dunlin_cluster::frame::{Call, Frame, Outcome, Said};
-use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Timing};
+use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Timing, Waits};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeFault, NodeRecord, NodeState, NodeTable};
+use dunlin_registry::nodes::{NodeFault, NodeRecord, NodeTable};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
+use tokio::time::Instant;
 
 pub(super) use self::gaps::notify;
 use self::notices::Notices;
@@ -23,22 +23,21 @@ use super::balance::Balance;
 use super::calls::convert::ended;
 use super::calls::copied_sessions::CopiedSessions;
 use super::calls::dispatch::Dispatch;
-use super::calls::forward;
 use super::calls::gate_link::GateLink;
-use super::calls::incoming;
+use super::calls::{forward, incoming};
 use super::downgrade::for_peer;
 use super::handover::Handovers;
 use super::keys::Keys;
 use super::kicks::Kicks;
+use super::logins::UserLogins;
 use super::operators;
-use super::rooms::{self, Hints, Leaves, NextAddresses, RoomNode};
-use super::subsystem::{SUBSYSTEMS, SessionEvent};
+use super::rooms::{self, Rooms};
+use super::subsystem::SessionEvent;
 use super::threads::{Lane, LinkThreads};
 use crate::context::{AppContext, Directory as _};
 use crate::error::Error;
 use crate::service::{RouteEntry, Router, is_ack_route, service_name};
-use crate::session::altered;
-use crate::session::{CloseReason, Session, SessionChange, SessionId};
+use crate::session::{CloseReason, Session, SessionChange, SessionId, altered};
 
 /// Forwarded routes that are kept. Clients can invent names, so beyond this number the table is cleared.
 const ROUTES_MAX: usize = 4_096;
@@ -61,7 +60,9 @@ pub(crate) struct ClusterHost {
     /// Held while a session is looked for and created, so that this node never has two copies of one session.
     creating: Mutex<()>,
     pub(super) copied: CopiedSessions,
-    pub(super) handovers: Handovers,
+    pub(crate) handovers: Handovers,
+    pub(super) rooms: Rooms,
+    pub(super) logins: UserLogins,
     pub(super) keys: Keys,
     pub(super) kicks: Kicks,
     pub(crate) balance: Balance,
@@ -69,16 +70,8 @@ pub(crate) struct ClusterHost {
     routes: RwLock<HashMap<Arc<str>, Arc<RouteEntry>>>,
     /// Whether each service that other nodes announce has been reached since the start. Stays `true`.
     pub(super) has_reached_all: AtomicBool,
-    /// The directory of rooms. Unset while the node joins, and on a node without rooms.
-    pub(super) rooms: OnceLock<Arc<RoomNode>>,
-    pub(super) hints: Hints,
-    pub(super) leaves: Leaves,
-    pub(super) next_addresses: NextAddresses,
     notices: Notices,
-    /// The factor for waits that are sufficient with the default timing, see [`Timing::slowness`].
-    pub(super) slowness: u32,
-    /// TTL of the record of this node.
-    pub(super) lease_ttl: Duration,
+    pub(super) waits: Waits,
     /// Whether this node has notified the gates that it stops.
     is_parting: AtomicBool,
 }
@@ -103,18 +96,15 @@ impl ClusterHost {
             creating: Mutex::default(),
             copied: CopiedSessions::default(),
             handovers: Handovers::new(timing.slowness()),
+            rooms: Rooms::default(),
+            logins: UserLogins::new(app),
             keys: Keys::default(),
             kicks: Kicks::default(),
             balance: Balance::default(),
             routes: RwLock::default(),
             has_reached_all: AtomicBool::new(false),
-            rooms: OnceLock::new(),
-            hints: Hints::default(),
-            leaves: Leaves::default(),
-            next_addresses: NextAddresses::default(),
             notices: Notices::default(),
-            slowness: timing.slowness(),
-            lease_ttl: timing.lease_ttl,
+            waits: timing.waits(),
             is_parting: AtomicBool::new(false),
         })
     }
@@ -156,6 +146,12 @@ impl ClusterHost {
     /// Whether a node of this id is in the cluster.
     pub(crate) fn has_node(&self, id: NodeId) -> bool {
         self.nodes().get(id).is_some()
+    }
+
+    /// See [`Cluster::may_have_been_absent`](crate::Cluster::may_have_been_absent).
+    pub(crate) fn may_have_been_absent(&self, since: Instant) -> bool {
+        self.links()
+            .is_none_or(|links| !links.lease().borrow().covers(since.into_std(), Instant::now().into_std()))
     }
 
     /// The routes of this node, changed so that calls to some services may go to other nodes: those that a key or a function distributes.
@@ -205,7 +201,7 @@ impl ClusterHost {
     /// The error for a service that no node has now.
     pub(super) fn missing_service(&self, service: &str) -> Error {
         if self.links().is_some_and(|links| links.is_restarting(service)) {
-            return Error::unavailable("the node that serves this route is restarting");
+            return Error::unavailable("the node that serves this route is restarting").undelivered();
         }
         Error::unknown_service(service)
     }
@@ -217,17 +213,6 @@ impl ClusterHost {
     /// A gate that has a link to this node, or had one a moment ago.
     pub(super) fn gate(&self, node: NodeId) -> Option<Arc<GateLink>> {
         self.gates().get(&node).cloned()
-    }
-
-    /// Nodes to which this one has a link.
-    pub(super) fn linked_peers(&self) -> Vec<NodeId> {
-        let peers = self.links().map(Links::peers).unwrap_or_default();
-        peers.iter().filter(|peer| peer.has_link()).map(|peer| peer.node_id()).collect()
-    }
-
-    /// Nodes that have a link to this one, or had one a moment ago.
-    pub(super) fn linked_gates(&self) -> Vec<NodeId> {
-        self.gates().keys().copied().collect()
     }
 
     /// Sends a frame of a directory, on the link that this node has opened or on the one of the other node. If that link has ended the frame is lost; the
@@ -244,12 +229,15 @@ impl ClusterHost {
 
     /// A session of this gate: one of which other nodes have copies, that is logged in, or that has just moved away, which the owner of its user may not know yet.
     pub(super) fn session(&self, id: SessionId) -> Option<Session> {
-        self.copied.get(id).or_else(|| self.logins()?.session(id)).or_else(|| self.departed_session(id))
+        self.copied
+            .get(id)
+            .or_else(|| self.logins.directory()?.session(id))
+            .or_else(|| self.departed_session(id))
     }
 
     /// A session that has moved from this gate to another one.
     fn departed_session(&self, id: SessionId) -> Option<Session> {
-        SUBSYSTEMS.iter().find_map(|subsystem| subsystem.departed_session(self, id))
+        self.subsystems().find_map(|subsystem| subsystem.departed_session(self, id))
     }
 
     pub(super) fn creating(&self) -> MutexGuard<'_, ()> {
@@ -263,7 +251,7 @@ impl ClusterHost {
 
     /// This node's copy of a session that is new to it as one of `gate`: the call has crossed a move.
     pub(super) fn session_elsewhere(&self, id: SessionId, gate: &Arc<GateLink>) -> Option<Session> {
-        let own = SUBSYSTEMS.iter().find_map(|subsystem| subsystem.session_for_call(self, gate, id));
+        let own = self.subsystems().find_map(|subsystem| subsystem.session_for_call(self, gate, id));
         own.or_else(|| self.remote_copy(id))
     }
 
@@ -302,7 +290,7 @@ impl ClusterHost {
         let Some(copies) = session.take_copies() else { return };
         for peer in copies.peers() {
             self.copied.remove(session.id(), peer.node_id());
-            // A node that is not reached gets the list of existing sessions on its next link.
+            // A node whose link is lost ends all copies.
             peer.send(ended(session.id(), reason, session.has_client_left())).ok();
         }
         self.copied.end(session.id());
@@ -330,7 +318,7 @@ impl Host for ClusterHost {
         if let Some(gate) = gate {
             self.end_copies(&gate);
         }
-        SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_gate_lost(self, node));
+        self.subsystems().for_each(|subsystem| subsystem.handle_gate_lost(self, node));
     }
 
     fn leave(&self, peer: &Peer) {
@@ -339,11 +327,7 @@ impl Host for ClusterHost {
             self.handle_loss(peer, Loss::Sessions);
         }
         self.copied.forget_node(peer.node_id());
-        if peer.record().state() == NodeState::Up {
-            self.await_return(peer.node_id());
-        } else {
-            self.notices.remove_node(peer.node_id());
-        }
+        self.notices.handle_leave(self, peer);
     }
 
     fn lost(&self, peer: &Peer, loss: Loss) {
@@ -355,19 +339,14 @@ impl Host for ClusterHost {
     }
 
     fn linked(&self, peer: &Peer) {
-        SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_link(self, peer, true));
-        let copied: Vec<_> = self.copied.known_to(peer.node_id()).into_iter().map(SessionId::of).collect();
-        self.copied.get_all(&copied).iter().for_each(|session| session.update_copy(peer));
-        self.notices.add_node(peer);
-        if let Some(peer) = self.links().and_then(|links| links.peer(peer.node_id())) {
-            self.notices.send(&peer);
-        }
+        self.subsystems().for_each(|subsystem| subsystem.handle_link(self, peer, true));
+        self.notices.handle_link(self, peer);
         // A node of another version may have other routes that name rooms.
         self.routes.write().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     fn unlinked(&self, peer: &Peer) {
-        SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_link(self, peer, false));
+        self.subsystems().for_each(|subsystem| subsystem.handle_link(self, peer, false));
     }
 
     fn answer(&self, call: Call) -> BoxFuture<'static, Outcome> {
@@ -383,7 +362,7 @@ impl Host for ClusterHost {
     }
 
     fn login_view(&self) -> u64 {
-        self.logins().map_or(0, |logins| logins.shell().read(|state, _| state.directory.view()))
+        self.logins.directory().map_or(0, |logins| logins.shell().read(|state, _| state.directory.view()))
     }
 
     fn handle_peer_frame(&self, peer: &Arc<Peer>, frame: Frame) {

@@ -36,6 +36,7 @@ use super::calls::own::{self, Sent};
 use super::calls::target::{Target, takes_calls};
 use super::owners::HasOwners as _;
 use super::subsystem::{Sender, Subsystem};
+use crate::cluster::owners;
 use crate::context::Directory as _;
 use crate::error::{Error, Result};
 use crate::service::codegen::route_fn;
@@ -93,102 +94,38 @@ impl Keys {
     }
 }
 
-impl ClusterHost {
-    fn follow_keys(self: &Arc<Self>, nodes: &NodeTable) {
-        let are_used = nodes.iter().any(|node| node.can(NodeRecord::BY_KEY));
-        let can_all = nodes.iter().all(|node| node.can(NodeRecord::KEYS) || is_bridged(node));
-        self.keys.are_kept.store(are_used && can_all, Ordering::Relaxed);
-        let has_services = || self.record().is_some_and(|record| !record.services.is_empty());
-        if are_used && self.keys.node.get().is_none() && has_services() {
-            self.begin_directory(self.keys.node.get_or_init(|| KeyNode::new(self)));
-        }
-    }
-
-    /// Whether this gate distributes calls by key.
-    pub(crate) fn distributes_by_key(&self) -> bool {
-        self.dispatch.values().any(|dispatch| matches!(dispatch, Dispatch::Key(_)))
-    }
-
+impl Keys {
     /// The key of a call, if nodes keep it.
-    pub(super) fn kept_key(&self, call: &Call) -> Option<CallKey> {
+    pub(super) fn kept_key(&self, host: &ClusterHost, call: &Call) -> Option<CallKey> {
         let service = service_name(call.route());
-        match self.dispatch.get(service) {
-            Some(Dispatch::Key(key)) if self.keys.are_kept() => Some(CallKey::new(service, &key(call))),
+        match host.dispatch.get(service) {
+            Some(Dispatch::Key(key)) if self.are_kept() => Some(CallKey::new(service, &key(call))),
             _ => None,
         }
     }
 
-    /// The node that keeps the key of a call, with the key, or else the one that its hash selects. While a key is searched, `turn` is the place of the
-    /// call among those of its session, to be held until the call is sent.
-    pub(super) async fn target_by_key<'a>(
-        &'a self,
-        call: &Call,
-        key: CallKey,
-        choice: Choice<'_>,
-        turn: &mut Option<Turn<'a>>,
-    ) -> Result<(Target, Option<CallKey>)> {
-        let (session, service) = (call.session(), service_name(call.route()));
-        let usable = |node: NodeId| self.usable(service, node, choice);
-        // `Some(None)`: the hash decides. The key of a node that cannot be used has to be found again.
-        let known = || match self.keys.known.get(key)? {
-            Some(node) => usable(node).map(Some),
-            None => Some(None),
-        };
-        let mut keeper = known();
-        if turn.is_none() {
-            *turn = self.keys.turns.take(session.id(), keeper.is_none()).await;
-            if turn.is_some() {
-                // An earlier call may have found it.
-                keeper = known();
-            }
-        }
-        if keeper.is_none() {
-            let first = self.target(call, choice.avoided, choice.is_here)?.node(self);
-            keeper = Some(self.find_keeper(key, first).await.and_then(usable));
-        }
-        let Some(target) = keeper.flatten() else {
-            return Ok((self.target(call, choice.avoided, choice.is_here)?, None));
-        };
-        if let Target::Peer(peer) = &target
-            && session.bound(service) != Some(peer.node_id())
-        {
-            session.bind_service(service, peer.node_id());
-        }
-        Ok((target, Some(key)))
-    }
-
-    /// A node with a service, if it can be reached and takes calls.
-    fn usable(&self, service: &str, node: NodeId, Choice { avoided, is_here }: Choice<'_>) -> Option<Target> {
-        if is_here && node == self.id() {
-            return Some(Target::Here);
-        }
-        let peers = self.links()?.peers_with(service);
-        let peer = peers.iter().find(|peer| peer.node_id() == node)?;
-        takes_calls(peer, avoided).then(|| Target::Peer(peer.clone()))
-    }
-
     /// The node that keeps a key, for a call of this node itself.
-    pub(super) async fn keeper(&self, key: CallKey, first: NodeId) -> Option<NodeId> {
-        match self.keys.known.get(key) {
-            Some(known) if known.is_none_or(|node| self.has_node(node)) => known,
-            _ => self.find_keeper(key, first).await,
+    pub(super) async fn keeper(&self, host: &ClusterHost, key: CallKey, first: NodeId) -> Option<NodeId> {
+        match self.known.get(key) {
+            Some(known) if known.is_none_or(|node| host.has_node(node)) => known,
+            _ => self.find_keeper(host, key, first).await,
         }
     }
 
     /// Finds the node that keeps a key, and remembers it. `first` is the one that the hash of the key selects. `None`: the hash decides for now.
-    async fn find_keeper(&self, key: CallKey, first: NodeId) -> Option<NodeId> {
-        let keeper = self.search_keeper(key, first).await;
-        self.keys.known.insert(key, keeper);
+    async fn find_keeper(&self, host: &ClusterHost, key: CallKey, first: NodeId) -> Option<NodeId> {
+        let keeper = self.search_keeper(host, key, first).await;
+        self.known.insert(key, keeper);
         keeper
     }
 
-    async fn search_keeper(&self, key: CallKey, first: NodeId) -> Option<NodeId> {
+    async fn search_keeper(&self, host: &ClusterHost, key: CallKey, first: NodeId) -> Option<NodeId> {
         let mut node = first;
         for _ in 0..HOPS_MAX {
-            let keeper = if node == self.id() {
-                self.keys.node.get()?.find(key).await?
+            let keeper = if node == host.id() {
+                self.node.get()?.find(key).await?
             } else {
-                self.ask_keeper(node, key).await?
+                ask_keeper(host, node, key).await?
             };
             // The node that keeps the key confirms it, and does so for a while.
             if keeper == node {
@@ -198,15 +135,84 @@ impl ClusterHost {
         }
         None
     }
+}
 
-    async fn ask_keeper(&self, node: NodeId, key: CallKey) -> Option<NodeId> {
-        let peer = self.links()?.peer(node).filter(|peer| peer.takes_new() && !is_bridged(&peer.record()))?;
-        let body = key.number().to_be_bytes().to_vec().into();
-        let call = frame::Call { route: FIND.to_owned(), body, ..frame::Call::default() };
-        match own::send(&peer, call, Instant::now() + FIND_TIMEOUT).await {
-            Sent::Answered(reply) => reply.ok()?.host(),
-            Sent::Unreachable | Sent::Lost => None,
+/// The node that keeps the key of a call, with the key, or else the one that its hash selects. While a key is searched, `turn` is the place of the
+/// call among those of its session, to be held until the call is sent.
+pub(super) async fn target_by_key<'a>(
+    host: &'a ClusterHost,
+    call: &Call,
+    key: CallKey,
+    choice: Choice<'_>,
+    turn: &mut Option<Turn<'a>>,
+) -> Result<(Target, Option<CallKey>)> {
+    let (session, service) = (call.session(), service_name(call.route()));
+    let usable = |node: NodeId| usable(host, service, node, choice);
+    // `Some(None)`: the hash decides. The key of a node that cannot be used has to be found again.
+    let known = || match host.keys.known.get(key)? {
+        Some(node) => usable(node).map(Some),
+        None => Some(None),
+    };
+    let mut keeper = known();
+    if turn.is_none() {
+        *turn = host.keys.turns.take(session.id(), keeper.is_none()).await;
+        if turn.is_some() {
+            // An earlier call may have found it.
+            keeper = known();
         }
+    }
+    if keeper.is_none() {
+        let first = host.target(call, choice.avoided, choice.is_here)?.node(host);
+        keeper = Some(host.keys.find_keeper(host, key, first).await.and_then(usable));
+    }
+    let Some(target) = keeper.flatten() else {
+        return Ok((host.target(call, choice.avoided, choice.is_here)?, None));
+    };
+    if let Target::Peer(peer) = &target
+        && session.bound(service) != Some(peer.node_id())
+    {
+        session.bind_service(service, peer.node_id());
+    }
+    Ok((target, Some(key)))
+}
+
+fn follow_keys(host: &Arc<ClusterHost>, nodes: &NodeTable) {
+    let are_used = nodes.iter().any(|node| node.can(NodeRecord::BY_KEY));
+    let can_all = nodes.iter().all(|node| node.can(NodeRecord::KEYS) || is_bridged(node));
+    host.keys.are_kept.store(are_used && can_all, Ordering::Relaxed);
+    let has_services = || host.record().is_some_and(|record| !record.services.is_empty());
+    if are_used && host.keys.node.get().is_none() && has_services() {
+        owners::begin_directory(host, host.keys.node.get_or_init(|| KeyNode::new(host)));
+    }
+}
+
+/// Whether this gate distributes calls by key.
+pub(crate) fn distributes_by_key(host: &ClusterHost) -> bool {
+    host.dispatch.values().any(|dispatch| matches!(dispatch, Dispatch::Key(_)))
+}
+
+/// A node with a service, if it can be reached and takes calls.
+fn usable(
+    host: &ClusterHost,
+    service: &str,
+    node: NodeId,
+    Choice { avoided, is_here }: Choice<'_>,
+) -> Option<Target> {
+    if is_here && node == host.id() {
+        return Some(Target::Here);
+    }
+    let peers = host.links()?.peers_with(service);
+    let peer = peers.iter().find(|peer| peer.node_id() == node)?;
+    takes_calls(peer, avoided).then(|| Target::Peer(peer.clone()))
+}
+
+async fn ask_keeper(host: &ClusterHost, node: NodeId, key: CallKey) -> Option<NodeId> {
+    let peer = host.links()?.peer(node).filter(|peer| peer.takes_calls() && !is_bridged(&peer.record()))?;
+    let body = key.number().to_be_bytes().to_vec().into();
+    let call = frame::Call { route: FIND.to_owned(), body, ..frame::Call::default() };
+    match own::send(&peer, call, Instant::now() + FIND_TIMEOUT).await {
+        Sent::Answered(reply) => reply.ok()?.host(),
+        Sent::Unreachable | Sent::Lost => None,
     }
 }
 
@@ -218,38 +224,36 @@ impl GateLink {
     }
 }
 
-pub(super) struct KeySubsystem;
-
-impl Subsystem for KeySubsystem {
+impl Subsystem for Keys {
     /// Follows the nodes of the cluster, and lets them keep keys when one of them distributes calls by key.
     fn begin(&self, host: &Arc<ClusterHost>) {
         let Some(links) = host.links() else { return };
         let mut nodes = links.subscribe();
-        host.follow_keys(&nodes.borrow_and_update().clone());
+        follow_keys(host, &nodes.borrow_and_update().clone());
         let host = Arc::downgrade(host);
         links.spawn(async move {
             while nodes.changed().await.is_ok()
                 && let Some(host) = host.upgrade()
             {
-                host.follow_keys(&nodes.borrow_and_update().clone());
+                follow_keys(&host, &nodes.borrow_and_update().clone());
             }
         });
     }
 
-    fn handle_link(&self, host: &ClusterHost, peer: &Peer, is_up: bool) {
-        if let Some(node) = host.keys.node.get() {
+    fn handle_link(&self, _: &ClusterHost, peer: &Peer, is_up: bool) {
+        if let Some(node) = self.node.get() {
             node.with(|state, now| KeyNode::handle_link(state, now, peer.node_id(), is_up));
         }
     }
 
-    fn handle_gate_link(&self, host: &ClusterHost, gate: NodeId, is_up: bool) {
-        if let Some(node) = host.keys.node.get() {
+    fn handle_gate_link(&self, _: &ClusterHost, gate: NodeId, is_up: bool) {
+        if let Some(node) = self.node.get() {
             node.with(|state, now| KeyNode::handle_gate_link(state, now, gate, is_up));
         }
     }
 
-    fn handle_frame(&self, host: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said> {
-        let (Some(message), Some(node)) = (message_of(&said), host.keys.node.get()) else {
+    fn handle_frame(&self, _: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said> {
+        let (Some(message), Some(node)) = (message_of(&said), self.node.get()) else {
             return Some(said);
         };
         node.with(|state, now| state.directory.handle_message(now, sender.node(), message));

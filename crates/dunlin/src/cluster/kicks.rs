@@ -10,8 +10,7 @@ mod journal;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{self, Said};
+use dunlin_cluster::frame;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeRole};
 use futures_util::future::join_all;
@@ -21,7 +20,7 @@ use self::journal::{ATTEMPT_TIME, Journal, Kick};
 use super::ClusterHost;
 use super::calls::gate_link::GateLink;
 use super::calls::own::{self, Sent};
-use super::subsystem::{Sender, Subsystem};
+use super::subsystem::Subsystem;
 use crate::context::Cluster;
 use crate::error::{Error, Result};
 use crate::service::Reply;
@@ -63,78 +62,78 @@ impl Cluster {
         let Some(host) = self.app().ok().and_then(|app| app.cluster.get().cloned()) else {
             return Vec::new();
         };
-        host.complete_kick(uid, reason).await
+        host.kicks.complete_kick(&host, uid, reason).await
     }
 }
 
-impl ClusterHost {
+impl Kicks {
     /// Sends the kick of a user to all gates. It waits for them, so that a login after it is not affected.
     /// Returns the names of the nodes because of which the kick may be incomplete.
-    pub(super) async fn complete_kick(&self, uid: &str, reason: &str) -> Vec<String> {
+    pub(super) async fn complete_kick(&self, host: &ClusterHost, uid: &str, reason: &str) -> Vec<String> {
         let kick = Kick { uid: uid.to_owned(), reason: reason.to_owned(), ..Kick::default() };
-        self.apply_kick(&kick);
-        let (began, nodes, gates) = (Instant::now(), self.nodes(), self.gates_for_kicks());
-        let number = self.kicks.lock().add(began, kick.clone());
-        let confirmed = self.spread_kick(&gates, kick.clone()).await;
-        confirmed.iter().for_each(|gate| self.kicks.lock().handle_confirmed(*gate, number));
+        apply_kick(host, &kick);
+        let (began, nodes, gates) = (Instant::now(), host.nodes(), gates_for_kicks(host));
+        let number = self.lock().add(began, kick.clone());
+        let confirmed = spread_kick(host, &gates, kick.clone()).await;
+        confirmed.iter().for_each(|gate| self.lock().handle_confirmed(*gate, number));
         let missing = gates.iter().filter(|gate| !confirmed.contains(gate));
         let mut missing: Vec<_> = missing.filter_map(|gate| Some(nodes.get(*gate)?.name.clone())).collect();
         if confirmed.len() < gates.len() {
             // The receivers assume that all gates of the first attempt have the kick.
-            self.spread_kick(&confirmed, Kick { age: began.elapsed(), ..kick }).await;
+            spread_kick(host, &confirmed, Kick { age: began.elapsed(), ..kick }).await;
         }
-        if missing.is_empty() && self.may_have_been_absent(began) {
+        if missing.is_empty() && host.may_have_been_absent(began) {
             // Its list of gates may be outdated.
-            missing.extend(self.record().map(|record| record.name.clone()));
+            missing.extend(host.record().map(|record| record.name.clone()));
         }
         missing
     }
 
-    /// Sends a kick that `gates` repeat to any other gate. Returns those that have confirmed it.
-    async fn spread_kick(&self, gates: &[NodeId], kick: Kick) -> Vec<NodeId> {
-        let kick = Kick { covered: gates.iter().map(|gate| gate.0).chain([self.id().0]).collect(), ..kick };
-        let results = join_all(gates.iter().map(|gate| self.send_kicks(*gate, vec![kick.clone()]))).await;
-        gates.iter().zip(results).filter_map(|(gate, has_confirmed)| has_confirmed.then_some(*gate)).collect()
-    }
-
-    async fn repeat_kicks(&self, gate: NodeId) {
-        let missed = self.kicks.lock().missed(Instant::now(), gate);
+    async fn repeat_kicks(&self, host: &ClusterHost, gate: NodeId) {
+        let missed = self.lock().missed(Instant::now(), gate);
         if let Some((kicks, last)) = missed
-            && (kicks.is_empty() || self.send_kicks(gate, kicks).await)
+            && (kicks.is_empty() || send_kicks(host, gate, kicks).await)
         {
-            self.kicks.lock().handle_complete(gate, last);
+            self.lock().handle_complete(gate, last);
         }
     }
+}
 
-    fn gates_for_kicks(&self) -> Vec<NodeId> {
-        let is_meant = |node: &&NodeRecord| {
-            node.node_id() != self.id()
-                && node.can(KICKS_FEATURE)
-                && node.roles().any(|role| role == NodeRole::Gate)
-        };
-        self.nodes().iter().filter(is_meant).map(NodeRecord::node_id).collect()
-    }
+/// Sends a kick that `gates` repeat to any other gate. Returns those that have confirmed it.
+async fn spread_kick(host: &ClusterHost, gates: &[NodeId], kick: Kick) -> Vec<NodeId> {
+    let kick = Kick { covered: gates.iter().map(|gate| gate.0).chain([host.id().0]).collect(), ..kick };
+    let results = join_all(gates.iter().map(|gate| send_kicks(host, *gate, vec![kick.clone()]))).await;
+    gates.iter().zip(results).filter_map(|(gate, has_confirmed)| has_confirmed.then_some(*gate)).collect()
+}
 
-    /// Returns whether the gate has confirmed them.
-    async fn send_kicks(&self, gate: NodeId, mut kicks: Vec<Kick>) -> bool {
-        let (Some(links), began) = (self.links(), Instant::now()) else { return false };
-        let deadline = began + ATTEMPT_TIME;
-        let Ok(Some(peer)) = timeout_at(deadline, links.connect(gate)).await else { return false };
-        kicks.iter_mut().for_each(|kick| kick.age = kick.age.saturating_add(began.elapsed()));
-        let body = serde_json::to_vec(&kicks).expect("kicks have only texts and numbers").into();
-        let call = frame::Call { route: KICK.to_owned(), body, ..frame::Call::default() };
-        matches!(own::send(&peer, call, deadline).await, Sent::Answered(Ok(_)))
-    }
+fn gates_for_kicks(host: &ClusterHost) -> Vec<NodeId> {
+    let is_meant = |node: &&NodeRecord| {
+        node.node_id() != host.id()
+            && node.can(KICKS_FEATURE)
+            && node.roles().any(|role| role == NodeRole::Gate)
+    };
+    host.nodes().iter().filter(is_meant).map(NodeRecord::node_id).collect()
+}
 
-    fn apply_kick(&self, kick: &Kick) {
-        let (Some(app), Some(at)) = (self.app.upgrade(), Instant::now().checked_sub(kick.age)) else {
-            return;
-        };
-        for session in app.sessions.of_uid(&kick.uid) {
-            if kick.session.map_or_else(|| session.was_bound_by(at), |id| id == session.id()) {
-                // Most have ended already.
-                session.kick(kick.reason.clone()).ok();
-            }
+/// Returns whether the gate has confirmed them.
+async fn send_kicks(host: &ClusterHost, gate: NodeId, mut kicks: Vec<Kick>) -> bool {
+    let (Some(links), began) = (host.links(), Instant::now()) else { return false };
+    let deadline = began + ATTEMPT_TIME;
+    let Ok(Some(peer)) = timeout_at(deadline, links.connect(gate)).await else { return false };
+    kicks.iter_mut().for_each(|kick| kick.age = kick.age.saturating_add(began.elapsed()));
+    let body = serde_json::to_vec(&kicks).expect("kicks have only texts and numbers").into();
+    let call = frame::Call { route: KICK.to_owned(), body, ..frame::Call::default() };
+    matches!(own::send(&peer, call, deadline).await, Sent::Answered(Ok(_)))
+}
+
+fn apply_kick(host: &ClusterHost, kick: &Kick) {
+    let (Some(app), Some(at)) = (host.app.upgrade(), Instant::now().checked_sub(kick.age)) else {
+        return;
+    };
+    for session in app.sessions.of_uid(&kick.uid) {
+        if kick.session.map_or_else(|| session.was_bound_by(at), |id| id == session.id()) {
+            // Most have ended already.
+            session.kick(kick.reason.clone()).ok();
         }
     }
 }
@@ -145,25 +144,15 @@ async fn repeat(host: Weak<ClusterHost>) {
         sleep(REPEAT_PAUSE).await;
         let Some(host) = host.upgrade() else { return };
         host.kicks.lock().handle_time(Instant::now());
-        join_all(host.gates_for_kicks().into_iter().map(|gate| host.repeat_kicks(gate))).await;
+        join_all(gates_for_kicks(&host).into_iter().map(|gate| host.kicks.repeat_kicks(&host, gate))).await;
     }
 }
 
-pub(super) struct KickSubsystem;
-
-impl Subsystem for KickSubsystem {
+impl Subsystem for Kicks {
     fn begin(&self, host: &Arc<ClusterHost>) {
         if let Some(links) = host.links() {
             links.spawn(repeat(Arc::downgrade(host)));
         }
-    }
-
-    fn handle_link(&self, _: &ClusterHost, _: &Peer, _: bool) {}
-
-    fn handle_gate_link(&self, _: &ClusterHost, _: NodeId, _: bool) {}
-
-    fn handle_frame(&self, _: &ClusterHost, _: Sender<'_>, said: Said) -> Option<Said> {
-        Some(said)
     }
 
     fn answer_at_once(
@@ -176,9 +165,9 @@ impl Subsystem for KickSubsystem {
             let kicks: Vec<Kick> = serde_json::from_slice(&call.body)
                 .map_err(|error| Error::bad_request("malformed list of kicks").with_cause(error))?;
             for kick in kicks {
-                host.apply_kick(&kick);
+                apply_kick(host, &kick);
                 if !kick.covered.is_empty() {
-                    host.kicks.lock().add(Instant::now(), kick);
+                    self.lock().add(Instant::now(), kick);
                 }
             }
             Ok(Reply::empty())

@@ -17,39 +17,46 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use tokio::time::Instant;
 
+use self::binds::handle_bind;
 use self::frames::{frame_of, message_of};
-use self::users::REACH_USER;
+use self::users::{REACH_USER, answer_reach};
 use super::ClusterHost;
 use super::calls::gate_link::GateLink;
 use super::lease::{self, Leased};
 use super::owners::HasOwners;
 use super::subsystem::{Sender, Subsystem};
-use crate::context::Directory as _;
+use crate::cluster::owners;
+use crate::context::{AppContext, Directory as _};
 use crate::error::Result;
 use crate::login::{LoginCluster, LoginDirectory};
 use crate::service::{BoxFuture, Reply};
 use crate::session::{ReachedUser, UserAction};
 
-impl ClusterHost {
+/// Logins as a feature of the cluster.
+pub(super) struct UserLogins(Option<Arc<LoginDirectory>>);
+
+impl UserLogins {
+    pub(super) fn new(app: &AppContext) -> Self {
+        Self(app.logins.clone())
+    }
+
     /// The directory of logins; `None` if the application does not use it.
-    pub(super) fn logins(&self) -> Option<Arc<LoginDirectory>> {
-        self.app.upgrade()?.logins.clone()
+    pub(super) fn directory(&self) -> Option<Arc<LoginDirectory>> {
+        self.0.clone()
     }
 }
 
-pub(super) struct LoginSubsystem;
-
-impl Subsystem for LoginSubsystem {
+impl Subsystem for UserLogins {
     fn begin(&self, host: &Arc<ClusterHost>) {
-        let (Some(logins), Some(links)) = (host.logins(), host.links()) else { return };
+        let (Some(logins), Some(links)) = (self.directory(), host.links()) else { return };
         let cluster: Weak<ClusterHost> = Arc::downgrade(host);
         logins.join(host.id(), cluster);
-        host.begin_directory(&logins);
-        host.spawn_vital(lease::keep(logins, links.registry(), links.renewals(), host.lease_ttl));
+        owners::begin_directory(host, &logins);
+        host.spawn_vital(lease::keep(logins, links));
     }
 
-    fn handle_link(&self, host: &ClusterHost, peer: &Peer, is_up: bool) {
-        if let Some(logins) = host.logins() {
+    fn handle_link(&self, _: &ClusterHost, peer: &Peer, is_up: bool) {
+        if let Some(logins) = self.directory() {
             logins.with(|state, now| LoginDirectory::handle_link(state, now, peer.node_id(), is_up));
         }
     }
@@ -58,20 +65,20 @@ impl Subsystem for LoginSubsystem {
         if let Some(gate) = host.gate(gate).filter(|_| !is_up) {
             gate.binds().clear();
         }
-        if let Some(logins) = host.logins() {
+        if let Some(logins) = self.directory() {
             logins.with(|state, now| LoginDirectory::handle_gate_link(state, now, gate, is_up));
         }
     }
 
-    fn handle_gate_lost(&self, host: &ClusterHost, gate: NodeId) {
-        if let Some(logins) = host.logins() {
+    fn handle_gate_lost(&self, _: &ClusterHost, gate: NodeId) {
+        if let Some(logins) = self.directory() {
             logins.with(|state, now| state.directory.handle_gate_lost(now, gate));
         }
     }
 
     fn handle_frame(&self, host: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said> {
-        match (sender, said, host.logins()) {
-            (Sender::Peer(peer), Said::Bind(bind), _) => host.handle_bind(peer, bind),
+        match (sender, said, self.directory()) {
+            (Sender::Peer(peer), Said::Bind(bind), _) => handle_bind(host, peer, bind),
             (Sender::Gate(gate), Said::BindResult(result), _) => gate.binds().finish(result.id, result),
             (_, said, Some(logins)) => match message_of(said) {
                 Ok(message) => {
@@ -90,8 +97,8 @@ impl Subsystem for LoginSubsystem {
         _: &Arc<GateLink>,
         call: &frame::Call,
     ) -> Option<Result<Reply>> {
-        let logins = (call.route == REACH_USER && call.session == 0).then(|| host.logins())??;
-        Some(host.answer_reach(&logins, call.body.clone()))
+        let logins = (call.route == REACH_USER && call.session == 0).then(|| self.directory())??;
+        Some(answer_reach(host, &logins, call.body.clone()))
     }
 }
 
@@ -101,11 +108,11 @@ impl LoginCluster for ClusterHost {
     }
 
     fn reach_user<'a>(&'a self, uid: &'a str, action: UserAction<'a>) -> BoxFuture<'a, Result<ReachedUser>> {
-        Box::pin(self.reach_sessions(uid, action))
+        Box::pin(self.logins.reach_sessions(self, uid, action))
     }
 
     fn raise_tokens(&self, raise: Raise) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move { self.raise_view(self.logins().as_deref(), raise).await })
+        Box::pin(async move { owners::raise_view(self, self.logins.directory().as_deref(), raise).await })
     }
 }
 

@@ -4,7 +4,8 @@
 //! - `threads.rs`: the threads of links, which no code of the application can block.
 //! - `calls/`: calls between nodes, and the copies of sessions.
 //! - Features: `handover/` moves sessions from gate to gate, `rooms/` has rooms on several nodes, `keys/` keeps the keys of calls on their nodes, and
-//!   `logins/` has one login for each user on all gates. Each plugs in by the trait of `subsystem.rs`.
+//!   `logins/` has one login for each user on all gates. Each owns its state, and plugs in by the trait of
+//!   `subsystem.rs`.
 //! - `balance.rs`: evens out sessions, rooms and channels among the nodes.
 //! - `owners.rs`: the lists of the nodes that own rooms, keys and logins. `lease.rs`: the lease of strict rooms and logins.
 //! - `kicks.rs`: repeats kicks to gates that have missed them. `operators.rs`: requests of operators. `downgrade.rs`: values for nodes of earlier releases.
@@ -36,10 +37,12 @@ pub use balance::LoadShare;
 pub(crate) use calls::dispatch::Dispatch;
 pub(crate) use handover::{
     Arrival, ClaimDecision, ClaimOutcome, Departure, GROUPS_FEATURE, GateClaim, Reclaimed, SessionGate,
+    can_hand_over, claim, handle_broadcast,
 };
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};
 pub(crate) use host::ClusterHost;
+pub(crate) use keys::distributes_by_key;
 pub(crate) use kicks::KICKS_FEATURE;
 pub use operators::{MovedRooms, Operator, RunningRoom};
 pub(crate) use rooms::{FOLLOWERS_FEATURE, logout_feature};

@@ -169,49 +169,47 @@ impl Operator {
     }
 }
 
-impl ClusterHost {
-    /// Answers a request of an operator.
-    pub(super) async fn answer_operator(&self, call: frame::Call) -> Result<Reply> {
-        if call.route != ROUTE {
-            return Err(Error::unknown_route());
+/// Answers a request of an operator.
+pub(super) async fn answer_operator(host: &ClusterHost, call: frame::Call) -> Result<Reply> {
+    if call.route != ROUTE {
+        return Err(Error::unknown_route());
+    }
+    let request = serde_json::from_slice(&call.body);
+    let request = request.map_err(|error| Error::bad_request(error.to_string()))?;
+    match request {
+        Request::List { service, after } => {
+            reply(&list(rooms_here(host)?, service.as_deref(), after.as_ref()))
         }
-        let request = serde_json::from_slice(&call.body);
-        let request = request.map_err(|error| Error::bad_request(error.to_string()))?;
-        match request {
-            Request::List { service, after } => {
-                reply(&list(self.rooms_here()?, service.as_deref(), after.as_ref()))
+        Request::Move => {
+            tracing::info!("an operator moves the rooms of this node to others");
+            let time_max = Duration::from_millis(call.timeout_ms.into()).saturating_sub(ANSWER_TIME);
+            let (count, deadline) = (rooms_here(host)?.len(), Instant::now() + time_max);
+            let moved = host.rooms.move_rooms_away(host, time_max).await;
+            let expelled = host.rooms.await_followers(host, deadline).await;
+            reply(&MovedRooms { moved, left: count.saturating_sub(moved), expelled })
+        }
+        Request::End { service, key } => {
+            let mut rooms = rooms_here(host)?.into_iter();
+            let room = rooms.find(|room| **room.service() == *service && room.key() == key);
+            if let Some(room) = &room {
+                tracing::info!(service, key, "an operator ends a room");
+                room.end();
             }
-            Request::Move => {
-                tracing::info!("an operator moves the rooms of this node to others");
-                let time_max = Duration::from_millis(call.timeout_ms.into()).saturating_sub(ANSWER_TIME);
-                let (count, deadline) = (self.rooms_here()?.len(), Instant::now() + time_max);
-                let moved = self.move_rooms_away(time_max).await;
-                let expelled = self.await_followers(deadline).await;
-                reply(&MovedRooms { moved, left: count.saturating_sub(moved), expelled })
+            reply(&room.is_some())
+        }
+        Request::Balance { begins } => {
+            if begins {
+                tracing::info!("an operator lets this node even out its load");
+                host.balance.request();
             }
-            Request::End { service, key } => {
-                let mut rooms = self.rooms_here()?.into_iter();
-                let room = rooms.find(|room| **room.service() == *service && room.key() == key);
-                if let Some(room) = &room {
-                    tracing::info!(service, key, "an operator ends a room");
-                    room.end();
-                }
-                reply(&room.is_some())
-            }
-            Request::Balance { begins } => {
-                if begins {
-                    tracing::info!("an operator lets this node even out its load");
-                    self.balance.request();
-                }
-                reply(&self.load_shares())
-            }
+            reply(&host.balance.load_shares(host))
         }
     }
+}
 
-    fn rooms_here(&self) -> Result<Vec<Room>> {
-        let app = self.app.upgrade().ok_or_else(|| Error::unavailable("the node is stopping"))?;
-        Ok(app.own_routes()?.parts().rooms.rooms())
-    }
+fn rooms_here(host: &ClusterHost) -> Result<Vec<Room>> {
+    let app = host.app.upgrade().ok_or_else(|| Error::unavailable("the node is stopping"))?;
+    Ok(app.own_routes()?.parts().rooms.rooms())
 }
 
 pub(super) fn reply(value: &impl Serialize) -> Result<Reply> {
@@ -241,7 +239,7 @@ pub(super) fn answer(host: &ClusterHost, call: frame::Call) -> BoxFuture<'static
     let cluster = host.app.upgrade().and_then(|app| app.cluster.get().cloned());
     async move {
         convert::outcome(match cluster {
-            Some(cluster) => cluster.answer_operator(call).await,
+            Some(cluster) => answer_operator(&cluster, call).await,
             None => Err(Error::unavailable("the node is stopping")),
         })
     }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::ClusterHost;
 use crate::context::{Directory, run_timer, unix_ms};
 use crate::error::{self, Error};
+use crate::session::RemoteGate as _;
 
 /// Time between the end of a watch and the next attempt.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -149,44 +150,49 @@ impl<D: HasOwners> List<D> {
     }
 }
 
-impl ClusterHost {
-    /// Lets a directory work together with those of the other nodes, until this node stops. It has to get the events of links already.
-    pub(super) fn begin_directory<D: HasOwners>(&self, directory: &Arc<D>) {
-        let Some(links) = self.links() else { return };
-        // Under the lock, so that a link which ends meanwhile is not recorded as up.
-        directory.with(|state, now| {
-            self.linked_peers().into_iter().for_each(|peer| D::handle_link(state, now, peer, true));
-            self.linked_gates().into_iter().for_each(|gate| D::handle_gate_link(state, now, gate, true));
-        });
-        self.spawn_vital(follow(links.registry(), links.subscribe(), Arc::downgrade(directory), unix_ms()));
-        self.spawn_vital(run_timer(Arc::downgrade(directory)));
-    }
+/// Lets a directory work together with those of the other nodes, until this node stops. It has to get the events of links already.
+pub(super) fn begin_directory<D: HasOwners>(host: &ClusterHost, directory: &Arc<D>) {
+    let Some(links) = host.links() else { return };
+    // Under the lock, so that a link which ends meanwhile is not recorded as up.
+    directory.with(|state, now| {
+        links.linked_nodes().into_iter().for_each(|peer| D::handle_link(state, now, peer, true));
+        let gates =
+            host.gates().values().filter(|gate| gate.is_linked()).map(|gate| gate.node()).collect::<Vec<_>>();
+        gates.into_iter().for_each(|gate| D::handle_gate_link(state, now, gate, true));
+    });
+    host.spawn_vital(follow(
+        links.relayed_registry(),
+        links.subscribe(),
+        Arc::downgrade(directory),
+        unix_ms(),
+    ));
+    host.spawn_vital(run_timer(Arc::downgrade(directory)));
+}
 
-    /// Gives the list a greater number, with the same nodes. A node that is cut off from the voters cannot do that.
-    pub(super) async fn raise_view<D: HasOwners>(
-        &self,
-        directory: Option<&D>,
-        raise: Raise,
-    ) -> error::Result<()> {
-        let failed = || Error::unavailable("cannot raise the tokens in the registry");
-        let registry = self.links().ok_or_else(failed)?.registry();
-        let raising = async {
-            loop {
-                let entry = registry.get(D::KEY, Consistency::Linearizable).await?;
-                let view = view_of(entry.as_ref());
-                let Some(number) = raise.number(view.number) else { return Ok::<_, RegistryError>(view) };
-                let revision = entry.map_or(0, |entry| entry.mod_revision);
-                write_view::<D>(&registry, &View { number, ..view }, revision).await?;
-            }
-        };
-        let raised = timeout(WRITE_TIMEOUT, raising).await.map_err(|late| failed().with_cause(late))?;
-        let view = raised.map_err(|error| failed().with_cause(error))?;
-        // Before the watch reports it, because the caller asks for a token next.
-        if let Some(directory) = directory {
-            directory.handle_view(view);
+/// Gives the list a greater number, with the same nodes. A node that is cut off from the voters cannot do that.
+pub(super) async fn raise_view<D: HasOwners>(
+    host: &ClusterHost,
+    directory: Option<&D>,
+    raise: Raise,
+) -> error::Result<()> {
+    let failed = || Error::unavailable("cannot raise the tokens in the registry");
+    let registry = host.links().ok_or_else(failed)?.relayed_registry();
+    let raising = async {
+        loop {
+            let entry = registry.get(D::KEY, Consistency::Linearizable).await?;
+            let view = view_of(entry.as_ref());
+            let Some(number) = raise.number(view.number) else { return Ok::<_, RegistryError>(view) };
+            let revision = entry.map_or(0, |entry| entry.mod_revision);
+            write_view::<D>(&registry, &View { number, ..view }, revision).await?;
         }
-        Ok(())
+    };
+    let raised = timeout(WRITE_TIMEOUT, raising).await.map_err(|late| failed().with_cause(late))?;
+    let view = raised.map_err(|error| failed().with_cause(error))?;
+    // Before the watch reports it, because the caller asks for a token next.
+    if let Some(directory) = directory {
+        directory.handle_view(view);
     }
+    Ok(())
 }
 
 /// Writes a list, unless the one in the registry has another revision; 0 if there is none.

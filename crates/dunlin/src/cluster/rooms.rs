@@ -26,13 +26,25 @@ mod stays;
 mod subsystem;
 mod unfit;
 
-pub(super) use self::calls::{TakesAddress, distribute, forward_fn};
-pub(super) use self::follow::NextAddresses;
+use std::sync::{Arc, OnceLock};
+
+pub(super) use self::calls::{TakesAddress, distribute, forward_fn, has_rooms};
+use self::follow::NextAddresses;
 pub(crate) use self::followers::FOLLOWERS_FEATURE;
-pub(super) use self::hints::Hints;
-pub(super) use self::leaves::Leaves;
+use self::hints::Hints;
+use self::leaves::Leaves;
 pub(crate) use self::leaves::logout_feature;
-pub(super) use self::node::RoomNode;
-pub(super) use self::routing::RoomsHold;
-pub(super) use self::stays::lose_rooms;
-pub(super) use self::subsystem::RoomSubsystem;
+pub(super) use self::moves::movable_rooms;
+use self::node::RoomNode;
+pub(super) use self::routing::{RoomsHold, hold_rooms};
+pub(super) use self::stays::{enter_rooms, gate_after_move, lose_rooms, rooms_of, send_rooms};
+
+/// The rooms of the cluster, as this node knows them.
+#[derive(Default)]
+pub(super) struct Rooms {
+    /// The directory of rooms. Unset while the node joins, and on a node without rooms.
+    node: OnceLock<Arc<RoomNode>>,
+    hints: Hints,
+    pub(super) leaves: Leaves,
+    next_addresses: NextAddresses,
+}

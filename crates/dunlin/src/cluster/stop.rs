@@ -8,7 +8,7 @@ use dunlin_files::UsedCertificate;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::ClusterHost;
-use super::subsystem::SUBSYSTEMS;
+use crate::cluster::rooms;
 
 /// A draining node goes on to stop when it has received no call of other gates' clients for this time: calls that were on their way have
 /// arrived by then. Calls that nodes make themselves do not count, because some nodes make them all the time.
@@ -29,22 +29,22 @@ impl ClusterHost {
             tracing::warn!(error, "could not announce to the other nodes that this node is draining");
         }
         self.check_room_store(share(10)).await;
-        let tried = self.movable_rooms();
-        self.move_rooms(tried.clone(), share(2), share(5) * 4).await;
+        let tried = rooms::movable_rooms(self);
+        self.rooms.move_rooms(self, tried.clone(), share(2), share(5) * 4).await;
         // Members of rooms that stay here keep calling until their rooms end, which is the next step.
         timeout(share(10).max(QUIET_TIME).min(share(2)), self.await_quiet()).await.ok();
         // Calls that were on their way have opened these rooms.
-        let mut opened = self.movable_rooms();
+        let mut opened = rooms::movable_rooms(self);
         if !opened.is_empty() {
             let tried: BTreeSet<_> = tried.into_iter().collect();
             opened.retain(|room| !tried.contains(room));
         }
-        self.move_rooms(opened.clone(), share(5), share(2)).await;
+        self.rooms.move_rooms(self, opened.clone(), share(5), share(2)).await;
         if !opened.is_empty() {
             // Their members have yet to follow them.
             sleep(QUIET_TIME.min(share(10))).await;
         }
-        let unmoved: BTreeSet<_> = self.movable_rooms().into_iter().collect();
+        let unmoved: BTreeSet<_> = rooms::movable_rooms(self).into_iter().collect();
         self.router.parts().report_unmoved_rooms(|room| unmoved.contains(&room.id()));
     }
 
@@ -64,12 +64,12 @@ impl ClusterHost {
     /// Leaves the cluster when members have followed their rooms and the calls of other nodes are answered, at the deadline at the latest.
     pub(crate) async fn leave(&self, deadline: Instant) {
         let Some(links) = self.links() else { return };
-        for subsystem in SUBSYSTEMS {
+        for subsystem in self.subsystems() {
             if let Some(finishing) = subsystem.finish(self) {
                 timeout_at(deadline, finishing).await.ok();
             }
         }
-        let members = self.await_followers(deadline).await;
+        let members = self.rooms.await_followers(self, deadline).await;
         self.router.parts().losses.count(|losses| losses.members = losses.members.saturating_add(members));
         while self.running() > 0 && Instant::now() < deadline {
             sleep(CHECK_INTERVAL).await;

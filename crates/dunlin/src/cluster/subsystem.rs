@@ -11,13 +11,7 @@ use dunlin_ids::NodeId;
 use tokio::time::timeout;
 
 use super::ClusterHost;
-use super::balance::BalanceSubsystem;
 use super::calls::gate_link::GateLink;
-use super::handover::HandoverSubsystem;
-use super::keys::KeySubsystem;
-use super::kicks::KickSubsystem;
-use super::logins::LoginSubsystem;
-use super::rooms::RoomSubsystem;
 use crate::error::Result;
 use crate::service::{BoxFuture, Reply, RouteEntry, Router};
 use crate::session::{CloseReason, Session, SessionId};
@@ -25,10 +19,6 @@ use crate::session::{CloseReason, Session, SessionId};
 /// How long a call waits for a node that joins. Other nodes see its record at most one poll of the registry
 /// before the node itself.
 const BEGIN_WAIT: Duration = Duration::from_secs(2);
-
-/// All features. A session's move is announced on a new link before its other frames, so handovers are first.
-pub(super) const SUBSYSTEMS: [&dyn Subsystem; 6] =
-    [&HandoverSubsystem, &RoomSubsystem, &KeySubsystem, &LoginSubsystem, &KickSubsystem, &BalanceSubsystem];
 
 /// The node that has sent a frame, by the link on which it came.
 #[derive(Clone, Copy)]
@@ -58,21 +48,21 @@ pub(super) enum SessionEvent<'a> {
     RoomsReleased,
 }
 
-/// A feature of clusters. Its state is a field of [`ClusterHost`].
+/// A feature of clusters, which owns its state. [`ClusterHost`] only holds it and passes events on.
 pub(super) trait Subsystem: Sync {
     /// Called once, when this node has joined. Links may be up already.
     fn begin(&self, _host: &Arc<ClusterHost>) {}
 
     /// What a node that stops waits for before it ends its links.
-    fn finish<'a>(&self, _host: &'a ClusterHost) -> Option<BoxFuture<'a, ()>> {
+    fn finish<'a>(&'a self, _host: &'a ClusterHost) -> Option<BoxFuture<'a, ()>> {
         None
     }
 
-    /// Called when a link from this node to another one goes up or down.
-    fn handle_link(&self, host: &ClusterHost, peer: &Peer, is_up: bool);
+    /// Called when a link from this node to another one begins or ends. In between it loses no frame.
+    fn handle_link(&self, _host: &ClusterHost, _peer: &Peer, _is_up: bool) {}
 
-    /// Called when a link from another node to this one goes up or down.
-    fn handle_gate_link(&self, host: &ClusterHost, gate: NodeId, is_up: bool);
+    /// Called when a link from another node to this one begins or ends.
+    fn handle_gate_link(&self, _host: &ClusterHost, _gate: NodeId, _is_up: bool) {}
 
     /// Called when no link continues the last one from this node to another one.
     /// Returns the sessions to notify, besides those that have called that node from this gate.
@@ -87,7 +77,9 @@ pub(super) trait Subsystem: Sync {
     fn handle_gate_lost(&self, _host: &ClusterHost, _gate: NodeId) {}
 
     /// Handles a frame of this feature, and returns any other.
-    fn handle_frame(&self, host: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said>;
+    fn handle_frame(&self, _host: &ClusterHost, _sender: Sender<'_>, said: Said) -> Option<Said> {
+        Some(said)
+    }
 
     /// Called for sessions of this gate and for copies, without a lock of the session.
     fn handle_session(&self, _host: &ClusterHost, _session: &Session, _event: SessionEvent<'_>) {}
@@ -134,9 +126,16 @@ pub(super) trait Subsystem: Sync {
 }
 
 impl ClusterHost {
+    /// All features. A session's move is announced on a new link before its other frames, so handovers are first.
+    pub(super) fn subsystems(&self) -> impl Iterator<Item = &dyn Subsystem> {
+        let all: [&dyn Subsystem; 6] =
+            [&self.handovers, &self.rooms, &self.keys, &self.logins, &self.kicks, &self.balance];
+        all.into_iter()
+    }
+
     /// Starts all features, when this node has joined.
     pub(crate) fn begin_subsystems(self: &Arc<Self>) {
-        SUBSYSTEMS.iter().for_each(|subsystem| subsystem.begin(self));
+        self.subsystems().for_each(|subsystem| subsystem.begin(self));
         self.begun.set(()).ok();
     }
 
@@ -148,13 +147,13 @@ impl ClusterHost {
     }
 
     pub(super) fn handle_session_event(&self, session: &Session, event: SessionEvent<'_>) {
-        SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_session(self, session, event));
+        self.subsystems().for_each(|subsystem| subsystem.handle_session(self, session, event));
     }
 
     /// Gives a frame to its feature.
     pub(super) fn handle_feature_frame(&self, sender: Sender<'_>, said: Said) {
         let unhandled =
-            SUBSYSTEMS.iter().try_fold(said, |said, subsystem| subsystem.handle_frame(self, sender, said));
+            self.subsystems().try_fold(said, |said, subsystem| subsystem.handle_frame(self, sender, said));
         if unhandled.is_some() {
             tracing::debug!(node = sender.node().0, "ignored an unexpected frame");
         }

@@ -229,7 +229,7 @@ impl AppContext {
     /// Whether this node can look for the session of a token.
     pub(crate) fn can_find(&self, token: &Token) -> bool {
         #[cfg(feature = "cluster")]
-        if self.cluster.get().is_some_and(|cluster| cluster.can_find(token)) {
+        if self.cluster.get().is_some_and(|cluster| cluster.handovers.can_find(cluster, token)) {
             return true;
         }
         token.process == self.process_id()

@@ -10,7 +10,8 @@ use crate::serializer::{SerializeError, SerializerKind};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SessionGap {
-    /// Reason: [`LINK`](Self::LINK) or [`STATE`](Self::STATE). Later versions may have others.
+    /// Reason: [`LINK`](Self::LINK), [`STATE`](Self::STATE) or [`NOTIFICATION`](Self::NOTIFICATION).
+    /// Later versions may have others.
     pub reason: String,
 }
 
@@ -20,6 +21,9 @@ impl SessionGap {
 
     /// A node has lost its values, groups and timers of the session, and pushes may be missing.
     pub const STATE: &'static str = "state";
+
+    /// Notifications of the client may not have reached their handlers.
+    pub const NOTIFICATION: &'static str = "notification";
 
     /// The event for one session, which is counted.
     pub(crate) fn counted(reason: &'static str) -> Self {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Group, GroupInner, Origin};
+use crate::cluster::handle_broadcast;
 use crate::context::AppContext;
 use crate::session::Session;
 
@@ -37,14 +38,14 @@ impl Group {
         if let Some(cluster) =
             session.app().cluster.get().filter(|_| self.0.is_named && !self.contains(session))
         {
-            cluster.handle_absent_member(session, self);
+            cluster.handovers.handle_absent_member(session, self);
         }
     }
 
     pub(super) fn note_broadcast(&self, app: &AppContext) {
         if let Some(cluster) = app.cluster.get().filter(|_| self.1 == Origin::ClientCall && !self.is_keyed())
         {
-            cluster.handle_broadcast(self);
+            handle_broadcast(cluster, self);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Copies of a session on other nodes, which answer its calls.
 //!
 //! The gate has the original. A node that changes its copy sends the change to the gate, and the gate forwards it to all other nodes with a copy.
-//! A node may miss changes while its link is broken. So the first call on a new link brings the whole state again.
+//! A node whose link is lost ends its copy, so the first call on a new link brings the whole state again.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ struct Holder {
 pub(crate) enum CopyState {
     /// No copy.
     Missing,
-    /// A copy from an earlier link, which may lack changes.
+    /// A copy that the node has ended.
     Stale,
     /// A copy with all changes that were sent.
     Current,
@@ -67,7 +67,7 @@ impl Copies {
 
     /// Notes that the node gets the whole state unless its copy is current. Returns the state of the copy before that.
     fn renew(&mut self, peer: &Arc<Peer>) -> CopyState {
-        let link = peer.links();
+        let link = peer.generation();
         match self.holders.iter_mut().find(|holder| holder.peer.node_id() == peer.node_id()) {
             Some(holder) if holder.link == link => CopyState::Current,
             Some(holder) => {
@@ -210,7 +210,6 @@ impl Session {
         if copy == CopyState::Current {
             return Ok(send(copy, None));
         }
-        self.send_logout(state, peer);
         let mut client = self.describe(state);
         if !reads_format_2(&peer.record()) {
             downgrade_shared(&mut client.attributes);
@@ -219,27 +218,6 @@ impl Session {
         drop(guard);
         self.send_absence(peer);
         Ok(sent)
-    }
-
-    /// Sends a node on a new link what must not wait for the session's next call.
-    pub(crate) fn update_copy(&self, peer: &Peer) {
-        self.send_logout(self.state().get_or_insert_default(), peer);
-        self.send_absence(peer);
-        let has_renewed = self.state().as_ref().is_some_and(|state| state.has_renewed);
-        if has_renewed {
-            // It is repeated on the next link.
-            peer.send(altered(self, SessionChange::Renewed)).ok();
-        }
-    }
-
-    /// Sends the current user to a node that may have missed a logout. It would take the whole state without
-    /// a user for one that lacks its own login, and log the earlier user in again.
-    fn send_logout(&self, state: &State, peer: &Peer) {
-        if state.logouts > 0 {
-            let uid = Some(state.uid.as_deref().unwrap_or_default().to_owned());
-            // It is repeated on the next link.
-            peer.send(Altered { session: self.id().get(), uid, ..Altered::default() }).ok();
-        }
     }
 
     /// Whether this node got the session's user by this time.

@@ -117,8 +117,6 @@ pub(super) struct State {
     pub(super) bound_at: Option<Instant>,
     /// How often a user has logged out. A copy on another node with a smaller number has missed that.
     pub(super) logouts: u32,
-    /// The login was renewed, which a copy may have missed too.
-    pub(super) has_renewed: bool,
     /// Set with [`App::logins`](crate::App::logins). Boxed, because most applications do not use it.
     pub(super) login: Option<Box<SessionLogin>>,
     /// The client object and its connection. Set with [`App::logins`](crate::App::logins).

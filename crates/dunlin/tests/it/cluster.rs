@@ -10,6 +10,7 @@ mod hints;
 mod internal;
 mod joining;
 mod keys;
+mod liveness;
 mod lobby;
 mod logins;
 mod logs;

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use super::secrets::{hand_of, secret, side_of};
 use super::{Add, Cause, Join, Peek, Receipt, Snapshot, new_life, uid_of};
 use crate::bug::Bug;
+use crate::plan::Plan;
 use crate::tokens::user_of;
 
 /// Time between two scheduled calls.
@@ -203,6 +204,11 @@ macro_rules! game {
                 Ok(())
             }
 
+            #[request(internal, open)]
+            async fn ping(&mut self) -> Result<()> {
+                Ok(())
+            }
+
             #[left]
             async fn left(&mut self, session: Session) {
                 self.0.players.remove(&uid_of(&session).unwrap_or_default());
@@ -219,6 +225,8 @@ game!(Farm, [saved = "3s", sync_every = "1s"], [request]);
 game!(Guild, [moves, saved = "1s", sync_every = "1s"], [request]);
 game!(Vault, [strict, saved = "500ms", sync_every = "1s"], [request]);
 
-pub(super) fn add_to(app: App) -> App {
-    app.rooms::<Table>().rooms::<Match>().rooms::<Topic>().rooms::<Farm>().rooms::<Guild>().rooms::<Vault>()
+pub(super) fn add_to(app: App, plan: &Plan) -> App {
+    let app = app.rooms::<Table>().rooms::<Match>().rooms::<Topic>().rooms::<Farm>().rooms::<Guild>();
+    // A node with strict rooms is removed only when its lease expires.
+    if plan.has_strict_rooms() || Bug::DeathUnnoticed.is_planted() { app.rooms::<Vault>() } else { app }
 }

@@ -1,7 +1,7 @@
 //! A registry in memory as one node of a [`MemoryNetwork`] reaches it: a test can separate the node from it.
 
 use std::future::poll_fn;
-use std::task::Poll;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use dunlin_registry::store::{Answered, Event, KeyRange, Operation, RangeAnswer, Revision};
@@ -17,6 +17,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 impl MemoryNetwork {
     /// The name of the registry in [`cut`](Self::cut) and [`heal_between`](Self::heal_between).
     pub const REGISTRY: &str = "$registry";
+
+    /// Like [`REGISTRY`](Self::REGISTRY), but a node that is cut from this can still use the registry through
+    /// other nodes, as in a real network.
+    pub const REGISTRY_CONNECTION: &str = "$registry connection";
 
     /// The registry for the node `name`. While the node is cut from [`REGISTRY`](Self::REGISTRY), its requests fail and the events of its watches wait.
     #[must_use]
@@ -35,7 +39,8 @@ struct NodeRegistry {
 impl NodeRegistry {
     async fn healed(&self) {
         poll_fn(|cx| {
-            let is_cut = self.network.is_cut(MemoryNetwork::REGISTRY, &self.name, cx.waker());
+            let ways = [MemoryNetwork::REGISTRY, MemoryNetwork::REGISTRY_CONNECTION];
+            let is_cut = ways.iter().any(|way| self.network.is_cut(way, &self.name, cx.waker()));
             if is_cut { Poll::Pending } else { Poll::Ready(()) }
         })
         .await;
@@ -67,6 +72,10 @@ impl Registry for NodeRegistry {
             let next = watch.resume_revision();
             Ok(Watch::new(Box::new(NodeWatch { node: self.clone(), watch, held: None }), next))
         })
+    }
+
+    fn allows_relay(&self) -> bool {
+        !self.network.is_cut(MemoryNetwork::REGISTRY, &self.name, Waker::noop())
     }
 }
 

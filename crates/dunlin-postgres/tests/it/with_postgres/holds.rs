@@ -130,3 +130,27 @@ async fn a_role_that_could_save_rooms_can_hold_them_after_the_migration() {
     store.hold_room("Vault", "pond", RoomToken::new(1, 1), &holder).await.unwrap();
     store.renew_holder(&holder, HOUR).await.unwrap();
 }
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn a_server_warns_of_a_running_one_outside_of_its_cluster() {
+    let server = Server::new(Way::Pooled);
+    let log = tempfile::NamedTempFile::new().unwrap();
+    // The store logs on a thread of its own.
+    tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap()).init();
+    let stores = [server.store().await, server.store().await, server.store().await];
+    server.sql("INSERT INTO dunlin.holders VALUES (-1, 'stopped', now())");
+    for (store, cluster) in stores.iter().zip([Some("shop"), Some("shop"), None]) {
+        store.warn_of_other_servers("lone", cluster);
+    }
+    sleep(std::time::Duration::from_secs(13)).await;
+    let logged = std::fs::read_to_string(log.path()).unwrap();
+    let count = |other| {
+        logged.lines().filter(|line| line.contains("another server uses") && line.contains(other)).count()
+    };
+    assert_eq!(
+        ["the single server `lone`", "the cluster `shop`", "stopped"].map(count),
+        [2, 1, 0],
+        "{logged}"
+    );
+}

@@ -13,7 +13,7 @@ use dunlin_registry::nodes::{NodeRecord, RoomService};
 use crate::app::{App, StartError};
 use crate::cluster::{
     BALANCE_FEATURE, ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, KICKS_FEATURE, LinkThreads,
-    logout_feature,
+    distributes_by_key, logout_feature,
 };
 use crate::context::AppContext;
 use crate::edge::Listen;
@@ -139,7 +139,7 @@ impl ClusterSettings {
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
         // Gates without the service learn from this that it has synchronized state.
         offer.idempotent_routes.extend(router.ack_routes());
-        if host.distributes_by_key() {
+        if distributes_by_key(&host) {
             offer.features.push(NodeRecord::BY_KEY.to_owned());
         }
         for service in &mut offer.rooms {
@@ -148,6 +148,11 @@ impl ClusterSettings {
             // Saved rooms move when their store fails.
             service.may_move |= rooms.is_saved();
             offer.features.extend(rooms.leaves_at_logout().then(|| logout_feature(&service.name)));
+        }
+        // Strict rooms and logins rely on the whole lease, so a node with them must not be removed sooner.
+        let has_strict_logins = shared.logins.as_ref().is_some_and(|logins| logins.is_strict());
+        if !has_strict_logins && !offer.rooms.iter().any(|service| service.is_strict) {
+            offer.features.push(NodeRecord::ANSWERS.to_owned());
         }
         let options = StartOptions { bridge: BRIDGE, ..StartOptions::default() };
         let joining = host.clone();

@@ -205,8 +205,15 @@ impl TestCluster {
         self.network.cut(name, MemoryNetwork::REGISTRY);
     }
 
-    /// Ends [`cut_registry`](Self::cut_registry) for a node.
+    /// Breaks only a node's own connection to the registry, as a firewall or a slow return of the database
+    /// would. The node keeps its record through other nodes, and becomes unfit if that lasts.
+    pub fn disconnect_registry(&self, name: &str) {
+        self.network.cut(name, MemoryNetwork::REGISTRY_CONNECTION);
+    }
+
+    /// Ends [`cut_registry`](Self::cut_registry) and [`disconnect_registry`](Self::disconnect_registry) for a node.
     pub fn heal_registry(&self, name: &str) {
+        self.network.heal_between(name, MemoryNetwork::REGISTRY_CONNECTION);
         self.network.heal_between(name, MemoryNetwork::REGISTRY);
     }
 

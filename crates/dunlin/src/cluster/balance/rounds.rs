@@ -16,7 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use super::pool::{Decision, Pool};
 use super::state::{Kind, State};
-use super::{BALANCE_FEATURE, LOAD, Load, is_gate};
+use super::{BALANCE_FEATURE, LOAD, Load, counts, is_gate, load};
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::own::{self, Sent};
 use crate::edge::ShardMessage;
@@ -57,10 +57,10 @@ pub(super) async fn run(host: Weak<ClusterHost>) {
         rounds.handle_nodes(Instant::now(), &nodes, is_requested);
         let states = match rounds.obstacle(Instant::now(), &nodes, host.balance.is_on.load(Ordering::Relaxed))
         {
-            Some(state) => host.counts().into_keys().map(|kind| (kind, state)).collect(),
+            Some(state) => counts(&host).into_keys().map(|kind| (kind, state)).collect(),
             None => rounds.even_out(&host, &nodes).await,
         };
-        for (kind, count) in host.counts() {
+        for (kind, count) in counts(&host) {
             let Some(&state) = states.get(&kind) else { continue };
             let before = host.balance.states().insert(kind, state);
             state.report(before, kind, count);
@@ -107,7 +107,7 @@ impl Rounds {
         let pools = pools_of(host, nodes);
         self.pools.retain(|key, _| pools.contains_key(key));
         let asked: BTreeSet<NodeId> = pools.keys().flat_map(|(_, members)| members).copied().collect();
-        let loads = join_all(asked.iter().map(|node| host.load_of(*node))).await;
+        let loads = join_all(asked.iter().map(|node| load_of(host, *node))).await;
         let loads = asked.into_iter().zip(loads).filter_map(|(node, load)| Some((node, load?))).collect();
         let mut states = BTreeMap::new();
         for (key, services) in pools {
@@ -119,8 +119,8 @@ impl Rounds {
                 Ok(Decision::Stalled) => State::Stalled,
                 Ok(Decision::Shed(receivers)) => {
                     let count = match kind {
-                        Kind::Sessions => host.shed_sessions(receivers.len()).await,
-                        Kind::Rooms | Kind::Channels => host.shed_rooms(&services, receivers).await,
+                        Kind::Sessions => shed_sessions(host, receivers.len()).await,
+                        Kind::Rooms | Kind::Channels => shed_rooms(host, &services, receivers).await,
                     };
                     pool.handle_attempts(count);
                     let moves = metrics::counter!("dunlin_balance_moves_total", "kind" => kind.name());
@@ -145,7 +145,7 @@ fn pools_of(host: &ClusterHost, nodes: &NodeTable) -> BTreeMap<PoolKey, Vec<Stri
             |node: &NodeRecord| node.state() == NodeState::Up && nodes.unfit_reason(node.node_id()).is_none();
         pools.insert((Kind::Sessions, members(&|node| is_gate(node) && is_fit(node))), Vec::new());
     }
-    for service in host.load().rooms.into_keys() {
+    for service in load(host).rooms.into_keys() {
         let hosts = members(&|node| nodes.is_fit_for(node.node_id(), &service));
         pools.entry((Kind::of(&service), hosts)).or_default().push(service);
     }
@@ -174,45 +174,41 @@ fn counts_in(
     members.iter().map(count_of).collect()
 }
 
-impl ClusterHost {
-    async fn load_of(&self, node: NodeId) -> Option<Load> {
-        if node == self.id() {
-            return Some(self.load());
-        }
-        let deadline = Instant::now() + INTERVAL * self.slowness;
-        let peer = timeout_at(deadline, self.links()?.connect(node)).await.ok()??;
-        match own::send(&peer, frame::Call { route: LOAD.to_owned(), ..frame::Call::default() }, deadline)
-            .await
-        {
-            Sent::Answered(Ok(reply)) => serde_json::from_slice(reply.body()).ok(),
-            Sent::Answered(Err(_)) | Sent::Unreachable | Sent::Lost => None,
-        }
+async fn load_of(host: &ClusterHost, node: NodeId) -> Option<Load> {
+    if node == host.id() {
+        return Some(load(host));
     }
+    let deadline = Instant::now() + INTERVAL * host.waits.slowness;
+    let peer = timeout_at(deadline, host.links()?.connect(node)).await.ok()??;
+    match own::send(&peer, frame::Call { route: LOAD.to_owned(), ..frame::Call::default() }, deadline).await {
+        Sent::Answered(Ok(reply)) => serde_json::from_slice(reply.body()).ok(),
+        Sent::Answered(Err(_)) | Sent::Unreachable | Sent::Lost => None,
+    }
+}
 
-    /// Asks up to `count` clients to continue their sessions on other gates. Returns their number.
-    async fn shed_sessions(&self, count: usize) -> usize {
-        let mut inboxes = self.app.upgrade().map(|app| app.inboxes.to_vec()).unwrap_or_default();
-        fastrand::shuffle(&mut inboxes);
-        let mut asked = 0;
-        while let Some(inbox) = inboxes.pop().filter(|_| asked < count) {
-            let (sender, answer) = oneshot::channel();
-            inbox.send(ShardMessage::Shed((count - asked).div_ceil(inboxes.len() + 1), sender));
-            asked += timeout(SHARD_TIME, answer).await.ok().and_then(Result::ok).unwrap_or_default();
-        }
-        asked
+/// Asks up to `count` clients to continue their sessions on other gates. Returns their number.
+async fn shed_sessions(host: &ClusterHost, count: usize) -> usize {
+    let mut inboxes = host.app.upgrade().map(|app| app.inboxes.to_vec()).unwrap_or_default();
+    fastrand::shuffle(&mut inboxes);
+    let mut asked = 0;
+    while let Some(inbox) = inboxes.pop().filter(|_| asked < count) {
+        let (sender, answer) = oneshot::channel();
+        inbox.send(ShardMessage::Shed((count - asked).div_ceil(inboxes.len() + 1), sender));
+        asked += timeout(SHARD_TIME, answer).await.ok().and_then(Result::ok).unwrap_or_default();
     }
+    asked
+}
 
-    /// Moves a random room of the services to each receiver. Returns the number of these rooms.
-    async fn shed_rooms(&self, services: &[String], receivers: Vec<NodeId>) -> usize {
-        let services = services.iter().filter_map(|service| self.router.parts().rooms.get(service));
-        let mut rooms: Vec<_> = services.flat_map(|service| service.movable()).collect();
-        // The order of a table differs from run to run, and a simulation has to repeat.
-        rooms.sort_unstable_by_key(|room| room.token);
-        fastrand::shuffle(&mut rooms);
-        let moves: Vec<_> = rooms.into_iter().zip(receivers).collect();
-        let count = moves.len();
-        // Moves that have begun continue.
-        timeout(INTERVAL, self.move_rooms_to(moves)).await.ok();
-        count
-    }
+/// Moves a random room of the services to each receiver. Returns the number of these rooms.
+async fn shed_rooms(host: &ClusterHost, services: &[String], receivers: Vec<NodeId>) -> usize {
+    let services = services.iter().filter_map(|service| host.router.parts().rooms.get(service));
+    let mut rooms: Vec<_> = services.flat_map(|service| service.movable()).collect();
+    // The order of a table differs from run to run, and a simulation has to repeat.
+    rooms.sort_unstable_by_key(|room| room.token);
+    fastrand::shuffle(&mut rooms);
+    let moves: Vec<_> = rooms.into_iter().zip(receivers).collect();
+    let count = moves.len();
+    // Moves that have begun continue.
+    timeout(INTERVAL, host.rooms.move_rooms_to(moves)).await.ok();
+    count
 }

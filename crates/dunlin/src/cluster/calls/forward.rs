@@ -3,17 +3,18 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use dunlin_cluster::core::{Candidate, Policy, choose};
+use dunlin_cluster::core::Policy;
 use dunlin_cluster::frame::{self, Close, Frame, Push, Said};
 use dunlin_cluster::{Lost, Peer, PendingAnswer, SendError};
 use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
 
 use super::convert;
+use super::delivery::Delivery;
 use super::dispatch::{Dispatch, KeyedCall};
 use super::target::{Target, takes_calls};
-use crate::cluster::ClusterHost;
-use crate::cluster::subsystem::{SUBSYSTEMS, Sender};
+use crate::cluster::subsystem::Sender;
+use crate::cluster::{ClusterHost, keys};
 use crate::error::{Error, Result};
 use crate::group::deliver;
 use crate::service::codegen::{RouteFn, route_fn};
@@ -29,7 +30,7 @@ pub(in crate::cluster) fn forward_fn(host: &Arc<ClusterHost>) -> Arc<dyn RouteFn
             match host {
                 Some(host) => {
                     count_forwarded(&call);
-                    host.dispatch(call, None).await
+                    Delivery::of(&call).check(host.dispatch(call, None).await)
                 }
                 None => Err(Error::unavailable("the node is stopping")),
             }
@@ -44,7 +45,7 @@ pub(in crate::cluster) fn distribute_fn(host: &Arc<ClusterHost>, here: Arc<dyn R
         let (host, here) = (host.upgrade(), here.clone());
         async move {
             match host.filter(|host| host.links().is_some()) {
-                Some(host) => host.dispatch(call, Some(here)).await,
+                Some(host) => Delivery::of(&call).check(host.dispatch(call, Some(here)).await),
                 None => here.call(call).await,
             }
         }
@@ -85,11 +86,11 @@ impl ClusterHost {
     async fn dispatch(self: Arc<Self>, call: Call, here: Option<Arc<dyn RouteFn>>) -> Result<Reply> {
         let mut is_counted = here.is_none();
         let (mut avoided, mut is_retry) = (Vec::new(), false);
-        let (kept, mut turn) = (self.kept_key(&call), None);
+        let (kept, mut turn) = (self.keys.kept_key(&self, &call), None);
         loop {
             let choice = Choice { avoided: &avoided, is_here: here.is_some() };
             let (target, key) = match kept {
-                Some(key) => self.target_by_key(&call, key, choice, &mut turn).await?,
+                Some(key) => keys::target_by_key(&self, &call, key, choice, &mut turn).await?,
                 None => (self.target(&call, choice.avoided, choice.is_here)?, None),
             };
             let peer = match (target, &here) {
@@ -110,7 +111,7 @@ impl ClusterHost {
                 count_forwarded(&call);
             }
             let fields = frame::Call { key: key.map_or(0, CallKey::number), ..frame::Call::default() };
-            let answering = match self.send_with(&call, &peer, fields)? {
+            let mut answering = match self.send_with(&call, &peer, fields)? {
                 Ok(answering) => answering,
                 // The link has just ended, and nothing was sent.
                 Err(SendError::Unreachable) => {
@@ -120,12 +121,13 @@ impl ClusterHost {
                 Err(_) => return Err(overloaded()),
             };
             turn = None;
-            match answering.await {
+            match (&mut answering).await {
                 Ok(outcome) => match (convert::result(outcome)?, key) {
                     // The call did not run, because the node has lost the key.
                     (reply, Some(key)) if reply.host().is_some() => self.keys.forget(key),
                     (reply, _) => return Ok(reply),
                 },
+                Err(Lost) if answering.is_unsent() => avoided.push(peer.node_id()),
                 Err(Lost) if !is_retry && is_idempotent(&peer, call.route()) => {
                     is_retry = true;
                     avoided.push(peer.node_id());
@@ -214,12 +216,10 @@ impl ClusterHost {
         {
             return Ok(Target::Peer(peer));
         }
-        let here = is_here.then(|| Candidate { node: self.id().0, in_flight: 0 });
-        let others = peers.iter().filter(is_usable).map(|peer| peer.candidate());
-        let candidates: Vec<Candidate> = others.chain(here).collect();
-        let key = self.key(service, call);
-        let node = choose(policy, &candidates, bound.map(u64::from), key.as_deref(), fastrand::u64(..));
-        let target = node.map(NodeId).and_then(target).ok_or_else(unreached)?;
+        let others = peers.iter().filter(is_usable).cloned().map(Target::Peer);
+        let (usable, key) =
+            (others.chain(is_here.then_some(Target::Here)).collect(), self.key(service, call));
+        let target = Target::choose(self, usable, policy, bound, key.as_deref()).ok_or_else(unreached)?;
         if let Target::Peer(peer) = &target
             && bound != Some(peer.node_id())
             && policy != Policy::LeastLoaded
@@ -274,9 +274,9 @@ impl ClusterHost {
             let others = ids.iter().filter(|id| !known.contains(id));
             sessions.extend(others.filter_map(|id| self.session(*id)));
         }
-        let is_dropped = |id| SUBSYSTEMS.iter().any(|subsystem| subsystem.drops_pushes(self, id, from));
+        let is_dropped = |id| self.subsystems().any(|subsystem| subsystem.drops_pushes(self, id, from));
         sessions.retain(|session| !session.is_remote() || !is_dropped(session.id()));
-        self.leaves.exclude_leavers(push, &mut sessions);
+        self.rooms.leaves.exclude_leavers(push, &mut sessions);
         // Sessions that have ended in the meantime.
         let missing = ids.len() - sessions.len();
         let mut outgoing = Outgoing::relayed(&app, convert::content(push));
@@ -292,15 +292,15 @@ impl ClusterHost {
 }
 
 pub(in crate::cluster) fn unreached() -> Error {
-    Error::unavailable("no node that serves this route can be reached")
+    Error::unavailable("no node that serves this route can be reached").undelivered()
 }
 
 pub(in crate::cluster) fn lost() -> Error {
-    Error::unavailable("the connection to the node was lost before it answered")
+    Error::unavailable("the connection to the node was lost before it answered").undelivered()
 }
 
 pub(in crate::cluster) fn overloaded() -> Error {
-    Error::overloaded("too many messages wait for the node")
+    Error::overloaded("too many messages wait for the node").undelivered()
 }
 
 pub(in crate::cluster) fn is_idempotent(peer: &Peer, route: &str) -> bool {

@@ -19,15 +19,13 @@ use super::convert;
 use super::remote_calls::RemoteSession;
 use super::requests::Requests;
 use crate::cluster::downgrade::for_node;
-use crate::cluster::subsystem::SUBSYSTEMS;
 use crate::context::{AppContext, contain};
 use crate::error::{Error, Result};
 use crate::serializer::exact::reads_format_2;
 use crate::service::{BoxFuture, Reply};
-use crate::session::altered;
 use crate::session::{
     BindError, CloseReason, Home, PushContent, PushError, REMOTE_SESSIONS_MAX, RemoteGate, Session,
-    SessionChange, SessionId, SessionSeed, Transport,
+    SessionChange, SessionId, SessionSeed, Transport, altered,
 };
 
 const _: () = assert!(REMOTE_SESSIONS_MAX <= FRAME_SESSIONS_MAX, "a push to many sessions is one frame");
@@ -111,9 +109,13 @@ impl GateLink {
         self.link.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Whether the gate has a link to this node now.
+    /// Whether the gate has a link to this node, which may be interrupted.
     pub(in crate::cluster) fn is_linked(&self) -> bool {
         self.is_linked.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::cluster) fn is_connected(&self) -> bool {
+        self.is_linked() && self.link().is_connected()
     }
 
     pub(super) fn set_link(&self, link: Arc<IncomingLink>) {
@@ -123,7 +125,7 @@ impl GateLink {
     pub(super) fn set_linked(&self, is_up: bool) {
         self.is_linked.store(is_up, Ordering::Relaxed);
         if let Some(host) = self.app.cluster.get() {
-            SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_gate_link(host, self.node, is_up));
+            host.subsystems().for_each(|subsystem| subsystem.handle_gate_link(host, self.node, is_up));
         }
     }
 

@@ -10,7 +10,7 @@ use dunlin_cluster::{IncomingLink, LinkHandler};
 use super::convert;
 use super::gate_link::GateLink;
 use super::remote_calls::Runner;
-use crate::cluster::subsystem::{SUBSYSTEMS, Sender};
+use crate::cluster::subsystem::Sender;
 use crate::cluster::threads::Lane;
 use crate::service::{Router, Starters};
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
@@ -43,7 +43,7 @@ impl Handler {
         let state =
             Mutex::new(State { starters: None, unconfirmed: known.iter().map(Session::id).collect() });
         gate.set_linked(true);
-        let runner = Runner { gate, router: Arc::new(router.for_shard()), lane: Lane::current() };
+        let runner = Runner { gate, router: Arc::new(router.for_shard()) };
         Self(Arc::new(Incoming { runner, state }))
     }
 }
@@ -51,14 +51,15 @@ impl Handler {
 impl LinkHandler for Handler {
     fn handle_frame(&mut self, frame: Frame) {
         let incoming = self.0.clone();
-        self.0.runner.lane.run(Box::new(move || incoming.handle_frame(frame)));
+        // Each connection of the link may have another lane.
+        Lane::current().run(Box::new(move || incoming.handle_frame(frame)));
     }
 }
 
 impl Drop for Handler {
     fn drop(&mut self) {
         let gate = self.0.runner.gate.clone();
-        self.0.runner.lane.run(Box::new(move || gate.set_linked(false)));
+        Lane::current().run(Box::new(move || gate.set_linked(false)));
     }
 }
 
@@ -106,7 +107,7 @@ impl Incoming {
         if call.route.starts_with('$')
             && let Some(host) = app.cluster.get()
             && let Some(result) =
-                SUBSYSTEMS.iter().find_map(|subsystem| subsystem.answer_at_once(host, gate, &call))
+                host.subsystems().find_map(|subsystem| subsystem.answer_at_once(host, gate, &call))
         {
             gate.answer(call.id, result);
         } else {

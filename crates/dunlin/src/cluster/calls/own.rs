@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_cluster::core::{Candidate, Policy, choose};
+use dunlin_cluster::core::Policy;
 use dunlin_cluster::{Peer, SendError, frame};
 use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::convert;
 use super::forward::{is_idempotent, lost, overloaded, unreached};
 use super::target::Target;
-use crate::cluster::ClusterHost;
+use crate::cluster::{ClusterHost, rooms};
 use crate::context::{AppContext, NodeAnswer, OwnCall};
 use crate::error::{Error, Result};
 use crate::service::{Reply, service_name, traceparent};
@@ -33,8 +33,8 @@ impl ClusterHost {
     /// also repeated once when its node is lost.
     pub(crate) async fn call(&self, app: &Arc<AppContext>, call: &OwnCall<'_>) -> Result<Reply> {
         self.wait_until_begun().await;
-        if self.has_rooms(service_name(call.route)) {
-            return self.call_own_room(app, call).await;
+        if rooms::has_rooms(self, service_name(call.route)) {
+            return self.rooms.call_own_room(self, app, call).await;
         }
         let mut avoided = Vec::new();
         loop {
@@ -104,28 +104,22 @@ impl ClusterHost {
         let selected = self.target_of(app, call, avoided)?;
         let Some(key) = call.key.filter(|_| self.keys.are_kept()) else { return Ok((selected, None)) };
         let key = CallKey::new(service_name(call.route), key);
-        let keeper = self.keeper(key, selected.node(self)).await;
+        let keeper = self.keys.keeper(self, key, selected.node(self)).await;
         let is_keeper = |target: &Target| Some(target.node(self)) == keeper && target.takes_calls(avoided);
         let target = self.targets(app, call.route).into_iter().find(is_keeper);
         Ok(target.map_or((selected, None), |target| (target, Some(key))))
     }
 
     fn target_of(&self, app: &AppContext, call: &OwnCall<'_>, avoided: &[NodeId]) -> Result<Target> {
-        let targets = self.targets(app, call.route);
+        let mut targets = self.targets(app, call.route);
         if targets.is_empty() {
             return Err(self.missing_service(service_name(call.route)));
         }
-        let candidate = |target: &Target| match target {
-            Target::Here => Candidate { node: self.id().0, in_flight: 0 },
-            Target::Peer(peer) => peer.candidate(),
-        };
-        let usable = targets.iter().filter(|target| target.takes_calls(avoided));
-        let candidates: Vec<Candidate> = usable.map(candidate).collect();
+        targets.retain(|target| target.takes_calls(avoided));
         let policy = if call.key.is_some() { Policy::Hash } else { Policy::Sticky };
         // Without a key this node is preferred, if it serves the route.
-        let preferred = Some(self.id().0).filter(|_| call.key.is_none());
-        let node = choose(policy, &candidates, preferred, call.key, fastrand::u64(..)).map(NodeId);
-        targets.into_iter().find(|target| Some(target.node(self)) == node).ok_or_else(unreached)
+        let preferred = Some(self.id()).filter(|_| call.key.is_none());
+        Target::choose(self, targets, policy, preferred, call.key).ok_or_else(unreached)
     }
 }
 
@@ -151,13 +145,14 @@ pub(in crate::cluster) fn frame_of(call: &OwnCall<'_>) -> frame::Call {
 pub(in crate::cluster) async fn send(peer: &Arc<Peer>, call: frame::Call, deadline: Instant) -> Sent {
     let timeout = deadline.saturating_duration_since(Instant::now());
     let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
-    let answering = match peer.call(frame::Call { timeout_ms, trace: traceparent(), ..call }) {
+    let mut answering = match peer.call(frame::Call { timeout_ms, trace: traceparent(), ..call }) {
         Ok(answering) => answering,
         Err(SendError::Overloaded) => return Sent::Answered(Err(overloaded())),
         Err(_) => return Sent::Unreachable,
     };
-    match timeout_at(deadline, answering).await {
+    match timeout_at(deadline, &mut answering).await {
         Ok(Ok(outcome)) => Sent::Answered(convert::result(outcome)),
+        Ok(Err(_)) if answering.is_unsent() => Sent::Unreachable,
         Ok(Err(_)) => Sent::Lost,
         Err(_) => Sent::Answered(Err(Error::timeout("the node did not answer in time"))),
     }

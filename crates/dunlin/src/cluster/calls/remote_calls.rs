@@ -12,7 +12,6 @@ use tracing::Instrument as _;
 
 use super::gate_link::{GateLink, copy_lost};
 use crate::cluster::rooms::TakesAddress;
-use crate::cluster::subsystem::SUBSYSTEMS;
 use crate::cluster::threads::Lane;
 use crate::context::{printable, who};
 use crate::edge::{RunResult, run_until};
@@ -95,7 +94,6 @@ impl Label {
 pub(in crate::cluster) struct Runner {
     pub(in crate::cluster) gate: Arc<GateLink>,
     pub(in crate::cluster) router: Arc<Router>,
-    pub(in crate::cluster) lane: Lane,
 }
 
 impl Runner {
@@ -122,8 +120,8 @@ impl Runner {
         if takes_address {
             self.gate.set_takes_address();
         }
-        let built_in =
-            || SUBSYSTEMS.iter().find_map(|subsystem| subsystem.built_in_route(&self.router, &route));
+        let features = || self.gate.app().cluster.get().map(|host| host.subsystems());
+        let built_in = || features()?.find_map(|feature| feature.built_in_route(&self.router, &route));
         let entry = self.router.own(&route).or_else(built_in);
         let entry = entry.or_else(|| self.router.fallback(&route));
         // A gate does not know which routes are internal, so calls of clients to them are refused here.
@@ -230,7 +228,7 @@ impl Runner {
             // A job of a lane runs within the application's runtime.
             tokio::spawn(task);
         } else {
-            self.lane.spawn(task);
+            Lane::current().spawn(task);
         }
     }
 

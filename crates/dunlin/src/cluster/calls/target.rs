@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use dunlin_cluster::Peer;
+use dunlin_cluster::core::{Candidate, Policy, choose};
 use dunlin_ids::NodeId;
 
 use crate::cluster::ClusterHost;
@@ -14,6 +15,27 @@ pub(in crate::cluster) enum Target {
 }
 
 impl Target {
+    /// Selects one of the `usable` nodes.
+    pub(super) fn choose(
+        cluster: &ClusterHost,
+        mut usable: Vec<Self>,
+        policy: Policy,
+        preferred: Option<NodeId>,
+        key: Option<&[u8]>,
+    ) -> Option<Self> {
+        // A key keeps its node through a short break. Other calls need not wait for the end of it.
+        if policy != Policy::Hash && usable.iter().any(Self::is_connected) {
+            usable.retain(Self::is_connected);
+        }
+        let candidate = |target: &Self| match target {
+            Self::Here => Candidate { node: cluster.id().0, in_flight: 0 },
+            Self::Peer(peer) => peer.candidate(),
+        };
+        let candidates: Vec<Candidate> = usable.iter().map(candidate).collect();
+        let node = choose(policy, &candidates, preferred.map(u64::from), key, fastrand::u64(..))?;
+        usable.into_iter().find(|target| target.node(cluster).0 == node)
+    }
+
     pub(in crate::cluster) fn node(&self, cluster: &ClusterHost) -> NodeId {
         match self {
             Self::Here => cluster.id(),
@@ -27,9 +49,16 @@ impl Target {
             Self::Peer(peer) => takes_calls(peer, avoided),
         }
     }
+
+    fn is_connected(&self) -> bool {
+        match self {
+            Self::Here => true,
+            Self::Peer(peer) => peer.is_up(),
+        }
+    }
 }
 
-/// Whether a node can be reached and takes new calls. `avoided` nodes are those that failed for the same call.
+/// Whether a node has a link and takes new calls. `avoided` nodes are those that failed for the same call.
 pub(in crate::cluster) fn takes_calls(peer: &Peer, avoided: &[NodeId]) -> bool {
-    peer.takes_new() && !avoided.contains(&peer.node_id())
+    peer.takes_calls() && !avoided.contains(&peer.node_id())
 }

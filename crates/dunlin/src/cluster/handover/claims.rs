@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::super::ClusterHost;
 use super::frames::{Arrival, Departure};
-use super::{AgentPlace, Entry};
+use super::{AgentPlace, Entry, Handovers, revoke};
 use crate::cluster::calls::gate_link::GateLink;
 use crate::context::ShardBlocked;
 use crate::edge::{Ending, ResumeClaim, ShardHandle, ShardMessage, Token};
@@ -109,30 +109,19 @@ impl Drop for ClaimAnswer {
     }
 }
 
-impl ClusterHost {
+impl Handovers {
     /// Whether this gate may find the session of a token that another process has issued.
-    pub(crate) fn can_find(&self, token: &Token) -> bool {
-        let issuer = self.nodes().get(token.process).map(|node| node.can(NodeRecord::MOVE));
-        issuer.unwrap_or_else(|| !self.other_gates().is_empty())
-            || self.handovers.sessions().contains_key(&token.session)
-    }
-
-    /// The other gates whose sessions can move. One that drains still has sessions, but takes no more.
-    fn other_gates(&self) -> Vec<(NodeId, NodeState)> {
-        let is_gate = |node: &&NodeRecord| {
-            node.node_id() != self.id()
-                && node.state() != NodeState::Joining
-                && node.can(NodeRecord::MOVE)
-                && node.roles().any(|role| role == NodeRole::Gate)
-        };
-        self.nodes().iter().filter(is_gate).map(|node| (node.node_id(), node.state())).collect()
+    pub(crate) fn can_find(&self, host: &ClusterHost, token: &Token) -> bool {
+        let issuer = host.nodes().get(token.process).map(|node| node.can(NodeRecord::MOVE));
+        issuer.unwrap_or_else(|| !other_gates(host).is_empty())
+            || self.sessions().contains_key(&token.session)
     }
 
     /// Finds the gate of a session. If that is this one, the token gets the place of the session here.
-    pub(crate) fn find_session(&self, token: &mut Token) -> SessionGate {
+    pub(crate) fn find_session(&self, host: &ClusterHost, token: &mut Token) -> SessionGate {
         let issuer = NodeId(token.process);
-        let is_own = issuer == self.id();
-        match self.handovers.sessions().get(&token.session) {
+        let is_own = issuer == host.id();
+        match self.sessions().get(&token.session) {
             None if is_own => SessionGate::Own,
             None => SessionGate::Other(issuer),
             Some(Entry { residence, agent, .. }) => match residence.moved_to() {
@@ -148,104 +137,21 @@ impl ClusterHost {
         }
     }
 
-    /// Claims the session of a client, from gate to gate.
-    pub(crate) fn claim(
-        self: &Arc<Self>,
-        gate: NodeId,
-        claim: &ResumeClaim,
-    ) -> BoxFuture<'static, ClaimOutcome> {
-        let ResumeRequest { client, connection, received, .. } = claim.request;
-        let token = claim.request.token.clone().unwrap_or_default();
-        let dictionary = self.app.upgrade().map_or(0, |app| app.dictionary_fingerprint());
-        let frame = Claim {
-            id: 0,
-            resume_token: token.into(),
-            client,
-            connection,
-            received,
-            abilities: claim.abilities().to_bits().into(),
-            dictionary,
-            takes_claims: true,
-            takes_groups: true,
-        };
-        let (host, abilities, id) = (self.clone(), claim.abilities(), claim.token.session);
-        let is_here = |residence: &Residence| residence.moved_to().is_none();
-        let was_here = self.handovers.session_if(id, is_here).is_some();
-        Box::pin(async move {
-            let mut outcome = host.search(id, gate, frame.clone(), abilities).await;
-            if matches!(outcome, ClaimOutcome::Refused(_)) && !host.has_node(gate) {
-                outcome = host.ask_all(id, frame, abilities).await.unwrap_or(outcome);
-            }
-            if let ClaimOutcome::Refused(ending) = &outcome
-                && host.handovers.session_if(id, is_here).is_some()
-            {
-                outcome = match (ending.reason, was_here) {
-                    // Another page has the session here.
-                    (ResumeReason::Unknown, true) => ClaimOutcome::Refused(ResumeReason::Moved.into()),
-                    // An earlier attempt of this client has just brought it.
-                    (ResumeReason::Unknown | ResumeReason::GateLost, false) => ClaimOutcome::Busy,
-                    _ => outcome,
-                };
-            }
-            host.count_claim(gate, id, &outcome);
-            outcome
-        })
-    }
-
-    /// Asks `first` for a session, and then the gates to which the session has moved.
-    async fn search(
+    /// Asks all other gates for a session whose gate has left the cluster. The session may have moved, and the client has missed its new token.
+    async fn ask_all(
         &self,
+        host: &ClusterHost,
         id: SessionId,
-        first: NodeId,
         claim: Claim,
         abilities: ClientAbilities,
-    ) -> ClaimOutcome {
-        let mut search = Search::new(self.id(), first);
-        loop {
-            if self.handovers.session_if(id, Residence::is_departing).is_some() {
-                return ClaimOutcome::Busy;
-            }
-            let answer = timeout(CLAIM_TIMEOUT, self.ask(search.gate(), claim.clone())).await;
-            let (from, claimed) = match answer {
-                Ok(Some(answer)) => answer,
-                Err(_) if self.may_answer(search.gate()) => return ClaimOutcome::Busy,
-                _ => return ClaimOutcome::Refused(ResumeReason::GateLost.into()),
-            };
-            let Claimed { status, reason, node, state, kick, .. } = claimed;
-            let mut next = NodeId(node);
-            if next == self.id() {
-                // An earlier attempt of the client has brought the session here, and a later one may have taken it on.
-                next = self.gate_for(id, true).unwrap_or(next);
-            }
-            match (ClaimStatus::try_from(status), state) {
-                (Ok(ClaimStatus::Ok), Some(state)) => {
-                    return match Arrival::read(*state, from, abilities, &claim.resume_token) {
-                        Some(arrival) => ClaimOutcome::Granted(Box::new(arrival)),
-                        None => ClaimOutcome::Refused(ResumeReason::Invalid.into()),
-                    };
-                }
-                (Ok(ClaimStatus::Moved), _) if search.handle_moved(next) => {}
-                (Ok(ClaimStatus::Moved), _) if next == self.id() => {
-                    return ClaimOutcome::Refused(ResumeReason::Unknown.into());
-                }
-                (Ok(ClaimStatus::Moved | ClaimStatus::Busy), _) => return ClaimOutcome::Busy,
-                _ => {
-                    let reason = ResumeReason::parse(&reason).unwrap_or(ResumeReason::Unknown);
-                    return ClaimOutcome::Refused(Ending { reason, text: kick.into() });
-                }
-            }
-        }
-    }
-
-    /// Asks all other gates for a session whose gate has left the cluster. The session may have moved, and the client has missed its new token.
-    async fn ask_all(&self, id: SessionId, claim: Claim, abilities: ClientAbilities) -> Option<ClaimOutcome> {
+    ) -> Option<ClaimOutcome> {
         let ask = |(gate, _)| {
-            timeout(CLAIM_TIMEOUT, self.ask(gate, claim.clone())).map(move |answer| (gate, answer))
+            timeout(CLAIM_TIMEOUT, self.ask(host, gate, claim.clone())).map(move |answer| (gate, answer))
         };
-        let mut answers: FuturesUnordered<_> = self.other_gates().into_iter().map(ask).collect();
+        let mut answers: FuturesUnordered<_> = other_gates(host).into_iter().map(ask).collect();
         let (mut next, mut is_incomplete) = (None, false);
         while let Some((gate, answer)) = answers.next().await {
-            is_incomplete |= answer.is_err() && self.may_answer(gate);
+            is_incomplete |= answer.is_err() && may_answer(host, gate);
             let Ok(Some((from, Claimed { status, state, reason, kick, node, .. }))) = answer else {
                 continue;
             };
@@ -255,7 +161,7 @@ impl ClusterHost {
                     return Some(ClaimOutcome::Granted(Box::new(arrival)));
                 }
                 (Ok(ClaimStatus::Busy), _) => return Some(ClaimOutcome::Busy),
-                (Ok(ClaimStatus::Moved), _) if node != self.id().0 && self.has_node(NodeId(node)) => {
+                (Ok(ClaimStatus::Moved), _) if node != host.id().0 && host.has_node(NodeId(node)) => {
                     next = Some(NodeId(node));
                 }
                 (Ok(ClaimStatus::Refused), _) => {
@@ -271,45 +177,24 @@ impl ClusterHost {
         match next {
             _ if is_incomplete => Some(ClaimOutcome::Busy),
             // That gate may have answered just before the session arrived there.
-            Some(next) => Some(self.search(id, next, claim.clone(), abilities).await),
+            Some(next) => Some(search(host, id, next, claim.clone(), abilities).await),
             None => None,
         }
     }
 
-    /// Whether a gate that has not answered in time may only be busy: this one has a link to it, or opens the first one.
-    fn may_answer(&self, gate: NodeId) -> bool {
-        let peer = self.links().and_then(|links| links.peer(gate));
-        peer.is_some_and(|peer| match peer.outage() {
-            None => true,
-            Some(outage) => peer.links() == 0 && outage.cause.is_empty(),
-        })
-    }
-
     /// Sends a claim to a gate, and waits for the answer. `None` if the gate is not reached.
-    async fn ask(&self, gate: NodeId, claim: Claim) -> Option<(Arc<Peer>, Claimed)> {
-        let peer = self.links()?.connect(gate).await?;
-        let (id, answer) = self.handovers.claims.begin();
-        let request = OpenClaim { host: self, id };
+    async fn ask(&self, cluster: &ClusterHost, gate: NodeId, claim: Claim) -> Option<(Arc<Peer>, Claimed)> {
+        let peer = cluster.links()?.connect(gate).await?;
+        let (id, answer) = self.claims.begin();
+        let request = OpenClaim { host: cluster, id };
         peer.send(Claim { id, ..claim }).ok()?;
         let answer = answer.await.ok();
         drop(request);
         answer
     }
 
-    fn count_claim(&self, gate: NodeId, id: SessionId, outcome: &ClaimOutcome) {
-        let result = match outcome {
-            ClaimOutcome::Granted(_) => "ok",
-            ClaimOutcome::Busy => "busy",
-            ClaimOutcome::Refused(ending) => ending.reason.as_str(),
-        };
-        metrics::counter!("dunlin_claims_total", "result" => result).increment(1);
-        let (ClaimOutcome::Refused(_), Some(app)) = (outcome, self.app.upgrade()) else { return };
-        let gate = self.nodes().get(gate).map(|node| node.name.clone());
-        app.client_log.refused_claim(result, gate.as_deref(), id.get());
-    }
-
     /// Passes the claim of another gate to the shard of the session.
-    pub(super) fn handle_claim(&self, gate: &Arc<GateLink>, claim: &Claim) {
+    pub(super) fn handle_claim(&self, host: &ClusterHost, gate: &Arc<GateLink>, claim: &Claim) {
         let (link, id) = (gate.clone(), claim.id);
         // Without a link, the other gate has given up.
         let send = move |claimed| {
@@ -318,14 +203,14 @@ impl ClusterHost {
         let answer =
             ClaimAnswer { gate: gate.node(), takes_groups: claim.takes_groups, send: Some(Box::new(send)) };
         let token = token_of(&claim.resume_token);
-        let (Some(mut token), Some(app)) = (token, self.app.upgrade()) else {
+        let (Some(mut token), Some(app)) = (token, host.app.upgrade()) else {
             return answer.refuse(ResumeReason::Unknown);
         };
         if gate.queued_len() > LINK_QUEUE_LEN_MAX {
             return answer.refuse_for_now();
         }
-        let mut may_be_here = token.process == self.id().0;
-        if let Some(Entry { residence, agent, .. }) = self.handovers.sessions().get(&token.session) {
+        let mut may_be_here = token.process == host.id().0;
+        if let Some(Entry { residence, agent, .. }) = self.sessions().get(&token.session) {
             if let Some(to) = residence.moved_to() {
                 return answer.redirect(to);
             }
@@ -357,23 +242,24 @@ impl ClusterHost {
 
     /// The gate that has a session; `None` if it is this one. `is_valid`: the client's token is valid here.
     pub(crate) fn gate_for(&self, id: SessionId, is_valid: bool) -> Option<NodeId> {
-        self.handovers.sessions().get(&id)?.residence.gate_for(is_valid)
+        self.sessions().get(&id)?.residence.gate_for(is_valid)
     }
 
     /// Decides on the claim of another gate, whose client may have the session.
     pub(crate) fn decide_claim(
         &self,
+        host: &ClusterHost,
         claim: &GateClaim,
         session: &Session,
         shard: &Arc<ShardHandle>,
     ) -> ClaimDecision {
         let agent = AgentPlace::new(shard, claim.token.slot);
         let (may_start, decision) = {
-            let mut sessions = self.handovers.sessions();
+            let mut sessions = self.sessions();
             let entry = sessions.entry(session.id());
             let entry = entry.or_insert_with(|| Entry::new(session.clone(), Residence::default(), agent));
             let may_start = entry.residence.has_waiting_calls();
-            let decision = entry.residence.handle_claim(self.handovers.now(), claim.answer.gate);
+            let decision = entry.residence.handle_claim(self.now(), claim.answer.gate);
             if matches!(decision, Decision::Granted { .. }) {
                 entry.granted = Some(session.description());
             }
@@ -383,18 +269,138 @@ impl ClusterHost {
             Decision::Busy => ClaimDecision::Busy,
             Decision::Moved { to } => ClaimDecision::Moved(to),
             Decision::Granted { epoch, revoked } => {
-                self.handovers.transits.set_leaving(session.id(), claim.answer.takes_groups);
-                self.revoke(session.id(), revoked, None);
+                self.transits.set_leaving(session.id(), claim.answer.takes_groups);
+                revoke(host, session.id(), revoked, None);
                 ClaimDecision::Granted { epoch, may_start }
             }
         }
     }
+}
 
-    /// Whether a stopping gate can hand the session over: another gate is there, all nodes that know the session can follow it, and no part of it has to stay.
-    pub(crate) fn can_hand_over(&self, session: &Session) -> bool {
-        let has_taker = self.other_gates().iter().any(|(_, state)| *state == NodeState::Up);
-        has_taker && session.can_move() && !session.must_stay(true)
+/// Asks `first` for a session, and then the gates to which the session has moved.
+async fn search(
+    host: &ClusterHost,
+    id: SessionId,
+    first: NodeId,
+    claim: Claim,
+    abilities: ClientAbilities,
+) -> ClaimOutcome {
+    let mut search = Search::new(host.id(), first);
+    loop {
+        if host.handovers.session_if(id, Residence::is_departing).is_some() {
+            return ClaimOutcome::Busy;
+        }
+        let answer = timeout(CLAIM_TIMEOUT, host.handovers.ask(host, search.gate(), claim.clone())).await;
+        let (from, claimed) = match answer {
+            Ok(Some(answer)) => answer,
+            Err(_) if may_answer(host, search.gate()) => return ClaimOutcome::Busy,
+            _ => return ClaimOutcome::Refused(ResumeReason::GateLost.into()),
+        };
+        let Claimed { status, reason, node, state, kick, .. } = claimed;
+        let mut next = NodeId(node);
+        if next == host.id() {
+            // An earlier attempt of the client has brought the session here, and a later one may have taken it on.
+            next = host.handovers.gate_for(id, true).unwrap_or(next);
+        }
+        match (ClaimStatus::try_from(status), state) {
+            (Ok(ClaimStatus::Ok), Some(state)) => {
+                return match Arrival::read(*state, from, abilities, &claim.resume_token) {
+                    Some(arrival) => ClaimOutcome::Granted(Box::new(arrival)),
+                    None => ClaimOutcome::Refused(ResumeReason::Invalid.into()),
+                };
+            }
+            (Ok(ClaimStatus::Moved), _) if search.handle_moved(next) => {}
+            (Ok(ClaimStatus::Moved), _) if next == host.id() => {
+                return ClaimOutcome::Refused(ResumeReason::Unknown.into());
+            }
+            (Ok(ClaimStatus::Moved | ClaimStatus::Busy), _) => return ClaimOutcome::Busy,
+            _ => {
+                let reason = ResumeReason::parse(&reason).unwrap_or(ResumeReason::Unknown);
+                return ClaimOutcome::Refused(Ending { reason, text: kick.into() });
+            }
+        }
     }
+}
+
+/// The other gates whose sessions can move. One that drains still has sessions, but takes no more.
+fn other_gates(host: &ClusterHost) -> Vec<(NodeId, NodeState)> {
+    let is_gate = |node: &&NodeRecord| {
+        node.node_id() != host.id()
+            && node.state() != NodeState::Joining
+            && node.can(NodeRecord::MOVE)
+            && node.roles().any(|role| role == NodeRole::Gate)
+    };
+    host.nodes().iter().filter(is_gate).map(|node| (node.node_id(), node.state())).collect()
+}
+
+/// Claims the session of a client, from gate to gate.
+pub(crate) fn claim(
+    cluster: &Arc<ClusterHost>,
+    gate: NodeId,
+    claim: &ResumeClaim,
+) -> BoxFuture<'static, ClaimOutcome> {
+    let ResumeRequest { client, connection, received, .. } = claim.request;
+    let token = claim.request.token.clone().unwrap_or_default();
+    let dictionary = cluster.app.upgrade().map_or(0, |app| app.dictionary_fingerprint());
+    let frame = Claim {
+        id: 0,
+        resume_token: token.into(),
+        client,
+        connection,
+        received,
+        abilities: claim.abilities().to_bits().into(),
+        dictionary,
+        takes_claims: true,
+        takes_groups: true,
+    };
+    let (host, abilities, id) = (cluster.clone(), claim.abilities(), claim.token.session);
+    let is_here = |residence: &Residence| residence.moved_to().is_none();
+    let was_here = cluster.handovers.session_if(id, is_here).is_some();
+    Box::pin(async move {
+        let mut outcome = search(&host, id, gate, frame.clone(), abilities).await;
+        if matches!(outcome, ClaimOutcome::Refused(_)) && !host.has_node(gate) {
+            outcome = host.handovers.ask_all(&host, id, frame, abilities).await.unwrap_or(outcome);
+        }
+        if let ClaimOutcome::Refused(ending) = &outcome
+            && host.handovers.session_if(id, is_here).is_some()
+        {
+            outcome = match (ending.reason, was_here) {
+                // Another page has the session here.
+                (ResumeReason::Unknown, true) => ClaimOutcome::Refused(ResumeReason::Moved.into()),
+                // An earlier attempt of this client has just brought it.
+                (ResumeReason::Unknown | ResumeReason::GateLost, false) => ClaimOutcome::Busy,
+                _ => outcome,
+            };
+        }
+        count_claim(&host, gate, id, &outcome);
+        outcome
+    })
+}
+
+/// Whether a gate that has not answered in time may only be busy: this one has a link to it, or opens the first one.
+fn may_answer(host: &ClusterHost, gate: NodeId) -> bool {
+    let peer = host.links().and_then(|links| links.peer(gate));
+    let is_first =
+        |peer: &Peer| peer.links() == 0 && peer.outage().is_some_and(|outage| outage.cause.is_empty());
+    peer.is_some_and(|peer| peer.has_link() || is_first(&peer))
+}
+
+fn count_claim(host: &ClusterHost, gate: NodeId, id: SessionId, outcome: &ClaimOutcome) {
+    let result = match outcome {
+        ClaimOutcome::Granted(_) => "ok",
+        ClaimOutcome::Busy => "busy",
+        ClaimOutcome::Refused(ending) => ending.reason.as_str(),
+    };
+    metrics::counter!("dunlin_claims_total", "result" => result).increment(1);
+    let (ClaimOutcome::Refused(_), Some(app)) = (outcome, host.app.upgrade()) else { return };
+    let gate = host.nodes().get(gate).map(|node| node.name.clone());
+    app.client_log.refused_claim(result, gate.as_deref(), id.get());
+}
+
+/// Whether a stopping gate can hand the session over: another gate is there, all nodes that know the session can follow it, and no part of it has to stay.
+pub(crate) fn can_hand_over(host: &ClusterHost, session: &Session) -> bool {
+    let has_taker = other_gates(host).iter().any(|(_, state)| *state == NodeState::Up);
+    has_taker && session.can_move() && !session.must_stay(true)
 }
 
 /// A claim without an answer. Dropped, it is forgotten.

@@ -12,13 +12,14 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 
 use super::frames::confirmation;
-use super::{AgentPlace, Entry};
-use crate::cluster::ClusterHost;
+use super::groups::moving_groups;
+use super::{AgentPlace, Entry, add_copy, replace_copies, revoke};
 use crate::cluster::calls::convert::{ended, reason_of_text};
 use crate::cluster::calls::forward::lost;
 use crate::cluster::calls::gate_link::GateLink;
 use crate::cluster::downgrade::for_peer;
 use crate::cluster::rooms::RoomsHold;
+use crate::cluster::{ClusterHost, rooms};
 use crate::edge::MoveEvent;
 use crate::session::{CloseReason, Copies, RemoteGate as _, Session, SessionChange, SessionId};
 
@@ -66,7 +67,7 @@ impl Shell<'_> {
         };
         match step {
             Step::RepeatInstalled(gate) => drop(self.send(gate, Installed { session: id.get(), epoch })),
-            Step::EnterClaimedRooms => host.enter_rooms(session, &entry.claimed_rooms),
+            Step::EnterClaimedRooms => rooms::enter_rooms(host, session, &entry.claimed_rooms),
             Step::TakeOver => {
                 entry.claimed_rooms = Vec::new();
                 host.gates().values().for_each(|gate| gate.forget_session(id));
@@ -74,7 +75,7 @@ impl Shell<'_> {
             Step::Announce(mut nodes) => {
                 nodes.retain(|&(node, announcement)| {
                     let sent = self.send(node, rehome(Some(session.description()), announcement));
-                    sent.inspect(|peer| host.add_copy(session, peer)).is_some()
+                    sent.inspect(|peer| add_copy(host, session, peer)).is_some()
                 });
                 return Some(Event::Announced(nodes));
             }
@@ -89,7 +90,7 @@ impl Shell<'_> {
                 session.set_detour(None);
                 session.release_after_move();
             }
-            Step::SendRooms(gate) => host.send_rooms(session, &*self.gate(gate)?),
+            Step::SendRooms(gate) => rooms::send_rooms(host, session, &*self.gate(gate)?),
             Step::WakeAt(time) => host.handovers.timers.add(time, id),
         }
         None
@@ -101,10 +102,10 @@ impl Shell<'_> {
         match effect {
             Effect::Leave(gate) => self.leave(gate),
             Effect::SendDone(gate, nodes) => self.send_done(gate, &nodes),
-            Effect::Revoke(revoked) => host.revoke(id, Some(revoked), None),
+            Effect::Revoke(revoked) => revoke(host, id, Some(revoked), None),
             Effect::Discard => {
                 self.forget_login();
-                host.replace_copies(session, Copies::default());
+                replace_copies(host, session, Copies::default());
                 self.agent.send(MoveEvent::Revoked);
             }
             // It may have ended in the meantime.
@@ -141,7 +142,7 @@ impl Shell<'_> {
     }
 
     fn forget_login(&self) {
-        if let Some(logins) = self.host.logins() {
+        if let Some(logins) = self.host.logins.directory() {
             logins.forget(self.session.id());
         }
     }
@@ -161,7 +162,7 @@ impl Shell<'_> {
 
     fn send_done(&self, to: NodeId, nodes: &[NodeId]) {
         let Self { host, session, .. } = self;
-        let (groups, delivered) = host.handovers.transits.depart(session, &host.moving_groups(session, to));
+        let (groups, delivered) = host.handovers.transits.depart(session, &moving_groups(host, session, to));
         let (session, known_to) = (session.id().get(), nodes.iter().map(|node| node.0).collect());
         let done = Late { session, ends_ordered_call: true, known_to, groups, delivered, ..Late::default() };
         if let Some(gate) = self.gate(to) {
@@ -174,7 +175,7 @@ impl Shell<'_> {
         let holder =
             session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
         if let Some(peer) = holder.flatten() {
-            // A node that is not reached gets the list of existing sessions on its next link.
+            // A node whose link is lost ends all copies.
             peer.send(ended(session.id(), &CloseReason::GateLost, false)).ok();
         }
         session.forget_node(node);

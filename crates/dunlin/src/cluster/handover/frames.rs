@@ -11,6 +11,8 @@ use dunlin_wire::resume::{Kept, SentState};
 use dunlin_wire::{ClientAbilities, Millis};
 
 use super::claims::token_of;
+use super::groups::moving_groups;
+use crate::cluster::rooms;
 use crate::edge::MovedSession;
 use crate::service::{CallKind, QueuedCall};
 use crate::session::{Outbox, Queued, QueuedKind, Session, SessionId};
@@ -82,7 +84,7 @@ impl Departure<'_> {
             QueuedPacket { packet: queued.packet.clone(), coalesce_key, is_answer, number: 0 }
         };
         let cluster = session.app().cluster.get();
-        let groups = cluster.zip(groups_to).map(|(cluster, next)| cluster.moving_groups(session, next));
+        let groups = cluster.zip(groups_to).map(|(cluster, next)| moving_groups(cluster, session, next));
         SessionState {
             session: session.id().get(),
             epoch: self.epoch,
@@ -103,7 +105,7 @@ impl Departure<'_> {
             away_ms: moved.away_ms,
             age_ms: ms(session.age()),
             expires_ms: session.expires_ms(),
-            rooms: cluster.map(|cluster| cluster.rooms_of(session)).unwrap_or_default(),
+            rooms: cluster.map(|cluster| rooms::rooms_of(cluster, session)).unwrap_or_default(),
             groups: groups.iter().flatten().map(|group| group.name().to_owned()).collect(),
             sends_groups: groups_to.is_some(),
         }

@@ -15,6 +15,7 @@ use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use super::Handovers;
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::own::{self, Sent};
 use crate::context::printable;
@@ -39,59 +40,59 @@ pub(super) struct Splits {
     is_logged: AtomicBool,
 }
 
-impl ClusterHost {
-    /// The groups that a session takes with it to the gate `next`.
-    pub(super) fn moving_groups(&self, session: &Session, next: NodeId) -> Vec<Group> {
-        let (nodes, own) = (self.nodes(), self.record());
-        let lacks_service =
-            |next: &NodeRecord| own.iter().flat_map(|own| &own.services).any(|service| !next.has(service));
-        if nodes.get(next).is_some_and(lacks_service) {
-            return Vec::new();
-        }
-        let mut groups = session.named_groups();
-        groups.retain(|group| !group.is_keyed());
-        groups
-    }
-
+impl Handovers {
     /// The application has removed a session from a group of which it is not a member here. It may be about to bring the group from another gate.
     pub(crate) fn handle_absent_member(&self, session: &Session, group: &Group) {
-        self.handovers.transits.note_left(session.id(), group.name());
+        self.transits.note_left(session.id(), group.name());
     }
+}
 
-    /// The handler of a client's call broadcasts to a group. For some of these groups, other nodes are asked for members that miss the broadcast.
-    pub(crate) fn handle_broadcast(self: &Arc<Self>, group: &Group) {
-        let splits = &self.handovers.splits;
-        if !splits.is_logged.load(Ordering::Relaxed)
-            && splits.samples.admit().is_some()
-            && let Ok(runtime) = Handle::try_current()
+/// The groups that a session takes with it to the gate `next`.
+pub(super) fn moving_groups(host: &ClusterHost, session: &Session, next: NodeId) -> Vec<Group> {
+    let (nodes, own) = (host.nodes(), host.record());
+    let lacks_service =
+        |next: &NodeRecord| own.iter().flat_map(|own| &own.services).any(|service| !next.has(service));
+    if nodes.get(next).is_some_and(lacks_service) {
+        return Vec::new();
+    }
+    let mut groups = session.named_groups();
+    groups.retain(|group| !group.is_keyed());
+    groups
+}
+
+/// The handler of a client's call broadcasts to a group. For some of these groups, other nodes are asked for members that miss the broadcast.
+pub(crate) fn handle_broadcast(host: &Arc<ClusterHost>, group: &Group) {
+    let splits = &host.handovers.splits;
+    if !splits.is_logged.load(Ordering::Relaxed)
+        && splits.samples.admit().is_some()
+        && let Ok(runtime) = Handle::try_current()
+    {
+        runtime.spawn(look_for_split(host.clone(), group.name().to_owned()));
+    }
+}
+
+async fn look_for_split(host: Arc<ClusterHost>, name: String) {
+    // Keys leave a node that stops before their members do.
+    let is_up = |node: NodeId| host.nodes().get(node).is_some_and(|node| node.state() == NodeState::Up);
+    let peers = host.links().map(|links| links.peers()).unwrap_or_default();
+    for peer in peers.iter().filter(|peer| peer.record().can(GROUPS_FEATURE)) {
+        let call = frame::Call {
+            route: HAS_MEMBERS.to_owned(),
+            body: name.clone().into(),
+            ..frame::Call::default()
+        };
+        let answer = own::send(peer, call, Instant::now() + ANSWER_TIME).await;
+        if matches!(answer, Sent::Answered(Ok(reply)) if !reply.body().is_empty())
+            && is_up(host.id())
+            && is_up(peer.node_id())
+            && !host.handovers.splits.is_logged.swap(true, Ordering::Relaxed)
         {
-            runtime.spawn(self.clone().look_for_split(group.name().to_owned()));
-        }
-    }
-
-    async fn look_for_split(self: Arc<Self>, name: String) {
-        // Keys leave a node that stops before their members do.
-        let is_up = |node: NodeId| self.nodes().get(node).is_some_and(|node| node.state() == NodeState::Up);
-        let peers = self.links().map(|links| links.peers()).unwrap_or_default();
-        for peer in peers.iter().filter(|peer| peer.record().can(GROUPS_FEATURE)) {
-            let call = frame::Call {
-                route: HAS_MEMBERS.to_owned(),
-                body: name.clone().into(),
-                ..frame::Call::default()
-            };
-            let answer = own::send(peer, call, Instant::now() + ANSWER_TIME).await;
-            if matches!(answer, Sent::Answered(Ok(reply)) if !reply.body().is_empty())
-                && is_up(self.id())
-                && is_up(peer.node_id())
-                && !self.handovers.splits.is_logged.swap(true, Ordering::Relaxed)
-            {
-                tracing::warn!(
-                    group = %printable(name.as_bytes()),
-                    other_node = peer.record().name,
-                    "members of a group on another node miss the broadcasts of this one, because each node has its own group of that name; \
-                     use a room, `App::dispatch_by`, or `Clients::broadcast` of dunlin-reach"
-                );
-            }
+            tracing::warn!(
+                group = %printable(name.as_bytes()),
+                other_node = peer.record().name,
+                "members of a group on another node miss the broadcasts of this one, because each node has its own group of that name; \
+                 use a room, `App::dispatch_by`, or `Clients::broadcast` of dunlin-reach"
+            );
         }
     }
 }

@@ -21,18 +21,16 @@ use crate::session::{RemoteGate as _, Session, SessionId};
 /// Nodes of which a gate remembers that they have stopped in order: more than stop while one session moves.
 const STOPPED_MAX: usize = 64;
 
-pub(in crate::cluster) struct HandoverSubsystem;
-
-impl Subsystem for HandoverSubsystem {
+impl Subsystem for Handovers {
     fn begin(&self, host: &Arc<ClusterHost>) {
         if let Some(links) = host.links() {
-            links.spawn(host.handovers.timers.clone().run(Arc::downgrade(host)));
+            links.spawn(self.timers.clone().run(Arc::downgrade(host)));
         }
     }
 
-    fn finish<'a>(&self, host: &'a ClusterHost) -> Option<BoxFuture<'a, ()>> {
+    fn finish<'a>(&'a self, host: &'a ClusterHost) -> Option<BoxFuture<'a, ()>> {
         Some(Box::pin(async {
-            timeout(PASS_TIMEOUT * host.slowness, departures(&host.handovers)).await.unwrap_or_default();
+            timeout(PASS_TIMEOUT * host.waits.slowness, departures(self)).await.unwrap_or_default();
         }))
     }
 
@@ -52,15 +50,14 @@ impl Subsystem for HandoverSubsystem {
         let node = peer.node_id();
         handle_all(host, &Event::Lost(node));
         if loss == Loss::Stopped {
-            let mut stopped = host.handovers.stopped();
+            let mut stopped = self.stopped();
             stopped.truncate(STOPPED_MAX - 1);
             stopped.push_front(node);
         }
-        let unannounced = host.handovers.sessions_if(&|residence| residence.is_unannounced(node));
+        let unannounced = self.sessions_if(&|residence| residence.is_unannounced(node));
         let damage = match loss {
             Loss::Stopped => Damage::Stopped,
             _ if peer.record().services.is_empty() => return unannounced,
-            Loss::Frames => Damage::Pushes,
             _ => Damage::Copies,
         };
         handle_all(host, &Event::Damaged(node, damage));
@@ -77,7 +74,7 @@ impl Subsystem for HandoverSubsystem {
 
     fn handle_frame(&self, host: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said> {
         match (sender, said) {
-            (Sender::Gate(gate), Said::Claim(claim)) => host.handle_claim(gate, &claim),
+            (Sender::Gate(gate), Said::Claim(claim)) => self.handle_claim(host, gate, &claim),
             (Sender::Gate(gate), Said::Installed(Installed { session, epoch })) => {
                 handle_from(host, Some(gate), SessionId::of(session), Event::Installed(gate.node(), epoch));
             }
@@ -88,7 +85,7 @@ impl Subsystem for HandoverSubsystem {
                 }
             }
             (Sender::Peer(peer), Said::Claimed(claimed)) => {
-                host.handovers.claims.finish(claimed.id, (peer.clone(), claimed));
+                self.claims.finish(claimed.id, (peer.clone(), claimed));
             }
             (Sender::Peer(peer), Said::Late(late)) => handle_late(host, peer.node_id(), &late),
             (Sender::Peer(peer), Said::Revoke(Revoke { session, epoch, reason })) => {
@@ -102,29 +99,29 @@ impl Subsystem for HandoverSubsystem {
 
     fn handle_session(&self, host: &ClusterHost, session: &Session, event: SessionEvent<'_>) {
         match event {
-            SessionEvent::Ended(reason) => host.end_handover(session, reason),
+            SessionEvent::Ended(reason) => self.end_handover(host, session, reason),
             SessionEvent::GapRelayed(node) => handle(host, session.id(), Event::GapReported(node)),
             SessionEvent::RoomsReleased => handle(host, session.id(), Event::RoomsReleased),
         }
     }
 
     fn session_for_call(&self, host: &ClusterHost, gate: &Arc<GateLink>, id: SessionId) -> Option<Session> {
-        let session = host.handovers.session_if(id, |_| true).filter(|session| !session.is_closed())?;
+        let session = self.session_if(id, |_| true).filter(|session| !session.is_closed())?;
         handle_from(host, Some(gate), id, Event::Called(gate.node()));
         Some(session)
     }
 
-    fn departed_session(&self, host: &ClusterHost, id: SessionId) -> Option<Session> {
-        host.handovers.session_if(id, |residence| residence.moved_to().is_some())
+    fn departed_session(&self, _: &ClusterHost, id: SessionId) -> Option<Session> {
+        self.session_if(id, |residence| residence.moved_to().is_some())
     }
 
-    fn keeps_rooms_of(&self, host: &ClusterHost, session: &Session) -> bool {
-        let draining = host.handovers.session_if(session.id(), |residence| !residence.may_claim());
+    fn keeps_rooms_of(&self, _: &ClusterHost, session: &Session) -> bool {
+        let draining = self.session_if(session.id(), |residence| !residence.may_claim());
         draining.is_some_and(|draining| draining.is_same(session))
     }
 
-    fn drops_pushes(&self, host: &ClusterHost, id: SessionId, from: NodeId) -> bool {
-        host.handovers.session_if(id, |residence| residence.drops_pushes_of(from)).is_some()
+    fn drops_pushes(&self, _: &ClusterHost, id: SessionId, from: NodeId) -> bool {
+        self.session_if(id, |residence| residence.drops_pushes_of(from)).is_some()
     }
 
     fn built_in_route(&self, router: &Router, route: &str) -> Option<Arc<RouteEntry>> {

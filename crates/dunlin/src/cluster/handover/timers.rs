@@ -40,7 +40,8 @@ impl Timers {
             while let Some(id) = self.take_due(host.handovers.now()) {
                 handle(&host, id, Event::Timer);
             }
-            let next = self.deadlines().first().map(|(time, _)| host.handovers.began + *time * host.slowness);
+            let next =
+                self.deadlines().first().map(|(time, _)| host.handovers.began + *time * host.waits.slowness);
             drop(host);
             match next {
                 Some(next) => timeout_at(next, self.added.notified()).await.unwrap_or_default(),

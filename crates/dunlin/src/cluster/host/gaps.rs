@@ -20,8 +20,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::ClusterHost;
 use crate::cluster::calls::gate_link::GateLink;
+use crate::cluster::rooms;
 use crate::cluster::rooms::lose_rooms;
-use crate::cluster::subsystem::{SUBSYSTEMS, SessionEvent};
+use crate::cluster::subsystem::SessionEvent;
 use crate::event::{Event, SessionGap};
 use crate::room::RoomLost;
 use crate::session::{CloseReason, Outgoing, Session, SessionId};
@@ -41,9 +42,9 @@ pub(in crate::cluster) fn notify(session: &Session, event: &impl Event) {
 impl ClusterHost {
     /// Notifies a session that pushes of a node may be missing, or those of any node. It stays a member of its rooms.
     pub(in crate::cluster) fn report_missed(&self, session: &Session, node: Option<NodeId>) {
-        let _hold = Self::hold_rooms(session);
+        let _hold = rooms::hold_rooms(session);
         if !self.pass_gap_on(session, node.unwrap_or_else(|| self.id()), false) {
-            let rooms = self.rooms_of(session).into_iter();
+            let rooms = rooms::rooms_of(self, session).into_iter();
             for room in rooms.filter(|room| node.is_none_or(|node| node.0 == room.from)) {
                 notify(session, &RoomLost::new(&room.service, &room.key));
             }
@@ -60,7 +61,7 @@ impl ClusterHost {
     ) {
         let mut here = Vec::new();
         for session in sessions {
-            let _hold = Self::hold_rooms(session);
+            let _hold = rooms::hold_rooms(session);
             session.outdate_copy(node);
             if !self.pass_gap_on(session, node, true) {
                 lose_rooms(session, |stay| stay.host() == Some(node));
@@ -81,7 +82,7 @@ impl ClusterHost {
 
     /// Sends a gap to the gate to which a session has moved. Returns `false` if this gate still has the session's rooms.
     fn pass_gap_on(&self, session: &Session, from: NodeId, is_state_lost: bool) -> bool {
-        let Some(gate) = self.gate_after_move(session) else { return false };
+        let Some(gate) = rooms::gate_after_move(self, session) else { return false };
         // A gate that loses this link notifies the session for that reason.
         gate.send(Gap { sessions: vec![session.id().get()], is_state_lost, from: from.0 }).ok();
         true
@@ -91,7 +92,10 @@ impl ClusterHost {
     fn run_lost_hooks(&self, sessions: &[Session], node: NodeId, record: Option<&NodeRecord>) {
         let Some(app) = self.app.upgrade().filter(|app| !app.hooks.on_lost.is_empty()) else { return };
         let has_rooms = |service: &str| {
-            record.map_or_else(|| self.has_rooms(service), |record| record.room_service(service).is_some())
+            record.map_or_else(
+                || rooms::has_rooms(self, service),
+                |record| record.room_service(service).is_some(),
+            )
         };
         let mut lost = Vec::new();
         for session in sessions {
@@ -126,11 +130,11 @@ impl ClusterHost {
     pub(super) fn handle_loss(&self, peer: &Peer, loss: Loss) {
         let (node, record) = (peer.node_id(), peer.record());
         let others: Vec<Session> =
-            SUBSYSTEMS.iter().flat_map(|subsystem| subsystem.handle_loss(self, peer, loss)).collect();
+            self.subsystems().flat_map(|subsystem| subsystem.handle_loss(self, peer, loss)).collect();
         let ids: Vec<SessionId> = self.copied.known_to(node).into_iter().map(SessionId::of).collect();
         let mut sessions = self.copied.get_all(&ids);
         // Their next gates have links of their own to the node.
-        sessions.retain(|session| self.gate_after_move(session).is_none());
+        sessions.retain(|session| rooms::gate_after_move(self, session).is_none());
         sessions.extend(others);
         if record.services.is_empty() {
             // An earlier gate of these sessions, with nothing of them.
@@ -138,7 +142,6 @@ impl ClusterHost {
         }
         let mut notified = sessions.len();
         match loss {
-            Loss::Frames => sessions.iter().for_each(|session| self.report_missed(session, Some(node))),
             // The node has named the sessions that lose anything else.
             Loss::Stopped => {
                 sessions.iter().for_each(|session| lose_rooms(session, |stay| stay.host() == Some(node)));
@@ -146,10 +149,8 @@ impl ClusterHost {
             }
             _ => self.report_state_lost(&sessions, node, Some(&record)),
         }
-        if loss != Loss::Frames {
-            self.copied.forget_node(node);
-        }
-        SUBSYSTEMS.iter().for_each(|subsystem| subsystem.handle_loss_reported(self, node));
+        self.copied.forget_node(node);
+        self.subsystems().for_each(|subsystem| subsystem.handle_loss_reported(self, node));
         if loss != Loss::Stopped {
             notified += self.report_to_users(&record, &sessions);
             if notified > 0 {
@@ -160,7 +161,7 @@ impl ClusterHost {
 
     /// Notifies the sessions for whose users a lost node may have had pushes, except those in `notified`. Returns their number.
     fn report_to_users(&self, owner: &NodeRecord, notified: &[Session]) -> usize {
-        let logins = self.logins().filter(|_| owner.can(NodeRecord::OWNER));
+        let logins = self.logins.directory().filter(|_| owner.can(NodeRecord::OWNER));
         let (Some(app), Some(logins)) = (self.app.upgrade(), logins) else { return 0 };
         // Other nodes have taken over its users, and the directory no longer shows which ones they were.
         let is_replaced = owner.state() == NodeState::Up && !self.has_node(owner.node_id());

@@ -1,5 +1,5 @@
-//! Pushes that reach the clients of other nodes by calls, such as broadcasts to a group on all nodes. Calls are not replayed, so a node that may have missed
-//! one gets a notice for the same clients instead.
+//! Pushes that reach the clients of other nodes by calls, such as broadcasts to a group on all nodes. A node that may have missed one,
+//! because its link was lost or it was absent, gets a notice for the same clients instead.
 //!
 //! Invariant: the notice leaves before later pushes to that node, and is repeated until it is answered or the node has left the cluster. A node whose record
 //! has expired gets no pushes, so it gets notices when it returns.
@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_cluster::{Peer, frame};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::NodeRecord;
+use dunlin_registry::nodes::{NodeRecord, NodeState};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
@@ -50,12 +50,12 @@ impl Notices {
     }
 
     /// Keeps notices for a node from now on.
-    pub(super) fn add_node(&self, peer: &Peer) {
+    fn add_node(&self, peer: &Peer) {
         let recipient = || Recipient { record: peer.record(), notices: BTreeSet::new(), is_awaited: false };
         self.lock().entry(peer.node_id()).or_insert_with(recipient);
     }
 
-    pub(super) fn remove_node(&self, node: NodeId) {
+    fn remove_node(&self, node: NodeId) {
         self.lock().remove(&node);
     }
 
@@ -76,7 +76,7 @@ impl Notices {
     }
 
     /// Sends the notices for a node, as far as its link takes them.
-    pub(super) fn send(&self, peer: &Arc<Peer>) {
+    fn send(&self, peer: &Arc<Peer>) {
         let node = peer.node_id();
         let mut by_node = self.lock();
         let Some(Recipient { notices, .. }) = by_node.get_mut(&node) else { return };
@@ -95,17 +95,27 @@ impl Notices {
             });
         }
     }
-}
 
-impl ClusterHost {
+    pub(super) fn handle_link(&self, host: &ClusterHost, peer: &Peer) {
+        self.add_node(peer);
+        host.links().and_then(|links| links.peer(peer.node_id())).iter().for_each(|peer| self.send(peer));
+    }
+
+    pub(super) fn handle_leave(&self, host: &ClusterHost, peer: &Peer) {
+        if peer.record().state() == NodeState::Up {
+            self.await_return(host, peer.node_id());
+        } else {
+            self.remove_node(peer.node_id());
+        }
+    }
+
     /// A node is missing from the registry: it gets its notices when it returns, or is forgotten.
-    pub(super) fn await_return(&self, node: NodeId) {
+    fn await_return(&self, host: &ClusterHost, node: NodeId) {
         let is_first = |recipient: &mut Recipient| !std::mem::replace(&mut recipient.is_awaited, true);
-        let Some(links) = self.links().filter(|_| self.notices.lock().get_mut(&node).is_some_and(is_first))
-        else {
+        let Some(links) = host.links().filter(|_| self.lock().get_mut(&node).is_some_and(is_first)) else {
             return;
         };
-        let (app, notices, mut nodes) = (self.app.clone(), self.notices.clone(), links.subscribe());
+        let (app, notices, mut nodes) = (host.app.clone(), self.clone(), links.subscribe());
         links.spawn(async move {
             let returning = async {
                 nodes.wait_for(|nodes| nodes.get(node).is_some()).await.ok()?;
@@ -152,7 +162,7 @@ impl Cluster {
         for node in cluster.notices.absent(service_name(route), &peers) {
             if let Some(notice) = notice() {
                 cluster.notices.add(node, (route.to_owned(), notice));
-                cluster.await_return(node);
+                cluster.notices.await_return(cluster, node);
             }
         }
         let mut pushes = Vec::new();

@@ -70,30 +70,28 @@ impl GateLink {
     }
 }
 
-impl ClusterHost {
-    /// Logs a session of this gate in for a handler on another node, and sends the result.
-    pub(in crate::cluster) fn handle_bind(&self, peer: &Arc<Peer>, bind: Bind) {
-        let (session, peer) = (self.session(SessionId::of(bind.session)), peer.clone());
-        tokio::spawn(async move {
-            let bound = match session {
-                Some(session) => session.bind(bind.uid).await,
-                None => Err(BindError::Closed),
-            };
-            let mut result = BindResult { id: bind.id, ..BindResult::default() };
-            let status = match bound {
-                Ok(()) => BindStatus::Ok,
-                Err(BindError::Replaced) => BindStatus::Replaced,
-                Err(BindError::Closed) => BindStatus::Closed,
-                Err(BindError::AlreadyBound { uid }) => {
-                    result.uid = uid.to_string();
-                    BindStatus::AlreadyBound
-                }
-                Err(BindError::TooLong | BindError::Empty) => BindStatus::TooLong,
-                Err(BindError::Unavailable) => BindStatus::Unavailable,
-            };
-            result.status = status.into();
-            // If the link has ended, the handler has got an error already.
-            peer.send(result).ok();
-        });
-    }
+/// Logs a session of this gate in for a handler on another node, and sends the result.
+pub(in crate::cluster) fn handle_bind(host: &ClusterHost, peer: &Arc<Peer>, bind: Bind) {
+    let (session, peer) = (host.session(SessionId::of(bind.session)), peer.clone());
+    tokio::spawn(async move {
+        let bound = match session {
+            Some(session) => session.bind(bind.uid).await,
+            None => Err(BindError::Closed),
+        };
+        let mut result = BindResult { id: bind.id, ..BindResult::default() };
+        let status = match bound {
+            Ok(()) => BindStatus::Ok,
+            Err(BindError::Replaced) => BindStatus::Replaced,
+            Err(BindError::Closed) => BindStatus::Closed,
+            Err(BindError::AlreadyBound { uid }) => {
+                result.uid = uid.to_string();
+                BindStatus::AlreadyBound
+            }
+            Err(BindError::TooLong | BindError::Empty) => BindStatus::TooLong,
+            Err(BindError::Unavailable) => BindStatus::Unavailable,
+        };
+        result.status = status.into();
+        // If the link has ended, the handler has got an error already.
+        peer.send(result).ok();
+    });
 }

@@ -11,6 +11,7 @@ use dunlin_ids::NodeId;
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 
+use super::UserLogins;
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::own::{self, Sent};
 use crate::cluster::calls::{convert, forward};
@@ -30,10 +31,15 @@ const TIME_MAX: Duration = Duration::from_secs(3);
 /// Time between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-impl ClusterHost {
+impl UserLogins {
     /// Reaches the sessions of a user on all gates.
-    pub(super) async fn reach_sessions(&self, uid: &str, action: UserAction<'_>) -> Result<ReachedUser> {
-        let (Some(app), Some(logins)) = (self.app.upgrade(), self.logins()) else {
+    pub(super) async fn reach_sessions(
+        &self,
+        host: &ClusterHost,
+        uid: &str,
+        action: UserAction<'_>,
+    ) -> Result<ReachedUser> {
+        let (Some(app), Some(logins)) = (host.app.upgrade(), self.directory()) else {
             return Err(Error::unavailable("the node is stopping"));
         };
         let mut request = ToUser { uid: uid.to_owned(), ..ToUser::default() };
@@ -42,9 +48,9 @@ impl ClusterHost {
             UserAction::Push(content) => request.push = Some(convert::push(content, Vec::new())),
             UserAction::Kick(reason) => request.kick = Some(reason.to_owned()),
         }
-        let result = self.reach(&app, &logins, &request).await?;
+        let result = reach(host, &app, &logins, &request).await?;
         let missing = match &request.kick {
-            Some(reason) => Box::pin(self.complete_kick(uid, reason)).await,
+            Some(reason) => Box::pin(host.kicks.complete_kick(host, uid, reason)).await,
             None => Vec::new(),
         };
         Ok(ReachedUser {
@@ -53,98 +59,107 @@ impl ClusterHost {
             refused: usize::try_from(result.refused).unwrap_or(usize::MAX),
         })
     }
+}
 
-    async fn reach(
-        &self,
-        app: &Arc<AppContext>,
-        logins: &LoginDirectory,
-        request: &ToUser,
-    ) -> Result<ToUserResult> {
-        let deadline = Instant::now() + TIME_MAX;
-        let uid: Arc<str> = request.uid.as_str().into();
-        loop {
-            match logins.locate(&uid) {
-                Located::Here(places) => return self.reach_all(app, &places, request),
-                Located::At(node) => {
-                    if let Some(result) = self.ask_owner(node, request, deadline).await? {
-                        return Ok(result);
-                    }
+async fn reach(
+    host: &ClusterHost,
+    app: &Arc<AppContext>,
+    logins: &LoginDirectory,
+    request: &ToUser,
+) -> Result<ToUserResult> {
+    let deadline = Instant::now() + TIME_MAX;
+    let uid: Arc<str> = request.uid.as_str().into();
+    loop {
+        match logins.locate(&uid) {
+            Located::Here(places) => return reach_all(host, app, &places, request),
+            Located::At(node) => {
+                if let Some(result) = ask_owner(host, node, request, deadline).await? {
+                    return Ok(result);
                 }
-                Located::Nowhere => {}
             }
-            if Instant::now() >= deadline {
-                return Err(Error::unavailable("no node that decides on the user's logins can be reached"));
-            }
-            sleep(PAUSE).await;
+            Located::Nowhere => {}
         }
+        if Instant::now() >= deadline {
+            return Err(Error::unavailable("no node that decides on the user's logins can be reached"));
+        }
+        sleep(PAUSE).await;
     }
+}
 
-    /// Asks the node that decides on the user's logins. `None` if it cannot be reached, or does not decide any more.
-    async fn ask_owner(
-        &self,
-        node: NodeId,
-        request: &ToUser,
-        deadline: Instant,
-    ) -> Result<Option<ToUserResult>> {
-        let Some(peer) = self.links().and_then(|links| links.peer(node)) else { return Ok(None) };
-        let call = frame::Call {
-            route: REACH_USER.to_owned(),
-            body: request.encode_to_vec().into(),
-            ..frame::Call::default()
+/// Asks the node that decides on the user's logins. `None` if it cannot be reached, or does not decide any more.
+async fn ask_owner(
+    host: &ClusterHost,
+    node: NodeId,
+    request: &ToUser,
+    deadline: Instant,
+) -> Result<Option<ToUserResult>> {
+    let Some(peer) = host.links().and_then(|links| links.peer(node)) else { return Ok(None) };
+    let call = frame::Call {
+        route: REACH_USER.to_owned(),
+        body: request.encode_to_vec().into(),
+        ..frame::Call::default()
+    };
+    let reply = match own::send(&peer, call, deadline).await {
+        Sent::Answered(result) => result?,
+        Sent::Lost => return Err(forward::lost()),
+        Sent::Unreachable => return Ok(None),
+    };
+    let result = ToUserResult::decode(reply.into_body())
+        .map_err(|error| Error::internal("malformed answer of a node").with_cause(error))?;
+    Ok(Some(result).filter(|result| result.is_owner))
+}
+
+/// Answers another node that reaches the sessions of a user.
+pub(in crate::cluster) fn answer_reach(
+    host: &ClusterHost,
+    logins: &LoginDirectory,
+    body: Bytes,
+) -> Result<Reply> {
+    let app = host.app.upgrade().ok_or_else(|| Error::unavailable("the node is stopping"))?;
+    let request = ToUser::decode(body).map_err(|error| Error::bad_request(error.to_string()))?;
+    let result = match logins.locate(&request.uid.as_str().into()) {
+        Located::Here(places) => reach_all(host, &app, &places, &request)?,
+        Located::At(_) | Located::Nowhere => ToUserResult::default(),
+    };
+    Ok(Reply::raw(result.encode_to_vec()))
+}
+
+fn reach_all(
+    host: &ClusterHost,
+    app: &AppContext,
+    places: &[Place],
+    request: &ToUser,
+) -> Result<ToUserResult> {
+    let mut by_gate: BTreeMap<NodeId, Vec<SessionId>> = BTreeMap::new();
+    for Place { gate, session } in places {
+        by_gate.entry(*gate).or_default().push(*session);
+    }
+    let mut refused = 0;
+    for (gate, sessions) in by_gate {
+        refused += if gate == host.id() {
+            let sessions: Vec<Session> = sessions.iter().filter_map(|id| host.session(*id)).collect();
+            reach_here(app, &sessions, request)?
+        } else {
+            reach_gate(host, gate, &sessions, request)
         };
-        let reply = match own::send(&peer, call, deadline).await {
-            Sent::Answered(result) => result?,
-            Sent::Lost => return Err(forward::lost()),
-            Sent::Unreachable => return Ok(None),
-        };
-        let result = ToUserResult::decode(reply.into_body())
-            .map_err(|error| Error::internal("malformed answer of a node").with_cause(error))?;
-        Ok(Some(result).filter(|result| result.is_owner))
     }
+    let sessions = places.iter().map(|place| place.session.get()).collect();
+    Ok(ToUserResult { is_owner: true, sessions, refused: u32::try_from(refused).unwrap_or(u32::MAX) })
+}
 
-    /// Answers another node that reaches the sessions of a user.
-    pub(in crate::cluster) fn answer_reach(&self, logins: &LoginDirectory, body: Bytes) -> Result<Reply> {
-        let app = self.app.upgrade().ok_or_else(|| Error::unavailable("the node is stopping"))?;
-        let request = ToUser::decode(body).map_err(|error| Error::bad_request(error.to_string()))?;
-        let result = match logins.locate(&request.uid.as_str().into()) {
-            Located::Here(places) => self.reach_all(&app, &places, &request)?,
-            Located::At(_) | Located::Nowhere => ToUserResult::default(),
-        };
-        Ok(Reply::raw(result.encode_to_vec()))
-    }
-
-    fn reach_all(&self, app: &AppContext, places: &[Place], request: &ToUser) -> Result<ToUserResult> {
-        let mut by_gate: BTreeMap<NodeId, Vec<SessionId>> = BTreeMap::new();
-        for Place { gate, session } in places {
-            by_gate.entry(*gate).or_default().push(*session);
+/// Reaches sessions of another gate. Returns how many did not get the push.
+fn reach_gate(host: &ClusterHost, gate: NodeId, sessions: &[SessionId], request: &ToUser) -> usize {
+    let Some(gate) = host.gate(gate) else { return sessions.len() };
+    if let Some(reason) = &request.kick {
+        let reason = CloseReason::Kicked { reason: reason.clone() };
+        for session in sessions {
+            gate.request_end(*session, &reason);
         }
-        let mut refused = 0;
-        for (gate, sessions) in by_gate {
-            refused += if gate == self.id() {
-                let sessions: Vec<Session> = sessions.iter().filter_map(|id| self.session(*id)).collect();
-                reach_here(app, &sessions, request)?
-            } else {
-                self.reach_gate(gate, &sessions, request)
-            };
-        }
-        let sessions = places.iter().map(|place| place.session.get()).collect();
-        Ok(ToUserResult { is_owner: true, sessions, refused: u32::try_from(refused).unwrap_or(u32::MAX) })
     }
-
-    /// Reaches sessions of another gate. Returns how many did not get the push.
-    fn reach_gate(&self, gate: NodeId, sessions: &[SessionId], request: &ToUser) -> usize {
-        let Some(gate) = self.gate(gate) else { return sessions.len() };
-        if let Some(reason) = &request.kick {
-            let reason = CloseReason::Kicked { reason: reason.clone() };
-            for session in sessions {
-                gate.request_end(*session, &reason);
-            }
-        }
-        let Some(push) = &request.push else { return 0 };
-        let ids = sessions.iter().map(|session| session.get()).collect();
-        let sent = gate.send(Push { sessions: ids, ..push.clone() });
-        if sent.is_ok() { 0 } else { sessions.len() }
-    }
+    let Some(push) = &request.push else { return 0 };
+    let ids = sessions.iter().map(|session| session.get()).collect();
+    let sent = gate.send(Push { sessions: ids, ..push.clone() });
+    if sent.is_ok() { 0 } else { sessions.len() }
 }
 
 /// Reaches sessions of this gate. Returns how many did not take the push.

@@ -5,15 +5,19 @@
 //! passes the call on, and the session's pushes and its end with it.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_cluster::{Peer, SendError, frame};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeState;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
+use super::Rooms;
+use super::routing::routes_calls_of;
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::convert;
+use crate::cluster::calls::delivery::Delivery;
 use crate::cluster::calls::forward::{self, count_forwarded};
 use crate::cluster::calls::own::{self, Sent};
 use crate::cluster::calls::target::Target;
@@ -26,6 +30,10 @@ use crate::session::{Home, Session};
 
 /// Nodes that a call may be sent to, one after another, because its room moves or ends at the same time.
 const HOPS_MAX: usize = 8;
+
+/// Pause before a room is searched once more because its host is lost. The owner notices that loss at about
+/// the same time, and then waits for the host's return or removal.
+const SEARCH_PAUSE: Duration = Duration::from_millis(100);
 
 /// Marks the session of a call that a node has made itself: the node takes the address of a room as the answer.
 #[derive(Debug, Clone, Copy)]
@@ -43,7 +51,9 @@ pub(in crate::cluster) fn distribute(router: Router, cluster: &Weak<ClusterHost>
                 let (cluster, here) = (cluster.upgrade(), here.clone());
                 async move {
                     match cluster {
-                        Some(cluster) => cluster.call_room(call, Some(here), names_room).await,
+                        Some(cluster) => {
+                            Delivery::of(&call).check(call_room(cluster, call, Some(here), names_room).await)
+                        }
                         None => here.function.call(call).await,
                     }
                 }
@@ -67,190 +77,207 @@ pub(in crate::cluster) fn forward_fn(cluster: &Arc<ClusterHost>, names_room: boo
         let cluster = cluster.upgrade();
         async move {
             let cluster = cluster.ok_or_else(|| Error::unavailable("the node is stopping"))?;
-            cluster.call_room(call, None, names_room).await
+            Delivery::of(&call).check(call_room(cluster, call, None, names_room).await)
         }
     })
 }
 
-impl ClusterHost {
-    /// Runs a call of a session on the node that has its room. `here` is the route of this node, if it has the service.
-    async fn call_room(
-        self: Arc<Self>,
-        mut call: Call,
-        here: Option<Here>,
-        names_room: bool,
-    ) -> Result<Reply> {
-        call.take_announcement(names_room);
-        let service = service_name(call.route());
-        let key = synced_room(&call);
-        let stay = with_session_rooms(call.session(), |rooms| {
-            rooms.find(service, key.as_deref()).or_else(|| rooms.room_of(service))?.host()
-        });
-        let mut node = match (stay.flatten(), &here) {
-            (Some(host), _) if !names_room => {
-                self.next_addresses.wait_for_step(call.session().id());
-                host
-            }
-            (_, Some(_)) => self.id(),
-            // It has passed no layers, so only that of a member goes to another node.
-            (None, None) if call.entry().is_ack() => return Ok(Reply::empty()),
-            (_, None) => match self.expired_host(call.session(), service) {
-                Some(host) => host,
-                None => self.any_node(&call)?,
-            },
-        };
-        let is_of_node = matches!(*call.session().home(), Home::NoClient(_));
-        for _ in 0..HOPS_MAX {
-            let reply = match &here {
-                // Such a call is for a room of this node, or for none.
-                Some(here) if node == self.id() && !names_room && !here.may_move && !is_of_node => {
-                    return here.function.clone().call(call).await;
-                }
-                Some(here) if node == self.id() => here.function.clone().call(call.again()).await?,
-                // The room has moved. Passed on, the call would arrive there before its session.
-                _ if self.takes_address(call.session()) => return Ok(Reply::address(node)),
-                _ => self.call_host(&call, node).await?,
-            };
-            let Some(host) = reply.host() else { return Ok(reply) };
-            self.next_addresses.wait_for_step(call.session().id());
-            if self.takes_address(call.session()) {
-                return Ok(reply);
-            }
-            node = host;
-        }
-        Err(room_refusal::moved())
-    }
-
-    /// Sends a call of a session to a node, and waits for the answer.
-    async fn call_host(&self, call: &Call, node: NodeId) -> Result<Reply> {
-        let session = call.session();
-        let peer = self.reached_by(session, node)?;
-        count_forwarded(call);
-        if let Home::Gate(_) = &*session.home() {
-            let labels = [("service", service_name(call.route()).to_owned())];
-            metrics::counter!("dunlin_room_calls_relayed_total", &labels).increment(1);
-        }
-        if let Home::NoClient(app) = &*session.home() {
-            let room = match session.get::<RoomAddress>() {
-                Some(RoomAddress::Key(key)) => Bytes::copy_from_slice(key.as_bytes()),
-                Some(RoomAddress::Room(room)) => Bytes::copy_from_slice(room.key().as_bytes()),
-                None => Bytes::new(),
-            };
-            let (route, body) = (call.route().to_owned(), call.body().clone());
-            let frame = frame::Call { route, body, room, ..frame::Call::default() };
-            return send_own(&peer, frame, Instant::now() + app.gate.request_timeout).await;
-        }
-        match self.send(call, &peer, true)? {
-            Ok(answering) => convert::result(answering.await.map_err(|_| forward::lost())?),
-            Err(SendError::Unreachable) => Err(room_refusal::lost()),
-            Err(_) => Err(forward::overloaded()),
-        }
-    }
-
+impl Rooms {
     /// Calls a route of a service with rooms for the application.
     pub(in crate::cluster) async fn call_own_room(
         &self,
+        host: &ClusterHost,
         app: &Arc<AppContext>,
         call: &OwnCall<'_>,
     ) -> Result<Reply> {
         let key = call.key.filter(|key| key.len() <= KEY_LEN_MAX);
-        let hint = key.map(|key| self.hints.get(self.nodes().revision(), service_name(call.route), key));
-        let is_usable = |node: &NodeId| self.reached(*node).is_ok_and(|peer| peer.takes_new());
-        let first = match hint.as_ref().and_then(|hint| hint.host).filter(is_usable) {
-            Some(node) => node,
-            None if app.serves(call.route) => self.id(),
-            None => self.node_of(app, call)?,
-        };
-        let answered = self.call_from(app, call, first).await;
+        let hint = key.map(|key| self.hints.get(host.nodes().revision(), service_name(call.route), key));
+        let is_usable = |node: &NodeId| reached(host, *node).is_some_and(|peer| peer.takes_new());
+        let any = || if app.serves(call.route) { Ok(host.id()) } else { host.node_of(app, call) };
+        let first = hint.as_ref().and_then(|hint| hint.host).filter(is_usable).map_or_else(any, Ok)?;
+        let mut answered = call_from(host, app, call, first).await.transpose();
+        if answered.is_none() {
+            sleep(SEARCH_PAUSE).await;
+            let next = any().map_err(|_| room_refusal::lost())?;
+            answered = call_from(host, app, call, next).await.transpose();
+        }
+        let answered = answered.unwrap_or_else(|| Err(room_refusal::lost()));
         if let Some(hint) = hint {
-            hint.set(answered.as_ref().ok().map(|(_, node)| *node).filter(|node| *node != self.id()));
+            hint.set(answered.as_ref().ok().map(|(_, node)| *node).filter(|node| *node != host.id()));
         }
         answered.map(|(reply, _)| reply)
     }
+}
 
-    /// Sends a call of the application to a node, and on to the host of its room. Also returns that host.
-    async fn call_from(
-        &self,
-        app: &Arc<AppContext>,
-        call: &OwnCall<'_>,
-        mut node: NodeId,
-    ) -> Result<(Reply, NodeId)> {
-        for _ in 0..HOPS_MAX {
-            let reply = if node == self.id() {
-                app.call_here(call).await?
-            } else {
-                send_own(&self.reached(node)?, own::frame_of(call), call.deadline()).await?
-            };
-            match reply.host() {
-                Some(host) => node = host,
-                None => return Ok((reply, node)),
+/// Runs a call of a session on the node that has its room. `here` is the route of this node, if it has the service.
+async fn call_room(
+    cluster: Arc<ClusterHost>,
+    mut call: Call,
+    here: Option<Here>,
+    names_room: bool,
+) -> Result<Reply> {
+    call.take_announcement(names_room);
+    let service = service_name(call.route());
+    let key = synced_room(&call);
+    let stay = with_session_rooms(call.session(), |rooms| {
+        rooms.find(service, key.as_deref()).or_else(|| rooms.room_of(service))?.host()
+    });
+    let mut node = match (stay.flatten(), &here) {
+        (Some(host), _) if !names_room => {
+            cluster.rooms.next_addresses.wait_for_step(call.session().id());
+            host
+        }
+        (_, Some(_)) => cluster.id(),
+        // It has passed no layers, so only that of a member goes to another node.
+        (None, None) if call.entry().is_ack() => return Ok(Reply::empty()),
+        (_, None) => match expired_host(&cluster, call.session(), service) {
+            Some(host) => host,
+            None => any_node(&cluster, &call)?,
+        },
+    };
+    let mut may_search = names_room;
+    let is_of_node = matches!(*call.session().home(), Home::NoClient(_));
+    for _ in 0..HOPS_MAX {
+        let reply = match &here {
+            // Such a call is for a room of this node, or for none.
+            Some(here) if node == cluster.id() && !names_room && !here.may_move && !is_of_node => {
+                return here.function.clone().call(call).await;
             }
-        }
-        Err(room_refusal::moved())
-    }
-
-    /// Whether a service has rooms, according to the nodes that have it.
-    pub(in crate::cluster) fn has_rooms(&self, service: &str) -> bool {
-        let is_own = self.record().is_some_and(|record| record.room_service(service).is_some());
-        let peers = || self.links().map(|links| links.peers_with(service));
-        let first = || peers()?.first().map(|peer| peer.record().room_service(service).is_some());
-        is_own || first().unwrap_or_default()
-    }
-
-    fn reached(&self, node: NodeId) -> Result<Arc<Peer>> {
-        let peer = self.links().and_then(|links| links.peer(node));
-        peer.filter(|peer| peer.is_up()).ok_or_else(room_refusal::lost)
-    }
-
-    /// Like [`reached`](Self::reached), for the calls of a session.
-    pub(super) fn reached_by(&self, session: &Session, node: NodeId) -> Result<Arc<Peer>> {
-        self.peer_of(session, node).filter(|peer| peer.is_up()).ok_or_else(room_refusal::lost)
-    }
-
-    /// A node for the calls of a session. One whose record has expired keeps the sessions that it has, until it is back or its link ends.
-    pub(super) fn peer_of(&self, session: &Session, node: NodeId) -> Option<Arc<Peer>> {
-        let holder =
-            || session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
-        self.links()?.peer(node).or_else(|| holder()?)
-    }
-
-    /// A linked node without a record on which the session is in a room of the service. Other nodes would not
-    /// find that room, so a call that ends the membership would be lost although the node returns.
-    fn expired_host(&self, session: &Session, service: &str) -> Option<NodeId> {
-        let nodes = self.nodes();
-        let is_expired = |peer: &&Arc<Peer>| {
-            nodes.get(peer.node_id()).is_none() && peer.is_up() && peer.record().state() == NodeState::Up
+            Some(here) if node == cluster.id() => here.function.clone().call(call.again()).await?,
+            // The room has moved. Passed on, the call would arrive there before its session.
+            _ if takes_address(&cluster, call.session()) => return Ok(Reply::address(node)),
+            _ => match call_host(&cluster, &call, node).await? {
+                Some(reply) => reply,
+                None if std::mem::take(&mut may_search) => {
+                    sleep(SEARCH_PAUSE).await;
+                    let other = || any_node(&cluster, &call).map_err(|_| room_refusal::lost());
+                    node = if here.is_some() { cluster.id() } else { other()? };
+                    continue;
+                }
+                None => return Err(room_refusal::lost()),
+            },
         };
-        let host =
-            session.with_copies(|copies| copies.peers().find(is_expired).map(|peer| peer.node_id()))??;
-        let is_there = |stay: &Stay| stay.host() == Some(host) && stay.service() == service;
-        with_session_rooms(session, |rooms| rooms.all().any(is_there))?.then_some(host)
-    }
-
-    /// Any node that has the service of a call.
-    fn any_node(&self, call: &Call) -> Result<NodeId> {
-        match self.target(call, &[], false)? {
-            Target::Peer(peer) => Ok(peer.node_id()),
-            Target::Here => Err(forward::unreached()),
+        let Some(host) = reply.host() else { return Ok(reply) };
+        cluster.rooms.next_addresses.wait_for_step(call.session().id());
+        if takes_address(&cluster, call.session()) {
+            return Ok(reply);
         }
+        node = host;
     }
+    Err(room_refusal::moved())
+}
 
-    /// Whether the caller sends the call to the room's node itself.
-    pub(super) fn takes_address(&self, session: &Session) -> bool {
-        match &*session.home() {
-            Home::Shard { .. } => false,
-            Home::Gate(_) if self.routes_calls_of(session) => false,
-            Home::Gate(gate) => self.gate(gate.node()).is_some_and(|gate| gate.takes_address()),
-            Home::NoClient(_) => session.get::<TakesAddress>().is_some(),
-        }
+/// Sends a call of a session to a node, and waits for the response. `None` if nothing was sent.
+async fn call_host(host: &ClusterHost, call: &Call, node: NodeId) -> Result<Option<Reply>> {
+    let session = call.session();
+    let Some(peer) = reached_by(host, session, node) else { return Ok(None) };
+    count_forwarded(call);
+    if let Home::Gate(_) = &*session.home() {
+        let labels = [("service", service_name(call.route()).to_owned())];
+        metrics::counter!("dunlin_room_calls_relayed_total", &labels).increment(1);
+    }
+    if let Home::NoClient(app) = &*session.home() {
+        let room = match session.get::<RoomAddress>() {
+            Some(RoomAddress::Key(key)) => Bytes::copy_from_slice(key.as_bytes()),
+            Some(RoomAddress::Room(room)) => Bytes::copy_from_slice(room.key().as_bytes()),
+            None => Bytes::new(),
+        };
+        let (route, body) = (call.route().to_owned(), call.body().clone());
+        let frame = frame::Call { route, body, room, ..frame::Call::default() };
+        return send_own(&peer, frame, Instant::now() + app.gate.request_timeout).await;
+    }
+    match host.send(call, &peer, true)? {
+        Ok(mut answering) => match (&mut answering).await {
+            Ok(outcome) => convert::result(outcome).map(Some),
+            Err(_) if answering.is_unsent() => Ok(None),
+            Err(_) => Err(forward::lost()),
+        },
+        Err(SendError::Unreachable) => Ok(None),
+        Err(_) => Err(forward::overloaded()),
     }
 }
 
-/// Sends a call that this node makes itself.
-async fn send_own(peer: &Arc<Peer>, call: frame::Call, deadline: Instant) -> Result<Reply> {
+/// Sends a call of the application to a node, and on to the host of its room. Also returns that host.
+/// `None` if the host cannot be reached.
+async fn call_from(
+    cluster: &ClusterHost,
+    app: &Arc<AppContext>,
+    call: &OwnCall<'_>,
+    mut node: NodeId,
+) -> Result<Option<(Reply, NodeId)>> {
+    for _ in 0..HOPS_MAX {
+        let reply = match reached(cluster, node) {
+            _ if node == cluster.id() => Some(app.call_here(call).await?),
+            Some(peer) => send_own(&peer, own::frame_of(call), call.deadline()).await?,
+            None => None,
+        };
+        let Some(reply) = reply else { return Ok(None) };
+        match reply.host() {
+            Some(host) => node = host,
+            None => return Ok(Some((reply, node))),
+        }
+    }
+    Err(room_refusal::moved())
+}
+
+/// Whether a service has rooms, according to the nodes that have it.
+pub(in crate::cluster) fn has_rooms(host: &ClusterHost, service: &str) -> bool {
+    let is_own = host.record().is_some_and(|record| record.room_service(service).is_some());
+    let peers = || host.links().map(|links| links.peers_with(service));
+    let first = || peers()?.first().map(|peer| peer.record().room_service(service).is_some());
+    is_own || first().unwrap_or_default()
+}
+
+fn reached(host: &ClusterHost, node: NodeId) -> Option<Arc<Peer>> {
+    host.links()?.peer(node).filter(|peer| peer.has_link())
+}
+
+/// The link to a node for the calls of a session.
+pub(super) fn reached_by(host: &ClusterHost, session: &Session, node: NodeId) -> Option<Arc<Peer>> {
+    peer_of(host, session, node).filter(|peer| peer.has_link())
+}
+
+/// A node for the calls of a session. One whose record has expired keeps the sessions that it has, until it is back or its link ends.
+pub(super) fn peer_of(host: &ClusterHost, session: &Session, node: NodeId) -> Option<Arc<Peer>> {
+    let holder = || session.with_copies(|copies| copies.peers().find(|peer| peer.node_id() == node).cloned());
+    host.links()?.peer(node).or_else(|| holder()?)
+}
+
+/// A linked node without a record on which the session is in a room of the service. Other nodes would not
+/// find that room, so a call that ends the membership would be lost although the node returns.
+fn expired_host(cluster: &ClusterHost, session: &Session, service: &str) -> Option<NodeId> {
+    let nodes = cluster.nodes();
+    let is_expired = |peer: &&Arc<Peer>| {
+        nodes.get(peer.node_id()).is_none() && peer.has_link() && peer.record().state() == NodeState::Up
+    };
+    let host = session.with_copies(|copies| copies.peers().find(is_expired).map(|peer| peer.node_id()))??;
+    let is_there = |stay: &Stay| stay.host() == Some(host) && stay.service() == service;
+    with_session_rooms(session, |rooms| rooms.all().any(is_there))?.then_some(host)
+}
+
+/// Any node that has the service of a call.
+fn any_node(host: &ClusterHost, call: &Call) -> Result<NodeId> {
+    match host.target(call, &[], false)? {
+        Target::Peer(peer) => Ok(peer.node_id()),
+        Target::Here => Err(forward::unreached()),
+    }
+}
+
+/// Whether the caller sends the call to the room's node itself.
+pub(super) fn takes_address(host: &ClusterHost, session: &Session) -> bool {
+    match &*session.home() {
+        Home::Shard { .. } => false,
+        Home::Gate(_) if routes_calls_of(host, session) => false,
+        Home::Gate(gate) => host.gate(gate.node()).is_some_and(|gate| gate.takes_address()),
+        Home::NoClient(_) => session.get::<TakesAddress>().is_some(),
+    }
+}
+
+/// Sends a call that this node makes itself. `None` if nothing was sent.
+async fn send_own(peer: &Arc<Peer>, call: frame::Call, deadline: Instant) -> Result<Option<Reply>> {
     match own::send(peer, frame::Call { takes_address: true, ..call }, deadline).await {
-        Sent::Answered(result) => result,
-        Sent::Unreachable => Err(room_refusal::lost()),
+        Sent::Answered(result) => result.map(Some),
+        Sent::Unreachable => Ok(None),
         Sent::Lost => Err(forward::lost()),
     }
 }

@@ -8,7 +8,11 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
 use dunlin_cluster::frame::{self, RoomState, StayState};
 
+use super::Rooms;
+use super::calls::reached_by;
+use super::followers::send_absent;
 use super::frames::{call_body, named_room, token_bytes};
+use super::routing::{hold_rooms, routes_calls_of};
 use super::stays::{lose_rooms, state_of};
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::convert;
@@ -51,19 +55,25 @@ impl NextAddresses {
     }
 }
 
-impl ClusterHost {
+impl Rooms {
     /// Lets a member of a room of this node follow it to the next one.
-    pub(super) fn lead_to_next(&self, session: &Session, room: &Room, next: &RemoteRoom) {
-        let _hold = Self::hold_rooms(session);
+    pub(super) fn lead_to_next(
+        &self,
+        cluster: &ClusterHost,
+        session: &Session,
+        room: &Room,
+        next: &RemoteRoom,
+    ) {
+        let _hold = hold_rooms(session);
         let _step = self.next_addresses.begin_step(session.id());
         let (here, away) = (Stay::Here(room.clone()), Stay::Away(next.clone()));
         if with_session_rooms(session, |rooms| rooms.replace(&here, away)) != Some(true) {
-            return self.send_absent(session.id(), next);
+            return send_absent(cluster, session.id(), next);
         }
-        let Some(gate) = session.gate().filter(|_| !self.routes_calls_of(session)) else {
-            return self.follow_room(session, next);
+        let Some(gate) = session.gate().filter(|_| !routes_calls_of(cluster, session)) else {
+            return follow_room(cluster, session, next);
         };
-        match self.gate(gate).filter(|gate| gate.takes_address()) {
+        match cluster.gate(gate).filter(|gate| gate.takes_address()) {
             Some(gate) => {
                 let (host, token) = (next.host.0, token_bytes(next.token));
                 let state = RoomState { host, next: token, ..state_of(session, room, StayState::Moved) };
@@ -71,39 +81,39 @@ impl ClusterHost {
                 gate.send(state).ok();
             }
             // A gate of an earlier version cannot follow.
-            None => self.give_up_following(session, next),
+            None => give_up_following(cluster, session, next),
         }
     }
+}
 
-    /// Lets a session of this gate follow its room, of which it has the next address.
-    pub(super) fn follow_room(&self, session: &Session, next: &RemoteRoom) {
-        if next.host == self.id() {
-            if enter_again(session, next).is_err() {
-                self.give_up_following(session, next);
-            }
-            return;
+/// Lets a session of this gate follow its room, of which it has the next address.
+pub(super) fn follow_room(host: &ClusterHost, session: &Session, next: &RemoteRoom) {
+    if next.host == host.id() {
+        if enter_again(session, next).is_err() {
+            give_up_following(host, session, next);
         }
-        // The entry only names the route.
-        let entry = self.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
-        let call = Call::new(session.clone(), entry, CallKind::Request, call_body(next));
-        let sent = self.reached_by(session, next.host).and_then(|peer| self.send(&call, &peer, true));
-        let Ok(Ok(answering)) = sent else { return self.give_up_following(session, next) };
-        let (session, next, hold) = (session.clone(), next.clone(), Self::hold_rooms(session));
-        tokio::spawn(async move {
-            let has_followed = answering.await.is_ok_and(|outcome| convert::result(outcome).is_ok());
-            if !has_followed {
-                lose_room(&session, &next);
-            }
-            drop(hold);
-        });
+        return;
     }
+    // The entry only names the route.
+    let entry = host.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
+    let call = Call::new(session.clone(), entry, CallKind::Request, call_body(next));
+    let sent = reached_by(host, session, next.host).map(|peer| host.send(&call, &peer, true));
+    let Some(Ok(Ok(answering))) = sent else { return give_up_following(host, session, next) };
+    let (session, next, hold) = (session.clone(), next.clone(), hold_rooms(session));
+    tokio::spawn(async move {
+        let has_followed = answering.await.is_ok_and(|outcome| convert::result(outcome).is_ok());
+        if !has_followed {
+            lose_room(&session, &next);
+        }
+        drop(hold);
+    });
+}
 
-    fn give_up_following(&self, session: &Session, next: &RemoteRoom) {
-        if session.is_closed() {
-            self.send_absent(session.id(), next);
-        }
-        lose_room(session, next);
+fn give_up_following(host: &ClusterHost, session: &Session, next: &RemoteRoom) {
+    if session.is_closed() {
+        send_absent(host, session.id(), next);
     }
+    lose_room(session, next);
 }
 
 /// Notifies a session that it has lost its room, unless it has left it.
@@ -135,7 +145,7 @@ impl GateLink {
         if session.is_outdated()
             || with_session_rooms(&session, |rooms| rooms.all().any(is_other)) == Some(true)
         {
-            self.app().cluster.get().inspect(|cluster| cluster.send_absent(session.id(), &room));
+            self.app().cluster.get().inspect(|cluster| send_absent(cluster, session.id(), &room));
             return Err(Error::conflict("the session has entered another room, or was replaced"));
         }
         enter_again(&session, &room).map(|()| Reply::empty())

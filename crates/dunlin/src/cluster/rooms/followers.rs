@@ -12,6 +12,7 @@ use dunlin_ids::NodeId;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
+use super::Rooms;
 use super::frames::{call_body, named_room};
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::own::{self, Sent};
@@ -33,70 +34,74 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Least time for an answer, also after the deadline: one round trip on a busy machine.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(250);
 
-impl ClusterHost {
-    /// Tells the next host of a room not to wait for a session.
-    pub(super) fn send_absent(&self, session: SessionId, next: &RemoteRoom) {
-        if next.host == self.id() {
-            if let Some(service) = self.router.parts().rooms.get(&next.service) {
-                service.excuse(&next.key, next.token, session);
-            }
-            return;
-        }
-        let peer = self.links().and_then(|links| links.peer(next.host));
-        if let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) {
-            let (route, body) = (ABSENT.to_owned(), call_body(next));
-            // Without it the room waits longer.
-            peer.send(frame::Call { session: session.get(), route, body, ..frame::Call::default() }).ok();
-        }
-    }
-
-    /// Answers [`ABSENT`].
-    pub(super) fn handle_absent(&self, call: &frame::Call) -> Result<Reply> {
-        let room = named_room(&call.body)?;
-        if let Some(service) = self.router.parts().rooms.get(&room.key.service) {
-            service.excuse(&room.key.key, room.token, SessionId::of(call.session));
-        }
-        Ok(Reply::empty())
-    }
-
+impl Rooms {
     /// Answers [`FOLLOWED`]. An expelled member is reported once.
     pub(super) fn answer_followed(&self, from: NodeId, call: &frame::Call) -> Result<Reply> {
         if SessionId::of(call.session) != SessionId::NONE {
             return Err(Error::unknown_route());
         }
         let followers =
-            self.rooms.get().and_then(|node| node.with(|state, _| state.followers.get(&from).cloned()));
+            self.node.get().and_then(|node| node.with(|state, _| state.followers.get(&from).cloned()));
         let body = serde_json::to_vec(&followers.map(|followers| followers.take()).unwrap_or_default());
         body.map(Reply::raw).map_err(|error| Error::internal("internal error").with_cause(error))
     }
 
     /// Waits until the members of the rooms that have left this node have followed them. Returns the number
     /// of those that were expelled, or are still missing at the deadline.
-    pub(in crate::cluster) async fn await_followers(&self, deadline: Instant) -> usize {
-        let Some(node) = self.rooms.get() else { return 0 };
+    pub(in crate::cluster) async fn await_followers(
+        &self,
+        cluster: &ClusterHost,
+        deadline: Instant,
+    ) -> usize {
+        let Some(node) = self.node.get() else { return 0 };
         let hosts = node.with(|state, _| std::mem::take(&mut state.next_hosts));
-        let counts = join_all(hosts.into_iter().map(|host| self.followers_at(host, deadline))).await;
+        let counts = join_all(hosts.into_iter().map(|host| followers_at(cluster, host, deadline))).await;
         let members = counts.into_iter().fold(0, usize::saturating_add);
         if members > 0 {
             tracing::warn!(members, "members have not followed their rooms to other nodes in time");
         }
         members
     }
+}
 
-    /// The same for one node. If that has stopped or is of an earlier version, only its own log has the
-    /// outcome.
-    async fn followers_at(&self, host: NodeId, deadline: Instant) -> usize {
-        let peer = self.links().and_then(|links| links.peer(host));
-        let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) else { return 0 };
-        let mut expelled = 0_usize;
-        loop {
-            let Some(counts) = ask(&peer, deadline).await else { return expelled };
-            expelled = expelled.saturating_add(counts.expelled);
-            if counts.expected == 0 || Instant::now() + PAUSE >= deadline {
-                return expelled.saturating_add(counts.expected);
-            }
-            sleep(PAUSE).await;
+/// Tells the next host of a room not to wait for a session.
+pub(super) fn send_absent(host: &ClusterHost, session: SessionId, next: &RemoteRoom) {
+    if next.host == host.id() {
+        if let Some(service) = host.router.parts().rooms.get(&next.service) {
+            service.excuse(&next.key, next.token, session);
         }
+        return;
+    }
+    let peer = host.links().and_then(|links| links.peer(next.host));
+    if let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) {
+        let (route, body) = (ABSENT.to_owned(), call_body(next));
+        // Without it the room waits longer.
+        peer.send(frame::Call { session: session.get(), route, body, ..frame::Call::default() }).ok();
+    }
+}
+
+/// Answers [`ABSENT`].
+pub(super) fn handle_absent(host: &ClusterHost, call: &frame::Call) -> Result<Reply> {
+    let room = named_room(&call.body)?;
+    if let Some(service) = host.router.parts().rooms.get(&room.key.service) {
+        service.excuse(&room.key.key, room.token, SessionId::of(call.session));
+    }
+    Ok(Reply::empty())
+}
+
+/// The same for one node. If that has stopped or is of an earlier version, only its own log has the
+/// outcome.
+async fn followers_at(cluster: &ClusterHost, host: NodeId, deadline: Instant) -> usize {
+    let peer = cluster.links().and_then(|links| links.peer(host));
+    let Some(peer) = peer.filter(|peer| peer.record().can(FOLLOWERS_FEATURE)) else { return 0 };
+    let mut expelled = 0_usize;
+    loop {
+        let Some(counts) = ask(&peer, deadline).await else { return expelled };
+        expelled = expelled.saturating_add(counts.expelled);
+        if counts.expected == 0 || Instant::now() + PAUSE >= deadline {
+            return expelled.saturating_add(counts.expected);
+        }
+        sleep(PAUSE).await;
     }
 }
 

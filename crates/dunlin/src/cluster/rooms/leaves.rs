@@ -1,25 +1,22 @@
 //! A gate removes a session from a room of another node, because the session has entered another room,
 //! released this one or logged out.
-//!
-//! Invariant: the call is repeated on the next link until it is answered, and before later calls of the session. Otherwise the session would stay a member
-//! of a room that its gate has forgotten.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use dunlin_cluster::Peer;
 use dunlin_cluster::frame::Push;
 use dunlin_directory::{RoomId, RoomKey};
-use dunlin_ids::NodeId;
 use prost::Message;
 
+use super::Rooms;
+use super::calls::{reached_by, takes_address};
 use super::frames::{call_body, named_room};
 use crate::cluster::ClusterHost;
 use crate::error::Result;
 use crate::room::{Left, RemoteRoom, Stay, channel_pushes, with_session_rooms};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, Reply};
-use crate::session::Session;
+use crate::session::{Session, SessionId};
 
 /// Route of the call with which a gate removes a session from a room. As a call it keeps its place among those of the session.
 pub(super) const LEAVE: &str = "$room.leave";
@@ -43,7 +40,7 @@ pub(in crate::cluster) struct Leaves(Arc<Mutex<Unanswered>>);
 #[derive(Default)]
 struct Unanswered {
     last_number: u64,
-    by_number: BTreeMap<u64, (Session, RemoteRoom, Left)>,
+    by_number: BTreeMap<u64, (SessionId, RemoteRoom)>,
 }
 
 impl Leaves {
@@ -58,8 +55,8 @@ impl Leaves {
             return;
         }
         let Some((service, key)) = channel_pushes::room_of(&push.body) else { return };
-        let leaver = |(session, room, _): &(Session, RemoteRoom, Left)| {
-            (*room.key == *key && *room.service == *service).then(|| session.id())
+        let leaver = |(session, room): &(SessionId, RemoteRoom)| {
+            (*room.key == *key && *room.service == *service).then_some(*session)
         };
         let leavers: HashSet<_> = self.lock().by_number.values().filter_map(leaver).collect();
         let is_back = |session: &Session| {
@@ -67,59 +64,37 @@ impl Leaves {
         };
         receivers.retain(|session| !leavers.contains(&session.id()) || is_back(session));
     }
-
-    /// Removes and returns the calls for a node.
-    pub(in crate::cluster) fn take(&self, node: NodeId) -> Vec<(Session, RemoteRoom, Left)> {
-        let mut unanswered = self.lock();
-        let all = std::mem::take(&mut unanswered.by_number).into_iter();
-        let (taken, others): (BTreeMap<_, _>, _) = all.partition(|(_, (_, room, _))| room.host == node);
-        unanswered.by_number = others;
-        taken.into_values().collect()
-    }
 }
 
-impl ClusterHost {
+impl Rooms {
     /// Removes a session of this gate from a room of another node.
-    pub(super) fn send_leave(&self, session: &Session, room: &RemoteRoom, why: Left) {
+    pub(super) fn send_leave(&self, host: &ClusterHost, session: &Session, room: &RemoteRoom, why: Left) {
         // The gate of the session does so. This node had the room before it has moved.
-        if self.takes_address(session) {
+        if takes_address(host, session) {
             return;
         }
         // A node that is lost ends its copy of the session.
-        let Some(peer) = self.peer_of(session, room.host).filter(|peer| !peer.is_lost()) else { return };
+        let Some(peer) = reached_by(host, session, room.host) else { return };
         let number = {
             let mut unanswered = self.leaves.lock();
             unanswered.last_number += 1;
             let number = unanswered.last_number;
-            unanswered.by_number.insert(number, (session.clone(), room.clone(), why));
+            unanswered.by_number.insert(number, (session.id(), room.clone()));
             number
         };
-        let entry = self.router.built_in(LEAVE, route_fn(leave));
+        let entry = host.router.built_in(LEAVE, route_fn(leave));
         let cause = Cause { is_released: why == Left::Released }.encode_to_vec();
         let body = [&*call_body(room), &*cause].concat().into();
-        let sent = self.send(&Call::new(session.clone(), entry, CallKind::Notify, body), &peer, true);
+        let sent = host.send(&Call::new(session.clone(), entry, CallKind::Notify, body), &peer, true);
         let leaves = self.leaves.clone();
-        match sent {
-            Ok(Ok(answering)) => {
-                let waiting = async move {
-                    if answering.await.is_ok() {
-                        leaves.lock().by_number.remove(&number);
-                    }
-                };
-                // A logout can come from a thread without a runtime. Only a node that has stopped refuses.
-                self.router.parts().tasks.spawn(waiting).ok();
+        let waiting = async move {
+            if let Ok(Ok(answering)) = sent {
+                answering.await.ok();
             }
-            Ok(Err(_)) => {}
-            // The session has ended, and with it its membership.
-            Err(_) => drop(leaves.lock().by_number.remove(&number)),
-        }
-    }
-
-    /// A link to a node has begun: it gets the calls again that may have been lost with the one before.
-    pub(in crate::cluster) fn repeat_leaves(&self, peer: &Peer) {
-        for (session, room, why) in self.leaves.take(peer.node_id()) {
-            self.send_leave(&session, &room, why);
-        }
+            leaves.lock().by_number.remove(&number);
+        };
+        // A logout can come from a thread without a runtime. Only a node that has stopped rejects the task.
+        host.router.parts().tasks.spawn(waiting).ok();
     }
 }
 

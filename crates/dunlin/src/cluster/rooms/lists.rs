@@ -10,14 +10,12 @@ use dunlin_ids::NodeId;
 use super::frames::{token_bytes, token_of};
 use crate::cluster::ClusterHost;
 
-impl ClusterHost {
-    pub(super) fn handle_list_frame(&self, from: NodeId, said: Said) {
-        if let Some(message) = message_of(said)
-            && let Some(app) = self.app.upgrade()
-            && let Ok(routes) = app.own_routes()
-        {
-            routes.parts().rooms.handle_list_message(&app, from, message);
-        }
+pub(super) fn handle_list_frame(host: &ClusterHost, from: NodeId, said: Said) {
+    if let Some(message) = message_of(said)
+        && let Some(app) = host.app.upgrade()
+        && let Ok(routes) = app.own_routes()
+    {
+        routes.parts().rooms.handle_list_message(&app, from, message);
     }
 }
 

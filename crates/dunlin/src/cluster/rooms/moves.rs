@@ -1,6 +1,6 @@
 //! Moves the rooms of a node to other nodes: when it stops, for an operator, or to even out the load.
 //!
-//! [`PROGRESS_TIME`], [`VIEW_TIME`] and [`ATTEMPTS_MAX`] are multiplied by [`ClusterHost::slowness`].
+//! [`PROGRESS_TIME`], [`VIEW_TIME`] and [`ATTEMPTS_MAX`] are multiplied by the slowness of the timing.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -19,6 +19,7 @@ use futures_util::stream::{self, FuturesUnordered};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::Rooms;
 use super::frames::frame_of;
 use super::node::{RoomNode, State, change_node};
 use crate::cluster::ClusterHost;
@@ -46,32 +47,26 @@ const VIEW_TIME: Duration = Duration::from_secs(2);
 /// Interval between two checks whether other nodes have replaced this one as an owner, and whether rooms still move.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-impl ClusterHost {
-    /// The rooms of this node that can move, and for which there is another node.
-    pub(in crate::cluster) fn movable_rooms(&self) -> Vec<RoomId> {
-        let mut rooms = self.router.parts().rooms.movable();
-        rooms.retain(|room| self.has_other_host(&room.key.service));
-        rooms
-    }
-
+impl Rooms {
     /// Moves rooms of this stopping node to others, for `time`. It continues up to `time_max` while rooms keep moving: to end one takes as long.
     /// It ends at once when all nodes that could take them are stopping, too.
     pub(in crate::cluster) async fn move_rooms(
         &self,
+        host: &ClusterHost,
         rooms: Vec<RoomId>,
         time: Duration,
         time_max: Duration,
     ) {
-        let Some(node) = self.rooms.get().filter(|_| !rooms.is_empty()) else { return };
+        let Some(node) = self.node.get().filter(|_| !rooms.is_empty()) else { return };
         let (began, count, moved) = (Instant::now(), rooms.len(), AtomicUsize::new(0));
         let services: BTreeSet<_> = rooms.iter().map(|room| room.key.service.clone()).collect();
-        let has_taker = || services.iter().any(|service| self.has_other_host(service));
+        let has_taker = || services.iter().any(|service| has_other_host(host, service));
         let replaced = async {
             while node.is_owner() && has_taker() {
                 sleep(CHECK_INTERVAL).await;
             }
         };
-        timeout((VIEW_TIME * self.slowness).min(time / 2), replaced).await.ok();
+        timeout((VIEW_TIME * host.waits.slowness).min(time / 2), replaced).await.ok();
         let mut moving = pin!(node.move_all(rooms, |has_moved| {
             moved.fetch_add(has_moved.into(), Ordering::Relaxed);
         }));
@@ -79,7 +74,7 @@ impl ClusterHost {
         while has_taker() && timeout(CHECK_INTERVAL, &mut moving).await.is_err() {
             let (moved, elapsed) = (moved.load(Ordering::Relaxed), began.elapsed());
             if moved > std::mem::replace(&mut moved_before, moved) {
-                until = time.max(elapsed + PROGRESS_TIME * self.slowness);
+                until = time.max(elapsed + PROGRESS_TIME * host.waits.slowness);
             }
             if elapsed >= until.min(time_max) {
                 return tracing::warn!(moved, count, "not all rooms could be moved to other nodes in time");
@@ -88,10 +83,10 @@ impl ClusterHost {
     }
 
     /// Moves the rooms of this node to others for an operator, while the node goes on. Returns their number when all have moved or when the time is over.
-    pub(in crate::cluster) async fn move_rooms_away(&self, time_max: Duration) -> usize {
-        let Some(node) = self.rooms.get() else { return 0 };
+    pub(in crate::cluster) async fn move_rooms_away(&self, host: &ClusterHost, time_max: Duration) -> usize {
+        let Some(node) = self.node.get() else { return 0 };
         let moved = AtomicUsize::new(0);
-        let moving = node.move_all(self.movable_rooms(), |has_moved| {
+        let moving = node.move_all(movable_rooms(host), |has_moved| {
             moved.fetch_add(has_moved.into(), Ordering::Relaxed);
         });
         timeout(time_max, moving).await.ok();
@@ -100,7 +95,7 @@ impl ClusterHost {
 
     /// Makes one attempt to move each room to its node. A room that is on its way already is left to that move.
     pub(in crate::cluster) async fn move_rooms_to(&self, moves: Vec<(RoomId, NodeId)>) {
-        let Some(node) = self.rooms.get() else { return };
+        let Some(node) = self.node.get() else { return };
         let moving = stream::iter(moves).for_each_concurrent(MOVES_MIN, |(room, next)| async move {
             if !node.shell().read(|state, _| state.moves.contains_key(&room)) {
                 node.try_move(&room, Some(next)).await;
@@ -108,12 +103,19 @@ impl ClusterHost {
         });
         moving.await;
     }
+}
 
-    /// Whether another node has a service and does not stop. Its link may be interrupted.
-    fn has_other_host(&self, service: &str) -> bool {
-        let is_staying = |peer: &Arc<Peer>| peer.record().state() == NodeState::Up && !peer.is_lost();
-        self.links().is_some_and(|links| links.peers_with(service).iter().any(is_staying))
-    }
+/// The rooms of this node that can move, and for which there is another node.
+pub(in crate::cluster) fn movable_rooms(host: &ClusterHost) -> Vec<RoomId> {
+    let mut rooms = host.router.parts().rooms.movable();
+    rooms.retain(|room| has_other_host(host, &room.key.service));
+    rooms
+}
+
+/// Whether another node has a service and does not stop. Its link may be interrupted.
+fn has_other_host(host: &ClusterHost, service: &str) -> bool {
+    let is_staying = |peer: &Arc<Peer>| peer.record().state() == NodeState::Up && !peer.is_lost();
+    host.links().is_some_and(|links| links.peers_with(service).iter().any(is_staying))
 }
 
 impl RoomNode {
@@ -135,7 +137,7 @@ impl RoomNode {
 
     /// Moves a room to another node. Returns whether it has moved.
     async fn move_room(&self, room: RoomId) -> bool {
-        for _ in 0..ATTEMPTS_MAX * self.cluster.upgrade().map_or(1, |cluster| cluster.slowness) {
+        for _ in 0..ATTEMPTS_MAX * self.cluster.upgrade().map_or(1, |cluster| cluster.waits.slowness) {
             if self.try_move(&room, None).await {
                 return true;
             }

@@ -18,7 +18,7 @@ use super::moves::STOPS_MAX;
 use super::unfit::unfit_hosts;
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::convert;
-use crate::cluster::lease::{Leased, Standing};
+use crate::cluster::lease::Leased;
 use crate::cluster::owners::HasOwners;
 use crate::context::{Directory, DirectoryShell};
 use crate::error::Result;
@@ -31,7 +31,6 @@ const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub(in crate::cluster) struct RoomNode {
     pub(super) cluster: Weak<ClusterHost>,
     shell: DirectoryShell<State>,
-    pub(super) standing: Standing,
     /// Turns of the rooms that stop to move.
     pub(super) stops: Arc<Semaphore>,
 }
@@ -61,7 +60,7 @@ pub(in crate::cluster) enum Effect {
 /// Changes the directory of a node, if the node still runs.
 pub(super) fn change_node(cluster: &Weak<ClusterHost>, change: impl FnOnce(&mut State, Time)) {
     if let Some(cluster) = cluster.upgrade()
-        && let Some(node) = cluster.rooms.get()
+        && let Some(node) = cluster.rooms.node.get()
     {
         node.with(change);
     }
@@ -86,7 +85,8 @@ impl Drop for Search<'_> {
 impl RoomNode {
     pub(super) fn new(cluster: &Arc<ClusterHost>, services: &[RoomService]) -> Arc<Self> {
         let mut directory = RoomDirectory::new(cluster.id());
-        directory.set_slowness(cluster.slowness);
+        directory.set_slowness(cluster.waits.slowness);
+        directory.set_rollback_wait(cluster.waits.missing_host);
         directory.set_retries_opening(cluster.app.upgrade().is_none_or(|app| app.gate.retries_opening));
         for RoomService { name, .. } in services {
             if cluster.router.parts().rooms.get(name).is_some_and(|service| service.is_saved()) {
@@ -105,7 +105,6 @@ impl RoomNode {
         Arc::new(Self {
             cluster: Arc::downgrade(cluster),
             shell: DirectoryShell::new(state),
-            standing: Standing::default(),
             stops: Arc::new(Semaphore::new(STOPS_MAX)),
         })
     }

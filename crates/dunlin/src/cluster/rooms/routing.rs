@@ -1,7 +1,7 @@
 //! Which gate sends a session's calls to its rooms, while the session moves between gates.
 
 use crate::cluster::ClusterHost;
-use crate::cluster::subsystem::{SUBSYSTEMS, SessionEvent};
+use crate::cluster::subsystem::SessionEvent;
 use crate::session::{Home, Session};
 
 /// Number of the [`RoomsHold`] values of a session.
@@ -26,21 +26,19 @@ impl Drop for RoomsHold {
     }
 }
 
-impl ClusterHost {
-    /// Whether this node sends the session's calls to their rooms: it is the session's gate, or was so when a
-    /// call began that still runs.
-    pub(super) fn routes_calls_of(&self, session: &Session) -> bool {
-        match &*session.home() {
-            Home::Shard { .. } => true,
-            Home::Gate(_) if !session.has_moved() => false,
-            Home::Gate(_) => SUBSYSTEMS.iter().any(|subsystem| subsystem.keeps_rooms_of(self, session)),
-            Home::NoClient(_) => false,
-        }
+/// Whether this node sends the session's calls to their rooms: it is the session's gate, or was so when a
+/// call began that still runs.
+pub(super) fn routes_calls_of(host: &ClusterHost, session: &Session) -> bool {
+    match &*session.home() {
+        Home::Shard { .. } => true,
+        Home::Gate(_) if !session.has_moved() => false,
+        Home::Gate(_) => host.subsystems().any(|subsystem| subsystem.keeps_rooms_of(host, session)),
+        Home::NoClient(_) => false,
     }
+}
 
-    /// While the result exists, [`routes_calls_of`](Self::routes_calls_of) does not become `false`.
-    pub(in crate::cluster) fn hold_rooms(session: &Session) -> RoomsHold {
-        session.with_scratch(Holds::default, |holds| holds.0 += 1);
-        RoomsHold(session.clone())
-    }
+/// While the result exists, [`routes_calls_of`] does not become `false`.
+pub(in crate::cluster) fn hold_rooms(session: &Session) -> RoomsHold {
+    session.with_scratch(Holds::default, |holds| holds.0 += 1);
+    RoomsHold(session.clone())
 }

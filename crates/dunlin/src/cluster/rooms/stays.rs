@@ -7,7 +7,11 @@ use dunlin_cluster::frame::{RoomState, StayState};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 
+use super::Rooms;
+use super::follow::follow_room;
+use super::followers::send_absent;
 use super::frames::{token_bytes, token_of};
+use super::routing::{hold_rooms, routes_calls_of};
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::gate_link::GateLink;
 use crate::cluster::host::notify;
@@ -99,69 +103,28 @@ fn lost_event(stay: &Stay) -> RoomLost {
 }
 
 /// On the gate of a session.
-impl ClusterHost {
-    /// The rooms of a session on this node and on others, for another gate.
-    pub(in crate::cluster) fn rooms_of(&self, session: &Session) -> Vec<RoomState> {
-        let state = |stay: &Stay| {
-            let (service, key, token, host) = match stay {
-                Stay::Here(room) => (&**room.service(), room.key(), room.token(), self.id()),
-                Stay::Away(room) => (&*room.service, &*room.key, room.token, room.host),
-            };
-            RoomState {
-                service: service.to_owned(),
-                key: key.to_owned(),
-                token: token_bytes(token),
-                session: session.id().get(),
-                keeps_others: true,
-                from: host.0,
-                ..RoomState::default()
-            }
-        };
-        with_session_rooms(session, |rooms| rooms.all().map(state).collect()).unwrap_or_default()
-    }
-
-    /// Takes the result of [`rooms_of`](Self::rooms_of) from the previous gate of a session.
-    pub(in crate::cluster) fn enter_rooms(&self, session: &Session, states: &[RoomState]) {
-        for state in states.iter().filter(|state| state.from != self.id().0) {
-            let Some(room) = room_in(state, NodeId(state.from)) else { continue };
-            with_session_rooms(session, |rooms| rooms.enter_stay(Stay::Away(room), true));
-        }
-    }
-
-    /// Sends the rooms of a session to the gate to which it has moved. It remains a member of those on this node.
-    pub(in crate::cluster) fn send_rooms(&self, session: &Session, to: &GateLink) {
-        // A gate that takes sessions over knows the addresses of rooms.
-        to.set_takes_address();
-        for state in self.rooms_of(session) {
-            // A gate that loses its link now has the rooms at the time of its claim.
-            to.send(state).ok();
-        }
-        with_session_rooms(session, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
-        session.take_scratch::<Option<EnteredRoom>>();
-    }
-
-    /// The gate that routes the calls of a session which has left this one. Sessions of an earlier version's gate do not move; this node has their rooms.
-    pub(in crate::cluster) fn gate_after_move(&self, session: &Session) -> Option<Arc<GateLink>> {
-        let gate = session.gate().filter(|_| !self.routes_calls_of(session))?;
-        self.gate(gate).filter(|gate| gate.can(NodeRecord::MOVE))
-    }
-
+impl Rooms {
     /// A session of this gate has entered a room of another node, has left it, or has to follow it.
-    pub(in crate::cluster) fn handle_room_state(&self, peer: &Peer, state: &RoomState) {
+    pub(in crate::cluster) fn handle_room_state(
+        &self,
+        cluster: &ClusterHost,
+        peer: &Peer,
+        state: &RoomState,
+    ) {
         let host = if state.from == 0 { peer.node_id() } else { NodeId(state.from) };
         let (id, Some(room)) = (SessionId::of(state.session), room_in(state, host)) else { return };
-        let Some(session) = self.copied.get(id) else {
-            return next_in(state, room).into_iter().for_each(|next| self.send_absent(id, &next));
+        let Some(session) = cluster.copied.get(id) else {
+            return next_in(state, room).into_iter().for_each(|next| send_absent(cluster, id, &next));
         };
-        let _hold = Self::hold_rooms(&session);
-        if let Some(gate) = self.gate_after_move(&session) {
+        let _hold = hold_rooms(&session);
+        if let Some(gate) = gate_after_move(cluster, &session) {
             gate.send(RoomState { from: host.0, call: 0, ..state.clone() }).ok();
             return hold_until_answered(&session, peer, state);
         }
         let stay = Stay::Away(room.clone());
         match StayState::try_from(state.state) {
             // The room is here, where the session was a remote one before.
-            Ok(StayState::Here) if host == self.id() => {}
+            Ok(StayState::Here) if host == cluster.id() => {}
             Ok(StayState::Here) => {
                 let before = with_session_rooms(&session, |rooms| rooms.enter_stay(stay, state.keeps_others));
                 if let Some(before) = before.flatten() {
@@ -181,7 +144,7 @@ impl ClusterHost {
                 let _step = self.next_addresses.begin_step(session.id());
                 let is_member = with_session_rooms(&session, |rooms| {
                     let next = Stay::Away(next.clone());
-                    if host == self.id() {
+                    if host == cluster.id() {
                         // The room has left this node just before the session came.
                         rooms.enter_stay(next.clone(), true);
                     }
@@ -189,8 +152,8 @@ impl ClusterHost {
                     rooms.replace(&stay, next.clone()) || rooms.all().any(|stay| *stay == next)
                 });
                 match is_member {
-                    Some(true) => self.follow_room(&session, &next),
-                    _ => self.send_absent(id, &next),
+                    Some(true) => follow_room(cluster, &session, &next),
+                    _ => send_absent(cluster, id, &next),
                 }
             }
             Ok(StayState::Ended) => {
@@ -200,4 +163,50 @@ impl ClusterHost {
             Err(_) => {}
         }
     }
+}
+
+/// The rooms of a session on this node and on others, for another gate.
+pub(in crate::cluster) fn rooms_of(cluster: &ClusterHost, session: &Session) -> Vec<RoomState> {
+    let state = |stay: &Stay| {
+        let (service, key, token, host) = match stay {
+            Stay::Here(room) => (&**room.service(), room.key(), room.token(), cluster.id()),
+            Stay::Away(room) => (&*room.service, &*room.key, room.token, room.host),
+        };
+        RoomState {
+            service: service.to_owned(),
+            key: key.to_owned(),
+            token: token_bytes(token),
+            session: session.id().get(),
+            keeps_others: true,
+            from: host.0,
+            ..RoomState::default()
+        }
+    };
+    with_session_rooms(session, |rooms| rooms.all().map(state).collect()).unwrap_or_default()
+}
+
+/// Takes the result of [`rooms_of`] from the previous gate of a session.
+pub(in crate::cluster) fn enter_rooms(host: &ClusterHost, session: &Session, states: &[RoomState]) {
+    for state in states.iter().filter(|state| state.from != host.id().0) {
+        let Some(room) = room_in(state, NodeId(state.from)) else { continue };
+        with_session_rooms(session, |rooms| rooms.enter_stay(Stay::Away(room), true));
+    }
+}
+
+/// Sends the rooms of a session to the gate to which it has moved. It remains a member of those on this node.
+pub(in crate::cluster) fn send_rooms(host: &ClusterHost, session: &Session, to: &GateLink) {
+    // A gate that takes sessions over knows the addresses of rooms.
+    to.set_takes_address();
+    for state in rooms_of(host, session) {
+        // A gate that loses its link now has the rooms at the time of its claim.
+        to.send(state).ok();
+    }
+    with_session_rooms(session, |rooms| rooms.leave_where(|stay| stay.host().is_some()));
+    session.take_scratch::<Option<EnteredRoom>>();
+}
+
+/// The gate that routes the calls of a session which has left this one. Sessions of an earlier version's gate do not move; this node has their rooms.
+pub(in crate::cluster) fn gate_after_move(host: &ClusterHost, session: &Session) -> Option<Arc<GateLink>> {
+    let gate = session.gate().filter(|_| !routes_calls_of(host, session))?;
+    host.gate(gate).filter(|gate| gate.can(NodeRecord::MOVE))
 }

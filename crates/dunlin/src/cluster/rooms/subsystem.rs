@@ -1,27 +1,29 @@
-//! Connects rooms to the cluster, in both directions: the links call [`RoomSubsystem`], and rooms call [`RoomCluster`].
+//! Connects rooms to the cluster, in both directions: the links call [`Rooms`], and rooms call [`RoomCluster`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{self, Outcome, Said, StayState};
-use dunlin_cluster::{Loss, Peer};
 use dunlin_directory::{FindMode, Found, ListMessage, Raise, RoomId, RoomKey};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep_until};
 
+use super::calls::{peer_of, takes_address};
 use super::follow::FOLLOW;
-use super::followers::{ABSENT, FOLLOWED};
+use super::followers::{ABSENT, FOLLOWED, handle_absent, send_absent};
 use super::frames::{message_of, refusal};
 use super::holder::share_holder;
 use super::leaves::{LEAVE, leave, logout_feature};
+use super::lists::handle_list_frame;
 use super::stays::state_of;
-use super::{RoomNode, lists};
+use super::{RoomNode, Rooms, lists};
 use crate::cluster::calls::convert;
 use crate::cluster::calls::gate_link::GateLink;
 use crate::cluster::owners::HasOwners as _;
 use crate::cluster::subsystem::{Sender, Subsystem};
-use crate::cluster::{ClusterHost, lease};
+use crate::cluster::{ClusterHost, lease, owners};
 use crate::context::Directory as _;
 use crate::error::Result;
 use crate::room::{Left, RemoteRoom, Room, RoomCluster, refusal as room_refusal};
@@ -30,52 +32,39 @@ use crate::service::codegen::route_fn;
 use crate::service::{BoxFuture, Reply, RouteEntry, Router};
 use crate::session::{Session, SessionId};
 
-pub(in crate::cluster) struct RoomSubsystem;
-
-impl Subsystem for RoomSubsystem {
+impl Subsystem for Rooms {
     fn begin(&self, host: &Arc<ClusterHost>) {
         let Some(links) = host.links().filter(|links| !links.record().rooms.is_empty()) else { return };
-        let node = host.rooms.get_or_init(|| RoomNode::new(host, &links.record().rooms));
-        host.begin_directory(node);
+        let node = self.node.get_or_init(|| RoomNode::new(host, &links.record().rooms));
+        owners::begin_directory(host, node);
         host.spawn_vital(node.clone().report_load());
-        host.spawn_vital(node.standing.clone().keep(links.renewals(), host.lease_ttl, host.slowness));
         links.spawn(node.clone().hand_over(host.id(), links.subscribe()));
         if let Some(storage) = host.router.parts().rooms.storage.clone() {
-            host.spawn_vital(share_holder(links.registry(), storage));
+            host.spawn_vital(share_holder(links.relayed_registry(), storage));
         }
         if links.record().rooms.iter().any(|service| service.is_strict) {
-            host.spawn_vital(lease::keep(node.clone(), links.registry(), links.renewals(), host.lease_ttl));
+            host.spawn_vital(lease::keep(node.clone(), links));
         }
     }
 
-    fn handle_link(&self, host: &ClusterHost, peer: &Peer, is_up: bool) {
-        if is_up {
-            host.repeat_leaves(peer);
-        }
-        if let Some(node) = host.rooms.get() {
+    fn handle_link(&self, _: &ClusterHost, peer: &Peer, is_up: bool) {
+        if let Some(node) = self.node.get() {
             node.with(|state, now| RoomNode::handle_link(state, now, peer.node_id(), is_up));
         }
     }
 
-    fn handle_gate_link(&self, host: &ClusterHost, gate: NodeId, is_up: bool) {
-        if let Some(node) = host.rooms.get() {
+    fn handle_gate_link(&self, _: &ClusterHost, gate: NodeId, is_up: bool) {
+        if let Some(node) = self.node.get() {
             node.with(|state, now| RoomNode::handle_gate_link(state, now, gate, is_up));
         }
     }
 
-    fn handle_loss(&self, host: &ClusterHost, peer: &Peer, loss: Loss) -> Vec<Session> {
-        if loss != Loss::Frames {
-            drop(host.leaves.take(peer.node_id()));
-        }
-        Vec::new()
-    }
-
     fn handle_frame(&self, host: &ClusterHost, sender: Sender<'_>, said: Said) -> Option<Said> {
         match (sender, said) {
-            (Sender::Peer(peer), Said::RoomState(state)) => host.handle_room_state(peer, &state),
-            (_, said @ (Said::List(_) | Said::Listed(_))) => host.handle_list_frame(sender.node(), said),
+            (Sender::Peer(peer), Said::RoomState(state)) => self.handle_room_state(host, peer, &state),
+            (_, said @ (Said::List(_) | Said::Listed(_))) => handle_list_frame(host, sender.node(), said),
             (_, said) => {
-                let (Some(message), Some(node)) = (message_of(&said), host.rooms.get()) else {
+                let (Some(message), Some(node)) = (message_of(&said), self.node.get()) else {
                     return Some(said);
                 };
                 node.with(|state, now| state.handle_message(now, sender.node(), message, &said));
@@ -97,8 +86,8 @@ impl Subsystem for RoomSubsystem {
         match &*call.route {
             FOLLOW => Some(gate.follow(call)),
             // A gate forwards calls of clients with an ID.
-            ABSENT if call.id == 0 => Some(host.handle_absent(call)),
-            FOLLOWED => Some(host.answer_followed(Sender::Gate(gate).node(), call)),
+            ABSENT if call.id == 0 => Some(handle_absent(host, call)),
+            FOLLOWED => Some(self.answer_followed(Sender::Gate(gate).node(), call)),
             _ => None,
         }
     }
@@ -110,13 +99,13 @@ impl RoomCluster for ClusterHost {
     }
 
     fn slowness(&self) -> u32 {
-        self.slowness
+        self.waits.slowness
     }
 
     fn find_room(&self, key: RoomKey, mode: FindMode) -> BoxFuture<'_, Result<Option<NodeId>>> {
         Box::pin(async move {
             self.wait_until_begun().await;
-            let node = self.rooms.get().ok_or_else(|| room_refusal::no_host("the node is starting"))?;
+            let node = self.rooms.node.get().ok_or_else(|| room_refusal::no_host("the node is starting"))?;
             match node.find(key, mode).await {
                 Found::At { host, .. } => Ok(Some(host)),
                 Found::NoRoom => Ok(None),
@@ -130,7 +119,10 @@ impl RoomCluster for ClusterHost {
     }
 
     fn reaches_owner(&self, key: &RoomKey) -> bool {
-        self.rooms.get().is_some_and(|node| node.shell().read(|state, _| state.directory.reaches_owner(key)))
+        self.rooms
+            .node
+            .get()
+            .is_some_and(|node| node.shell().read(|state, _| state.directory.reaches_owner(key)))
     }
 
     fn detour(&self, key: &RoomKey, caller: &Session) -> Option<NodeId> {
@@ -139,7 +131,7 @@ impl RoomCluster for ClusterHost {
             return None;
         }
         // Only a caller with working links of its own gets further than this node.
-        if !self.takes_address(caller) || caller.gate().is_some_and(|gate| nodes.is_cut_off(gate)) {
+        if !takes_address(self, caller) || caller.gate().is_some_and(|gate| nodes.is_cut_off(gate)) {
             return None;
         }
         let running = nodes.iter().filter(|node| node.state() == NodeState::Up);
@@ -149,46 +141,46 @@ impl RoomCluster for ClusterHost {
     }
 
     fn better_creator(&self, key: &RoomKey) -> Option<NodeId> {
-        let node = self.rooms.get()?.with(|state, _| state.directory.better_creator(key))?;
+        let node = self.rooms.node.get()?.with(|state, _| state.directory.better_creator(key))?;
         self.links()?.peer(node).filter(|peer| peer.takes_new()).map(|_| node)
     }
 
     fn raise_tokens(&self, raise: Raise) -> BoxFuture<'_, Result<()>> {
-        Box::pin(self.raise_view(self.rooms.get().map(Arc::as_ref), raise))
+        Box::pin(owners::raise_view(self, self.rooms.node.get().map(Arc::as_ref), raise))
     }
 
     fn handle_called(&self, room: &RoomId) {
-        if let Some(node) = self.rooms.get() {
+        if let Some(node) = self.rooms.node.get() {
             node.with(|state, _| state.directory.handle_called(room));
         }
     }
 
     fn handle_ended(&self, room: &RoomId) {
-        if let Some(node) = self.rooms.get() {
+        if let Some(node) = self.rooms.node.get() {
             node.with(|state, now| state.directory.handle_ended(now, room));
         }
     }
 
     fn leased_until(&self, room: &RoomId) -> Option<Instant> {
-        let shell = self.rooms.get()?.shell();
+        let shell = self.rooms.node.get()?.shell();
         shell.read(|state, now| state.directory.runs_until(now, room)).map(|until| shell.instant_of(until))
     }
 
     fn is_in_doubt(&self) -> bool {
-        self.rooms.get().is_some_and(|node| node.standing.is_in_doubt())
+        self.rooms.node.get().is_some() && self.may_have_been_absent(Instant::now())
     }
 
     fn lease_lost(&self, room: RoomId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             while let Some(until) = self.leased_until(&room) {
                 // The record exists a bit longer than the lease.
-                sleep_until(until + self.lease_ttl / 10).await;
+                sleep_until(until + self.waits.lease_overrun).await;
             }
         })
     }
 
     fn has_link_from(&self, gate: NodeId) -> bool {
-        self.gate(gate).is_some_and(|gate| gate.is_linked())
+        self.gate(gate).is_some_and(|gate| gate.is_connected())
     }
 
     fn send_left(&self, gate: NodeId, session: &Session, room: &Room) {
@@ -198,30 +190,30 @@ impl RoomCluster for ClusterHost {
     }
 
     fn send_moved(&self, session: &Session, room: &Room, next: &RemoteRoom) {
-        self.lead_to_next(session, room, next);
+        self.rooms.lead_to_next(self, session, room, next);
     }
 
     fn excuse_member(&self, session: SessionId, next: &RemoteRoom) {
-        self.send_absent(session, next);
+        send_absent(self, session, next);
     }
 
     fn leave_room(&self, session: &Session, room: &RemoteRoom, why: Left) {
-        self.send_leave(session, room, why);
+        self.rooms.send_leave(self, session, room, why);
     }
 
     fn leaves_at_logout(&self, session: &Session, room: &RemoteRoom) -> bool {
         // The host may be of an earlier version, or missing from the registry.
-        let (feature, host) = (logout_feature(&room.service), self.peer_of(session, room.host));
+        let (feature, host) = (logout_feature(&room.service), peer_of(self, session, room.host));
         let is_announced = host.is_some_and(|host| host.record().can(&feature))
             || self.nodes().iter().any(|node| node.can(&feature));
-        is_announced && !self.takes_address(session)
+        is_announced && !takes_address(self, session)
     }
 
     fn room_hosts(&self, service: &str) -> BTreeMap<NodeId, u64> {
         let peers = self.links().map(|links| links.peers_with(service));
         let peers = peers.iter().flat_map(|peers| peers.iter());
-        let hosts = peers.filter(|peer| peer.is_up() && peer.record().room_service(service).is_some());
-        hosts.map(|peer| (peer.node_id(), peer.links())).collect()
+        let hosts = peers.filter(|peer| peer.has_link() && peer.record().room_service(service).is_some());
+        hosts.map(|peer| (peer.node_id(), peer.generation())).collect()
     }
 
     fn needs_format_1(&self, service: &str) -> bool {

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::RoomNode;
+use super::moves::movable_rooms;
 
 /// Time between two attempts to move the rooms that are left. Owners of earlier versions still open new ones
 /// here.
@@ -45,7 +46,7 @@ impl RoomNode {
     }
 
     async fn keep_moving(&self, services: &[String]) {
-        while let Some(mut rooms) = self.cluster.upgrade().map(|cluster| cluster.movable_rooms()) {
+        while let Some(mut rooms) = self.cluster.upgrade().map(|cluster| movable_rooms(&cluster)) {
             rooms.retain(|room| services.iter().any(|service| **service == *room.key.service));
             let (count, moved) = (rooms.len(), AtomicUsize::new(0));
             self.move_all(rooms, |has_moved| {

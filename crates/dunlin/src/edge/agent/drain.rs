@@ -136,7 +136,9 @@ impl Agent {
         let session = self.session.clone().filter(|session| self.is_opened && !session.is_closed());
         let cluster = ctx.app().cluster.get();
         self.resumable().is_some()
-            && session.zip(cluster).is_some_and(|(session, cluster)| cluster.can_hand_over(&session))
+            && session
+                .zip(cluster)
+                .is_some_and(|(session, cluster)| crate::cluster::can_hand_over(cluster, &session))
     }
 
     /// Asks the client to continue its session on another gate. A detached session waits for that.

@@ -155,7 +155,7 @@ impl Agent {
         self.state = ConnState::Closed;
         let Some(limits) = ctx.shard.app.gate.resume else { return };
         let Some(cluster) = ctx.shard.app.cluster.get().cloned() else { return };
-        let session = cluster.install(&arrival, ctx.shard, ctx.key);
+        let session = cluster.handovers.install(&cluster, &arrival, ctx.shard, ctx.key);
         let Arrival { state, moved, queue, from, .. } = arrival;
         let Some(resumable) = Resumable::arrived(ctx.now, limits.grace_ms, moved) else {
             tracing::warn!("ended a session of another gate: its state is inconsistent");
@@ -178,7 +178,7 @@ impl Agent {
         for call in state.waiting {
             self.enqueue_moved(call, ctx);
         }
-        cluster.confirm(&session, &from);
+        cluster.handovers.confirm(&cluster, &session, &from);
     }
 
     /// Handles what another gate does with the session.
@@ -213,7 +213,7 @@ impl Agent {
         let Some(ResumeState::Left(Left { running, .. })) = self.resume_state.as_deref() else { return };
         let (Some(session), Some(cluster)) = (&self.session, ctx.app().cluster.get()) else { return };
         if !running.has_ordered() {
-            cluster.handle_idle(session.id(), ctx.shard, ctx.key);
+            cluster.handovers.handle_idle(cluster, session.id(), ctx.shard, ctx.key);
         }
         if running.is_empty() {
             self.session = None;

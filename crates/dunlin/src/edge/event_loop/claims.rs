@@ -14,7 +14,7 @@ use super::super::pending::{Completed, RunResult};
 use super::super::resume::Denied;
 use super::EventLoop;
 use super::table::Slot;
-use crate::cluster::{ClaimDecision, ClaimOutcome, GateClaim, Reclaimed, SessionGate};
+use crate::cluster::{self, ClaimDecision, ClaimOutcome, GateClaim, Reclaimed, SessionGate};
 use crate::service::Started;
 
 impl<N: Net> EventLoop<N> {
@@ -26,7 +26,7 @@ impl<N: Net> EventLoop<N> {
         now: Millis,
     ) -> Option<ResumeClaim> {
         let Some(cluster) = self.shard.app.cluster.get() else { return Some(claim) };
-        match cluster.find_session(&mut claim.token) {
+        match cluster.handovers.find_session(cluster, &mut claim.token) {
             SessionGate::Own => return Some(claim),
             SessionGate::Other(gate) => self.claim_from(gate, key, claim, now),
             SessionGate::Changing => self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx)),
@@ -55,7 +55,8 @@ impl<N: Net> EventLoop<N> {
             self.claim_from(issuer, key, claim, now);
             return None;
         }
-        if is_valid && let Reclaimed::Here { may_start } = cluster.reclaim(token.session) {
+        if is_valid && let Reclaimed::Here { may_start } = cluster.handovers.reclaim(&cluster, token.session)
+        {
             self.run_agent(token.slot, now, |agent, ctx| agent.thaw(may_start, ctx));
             return Some(claim);
         }
@@ -65,7 +66,7 @@ impl<N: Net> EventLoop<N> {
 
     fn claim_from(&mut self, gate: NodeId, key: SlotKey, claim: ResumeClaim, now: Millis) {
         let Some(cluster) = self.shard.app.cluster.get() else { return };
-        let started = Started::polled(cluster.claim(gate, &claim));
+        let started = Started::polled(cluster::claim(cluster, gate, &claim));
         let mut claim = Some(claim);
         if let Poll::Ready(outcome) = self.user.claims.submit(key, || claim.take(), started) {
             self.handle_claimed(Completed { key, label: claim, outcome }, now);
@@ -115,7 +116,7 @@ impl<N: Net> EventLoop<N> {
         let Some(owner) = self.table.get_mut(token.slot).filter(is_owner) else {
             return claim.answer.refuse(ResumeReason::Unknown);
         };
-        if let Some(gate) = cluster.gate_for(token.session, owner.agent.opens_with(&token.secret)) {
+        if let Some(gate) = cluster.handovers.gate_for(token.session, owner.agent.opens_with(&token.secret)) {
             return claim.answer.redirect(gate);
         }
         match owner.agent.check_claim(&claim, is_stopping) {
@@ -128,7 +129,7 @@ impl<N: Net> EventLoop<N> {
             }
         }
         let Some(session) = owner.agent.session().cloned() else { return };
-        match cluster.decide_claim(&claim, &session, &self.shard) {
+        match cluster.handovers.decide_claim(&cluster, &claim, &session, &self.shard) {
             ClaimDecision::Busy => claim.answer.refuse_for_now(),
             ClaimDecision::Moved(gate) => claim.answer.redirect(gate),
             ClaimDecision::Granted { epoch, may_start } => {

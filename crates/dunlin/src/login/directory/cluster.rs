@@ -14,10 +14,13 @@ impl LoginDirectory {
     /// Makes this directory that of a node in a cluster.
     pub(crate) fn join(&self, node: NodeId, cluster: Weak<dyn LoginCluster>) {
         self.with(|state, _| {
-            let is_strict = self.settings.options.is_strict;
-            state.directory = if is_strict { Machine::strict(node) } else { Machine::new(node) };
+            state.directory = if self.is_strict() { Machine::strict(node) } else { Machine::new(node) };
             state.cluster = Some(cluster);
         });
+    }
+
+    pub(crate) const fn is_strict(&self) -> bool {
+        self.settings.options.is_strict
     }
 
     /// Finds the sessions of a user, or the node that has them.

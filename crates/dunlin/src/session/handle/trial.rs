@@ -196,7 +196,6 @@ impl Trial {
         self.apply_shared(&shared);
         // A client that returns with the same login must not cause checks: all clients do so in a deployment.
         if matches!(self.occasion, Occasion::Renewal) || session.get() != earlier_claims {
-            session.state().get_or_insert_default().has_renewed = true;
             session.announce(SessionChange::Renewed);
         }
         for (group, is_member) in groups {

@@ -1,5 +1,6 @@
 //! What happens to calls when nodes die, freeze, or stop.
 
+mod breaks;
 mod gaps;
 mod listener;
 

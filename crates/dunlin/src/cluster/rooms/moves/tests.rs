@@ -12,6 +12,7 @@ use dunlin_registry::MemoryRegistry;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
+use super::has_other_host;
 use crate::service::Quick;
 use crate::{App, ClusterConfig, Msg, Node, Result, Room, State, service};
 
@@ -195,7 +196,8 @@ async fn start_nodes(ledger: &Ledger) -> [Arc<Node>; 2] {
     };
     let nodes = [start("one").await, start("other").await];
     for cluster in nodes.iter().map(|node| node.shared().cluster.get().unwrap()) {
-        let has_joined = async || cluster.has_other_host("Tally") && cluster.rooms.get().unwrap().is_owner();
+        let has_joined =
+            async || has_other_host(cluster, "Tally") && cluster.rooms.node.get().unwrap().is_owner();
         eventually("the nodes share their directory", has_joined).await;
     }
     nodes
@@ -204,7 +206,8 @@ async fn start_nodes(ledger: &Ledger) -> [Arc<Node>; 2] {
 /// Whether the room has moved to the other node.
 async fn move_room(nodes: &[Arc<Node>]) -> bool {
     let Some(host) = nodes.iter().find(|node| !node.open_rooms().is_empty()) else { return false };
-    host.shared().cluster.get().unwrap().move_rooms_away(PATIENCE).await == 1
+    let cluster = host.shared().cluster.get().unwrap();
+    cluster.rooms.move_rooms_away(cluster, PATIENCE).await == 1
 }
 
 #[tokio::test]

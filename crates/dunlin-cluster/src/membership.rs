@@ -1,0 +1,153 @@
+//! The shell of `core/contacts.rs`: feeds it connections and the registry, and removes dead nodes.
+//!
+//! All other code reads the result: the table of nodes, and this node's [`Lease`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use dunlin_files::chain;
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::{Announced, NodeRecord, NodeTable, Nodes, Question, key_of};
+use dunlin_registry::relay::RelayedRegistry;
+use dunlin_registry::store::KeyRange;
+use dunlin_registry::{RegistryError, RegistryExt as _};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::core::{Contacts, Lease, Life, Listed, Sign};
+use crate::retry::retry;
+use crate::waits::Waits;
+
+/// Which nodes are alive, as this one sees it.
+#[derive(Debug)]
+pub(crate) struct Membership {
+    me: NodeId,
+    waits: Waits,
+    contacts: watch::Sender<Contacts>,
+    /// The registry's records, with the stops that nodes have announced on their links.
+    pub(crate) table: watch::Sender<Arc<NodeTable>>,
+    pub(crate) lease: watch::Sender<Lease>,
+}
+
+impl Membership {
+    pub(crate) fn new(me: NodeId, waits: Waits) -> Arc<Self> {
+        let lease = watch::Sender::new(Lease { since: None, until: Instant::now().into_std() });
+        let (contacts, table) = (watch::Sender::new(Contacts::new(waits)), watch::Sender::default());
+        Arc::new(Self { me, waits, contacts, table, lease })
+    }
+
+    pub(crate) fn handle_sign(&self, node: NodeId, sign: Sign) {
+        self.contacts.send_modify(|contacts| contacts.handle_sign(Instant::now().into_std(), node, sign));
+    }
+
+    /// Whether the registry lists a node. The record of a new one may take a moment to arrive here.
+    pub(crate) async fn lists(&self, node: NodeId) -> bool {
+        let mut table = self.table.subscribe();
+        timeout(self.waits.record, table.wait_for(|table| table.get(node).is_some())).await.is_ok()
+    }
+
+    /// Publishes the first table and lease, and returns the task that keeps them current.
+    pub(crate) fn follow(
+        self: Arc<Self>,
+        nodes: Nodes,
+        announced: &Announced,
+        registry: RelayedRegistry,
+    ) -> impl Future<Output = ()> + use<> {
+        let (mut renewals, mut absences) = (announced.renewals(), announced.absences());
+        let (mut records, mut contacts) = (nodes.subscribe(), self.contacts.subscribe());
+        let (mut shown, can_be_removed) = (None, announced.record().can(NodeRecord::ANSWERS));
+        self.publish_table(nodes.table(), &mut shown);
+        self.publish_lease(*renewals.borrow(), None, can_be_removed);
+        async move {
+            let mut removals = FuturesUnordered::new();
+            loop {
+                let due = contacts.borrow().next_timeout();
+                tokio::select! {
+                    biased;
+                    Ok(()) = records.changed() => {}
+                    Ok(()) = renewals.changed() => {}
+                    Ok(()) = absences.changed() => {}
+                    Ok(()) = contacts.changed() => {}
+                    Some(()) = removals.next() => {}
+                    () = sleep_until(due.map_or_else(Instant::now, Instant::from_std)), if due.is_some() => {}
+                    else => return,
+                }
+                self.publish_table(nodes.table(), &mut shown);
+                self.publish_lease(*renewals.borrow(), *absences.borrow(), can_be_removed);
+                self.contacts.send_if_modified(|contacts| {
+                    let broken = std::iter::from_fn(|| contacts.poll_break(Instant::now().into_std()));
+                    removals.extend(broken.map(|node| self.handle_break(&registry, node)));
+                    false
+                });
+            }
+        }
+    }
+
+    /// `shown` holds the inputs of the last table, so that subscribers are not woken in vain.
+    fn publish_table(
+        &self,
+        mut table: Arc<NodeTable>,
+        shown: &mut Option<(Arc<NodeTable>, BTreeSet<NodeId>)>,
+    ) {
+        let draining: BTreeSet<NodeId> = self.contacts.borrow().draining().collect();
+        if shown.as_ref().is_some_and(|shown| Arc::ptr_eq(&shown.0, &table) && shown.1 == draining) {
+            return;
+        }
+        let listed: Listed =
+            table.iter().map(|node| (node.node_id(), node.can(NodeRecord::ANSWERS))).collect();
+        self.contacts.send_modify(|contacts| contacts.handle_listed(listed));
+        let records = table.clone();
+        draining.iter().for_each(|node| Arc::make_mut(&mut table).set_draining(*node));
+        *shown = Some((records, draining));
+        self.table.send_replace(table);
+    }
+
+    fn publish_lease(&self, renewed_at: Instant, absent_at: Option<Instant>, can_be_removed: bool) {
+        let renewed_at = renewed_at.into_std();
+        let exposed_from = self.contacts.borrow().exposed_from(renewed_at).filter(|_| can_be_removed);
+        let unlisted_at = self.table.borrow().get(self.me).is_none().then_some(renewed_at);
+        let until = exposed_from.into_iter().chain(unlisted_at).fold(renewed_at + self.waits.lease, Ord::min);
+        let lease = Lease { since: absent_at.map(|at| (at + self.waits.doubt).into_std()), until };
+        self.lease.send_if_modified(|current| std::mem::replace(current, lease) != lease);
+    }
+
+    /// Removes a node without connections from the registry, if it has stopped or died.
+    async fn handle_break(&self, registry: &RelayedRegistry, node: NodeId) {
+        let Some(name) = self.table.borrow().get(node).map(|record| record.name.clone()) else { return };
+        let life = self.contacts.borrow().life(node);
+        let removed = match life {
+            Life::Alive | Life::Gone => return,
+            Life::Suspect(since) => self.ask(registry, node, since).await,
+            Life::Stopped => {
+                let removing = || registry.delete(KeyRange::key(key_of(node)));
+                retry(removing, RegistryError::is_retryable).await.map(|_| false)
+            }
+        };
+        match removed {
+            Ok(false) => {}
+            Ok(true) => {
+                metrics::counter!("dunlin_nodes_removed_total").increment(1);
+                tracing::warn!(node = name, "removed a node that has closed its links and does not respond");
+            }
+            // Its lease decides then. After an outage, a later question could reach the registry before the node.
+            Err(error) => tracing::debug!(node = name, error = chain(&error), "cannot ask or remove a node"),
+        }
+    }
+
+    async fn ask(
+        &self,
+        registry: &RelayedRegistry,
+        node: NodeId,
+        since: std::time::Instant,
+    ) -> Result<bool, RegistryError> {
+        let Waits { response, removal, outage, .. } = self.waits;
+        let Some(question) = Question::ask(registry, node, outage).await? else { return Ok(false) };
+        sleep_until((Instant::now() + response).max(Instant::from_std(since + removal))).await;
+        if self.contacts.borrow().life(node) != Life::Suspect(since) {
+            return Ok(false);
+        }
+        question.remove_node(registry, self.me).await
+    }
+}

@@ -1,0 +1,50 @@
+//! Carries the requests of a `RelayedRegistry` to other nodes.
+//!
+//! They use a connection of their own instead of a link, because a backend has no links to gates.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::NodeRecord;
+use dunlin_registry::relay::Relay;
+use futures_util::future::BoxFuture;
+use tonic::transport::Channel;
+
+use crate::bridge::LocalNode;
+use crate::link::{RELAY_ROUTE, ask_built_in};
+
+/// The feature of nodes that relay.
+pub(crate) const RELAY_FEATURE: &str = "relay/1";
+
+#[derive(Debug)]
+struct NodeRelay {
+    from: NodeId,
+    name: String,
+    channel: Channel,
+}
+
+/// The other nodes that can relay. Each connects with its first request.
+pub(crate) fn relays(node: &LocalNode) -> Vec<Arc<dyn Relay>> {
+    let (from, table) = (node.record.node_id(), node.membership.table.borrow().clone());
+    let relay = |other: &NodeRecord| -> Option<Arc<dyn Relay>> {
+        let channel = node.connector.lazy_channel(other.urls.first()?);
+        Some(Arc::new(NodeRelay { from, name: other.name.clone(), channel }))
+    };
+    table
+        .iter()
+        .filter(|other| other.node_id() != from && other.can(RELAY_FEATURE))
+        .filter_map(relay)
+        .collect()
+}
+
+impl Relay for NodeRelay {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn send(&self, request: Bytes, timeout: Duration) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(ask_built_in(self.channel.clone(), self.from, RELAY_ROUTE, request, timeout))
+    }
+}

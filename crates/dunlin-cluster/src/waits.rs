@@ -1,0 +1,105 @@
+//! The timeouts that decide whether a node is alive, derived from [`Timing`] in one place.
+
+use std::time::Duration;
+
+use crate::config::Timing;
+use crate::limits::{HELLO_TIMEOUT, STOP_TIMEOUT};
+
+/// Timeouts that follow from a [`Timing`]. The values in parentheses are those of the default.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Waits {
+    /// See [`Timing::slowness`].
+    pub slowness: u32,
+    /// How long a node relies on a renewal of its record (4 s). The rest of the TTL allows for clock drift.
+    pub lease: Duration,
+    /// How much longer the running handler of a strict room may take (0.5 s).
+    pub lease_overrun: Duration,
+    /// How long a node that is back in the registry may still learn that its rooms were replaced (3 s).
+    pub doubt: Duration,
+    /// How long owners keep the rooms of a host that a restored registry lacks (6 s).
+    pub missing_host: Duration,
+    /// From a node's last closed connection to the question whether it is alive (0.2 s).
+    pub(crate) question: Duration,
+    /// The least time that the node gets to respond (0.5 s).
+    pub(crate) response: Duration,
+    /// From its last closed connection to its earliest removal (1 s).
+    pub(crate) removal: Duration,
+    /// From the same moment until the node itself allows for that removal (0.75 s).
+    pub(crate) exposure: Duration,
+    /// How long a registry request may take before a node looks for a relay (1 s).
+    pub(crate) registry: Duration,
+    /// How long a node waits for the record of one that connects to it (1 s).
+    pub(crate) record: Duration,
+    /// How long that node waits for the response (3 s).
+    pub(crate) hello: Duration,
+    /// The shortest outage of a link that is a fault (5 s). A crashed node has left the registry by then.
+    pub(crate) outage: Duration,
+    /// The longest wait for the registry in a stop (2 s).
+    pub(crate) stop_step: Duration,
+}
+
+impl Timing {
+    /// The timeouts that follow from these times.
+    #[must_use]
+    pub fn waits(&self) -> Waits {
+        // The cap keeps every sum within the range of a clock.
+        let year = Duration::from_secs(365 * 24 * 3_600);
+        let (ttl, comeback, slowness) = (self.lease_ttl.min(year), self.comeback.min(year), self.slowness());
+        let scaled = |ms| Duration::from_millis(ms) * slowness;
+        let (question, response) = (scaled(200), scaled(500));
+        let removal = comeback.max(question + response);
+        let waits = Waits {
+            slowness,
+            lease: ttl * 4 / 5,
+            lease_overrun: ttl / 10,
+            doubt: scaled(3_000),
+            missing_host: ttl * 6 / 5,
+            question,
+            response,
+            removal,
+            exposure: removal * 3 / 4,
+            registry: scaled(1_000).min(ttl / 5),
+            record: scaled(1_000),
+            hello: HELLO_TIMEOUT * slowness,
+            outage: ttl,
+            stop_step: STOP_TIMEOUT * slowness,
+        };
+        waits.assert_relations(ttl, comeback);
+        waits
+    }
+}
+
+impl Waits {
+    fn assert_relations(&self, ttl: Duration, comeback: Duration) {
+        assert!(
+            self.lease + self.lease_overrun <= ttl,
+            "a strict room stops before its host's record expires"
+        );
+        assert!(self.missing_host >= ttl, "a running host rewrites its record before its rooms are replaced");
+        assert!(self.removal >= comeback, "a break that a link survives removes no node");
+        assert!(self.exposure < self.removal, "a node is in doubt before it can be removed");
+        assert!(self.record < self.hello, "a rejected node learns the reason");
+        assert!(self.outage >= ttl, "a crashed node makes no other node unfit");
+        // A renewal is due after a third of the TTL, and is retried after a tenth.
+        let relayed_renewal = ttl / 3 + self.registry * 5 / 4 + ttl / 10;
+        assert!(relayed_renewal <= self.lease, "a node finds a relay before its strict rooms pause");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_relations_hold_for_any_timing(nanos: [u64; 3], shifts: [u8; 3]) {
+            let time = |index: usize| Duration::from_nanos(nanos[index] >> (shifts[index] % 64));
+            let (silence_max, comeback, lease_ttl) = (time(0), time(1), time(2));
+            let waits = Timing { silence_max, comeback, lease_ttl, ..Timing::default() }.waits();
+            prop_assert!(waits.lease <= lease_ttl);
+        }
+    }
+}

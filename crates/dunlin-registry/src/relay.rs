@@ -1,0 +1,331 @@
+//! Reaches the registry through another node while the direct connection is down.
+//!
+//! A node that relays its requests renews its lease and follows all changes as usual. So nothing above this
+//! module needs a special case for a node that is late at the registry.
+//!
+//! `relay/messages.rs` encodes the requests.
+//!
+//! Invariants: a request takes one route and is never retried here, so a command is applied at most once; a
+//! node relays only over its own direct connection; a watch ends when its route changes.
+
+mod messages;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use dunlin_files::UsedCertificate;
+use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::messages::{Request, Response};
+use crate::error::RegistryError;
+use crate::grpc::messages::{ExecuteRequest, RangeRequest, WatchRequest};
+use crate::registry::{Consistency, Registry};
+use crate::store::{Answered, Event, KeyRange, Operation, RangeAnswer, Revision, Txn};
+use crate::watch::{Watch, WatchSource};
+
+/// A connection to another node, which passes requests to its [`RelayedRegistry::serve`].
+pub trait Relay: fmt::Debug + Send + Sync + 'static {
+    /// The other node's name.
+    fn name(&self) -> &str;
+
+    /// Sends a request and returns the response, or `None` after a failure or the timeout.
+    fn send(&self, request: Bytes, timeout: Duration) -> BoxFuture<'_, Option<Bytes>>;
+}
+
+/// A registry that falls back to a [`Relay`]. Clones share the route.
+#[derive(Debug, Clone)]
+pub struct RelayedRegistry {
+    direct: Arc<dyn Registry>,
+    /// How long a request may take before its route is suspect.
+    patience: Duration,
+    route: watch::Sender<Route>,
+}
+
+#[derive(Debug)]
+enum Route {
+    Direct,
+    /// A request has failed or is slow, and no relay has been found. Requests go directly.
+    Suspect,
+    Through(Arc<dyn Relay>),
+}
+
+impl RelayedRegistry {
+    /// Wraps a registry. It looks for a relay once a request fails or takes longer than `patience`.
+    #[must_use]
+    pub fn new(direct: Arc<dyn Registry>, patience: Duration) -> Self {
+        Self { direct, patience, route: watch::Sender::new(Route::Direct) }
+    }
+
+    /// The node through which requests currently go, if any.
+    #[must_use]
+    pub fn relay(&self) -> Option<Arc<dyn Relay>> {
+        match &*self.route.borrow() {
+            Route::Through(relay) => Some(relay.clone()),
+            Route::Direct | Route::Suspect => None,
+        }
+    }
+
+    /// Selects the route until the future is dropped. `relays` returns the nodes that could relay.
+    ///
+    /// # Cancel safety
+    ///
+    /// Requests keep their last route once the future is dropped.
+    pub async fn keep_route(&self, relays: impl Fn() -> Vec<Arc<dyn Relay>>) {
+        loop {
+            self.route_is(|route| !matches!(route, Route::Direct)).await;
+            tokio::select! {
+                biased;
+                () = self.await_direct() => {}
+                () = self.keep_relay(&relays) => {}
+            }
+            if matches!(self.route.send_replace(Route::Direct), Route::Through(_)) {
+                tracing::info!("this node reaches the registry directly again");
+            }
+        }
+    }
+
+    /// Serves the request of another node's [`Relay`]. Returns `None` if the request is malformed, or this
+    /// node cannot reach the registry either.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped early, a command may or may not be applied.
+    pub async fn serve(&self, request: Bytes) -> Option<Bytes> {
+        if !matches!(*self.route.borrow(), Route::Direct) {
+            return None;
+        }
+        Response::write(self.run(Request::read(request)?).await)
+    }
+
+    async fn run(&self, request: Request) -> Result<Response, RegistryError> {
+        match request {
+            Request::Execute(ExecuteRequest { operation, .. }) => {
+                let executing = self.direct.execute(operation.ok_or(RegistryError::NoAnswer)?);
+                self.directly(executing).await.map(Response::Answered)
+            }
+            Request::Range(RangeRequest { range, limit, .. }) => {
+                let reading = self.direct.range(range, limit, Consistency::Linearizable);
+                self.directly(reading).await.map(Response::of_range)
+            }
+            Request::Watch(WatchRequest { range, from_revision }) => {
+                let mut watch = self.directly(self.direct.watch(range, from_revision)).await?;
+                // A long poll: without events, the other node asks again.
+                let events = timeout(self.patience, watch.next_batch()).await;
+                events.unwrap_or_else(|_| Ok((Vec::new(), watch.resume_revision()))).map(Response::of_events)
+            }
+        }
+    }
+
+    async fn route_is(&self, is_awaited: impl Fn(&Route) -> bool) {
+        // The channel stays open: its sender is in `self`.
+        self.route.subscribe().wait_for(is_awaited).await.ok();
+    }
+
+    /// Makes the route suspect if it still is the one that has failed.
+    fn suspect(&self, has_failed: impl Fn(&Route) -> bool) {
+        self.route.send_if_modified(|route| {
+            let has_failed = has_failed(route);
+            if has_failed {
+                *route = Route::Suspect;
+            }
+            has_failed
+        });
+    }
+
+    /// Waits until the direct connection works. A slow one is still better than none.
+    async fn await_direct(&self) {
+        loop {
+            let began = Instant::now();
+            let works = self.direct.execute(probe()).await.is_ok();
+            if works && (began.elapsed() <= self.patience || self.relay().is_none()) {
+                return;
+            }
+            sleep(self.patience / 4).await;
+        }
+    }
+
+    /// Finds a relay, and another one whenever it fails.
+    async fn keep_relay(&self, list: impl Fn() -> Vec<Arc<dyn Relay>>) {
+        // Kept between the rounds of an outage, because each one holds a connection.
+        let mut relays = Vec::new();
+        loop {
+            if relays.is_empty() {
+                relays = list();
+            }
+            let found = self.first_working(&relays).await;
+            // When an election or an outage ends for all nodes, the direct route wins during this pause.
+            sleep(self.patience / 4).await;
+            let Some(relay) = found else { continue };
+            tracing::warn!(
+                relay = relay.name(),
+                error = self.direct.last_failure(),
+                "this node cannot reach the registry, and uses it through another node"
+            );
+            self.route.send_replace(Route::Through(relay));
+            self.route_is(|route| matches!(route, Route::Suspect)).await;
+            relays.clear();
+        }
+    }
+
+    async fn first_working(&self, relays: &[Arc<dyn Relay>]) -> Option<Arc<dyn Relay>> {
+        let works = |relay: Arc<dyn Relay>| async move {
+            self.send(&relay, Request::execute(probe()), self.patience).await.is_ok().then_some(relay)
+        };
+        let probes: FuturesUnordered<_> = relays.iter().cloned().map(works).collect();
+        pin!(probes.filter_map(std::future::ready)).next().await
+    }
+
+    /// Waits for a direct request. A slow one is abandoned once there is a relay, so its caller can retry.
+    async fn directly<T>(
+        &self,
+        mut request: BoxFuture<'_, Result<T, RegistryError>>,
+    ) -> Result<T, RegistryError> {
+        let is_direct = |route: &Route| matches!(route, Route::Direct);
+        if let Ok(result) = timeout(self.patience, &mut request).await {
+            if result.as_ref().is_err_and(RegistryError::is_retryable) {
+                self.suspect(is_direct);
+            }
+            return result;
+        }
+        self.suspect(is_direct);
+        self.until_relayed(request).await
+    }
+
+    async fn until_relayed<T>(
+        &self,
+        request: impl Future<Output = Result<T, RegistryError>>,
+    ) -> Result<T, RegistryError> {
+        tokio::select! {
+            biased;
+            result = request => result,
+            () = self.route_is(|route| matches!(route, Route::Through(_))) => Err(RegistryError::TimedOut),
+        }
+    }
+
+    async fn through(&self, relay: &Arc<dyn Relay>, request: Request) -> Result<Response, RegistryError> {
+        // The first half of this time is for a long poll.
+        let response = self.send(relay, request, 2 * self.patience).await;
+        if response == Err(RegistryError::TimedOut) {
+            self.suspect(|route| matches!(route, Route::Through(current) if Arc::ptr_eq(current, relay)));
+        }
+        response
+    }
+
+    async fn send(
+        &self,
+        relay: &Arc<dyn Relay>,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Response, RegistryError> {
+        if !self.direct.allows_relay() {
+            return Err(RegistryError::TimedOut);
+        }
+        Response::read(relay.send(request.into_bytes(), timeout).await.ok_or(RegistryError::TimedOut)?)
+    }
+}
+
+/// A write that changes nothing. A read would pass on a connection that cannot renew a lease.
+fn probe() -> Operation {
+    Operation::Txn(Txn::default())
+}
+
+impl Registry for RelayedRegistry {
+    fn execute(&self, operation: Operation) -> BoxFuture<'_, Result<Answered, RegistryError>> {
+        Box::pin(async move {
+            match self.relay() {
+                Some(relay) => self.through(&relay, Request::execute(operation)).await?.into_answered(),
+                None => self.directly(self.direct.execute(operation)).await,
+            }
+        })
+    }
+
+    fn range(
+        &self,
+        range: KeyRange,
+        limit: u64,
+        consistency: Consistency,
+    ) -> BoxFuture<'_, Result<(RangeAnswer, u64), RegistryError>> {
+        Box::pin(async move {
+            let Some(relay) = self.relay() else {
+                return self.directly(self.direct.range(range, limit, consistency)).await;
+            };
+            let request = Request::Range(RangeRequest { range, limit, ..RangeRequest::default() });
+            self.through(&relay, request).await?.into_range()
+        })
+    }
+
+    fn watch(&self, range: KeyRange, from_revision: Revision) -> BoxFuture<'_, Result<Watch, RegistryError>> {
+        Box::pin(async move {
+            let registry = self.clone();
+            let Some(relay) = self.relay() else {
+                let watch = self.directly(self.direct.watch(range, from_revision)).await?;
+                let next = watch.resume_revision();
+                return Ok(Watch::new(Box::new(DirectWatch { registry, watch }), next));
+            };
+            let next = match from_revision {
+                0 => self.range(range.clone(), 1, Consistency::Linearizable).await?.1 + 1,
+                next => next,
+            };
+            Ok(Watch::new(Box::new(RelayedWatch { registry, relay, range, next }), next))
+        })
+    }
+
+    fn last_failure(&self) -> Option<String> {
+        self.direct.last_failure()
+    }
+
+    fn halted(&self) -> BoxFuture<'_, String> {
+        self.direct.halted()
+    }
+
+    fn certificates(&self) -> Vec<UsedCertificate> {
+        self.direct.certificates()
+    }
+}
+
+#[derive(Debug)]
+struct DirectWatch {
+    registry: RelayedRegistry,
+    watch: Watch,
+}
+
+impl WatchSource for DirectWatch {
+    fn next_events(&mut self) -> BoxFuture<'_, Result<(Vec<Event>, u64), RegistryError>> {
+        Box::pin(self.registry.until_relayed(self.watch.next_batch()))
+    }
+}
+
+#[derive(Debug)]
+struct RelayedWatch {
+    registry: RelayedRegistry,
+    relay: Arc<dyn Relay>,
+    range: KeyRange,
+    next: Revision,
+}
+
+impl WatchSource for RelayedWatch {
+    fn next_events(&mut self) -> BoxFuture<'_, Result<(Vec<Event>, u64), RegistryError>> {
+        Box::pin(async {
+            while self.registry.relay().is_some_and(|current| Arc::ptr_eq(&current, &self.relay)) {
+                let request = WatchRequest { range: self.range.clone(), from_revision: self.next };
+                let response = self.registry.through(&self.relay, Request::Watch(request)).await?;
+                let (events, next) = response.into_events()?;
+                self.next = next;
+                if !events.is_empty() {
+                    return Ok((events, next));
+                }
+            }
+            // The caller reads the keys again: the registry may have failed over to an older state.
+            Err(RegistryError::TimedOut)
+        })
+    }
+}

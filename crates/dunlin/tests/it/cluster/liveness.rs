@@ -1,0 +1,231 @@
+//! Which nodes count as alive: late ones, stalled ones, dead ones, and those of another registry.
+
+use std::time::Duration;
+
+use dunlin::{
+    App, ClusterConfig, FaultKind, LocalClient, Logins, Msg, NotReady, Result, TestCluster, Timing, service,
+};
+use dunlin_cluster::MemoryNetwork;
+use dunlin_registry::store::KeyRange;
+use dunlin_registry::{Consistency, MemoryRegistry, Registry as _, RegistryExt as _};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use crate::logs::Lines;
+use crate::rooms::stored::{Shelf, enter, pay, vaults};
+use crate::support::Journal;
+
+const NAMES: [&str; 3] = ["one", "two", "three"];
+const ROOMS: u32 = 24;
+
+/// A room that is only in memory.
+#[derive(Default, Serialize, Deserialize)]
+struct Score(u32);
+
+#[service(room, moves)]
+impl Score {
+    #[request(enter)]
+    async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
+        Ok(self.0)
+    }
+
+    #[request]
+    async fn add(&mut self) -> Result<u32> {
+        self.0 += 1;
+        Ok(self.0)
+    }
+}
+
+fn scores() -> App {
+    App::new().rooms::<Score>()
+}
+
+async fn wait(seconds: u64) {
+    sleep(Duration::from_secs(seconds)).await;
+}
+
+/// Three backends and a gate.
+async fn start(timing: Timing, app: impl Fn() -> App) -> TestCluster {
+    let mut cluster = TestCluster::new().timing(timing);
+    for name in NAMES {
+        cluster.start(name, app()).await.unwrap();
+    }
+    cluster.start("gate", App::new()).await.unwrap();
+    wait(2).await;
+    cluster
+}
+
+/// Enters each room with a new client, and returns the clients that have got in, with the scores.
+async fn visit(cluster: &TestCluster) -> Vec<(LocalClient, u32)> {
+    let visits = join_all((0..ROOMS).map(async |key| {
+        let client = cluster.connect("gate").await.unwrap();
+        let score = client.request::<u32>("Score.enter", key.to_string()).await.ok()?;
+        Some((client, score))
+    }));
+    visits.await.into_iter().flatten().collect()
+}
+
+/// Adds a point in each room, and checks the new score.
+async fn play(members: &[(LocalClient, u32)], score: u32) {
+    assert_eq!(members.len(), ROOMS as usize);
+    for (member, _) in members {
+        assert_eq!(member.request::<u32>("Score.add", ()).await.unwrap(), score);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_alone_lacks_the_registry_says_so_and_hands_its_rooms_over() {
+    let cluster = start(Timing::default(), scores).await;
+    let (members, late) = (visit(&cluster).await, cluster.node("three"));
+    assert!(!late.open_rooms().is_empty());
+    cluster.disconnect_registry("three");
+    for second in 1..=20 {
+        play(&members, second).await;
+        wait(1).await;
+    }
+    assert_eq!((late.check_state(), late.faults()[0].kind()), (Err(NotReady::Unfit), FaultKind::Registry));
+    assert!(late.unfit_reason().unwrap().starts_with("it reaches the registry only through"));
+    assert!(late.open_rooms().is_empty());
+    assert!(visit(&cluster).await.iter().all(|(_, score)| *score == 20));
+    cluster.heal_registry("three");
+    wait(20).await;
+    assert_eq!(late.check_state(), Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_majority_that_is_late_at_the_registry_keeps_its_rooms_and_stays_ready() {
+    let cluster = start(Timing::default(), scores).await;
+    let members = visit(&cluster).await;
+    ["two", "three", "gate"].into_iter().for_each(|name| cluster.disconnect_registry(name));
+    for second in 1..=20 {
+        play(&members, second).await;
+        wait(1).await;
+    }
+    play(&visit(&cluster).await, 21).await;
+    assert!(NAMES.iter().all(|name| cluster.node(name).check_state().is_ok()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_during_an_outage_of_the_registry_moves_the_rooms() {
+    // The leases of a real registry pause while it is down.
+    let mut cluster =
+        start(Timing { lease_ttl: Duration::from_secs(120), ..Timing::default() }, scores).await;
+    let members = visit(&cluster).await;
+    play(&members, 1).await;
+    NAMES.into_iter().chain(["gate"]).for_each(|name| cluster.cut_registry(name));
+    wait(2).await;
+    assert!(!cluster.node("two").open_rooms().is_empty());
+    cluster.stop("two").await;
+    play(&members, 2).await;
+    cluster.heal();
+    wait(5).await;
+    play(&visit(&cluster).await, 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_node_keeps_its_rooms_within_its_lease() {
+    let seconds = Duration::from_secs;
+    let timing = Timing { lease_ttl: seconds(60), silence_max: seconds(30), ..Timing::default() };
+    let mut cluster = start(timing, scores).await;
+    let members = visit(&cluster).await;
+    play(&members, 1).await;
+    ["one", "two", "gate"].into_iter().for_each(|other| cluster.cut("three", other));
+    cluster.cut_registry("three");
+    let (began, stopping) = (Instant::now(), cluster.node("two").clone());
+    let visiting = async {
+        while began.elapsed() < seconds(18) {
+            assert!(visit(&cluster).await.iter().all(|(_, score)| *score == 1), "a room has opened twice");
+        }
+        cluster.heal();
+    };
+    tokio::join!(stopping.stop(), visiting);
+    cluster.kill("two");
+    let stalled = cluster.node("three").open_rooms().len();
+    wait(10).await;
+    assert!(stalled > 0 && cluster.node("three").open_rooms().len() >= stalled);
+}
+
+/// Kills a node, and returns the times until its removal and until all saved rooms have served a new client.
+async fn recovery(app: impl Fn(App) -> App) -> (Duration, Duration) {
+    let shelf = Shelf::default();
+    let mut cluster = start(Timing::default(), || app(vaults(shelf.clone(), &Journal::default()))).await;
+    let enter_all = async |cluster: &TestCluster| {
+        join_all((0..ROOMS).map(async |key| {
+            let client = cluster.connect("one").await.unwrap();
+            (enter(&client, &key.to_string()).await.0, pay(&client, 1).await, client)
+        }))
+        .await
+    };
+    let _members = enter_all(&cluster).await;
+    wait(11).await;
+    assert!(!cluster.node("three").open_rooms().is_empty());
+    cluster.kill("three");
+    let killed_at = Instant::now();
+    sleep(Duration::from_millis(10)).await;
+    let removed = async {
+        while cluster.node("one").cluster().nodes().len() > 3 {
+            sleep(Duration::from_millis(10)).await;
+        }
+        killed_at.elapsed()
+    };
+    let served = async {
+        assert!(enter_all(&cluster).await.iter().all(|(coins, ..)| *coins == 1));
+        killed_at.elapsed()
+    };
+    tokio::join!(removed, served)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_node_is_removed_in_a_second_and_its_saved_rooms_serve_within_two() {
+    let (removed, served) = recovery(|app| app).await;
+    assert!(
+        removed < Duration::from_millis(1_100) && served < Duration::from_secs(2),
+        "{removed:?} {served:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_node_with_strict_logins_keeps_its_lease() {
+    let (removed, _) = recovery(|app| app.logins(Logins::newest_wins().strict())).await;
+    assert!(removed > Duration::from_secs(3), "{removed:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_on_a_copy_of_the_registry_reaches_no_room_and_logs_the_cause() {
+    let (lines, _guard) = Lines::caught();
+    let (network, registry, copy) = (MemoryNetwork::new(), MemoryRegistry::new(), MemoryRegistry::new());
+    let config = |name, registry| {
+        ClusterConfig::new(name, network.addr_of(name)).registry(registry).network(network.clone())
+    };
+    let production = scores().cluster(config("production", registry.clone())).local().await.unwrap();
+    let member = production.connect_with(Default::default()).await.unwrap();
+    member.request::<u32>("Score.enter", "final").await.unwrap();
+    for entry in registry.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap().0.entries {
+        copy.put(entry.key, entry.value, 0).await.unwrap();
+    }
+    let staging = App::new().cluster(config("staging", copy)).local().await.unwrap();
+    let intruder = staging.connect_with(Default::default()).await.unwrap();
+    assert!(intruder.request::<u32>("Score.enter", "final").await.is_err());
+    assert!(intruder.request::<u32>("Score.add", ()).await.is_err());
+    assert_eq!(member.request::<u32>("Score.add", ()).await.unwrap(), 1);
+    assert!(!lines.with("a dump or a branch of its database").is_empty());
+    assert!(lines.with("not in the registry")[0].contains("staging"));
+    assert_eq!(production.check_state(), Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_node_with_a_wrong_address_lets_its_replacement_become_ready() {
+    let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
+    let config = |name| {
+        ClusterConfig::new(name, network.addr_of(name)).registry(registry.clone()).network(network.clone())
+    };
+    let mut wrong = config("first");
+    wrong.advertise = Some("wrong:1".to_owned());
+    let first = scores().cluster(wrong).local().await.unwrap();
+    wait(30).await;
+    let fixed = scores().cluster(config("fixed")).local().await.unwrap();
+    wait(20).await;
+    assert_eq!((first.check_state(), fixed.check_state()), (Err(NotReady::Unfit), Ok(())));
+    assert!(first.unfit_reason().unwrap().contains("http://wrong:1 does not lead to it"));
+}
