@@ -109,4 +109,8 @@ pub enum Loss {
 pub trait LinkHandler: Send {
     /// Takes the next frame: a call, or a change of a session.
     fn handle_frame(&mut self, frame: Frame);
+
+    /// The link's last connection has ended, and its deferred work has started. Further frames, or the end of the
+    /// link, come on the current [runtime](Host::runtime).
+    fn handle_reconnect(&mut self) {}
 }

@@ -47,6 +47,9 @@ pub const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// The shortest pause before a node is dialed again.
 pub const REDIAL_PAUSE_MIN: Duration = Duration::from_millis(50);
 
+/// Connections in a row that deliver no frame, after which a link is lost. A path may pass only small packets.
+pub(crate) const STALLS_MAX: u32 = 16;
+
 /// The pause between two attempts to continue an interrupted link: a small part of `comeback`.
 pub(crate) const RESUME_PAUSE: Duration = Duration::from_millis(20);
 

@@ -3,6 +3,7 @@
 //! All other code reads the result: the table of nodes, and this node's [`Lease`].
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 
 use dunlin_files::chain;
@@ -14,7 +15,7 @@ use dunlin_registry::{RegistryError, RegistryExt as _};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::core::{Contacts, Lease, Life, Listed, Sign};
 use crate::retry::retry;
@@ -61,7 +62,8 @@ impl Membership {
         self.publish_table(nodes.table(), &mut shown);
         self.publish_lease(*renewals.borrow(), None, can_be_removed);
         async move {
-            let mut removals = FuturesUnordered::new();
+            let (mut removals, mut checks) =
+                (FuturesUnordered::new(), pin!(self.check_own_record(&registry)));
             loop {
                 let due = contacts.borrow().next_timeout();
                 tokio::select! {
@@ -71,6 +73,7 @@ impl Membership {
                     Ok(()) = absences.changed() => {}
                     Ok(()) = contacts.changed() => {}
                     Some(()) = removals.next() => {}
+                    () = &mut checks, if can_be_removed => return,
                     () = sleep_until(due.map_or_else(Instant::now, Instant::from_std)), if due.is_some() => {}
                     else => return,
                 }
@@ -106,11 +109,24 @@ impl Membership {
 
     fn publish_lease(&self, renewed_at: Instant, absent_at: Option<Instant>, can_be_removed: bool) {
         let renewed_at = renewed_at.into_std();
-        let exposed_from = self.contacts.borrow().exposed_from(renewed_at).filter(|_| can_be_removed);
+        let exposed_from = self.contacts.borrow().exposed_from().filter(|_| can_be_removed);
         let unlisted_at = self.table.borrow().get(self.me).is_none().then_some(renewed_at);
         let until = exposed_from.into_iter().chain(unlisted_at).fold(renewed_at + self.waits.lease, Ord::min);
         let lease = Lease { since: absent_at.map(|at| (at + self.waits.doubt).into_std()), until };
         self.lease.send_if_modified(|current| std::mem::replace(current, lease) != lease);
+    }
+
+    /// Keeps checking that nobody removes this node, as long as somebody could. Otherwise the death of one node
+    /// would put all others in doubt.
+    async fn check_own_record(&self, registry: &RelayedRegistry) {
+        let mut contacts = self.contacts.subscribe();
+        while contacts.wait_for(|contacts| contacts.exposed_from().is_some()).await.is_ok() {
+            sleep(self.waits.question).await;
+            let began = Instant::now().into_std();
+            if Question::spares(registry, self.me).await == Ok(true) {
+                self.contacts.send_modify(|contacts| contacts.handle_spared(began));
+            }
+        }
     }
 
     /// Removes a node without connections from the registry, if it has stopped or died.
@@ -143,7 +159,10 @@ impl Membership {
         since: std::time::Instant,
     ) -> Result<bool, RegistryError> {
         let Waits { response, removal, outage, .. } = self.waits;
+        let began = Instant::now();
         let Some(question) = Question::ask(registry, node, outage).await? else { return Ok(false) };
+        // After an outage of the registry, the node may first have to reconnect or find a relay.
+        let response = if began.elapsed() > response { response + self.waits.registry } else { response };
         sleep_until((Instant::now() + response).max(Instant::from_std(since + removal))).await;
         if self.contacts.borrow().life(node) != Life::Suspect(since) {
             return Ok(false);

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
 
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
@@ -31,7 +32,8 @@ struct Peers {
     /// Nodes that have left the registry, and whose links have not ended yet.
     leaving: BTreeMap<NodeId, Arc<Peer>>,
     by_service: HashMap<String, Arc<[Arc<Peer>]>>,
-    /// Services of nodes that were stopped in order or have lost only their record, with the time at which they left.
+    /// Services of nodes that were stopped in order, have lost only their record or were removed early, with
+    /// the time until which they count as restarting.
     stopped: HashMap<String, Instant>,
 }
 
@@ -91,7 +93,7 @@ impl SharedPeers {
     /// Whether no peer has a service, and the last one that had it was stopped in order a short time ago, or has lost its record while it was running.
     pub(crate) fn is_restarting(&self, service: &str) -> bool {
         let peers = self.read();
-        let is_recent = |at: &Instant| at.elapsed() < RESTART_TIME_MAX;
+        let is_recent = |until: &Instant| Instant::now() < *until;
         !peers.by_service.contains_key(service) && peers.stopped.get(service).is_some_and(is_recent)
     }
 }
@@ -99,17 +101,24 @@ impl SharedPeers {
 impl Peers {
     /// Removes the peers of nodes that have left the registry. Their links stay for a short time, so that running calls are answered, and a node
     /// that announces itself again has lost nothing.
-    fn remove_gone(&mut self, present: &HashSet<NodeId>) {
+    fn remove_gone(&mut self, present: &HashSet<NodeId>, lease_ttl: Duration) {
         let Self { by_id, leaving, stopped, .. } = self;
-        stopped.retain(|_, at| at.elapsed() < RESTART_TIME_MAX);
+        let now = Instant::now();
+        stopped.retain(|_, until| now < *until);
         by_id.retain(|id, peer| {
             if present.contains(id) {
                 return true;
             }
             peer.set_gone(true);
             let record = peer.record();
-            if record.state() == NodeState::Draining || (peer.is_up() && !is_bridged(&record)) {
-                stopped.extend(record.services.iter().map(|service| (service.clone(), Instant::now())));
+            let is_expected = record.state() == NodeState::Draining || (peer.is_up() && !is_bridged(&record));
+            // An early removal must not turn the 503 of a crashed node's routes into a 404 any sooner.
+            let time = is_expected
+                .then_some(RESTART_TIME_MAX)
+                .or_else(|| record.can(NodeRecord::ANSWERS).then_some(lease_ttl));
+            for (service, time) in record.services.iter().filter_map(|service| Some((service, time?))) {
+                let until = stopped.entry(service.clone()).or_insert(now);
+                *until = (now + time).max(*until);
             }
             // The bridge keeps the connections of its peers itself.
             if !is_bridged(&record) {
@@ -201,7 +210,7 @@ impl PeerUpdater {
                 self.add(&mut peers, record);
             }
         }
-        peers.remove_gone(&present);
+        peers.remove_gone(&present, self.dialer.node.waits.outage);
         peers.index_services();
         drop(peers);
         self.peers.updates.send_modify(|count| *count += 1);

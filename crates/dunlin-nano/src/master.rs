@@ -209,6 +209,10 @@ impl Master {
         let known = records_at(&registry.nodes.borrow(), addr).next().map(|node| node.id);
         let id = NodeId(known.unwrap_or_else(|| fastrand::u64(1..)));
         let announced = self.announce(registry, id, info).await?;
+        // Until the table has this record, it shows the previous master, to which this one would yield.
+        let is_own = |node: &NodeRecord| convert::master_of(node) == Some(self.node.addr());
+        let mut nodes = registry.nodes.clone();
+        timeout(ANNOUNCE_TIMEOUT, nodes.wait_for(|nodes| nodes.get(id).is_some_and(is_own))).await.ok();
         self.members().handle_adopted(now(), addr, id, &self.visible(registry));
         tracing::info!(node = info.label, addr, "took over a nano node that had registered before");
         self.keep(&mut records, addr, id, announced);

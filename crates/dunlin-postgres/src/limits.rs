@@ -51,6 +51,8 @@ pub(crate) const EXPIRE_TIME: Duration = Duration::from_millis(1_500);
 pub(crate) const FORGET_EVERY: Duration = Duration::from_secs(30 * 60);
 /// Time between two searches for other servers on the same database.
 pub(crate) const NEIGHBORS_EVERY: Duration = Duration::from_secs(5);
+/// Searches after its start that even an idle server makes.
+pub(crate) const NEIGHBORS_FIRST_ROUNDS: u64 = 12;
 
 /// How long the start of a node waits for the database.
 pub(crate) const START_TIME: Duration = Duration::from_secs(3);

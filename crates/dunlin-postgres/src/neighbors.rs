@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tokio_postgres::types::Type;
 
 use crate::error::Failure;
-use crate::limits::NEIGHBORS_EVERY;
+use crate::limits::{NEIGHBORS_EVERY, NEIGHBORS_FIRST_ROUNDS};
 use crate::pool::Pool;
 use crate::store::Postgres;
 
@@ -33,8 +33,8 @@ struct Neighbor {
 
 impl Postgres {
     /// Logs a warning for each other server that uses this database and has called this too, unless both
-    /// are in the cluster `cluster`. Runs until the last clone is dropped. `name` is this server's name in
-    /// the others' logs.
+    /// are in the cluster `cluster`. It writes a row every 5 s: outside of a cluster only in the first
+    /// minute, and while the store is in use. `name` is this server's name in the others' logs.
     pub fn warn_of_other_servers(&self, name: &str, cluster: Option<&str>) {
         let (id, name) = match cluster {
             Some(cluster) => {
@@ -44,13 +44,19 @@ impl Postgres {
             }
             None => (fastrand::i64(..0), format!("the single server `{name}`")),
         };
-        self.pool.runtime.spawn(keep_looking(self.pool.clone(), id, name));
+        self.pool.runtime.spawn(keep_looking(self.pool.clone(), id, name, cluster.is_some()));
     }
 }
 
-async fn keep_looking(pool: Arc<Pool>, id: i64, name: String) {
-    let mut neighbors = BTreeMap::new();
-    loop {
+async fn keep_looking(pool: Arc<Pool>, id: i64, name: String, is_in_cluster: bool) {
+    let (mut neighbors, mut statements) = (BTreeMap::new(), 0);
+    for round in 0_u64.. {
+        // A hosted database may sleep when it is idle, and an idle single server must let it.
+        if round >= NEIGHBORS_FIRST_ROUNDS && !is_in_cluster && pool.statements() == statements {
+            sleep(NEIGHBORS_EVERY).await;
+            continue;
+        }
+        statements = pool.statements() + 1;
         match look(&pool, id, &name, &mut neighbors).await {
             Ok(found) => neighbors = found,
             Err(failure) => tracing::debug!(error = chain(&failure), "cannot look for other servers"),

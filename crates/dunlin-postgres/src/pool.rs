@@ -7,6 +7,7 @@
 //! runtime, so a blocked or stopped runtime of one caller delays no other; connections to an earlier server are not used again.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ pub(crate) struct Pool {
     queue: Mutex<Queue>,
     /// Notified when a caller begins to wait.
     demand: Notify,
+    statements: AtomicU64,
 }
 
 /// At least one of its lists is empty.
@@ -64,7 +66,7 @@ struct Lease<'a> {
 impl Pool {
     pub(crate) fn start(dialer: Dialer, connections_max: usize, runtime: Handle) -> Arc<Self> {
         let queue = Mutex::new(Queue { server: dialer.place(), ..Queue::default() });
-        let pool = Arc::new(Self { runtime, queue, demand: Notify::new() });
+        let pool = Arc::new(Self { runtime, queue, demand: Notify::new(), statements: AtomicU64::new(0) });
         pool.runtime.spawn(pool.clone().keep_connecting(dialer, connections_max));
         pool.runtime.spawn(pool.clone().keep_closing_idle());
         pool
@@ -73,6 +75,11 @@ impl Pool {
     /// Host, port and database.
     pub(crate) fn server(&self) -> Arc<str> {
         lock(&self.queue).server.clone()
+    }
+
+    /// Number of statements so far.
+    pub(crate) fn statements(&self) -> u64 {
+        self.statements.load(Ordering::Relaxed)
     }
 
     /// Runs a statement as a transaction, within a time limit. It is repeated after conflicts, which stricter isolation levels cause.
@@ -102,6 +109,7 @@ impl Pool {
         statement: &str,
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
+        self.statements.fetch_add(1, Ordering::Relaxed);
         let attempts = async {
             let mut retry = 0;
             loop {

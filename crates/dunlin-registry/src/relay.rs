@@ -184,11 +184,12 @@ impl RelayedRegistry {
         pin!(probes.filter_map(std::future::ready)).next().await
     }
 
-    /// Waits for a direct request. A slow one is abandoned once there is a relay, so its caller can retry.
+    /// Waits for a direct request. It is abandoned once there is a relay, so its caller can retry.
     async fn directly<T>(
         &self,
-        mut request: BoxFuture<'_, Result<T, RegistryError>>,
+        request: BoxFuture<'_, Result<T, RegistryError>>,
     ) -> Result<T, RegistryError> {
+        let mut request = pin!(self.until_relayed(request));
         let is_direct = |route: &Route| matches!(route, Route::Direct);
         if let Ok(result) = timeout(self.patience, &mut request).await {
             if result.as_ref().is_err_and(RegistryError::is_retryable) {
@@ -197,7 +198,7 @@ impl RelayedRegistry {
             return result;
         }
         self.suspect(is_direct);
-        self.until_relayed(request).await
+        request.await
     }
 
     async fn until_relayed<T>(

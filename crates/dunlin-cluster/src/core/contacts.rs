@@ -62,11 +62,13 @@ pub(crate) struct Contacts {
     waits: Waits,
     listed: Listed,
     by_node: BTreeMap<NodeId, Contact>,
+    /// When this node was last known to have its record, and not to be asked.
+    spared_at: Option<Instant>,
 }
 
 impl Contacts {
     pub(crate) const fn new(waits: Waits) -> Self {
-        Self { waits, listed: Listed::new(), by_node: BTreeMap::new() }
+        Self { waits, listed: Listed::new(), by_node: BTreeMap::new(), spared_at: None }
     }
 
     pub(crate) fn handle_listed(&mut self, listed: Listed) {
@@ -124,13 +126,18 @@ impl Contacts {
         Some(contact.down_since.filter(|_| !contact.is_handled)? + self.waits.question)
     }
 
-    /// The time from which another node may have removed this one, which last found its record at `renewed_at`.
-    /// A node that has left the registry itself removes no other.
-    pub(crate) fn exposed_from(&self, renewed_at: Instant) -> Option<Instant> {
+    pub(crate) const fn handle_spared(&mut self, at: Instant) {
+        self.spared_at = Some(at);
+    }
+
+    /// The time from which another node may have removed this one. A node that has left the registry itself
+    /// removes no other.
+    pub(crate) fn exposed_from(&self) -> Option<Instant> {
         let Waits { removal, response, exposure, .. } = self.waits;
         let askers = self.by_node.iter().filter(|(node, _)| self.listed.contains_key(node));
         let breaks = askers.flat_map(|(_, contact)| [contact.down_since, contact.long_break]).flatten();
-        breaks.filter(|since| renewed_at < *since + removal + response).min().map(|since| since + exposure)
+        let since = breaks.filter(|since| self.spared_at < Some(*since + removal + response)).min()?;
+        Some(since + exposure).max(self.spared_at.map(|at| at + response))
     }
 }
 
@@ -179,16 +186,20 @@ mod tests {
     }
 
     #[test]
-    fn a_long_break_exposes_this_node_until_a_late_renewal_or_until_the_other_node_is_gone() {
+    fn a_long_break_exposes_this_node_until_it_is_spared_or_the_other_node_is_gone() {
         let now = Instant::now();
         let at = |ms| now + Duration::from_millis(ms);
         for (back_at, exposed_from) in [(700, None), (800, Some(at(750)))] {
             let mut contacts = after(now, true, &[Closed, Closed]);
-            assert_eq!(contacts.exposed_from(now), Some(at(750)));
+            assert_eq!(contacts.exposed_from(), Some(at(750)));
             contacts.handle_sign(at(back_at), NODE, Connected);
-            assert_eq!([1_499, 1_500].map(|ms| contacts.exposed_from(at(ms))), [exposed_from, None]);
+            assert_eq!(contacts.exposed_from(), exposed_from);
+            for (spared_at, expected) in [(1_500, None), (1_499, exposed_from.map(|_| at(1_999)))] {
+                contacts.handle_spared(at(spared_at));
+                assert_eq!(contacts.exposed_from(), expected);
+            }
             contacts.handle_listed(Listed::new());
-            assert_eq!(contacts.exposed_from(now), None);
+            assert_eq!(contacts.exposed_from(), None);
         }
     }
 }

@@ -8,7 +8,9 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::QueueError;
 use crate::frame::{Frame, Gap, Position, Said};
-use crate::limits::{ACK_LEN, FRAME_SESSIONS_MAX, LINK_QUEUE_LEN_MAX};
+use crate::limits::{
+    ACK_LEN, BATCH_LEN_MAX, FRAME_SESSIONS_MAX, LINK_QUEUE_LEN_MAX, MESSAGE_LEN_MAX, STALLS_MAX,
+};
 
 /// Which frames of one direction are kept until they are acknowledged. Both ends count the same ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -50,6 +52,8 @@ pub(crate) struct Backlog {
     acked: u64,
     /// Number of `frames` that the current connection has taken.
     sent: usize,
+    /// Connections in a row that have taken frames and delivered none.
+    stalls: u32,
     len: usize,
     len_max: usize,
     /// Sessions whose pushes were refused. While there are any, all pushes are refused, so an overload causes one gap and not one for each push.
@@ -66,6 +70,7 @@ impl Default for Backlog {
             frames: VecDeque::new(),
             acked: 0,
             sent: 0,
+            stalls: 0,
             len: 0,
             len_max: LINK_QUEUE_LEN_MAX,
             refused: BTreeSet::new(),
@@ -81,13 +86,19 @@ impl Backlog {
         if self.is_broken || (self.has_parted && frame.is_replayed()) {
             return Err(QueueError::Closed);
         }
+        // The receiver would close each connection that resends it.
+        let is_oversized = frame.size() > MESSAGE_LEN_MAX - 2 * BATCH_LEN_MAX;
         match &frame.said {
-            Some(Said::Push(push)) if self.len >= self.len_max || !self.refused.is_empty() => {
+            Some(Said::Push(push))
+                if is_oversized || self.len >= self.len_max || !self.refused.is_empty() =>
+            {
                 self.refused.extend(&push.sessions);
                 return Err(QueueError::Full);
             }
             Some(Said::Push(_)) => {}
-            _ if self.len >= self.len_max && !frame.must_arrive() => return Err(QueueError::Full),
+            _ if (is_oversized || self.len >= self.len_max) && !frame.must_arrive() => {
+                return Err(QueueError::Full);
+            }
             _ if self.len >= 2 * self.len_max => {
                 self.is_broken = true;
                 return Err(QueueError::Overflowed);
@@ -121,6 +132,9 @@ impl Backlog {
         let Some(new) = new.filter(|new| *new <= self.frames.len()) else { return false };
         self.len -= self.frames.drain(..new).map(|frame| frame.size()).sum::<usize>();
         (self.acked, self.sent) = (count, self.sent.saturating_sub(new));
+        if new > 0 {
+            self.stalls = 0;
+        }
         if self.len <= self.len_max / 2 {
             self.report_refused();
         }
@@ -129,8 +143,8 @@ impl Backlog {
 
     /// A new connection has begun, whose other end has `count` frames. Returns whether it can continue the link.
     pub(crate) fn handle_link(&mut self, count: u64) -> bool {
-        self.sent = 0;
-        !self.is_broken && self.handle_ack(count)
+        self.stalls += u32::from(std::mem::take(&mut self.sent) > 0);
+        !self.is_broken && self.handle_ack(count) && self.stalls < STALLS_MAX
     }
 
     /// The next frame for the current connection.
@@ -208,6 +222,16 @@ mod tests {
 
     use super::*;
     use crate::frame::{Close, Parting, Ping, Push};
+
+    #[test]
+    fn a_frame_that_no_connection_can_carry_does_not_block_the_link_for_good() {
+        let mut backlog = Backlog::default();
+        let oversized = crate::frame::Call { body: vec![0; MESSAGE_LEN_MAX].into(), ..Default::default() };
+        assert_eq!(backlog.push(oversized.into()), Err(QueueError::Full));
+        backlog.push(push(1, 1)).unwrap();
+        let resumes = (0..100).take_while(|_| backlog.poll_frame().is_some() && backlog.handle_link(0));
+        assert_eq!(resumes.count(), STALLS_MAX as usize - 1);
+    }
 
     fn push(session: u64, number: u64) -> Frame {
         let body = vec![0; 100].into();

@@ -224,7 +224,11 @@ impl IncomingLinks {
 
     /// Ends a link, and with it the sessions of its node.
     async fn end_link(&self, node: NodeId, accepted: Option<Accepted>) {
-        accepted.into_iter().for_each(|accepted| accepted.end.sequence.end());
+        if let Some(Accepted { end, mut handler, .. }) = accepted {
+            end.sequence.end();
+            // So that the host sees this end before the next link, which begins on the current runtime.
+            handler.iter_mut().for_each(|handler| handler.handle_reconnect());
+        }
         self.node.forget(node);
         settled(&*self.node.host).await;
     }
@@ -329,6 +333,7 @@ impl Link for Service {
 async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut turn: Turn) {
     let Some(Accepted { link, end, handler: kept }) = &mut *turn.current else { return };
     tracing::info!(node = %link.name, "a node opened a link");
+    kept.iter_mut().for_each(|handler| handler.handle_reconnect());
     let mut handler = kept.take().unwrap_or_else(|| links.node.host.accept(link.clone()));
     links.opened.send_replace(());
     let handle = |frame: Frame| match &frame.said {

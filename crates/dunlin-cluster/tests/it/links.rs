@@ -40,7 +40,7 @@ async fn calls_arrive_in_order_and_each_has_its_own_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_fail_at_once_when_their_node_crashes() {
+async fn calls_fail_after_comeback_when_their_node_crashes() {
     let rig = Rig::new();
     let (backend, gate) = (rig.node("backend", &["Echo"]).await, rig.node("gate", &["Other"]).await);
     let peer = gate.peer(&backend).await;
@@ -50,7 +50,7 @@ async fn calls_fail_at_once_when_their_node_crashes() {
     let dead = Instant::now();
     backend.cluster.abort();
     assert_eq!(waiting.await, Err(Lost));
-    assert!(dead.elapsed() < Duration::from_secs(1), "{:?}", dead.elapsed());
+    assert_eq!(dead.elapsed(), Duration::from_secs(1));
     assert_eq!(peer.call(call("Echo.say", 1)).unwrap_err(), SendError::Unreachable);
     // The link in the other direction is forgotten once, after the node did not come back in time.
     let forgotten = until(|| gate.notes.forgotten.lock().unwrap().first().copied()).await;
@@ -78,7 +78,7 @@ async fn a_silent_node_is_avoided_within_three_seconds_and_used_again_when_it_is
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_comes_back_in_time_is_not_forgotten_and_gets_the_sessions_that_are_alive() {
+async fn only_a_lost_link_makes_a_node_forget_the_gate_and_get_the_sessions_that_are_alive() {
     let rig = Rig::new();
     let (backend, gate) = (rig.node("backend", &["Echo"]).await, rig.node("gate", &[]).await);
     let peer = gate.peer(&backend).await;
@@ -91,6 +91,13 @@ async fn a_node_that_comes_back_in_time_is_not_forgotten_and_gets_the_sessions_t
     peer.call(call("Echo.say", 1)).unwrap().await.unwrap();
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert!(backend.notes.forgotten.lock().unwrap().is_empty());
+    assert!(matches!(backend.notes.frames.lock().unwrap()[..], [Said::Call(_)]));
+    rig.network.cut("backend", "gate");
+    until(|| peer.is_lost().then_some(())).await;
+    rig.network.heal();
+    timeout(Duration::from_secs(5), peer.wait_up()).await.unwrap();
+    peer.call(call("Echo.say", 2)).unwrap().await.unwrap();
+    assert_eq!(backend.notes.forgotten.lock().unwrap().len(), 1);
     let frames = backend.notes.frames.lock().unwrap();
     let alive: Vec<_> = frames
         .iter()

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::stop::wait_for;
 use super::table::key_of;
 use crate::error::RegistryError;
-use crate::registry::{Registry, RegistryExt as _};
+use crate::registry::{Consistency, Registry, RegistryExt as _};
 use crate::store::{Compare, Compared, KeyRange, Put, Relation, Txn, TxnStep};
 
 /// Delay before a node watches its key again after a failure. It is well below the time for a response.
@@ -47,6 +47,21 @@ impl Question {
         let put = TxnStep::Put(Put { key: question_key(node).into(), value: Bytes::new(), lease });
         let asked = registry.txn(Txn { compares, then: vec![put.into()], otherwise: Vec::new() }).await?;
         Ok(asked.has_held.then_some(Self { node, lease }))
+    }
+
+    /// Whether a node has its record and is not being asked. If so, its removal takes a new question.
+    ///
+    /// # Errors
+    ///
+    /// [`RegistryError`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    pub async fn spares(registry: &impl Registry, node: NodeId) -> Result<bool, RegistryError> {
+        // In this order, because a removal deletes both keys.
+        let is_asked = registry.get(question_key(node), Consistency::Linearizable).await?.is_some();
+        Ok(!is_asked && registry.get(key_of(node), Consistency::Linearizable).await?.is_some())
     }
 
     /// Deletes the node's record, unless the node has responded or `asker` has lost its own record.
@@ -103,7 +118,6 @@ mod tests {
     use super::super::{Announced, NodeRecord, Nodes};
     use super::*;
     use crate::memory::MemoryRegistry;
-    use crate::registry::Consistency;
 
     const TTL: Duration = Duration::from_secs(5);
     const ASKER: NodeId = NodeId(1);

@@ -13,7 +13,7 @@ use crate::application::GRACE;
 use crate::application::chat::LINGER;
 use crate::balancer::HALF_OPEN;
 use crate::observation::{AtReader, InChannel};
-use crate::plan::{Chat, LoginRule, Plan, Scenario};
+use crate::plan::{Chat, Fault, LoginRule, Plan, Scenario};
 
 /// Time after the faults, and after a user's last change, by which presence is right.
 const PRESENCE_TIME: Duration = Duration::from_secs(6).saturating_add(LINGER);
@@ -52,6 +52,8 @@ struct Member {
 
 pub(super) struct ChannelHistory {
     is_deployment: bool,
+    /// While the registry is down, a channel holds its events of presence back.
+    has_outage: bool,
     has_logins: bool,
     chat: Chat,
     members: Vec<Member>,
@@ -79,6 +81,7 @@ impl ChannelHistory {
     pub(super) fn new(plan: &Plan) -> Self {
         Self {
             is_deployment: plan.scenario == Scenario::Deployment,
+            has_outage: plan.faults.iter().any(|(_, fault)| matches!(fault, Fault::LateRegistry { outage, .. } if !outage.is_zero())),
             has_logins: plan.logins != LoginRule::Any,
             chat: plan.chat.clone(),
             members: plan.users.iter().map(|_| Member::default()).collect(),
@@ -104,7 +107,8 @@ impl ChannelHistory {
 
     /// Checks an event of presence on the channel's node.
     pub(super) fn handle_event(&mut self, user: usize, is_listed: bool) -> Result<(), String> {
-        let (stays, member) = (self.stays(user), &mut self.members[user]);
+        let may_be_late = self.has_outage && self.chat.visitors.contains(&user);
+        let (stays, member) = (self.stays(user) && !may_be_late, &mut self.members[user]);
         let was_listed = std::mem::replace(&mut member.is_listed, is_listed);
         ensure!(
             !self.is_deployment || was_listed != is_listed,

@@ -16,7 +16,11 @@ use crate::service::{Router, Starters};
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
 
 /// Passes the frames of one link to its lane. The link has ended when this is dropped.
-pub(in crate::cluster) struct Handler(Arc<Incoming>);
+pub(in crate::cluster) struct Handler {
+    incoming: Arc<Incoming>,
+    /// One lane keeps the order, even if a bridge delivers frames from several threads.
+    lane: Lane,
+}
 
 struct Incoming {
     runner: Runner,
@@ -44,22 +48,25 @@ impl Handler {
             Mutex::new(State { starters: None, unconfirmed: known.iter().map(Session::id).collect() });
         gate.set_linked(true);
         let runner = Runner { gate, router: Arc::new(router.for_shard()) };
-        Self(Arc::new(Incoming { runner, state }))
+        Self { incoming: Arc::new(Incoming { runner, state }), lane: Lane::current() }
     }
 }
 
 impl LinkHandler for Handler {
     fn handle_frame(&mut self, frame: Frame) {
-        let incoming = self.0.clone();
-        // Each connection of the link may have another lane.
-        Lane::current().run(Box::new(move || incoming.handle_frame(frame)));
+        let incoming = self.incoming.clone();
+        self.lane.run(Box::new(move || incoming.handle_frame(frame)));
+    }
+
+    fn handle_reconnect(&mut self) {
+        self.lane = Lane::current();
     }
 }
 
 impl Drop for Handler {
     fn drop(&mut self) {
-        let gate = self.0.runner.gate.clone();
-        Lane::current().run(Box::new(move || gate.set_linked(false)));
+        let gate = self.incoming.runner.gate.clone();
+        self.lane.run(Box::new(move || gate.set_linked(false)));
     }
 }
 

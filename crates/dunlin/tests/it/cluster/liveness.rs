@@ -107,6 +107,19 @@ async fn a_majority_that_is_late_at_the_registry_keeps_its_rooms_and_stays_ready
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_whose_relay_closes_their_connections_finds_another_one_before_it_is_removed() {
+    let cluster = start(Timing::default(), scores).await;
+    let late = cluster.node("three");
+    cluster.disconnect_registry("three");
+    wait(15).await;
+    let (began, reason) = (Instant::now(), late.unfit_reason().unwrap());
+    let relay = ["one", "two", "gate"].into_iter().find(|name| reason.ends_with(name)).unwrap();
+    cluster.reset("three", relay);
+    wait(3).await;
+    assert!(!late.cluster().may_have_been_absent(began));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stop_during_an_outage_of_the_registry_moves_the_rooms() {
     // The leases of a real registry pause while it is down.
     let mut cluster =
@@ -173,7 +186,14 @@ async fn recovery(app: impl Fn(App) -> App) -> (Duration, Duration) {
         assert!(enter_all(&cluster).await.iter().all(|(coins, ..)| *coins == 1));
         killed_at.elapsed()
     };
-    tokio::join!(removed, served)
+    let is_undisturbed = async {
+        while killed_at.elapsed() < Duration::from_secs(6) {
+            assert!(!cluster.node("two").cluster().may_have_been_absent(killed_at), "a survivor is in doubt");
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let (removed, served, ()) = tokio::join!(removed, served, is_undisturbed);
+    (removed, served)
 }
 
 #[tokio::test(start_paused = true)]

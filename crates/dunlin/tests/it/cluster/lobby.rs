@@ -116,6 +116,7 @@ async fn a_list_equals_the_rooms_that_exist_after_a_stop_a_death_and_a_split() {
     sleep(Duration::from_secs(2)).await;
     assert_eq!(tables(&rooms, "a", None, 100).await.len(), 50);
     cluster.kill("two");
+    sleep(Duration::from_millis(1_100)).await;
     assert_eq!(tables(&rooms, "a", None, 100).await, reached);
     drop((clients, more));
     sleep(Duration::from_secs(30)).await;

@@ -220,13 +220,14 @@ async fn connect(cluster: &TestCluster, gate: &str, uid: &str) -> Result<LocalCl
 #[tokio::test(start_paused = true)]
 async fn without_a_node_that_decides_users_are_let_in_and_one_session_stays_later_unless_it_is_strict() {
     let mut cluster = TestCluster::new();
-    cluster.start("back", unique(game())).await.unwrap();
+    // With strict logins it stays the owner until its lease expires.
+    cluster.start("back", game().logins(Logins::newest_wins().strict())).await.unwrap();
     cluster.start("one", checked(Logins::newest_wins())).await.unwrap();
     cluster.start("two", checked(Logins::newest_wins())).await.unwrap();
     cluster.start("strict", checked(Logins::newest_wins().strict())).await.unwrap();
     sleep(SETTLED).await;
     cluster.kill("back");
-    sleep(Duration::from_millis(100)).await;
+    sleep(Duration::from_millis(1_010)).await;
     let begin = Instant::now();
     let older = connect(&cluster, "one", "ann").await.unwrap();
     assert!(begin.elapsed() < Duration::from_millis(700), "{:?}", begin.elapsed());

@@ -53,6 +53,10 @@ impl Registry for Distant<MemoryRegistry> {
             Ok(Watch::new(Box::new(Distant { inner, is_cut: self.is_cut.clone() }), from_revision))
         })
     }
+
+    fn allows_relay(&self) -> bool {
+        false
+    }
 }
 
 impl WatchSource for Distant<Watch> {

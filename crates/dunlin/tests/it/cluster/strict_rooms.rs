@@ -57,6 +57,10 @@ impl Registry for Reached {
     fn watch(&self, range: KeyRange, from_revision: u64) -> BoxFuture<'_, Result<Watch, RegistryError>> {
         self.ask(move |registry| registry.watch(range, from_revision))
     }
+
+    fn allows_relay(&self) -> bool {
+        false
+    }
 }
 
 struct NodeName(&'static str);

@@ -206,8 +206,9 @@ mod in_a_cluster {
     async fn while_no_owner_answers_the_later_login_has_the_seat() {
         for is_later_first in [false, true] {
             let (journal, mut cluster) = (Journal::default(), TestCluster::new());
-            let with_logins = |app: App| with_login(app).logins(Logins::newest_wins());
-            // The host has no part in logins, so the only owner is the other backend.
+            let with_logins = |app: App| with_login(app).logins(Logins::newest_wins().strict());
+            // The host has no part in logins, so the only owner is the other backend. It is strict, and so
+            // stays the owner until its lease expires.
             cluster.start("host", duels(&journal)).await.unwrap();
             cluster.start("owner", with_logins(App::new())).await.unwrap();
             for gate in ["one", "two"] {
@@ -219,7 +220,7 @@ mod in_a_cluster {
             }
             sleep(Duration::from_secs(2)).await;
             cluster.kill("owner");
-            sleep(Duration::from_millis(100)).await;
+            sleep(Duration::from_millis(1_010)).await;
             let earlier = cluster.connect("one").await.unwrap();
             let later = cluster.connect("two").await.unwrap();
             if is_later_first {

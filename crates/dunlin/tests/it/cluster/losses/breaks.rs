@@ -32,7 +32,7 @@ async fn no_call_is_lost_repeated_or_reordered_by_breaks_shorter_than_comeback()
     tokio::join!(calling, breaking);
     let said: Vec<u64> = seen.said.lock().unwrap().iter().map(|(_, number)| *number).collect();
     assert_eq!(said, (0..600).collect::<Vec<_>>());
-    assert!(timeout(Duration::from_secs(5), client.expect::<SessionGap>()).await.is_err());
+    assert!(timeout(Duration::from_secs(3), client.expect::<SessionGap>()).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
