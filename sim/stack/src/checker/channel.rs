@@ -81,7 +81,10 @@ impl ChannelHistory {
     pub(super) fn new(plan: &Plan) -> Self {
         Self {
             is_deployment: plan.scenario == Scenario::Deployment,
-            has_outage: plan.faults.iter().any(|(_, fault)| matches!(fault, Fault::LateRegistry { outage, .. } if !outage.is_zero())),
+            has_outage: plan
+                .faults
+                .iter()
+                .any(|(_, fault)| matches!(fault, Fault::LateRegistry { outage, .. } if !outage.is_zero())),
             has_logins: plan.logins != LoginRule::Any,
             chat: plan.chat.clone(),
             members: plan.users.iter().map(|_| Member::default()).collect(),
