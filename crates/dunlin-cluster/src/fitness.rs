@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_files::chain;
@@ -189,7 +190,11 @@ impl Monitor {
                 let was_own = earlier.as_ref().is_some_and(|fault| fault.is_own);
                 let is_at_fault =
                     fault.is_some() && if is_current { table.is_at_fault(id, kind) } else { was_own };
-                let patience = if kind == FaultKind::Links { LINKS_PATIENCE } else { STORE_PATIENCE };
+                let patience = match kind {
+                    FaultKind::Links if report.has_wrong_address => Duration::ZERO,
+                    FaultKind::Links => LINKS_PATIENCE,
+                    _ => STORE_PATIENCE,
+                };
                 let verdict = self.verdicts.entry(kind).or_default();
                 let is_own = verdict.handle_result(self.began.elapsed(), is_at_fault, patience);
                 let mut fault = fault.or(earlier.filter(|_| is_own))?;
@@ -207,9 +212,12 @@ impl Monitor {
         let (now, missing) = (Instant::now(), self.observed.missing_links(table, self.is_joining));
         let since = |link| (link, self.outages.get(&link).copied().unwrap_or(now));
         self.outages = missing.into_iter().map(since).collect();
+        // Such faults will not pass, and a new node waits for the verdict.
+        let has_wrong_address = self.observed.has_wrong_address.load(Ordering::Relaxed);
+        let is_certain = self.is_joining || has_wrong_address;
         let lasting = |meant: Direction| -> Vec<u64> {
             let outages = self.outages.iter().filter(|((direction, _), since)| {
-                *direction == meant && (self.is_joining || now >= **since + self.observed.node.waits.outage)
+                *direction == meant && (is_certain || now >= **since + self.observed.node.waits.outage)
             });
             outages.map(|((_, node), _)| node.0).take(MISSING_LINKS_MAX).collect()
         };
@@ -220,7 +228,7 @@ impl Monitor {
             report.login_view = self.observed.node.host.login_view();
         }
         let url = self.observed.node.record.urls.first().map_or("", String::as_str);
-        report.has_wrong_address = self.observed.has_wrong_address.load(Ordering::Relaxed);
+        report.has_wrong_address = has_wrong_address;
         let parts = [
             report.has_wrong_address.then(|| format!("its advertised address {url} does not lead to it")),
             names(table, &report.not_reached_by).map(|names| format!("{names} cannot reach it at {url}")),

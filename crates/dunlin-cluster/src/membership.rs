@@ -116,8 +116,8 @@ impl Membership {
         self.lease.send_if_modified(|current| std::mem::replace(current, lease) != lease);
     }
 
-    /// Keeps checking that nobody removes this node, as long as somebody could. Otherwise the death of one node
-    /// would put all others in doubt.
+    /// Keeps checking that this node is not being removed, as long as it could be. Otherwise the death of one
+    /// node would put all others in doubt.
     async fn check_own_record(&self, registry: &RelayedRegistry) {
         let mut contacts = self.contacts.subscribe();
         while contacts.wait_for(|contacts| contacts.exposed_from().is_some()).await.is_ok() {
@@ -147,7 +147,7 @@ impl Membership {
                 metrics::counter!("dunlin_nodes_removed_total").increment(1);
                 tracing::warn!(node = name, "removed a node that has closed its links and does not respond");
             }
-            // Its lease decides then. After an outage, a later question could reach the registry before the node.
+            // Its lease decides then. A retry after an outage could be ahead of the node.
             Err(error) => tracing::debug!(node = name, error = chain(&error), "cannot ask or remove a node"),
         }
     }

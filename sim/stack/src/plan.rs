@@ -11,7 +11,7 @@ use crate::application::{KINDS, RoomId};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scenario {
     /// Nodes are restarted one after another, or replaced as containers are. Some runs add faults that
-    /// nobody may notice. Clients keep their sessions, and their seats in rooms that move.
+    /// no client may notice. Clients keep their sessions, and their seats in rooms that move.
     Deployment,
     /// All nodes stop, and start again with an old backup of the registry. Stored rooms lose nothing.
     Restore,

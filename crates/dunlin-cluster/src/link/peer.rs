@@ -334,7 +334,7 @@ impl Peer {
     }
 
     pub(crate) fn begin(&self, sequence: Arc<Sequence>) {
-        // Under the lock, so that whoever sees the new generation sends on the new link.
+        // Under the lock, so that a caller that sees the new generation sends on the new link.
         let mut link = self.link();
         (link.sequence, link.last_sent) = (Some(sequence), None);
         self.set_link(LinkState::Beginning);

@@ -119,8 +119,8 @@ impl NodeTable {
                 *not_reached.entry(to).or_default() += 1;
             }
         }
-        // Among nodes with equally many missing links: one that is known to be the cause, or else the one whose
-        // exclusion changes least.
+        // Among nodes with equally many missing links: one that is known to be the cause, or else the one
+        // whose exclusion changes least.
         let rank = |id: u64| {
             let node = nodes.get(&id)?;
             let is_joining = node.state() == NodeState::Joining;

@@ -37,7 +37,7 @@ pub use balance::LoadShare;
 pub(crate) use calls::dispatch::Dispatch;
 pub(crate) use handover::{
     Arrival, ClaimDecision, ClaimOutcome, Departure, GROUPS_FEATURE, GateClaim, Reclaimed, SessionGate,
-    can_hand_over, claim, handle_broadcast,
+    can_hand_over, claim,
 };
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};

@@ -26,7 +26,7 @@ impl ClusterHost {
         let announced = timeout(share(5), links.drain()).await;
         let announced = announced.map_err(|_| "the registry did not answer in time".to_owned());
         if let Err(error) = announced.and_then(|announced| announced.map_err(|error| error.to_string())) {
-            tracing::warn!(error, "could not announce to the other nodes that this node is draining");
+            tracing::warn!(error, "cannot record the stop in the registry; only linked nodes learn of it");
         }
         self.check_room_store(share(10)).await;
         let tried = rooms::movable_rooms(self);

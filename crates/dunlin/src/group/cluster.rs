@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::{Group, GroupInner, Origin};
-use crate::cluster::handle_broadcast;
 use crate::context::AppContext;
 use crate::session::Session;
 
@@ -45,7 +44,7 @@ impl Group {
     pub(super) fn note_broadcast(&self, app: &AppContext) {
         if let Some(cluster) = app.cluster.get().filter(|_| self.1 == Origin::ClientCall && !self.is_keyed())
         {
-            handle_broadcast(cluster, self);
+            cluster.handovers.handle_broadcast(cluster, self);
         }
     }
 }

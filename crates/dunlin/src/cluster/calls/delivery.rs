@@ -1,4 +1,4 @@
-//! A notification has no response that could carry an error. So a client gets a gap when the cluster drops one.
+//! A notification has no response to carry an error, so a client gets a gap when the cluster drops one.
 
 use std::time::Duration;
 

@@ -41,6 +41,17 @@ pub(super) struct Splits {
 }
 
 impl Handovers {
+    /// The handler of a client's call broadcasts to a group. For some of these groups, other nodes are asked for members that miss the broadcast.
+    pub(crate) fn handle_broadcast(&self, host: &Arc<ClusterHost>, group: &Group) {
+        let splits = &self.splits;
+        if !splits.is_logged.load(Ordering::Relaxed)
+            && splits.samples.admit().is_some()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(look_for_split(host.clone(), group.name().to_owned()));
+        }
+    }
+
     /// The application has removed a session from a group of which it is not a member here. It may be about to bring the group from another gate.
     pub(crate) fn handle_absent_member(&self, session: &Session, group: &Group) {
         self.transits.note_left(session.id(), group.name());
@@ -58,17 +69,6 @@ pub(super) fn moving_groups(host: &ClusterHost, session: &Session, next: NodeId)
     let mut groups = session.named_groups();
     groups.retain(|group| !group.is_keyed());
     groups
-}
-
-/// The handler of a client's call broadcasts to a group. For some of these groups, other nodes are asked for members that miss the broadcast.
-pub(crate) fn handle_broadcast(host: &Arc<ClusterHost>, group: &Group) {
-    let splits = &host.handovers.splits;
-    if !splits.is_logged.load(Ordering::Relaxed)
-        && splits.samples.admit().is_some()
-        && let Ok(runtime) = Handle::try_current()
-    {
-        runtime.spawn(look_for_split(host.clone(), group.name().to_owned()));
-    }
 }
 
 async fn look_for_split(host: Arc<ClusterHost>, name: String) {

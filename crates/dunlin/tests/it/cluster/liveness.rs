@@ -244,8 +244,12 @@ async fn a_first_node_with_a_wrong_address_lets_its_replacement_become_ready() {
     wrong.advertise = Some("wrong:1".to_owned());
     let first = scores().cluster(wrong).local().await.unwrap();
     wait(30).await;
+    let began = Instant::now();
     let fixed = scores().cluster(config("fixed")).local().await.unwrap();
-    wait(20).await;
+    while fixed.check_state().is_err() && began.elapsed() < Duration::from_secs(10) {
+        sleep(Duration::from_millis(100)).await;
+    }
+    wait(2).await;
     assert_eq!((first.check_state(), fixed.check_state()), (Err(NotReady::Unfit), Ok(())));
     assert!(first.unfit_reason().unwrap().contains("http://wrong:1 does not lead to it"));
 }
