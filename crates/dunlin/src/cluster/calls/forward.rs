@@ -12,6 +12,7 @@ use dunlin_ids::NodeId;
 use super::convert;
 use super::delivery::Delivery;
 use super::dispatch::{Dispatch, KeyedCall};
+use super::reroutes::Position;
 use super::target::{Target, takes_calls};
 use crate::cluster::subsystem::Sender;
 use crate::cluster::{ClusterHost, keys};
@@ -87,17 +88,24 @@ impl ClusterHost {
         let mut is_counted = here.is_none();
         let (mut avoided, mut is_retry) = (Vec::new(), false);
         let (kept, mut turn) = (self.keys.kept_key(&self, &call), None);
+        let mut position = Position::of(&call);
         loop {
             let choice = Choice { avoided: &avoided, is_here: here.is_some() };
             let (target, key) = match kept {
                 Some(key) => keys::target_by_key(&self, &call, key, choice, &mut turn).await?,
                 None => (self.target(&call, choice.avoided, choice.is_here)?, None),
             };
+            if position.is_blocked(target.node(&self)) {
+                // The earlier call may need the turn to find its key again.
+                turn = None;
+                position.wait().await;
+                continue;
+            }
             let peer = match (target, &here) {
                 (Target::Peer(peer), _) => peer,
                 (Target::Here, Some(_)) if !self.keys.hold(key, call.session().id()) => continue,
                 (Target::Here, Some(here)) => {
-                    drop(turn);
+                    drop((turn, position));
                     if key.is_some() && call.session().is_closed() {
                         // It has ended before the key was held.
                         self.keys.end_session(call.session().id());
@@ -111,6 +119,7 @@ impl ClusterHost {
                 count_forwarded(&call);
             }
             let fields = frame::Call { key: key.map_or(0, CallKey::number), ..frame::Call::default() };
+            let generation = peer.generation();
             let mut answering = match self.send_with(&call, &peer, fields)? {
                 Ok(answering) => answering,
                 // The link has just ended, and nothing was sent.
@@ -121,6 +130,7 @@ impl ClusterHost {
                 Err(_) => return Err(overloaded()),
             };
             turn = None;
+            position.handle_sent(&peer, generation);
             match (&mut answering).await {
                 Ok(outcome) => match (convert::result(outcome)?, key) {
                     // The call did not run, because the node has lost the key.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use dunlin::{App, SessionGap};
+use dunlin::{App, SessionGap, Timing};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::listener::wait;
-use crate::cluster::with_gates;
+use crate::cluster::{room, with_gates};
 use crate::logs::Lines;
 
 #[tokio::test(start_paused = true)]
@@ -33,6 +33,26 @@ async fn no_call_is_lost_repeated_or_reordered_by_breaks_shorter_than_comeback()
     let said: Vec<u64> = seen.said.lock().unwrap().iter().map(|(_, number)| *number).collect();
     assert_eq!(said, (0..600).collect::<Vec<_>>());
     assert!(timeout(Duration::from_secs(3), client.expect::<SessionGap>()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_waited_for_a_dead_node_reach_the_next_one_before_later_calls() {
+    // The other nodes remove the dead one while the gate still waits for it.
+    let patient = Timing { comeback: Duration::from_secs(2), ..Timing::default() };
+    let (mut cluster, seen) = with_gates(&["witness"]).await;
+    cluster = cluster.timing(patient);
+    cluster.start("gate", App::new()).await.unwrap();
+    let client = cluster.connect("gate").await.unwrap();
+    assert_eq!(client.request::<String>("Room.name", ()).await.unwrap(), "one");
+    cluster.start("two", room("two", &seen)).await.unwrap();
+    cluster.kill("one");
+    for number in 0..30_u64 {
+        wait(100).await;
+        client.notify("Room.say", number).await.unwrap();
+    }
+    wait(1_000).await;
+    let said: Vec<u64> = seen.said.lock().unwrap().iter().map(|(_, number)| *number).collect();
+    assert_eq!(said, (0..30).collect::<Vec<_>>());
 }
 
 #[tokio::test(start_paused = true)]
