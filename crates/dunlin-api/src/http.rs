@@ -18,7 +18,7 @@ use percent_encoding::percent_decode_str;
 use tokio::time::{Instant, timeout};
 
 use crate::command::{Command, Task};
-use crate::keys::{Key, KeysFile};
+use crate::keys::{CurrentKeys, Key};
 use crate::meter::Meter;
 use crate::openapi::{document, method_named};
 use crate::run::{Answer, Runner};
@@ -41,13 +41,13 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// Answers the requests of the API.
 pub(crate) struct Server {
     runner: Runner,
-    keys: KeysFile,
+    keys: CurrentKeys,
     /// For requests without a valid key.
     meter: Meter,
 }
 
 impl Server {
-    pub(crate) fn new(runner: Runner, keys: KeysFile) -> Arc<Self> {
+    pub(crate) fn new(runner: Runner, keys: CurrentKeys) -> Arc<Self> {
         Arc::new(Self { runner, keys, meter: Meter::default() })
     }
 
@@ -120,7 +120,7 @@ async fn read_body(body: Incoming) -> Result<Bytes> {
 
 /// The key of a request, or that of its client certificate.
 async fn authenticate(
-    keys: &KeysFile,
+    keys: &CurrentKeys,
     headers: &HeaderMap,
     certificate: Option<&ClientCertificate>,
 ) -> Result<Arc<Key>> {

@@ -3,6 +3,7 @@
 //! A file has a table for each key, with its SHA-256 instead of the key itself. No error contains a part of the file. `keys/file.rs` follows its changes.
 
 mod file;
+mod source;
 #[cfg(test)]
 mod tests;
 
@@ -22,7 +23,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-pub(crate) use self::file::KeysFile;
+pub(crate) use self::source::{CurrentKeys, KeySource};
 use crate::command::Command;
 use crate::meter::Meter;
 
@@ -74,6 +75,14 @@ pub enum KeysError {
         name: String,
         /// What is wrong with it.
         fault: &'static str,
+    },
+    /// A key that is given as a value could be guessed, or cannot be sent in a header.
+    #[error(
+        "a key needs at least {len_min} printable ASCII characters without spaces; `openssl rand -hex 32` creates one"
+    )]
+    Weak {
+        /// The minimum length.
+        len_min: usize,
     },
 }
 
@@ -174,11 +183,6 @@ impl Key {
 }
 
 impl Keys {
-    /// Reads a file of keys.
-    pub(crate) fn read(path: &Path) -> Result<Self, KeysError> {
-        Self::parse(path, &read_text(path)?)
-    }
-
     fn parse(path: &Path, text: &str) -> Result<Self, KeysError> {
         let sections: HashMap<String, KeySection> = toml::from_str(text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();

@@ -39,8 +39,8 @@ use dunlin_port::{BoundPort, Port};
 use futures_util::FutureExt as _;
 
 use self::http::Server;
+use self::keys::KeySource;
 pub use self::keys::{CALLS_PER_SECOND_MAX_DEFAULT, KeysError, add_channel_key, add_key};
-use self::keys::{Keys, KeysFile};
 pub use self::openapi::document;
 use self::repetitions::Repetitions;
 use self::run::Runner;
@@ -83,7 +83,7 @@ pub enum ApiError {
 #[must_use]
 pub struct ApiConfig {
     listen: String,
-    keys_file: PathBuf,
+    keys: KeySource,
     tls: Option<TlsFiles>,
 }
 
@@ -91,7 +91,17 @@ impl ApiConfig {
     /// An address, `host:port`, and the file of keys, which is read again when it changes. While it is unreadable or invalid, all
     /// requests get 503.
     pub fn new(listen: impl Into<String>, keys_file: impl Into<PathBuf>) -> Self {
-        Self { listen: listen.into(), keys_file: keys_file.into(), tls: None }
+        Self { listen: listen.into(), keys: KeySource::File(keys_file.into()), tls: None }
+    }
+
+    /// Like [`new`](Self::new), with keys as values instead of a file. Each has at least 32 characters, and
+    /// allows the commands in `may`.
+    pub fn with_keys<'a>(
+        listen: impl Into<String>,
+        keys: impl IntoIterator<Item = &'a str>,
+        may: &[String],
+    ) -> Self {
+        Self { listen: listen.into(), keys: KeySource::values(keys, may), tls: None }
     }
 
     /// Serves only over TLS. With [`TlsFiles::clients_authority`] a client may show a certificate instead of a key: its common name is the name of the key.
@@ -106,7 +116,7 @@ impl ApiConfig {
     ///
     /// [`ApiError`] if the API could not start with them.
     pub fn check(&self) -> Result<Vec<CertificateWarning>, ApiError> {
-        Keys::read(&self.keys_file)?;
+        self.keys.open()?;
         Ok(self.tls.as_ref().map(TlsFiles::check).transpose()?.unwrap_or_default())
     }
 }
@@ -162,9 +172,9 @@ impl Api {
     }
 
     async fn open(config: ApiConfig, node: &Node) -> Result<Self, ApiError> {
-        let ApiConfig { listen, keys_file, tls } = config;
+        let ApiConfig { listen, keys, tls } = config;
         let runner: Runner = node.extract().map_err(ApiError::Missing)?;
-        let keys = KeysFile::read(keys_file)?;
+        let keys = keys.open()?;
         let tls = tls.map(ServerTls::load).transpose()?.map(Arc::new);
         let bound = BoundPort::bind("server API", &listen, tls).await;
         let bound = bound.map_err(|source| ApiError::Bind { addr: listen, source })?;

@@ -68,9 +68,8 @@ impl Endpoint {
         let signer = if let Some(format) = format {
             Signer::Format(format)
         } else {
-            let path = settings.secret_path()?.to_owned();
-            let (subject, paths) = (format!("secrets of {name}"), vec![path.clone()]);
-            Signer::Secrets(Renewed::read(subject, paths, LOOK_INTERVAL, move || Secrets::read(&path))?)
+            let (subject, source) = (format!("secrets of {name}"), settings.secret_source()?.clone());
+            Signer::Secrets(Renewed::read(subject, source.paths(), LOOK_INTERVAL, move || source.read())?)
         };
         let (subject, headers) = (format!("fixed headers of {name}"), settings.fixed_headers.clone());
         let fixed_headers = Renewed::read(subject, headers.paths(), LOOK_INTERVAL, move || headers.read())?;

@@ -13,6 +13,8 @@ use dunlin_files::{FileError, Reason, read_text};
 use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
+use crate::settings::Private;
+
 /// What each secret begins with.
 const PREFIX: &str = "whsec_";
 /// Bytes of a secret, as the specification allows them.
@@ -41,7 +43,7 @@ pub fn new_secret() -> io::Result<String> {
     Ok(format!("{PREFIX}{}", STANDARD.encode(bytes)))
 }
 
-/// Why a file of secrets cannot be used. No error contains a part of a secret.
+/// Why secrets cannot be used. No error contains a part of a secret.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum SecretError {
@@ -67,6 +69,35 @@ pub enum SecretError {
         /// The line, from 1 on.
         line: usize,
     },
+    /// The value of [`HttpService::secret`](crate::HttpService::secret) is not a list of secrets.
+    #[error(
+        "expected 1 to {SECRETS_MAX} secrets, each {PREFIX} and base64 of {LEN_MIN} to {LEN_MAX} bytes; `dunlin secret` creates one"
+    )]
+    Value,
+}
+
+/// Where the secrets of a web application come from.
+#[derive(Debug, Clone)]
+pub(crate) enum SecretSource {
+    File(PathBuf),
+    Value(Private),
+}
+
+impl SecretSource {
+    pub(crate) fn read(&self) -> Result<Secrets, SecretError> {
+        match self {
+            Self::File(path) => Secrets::read(path),
+            Self::Value(Private(text)) => Secrets::parse(text),
+        }
+    }
+
+    /// The files to watch for changes.
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        match self {
+            Self::File(path) => vec![path.clone()],
+            Self::Value(_) => Vec::new(),
+        }
+    }
 }
 
 /// The secrets of one web application. All of them sign each request, so that an application accepts it that knows any of them: a secret is
@@ -76,7 +107,7 @@ pub(crate) struct Secrets(Vec<hmac::Key>);
 impl Secrets {
     /// Reads a file with one secret a line. Empty lines, comments with `#`, quotes and an assignment before the secret (`DUNLIN_SECRET=…`) are
     /// ignored.
-    pub(crate) fn read(path: &Path) -> Result<Self, SecretError> {
+    fn read(path: &Path) -> Result<Self, SecretError> {
         // The path appears in errors.
         if key_of(path.to_string_lossy().trim()).is_some() {
             return Err(FileError::new(Path::new("a file"), Reason::TextAsPath).into());
@@ -95,6 +126,12 @@ impl Secrets {
             return Err(SecretError::Count { path: path.to_owned(), count: keys.len() });
         }
         Ok(Self(keys))
+    }
+
+    fn parse(text: &str) -> Result<Self, SecretError> {
+        let secrets = text.split([',', '\n']).map(str::trim).filter(|secret| !secret.is_empty());
+        let keys = secrets.map(key_of).collect::<Option<Vec<_>>>();
+        keys.filter(|keys| (1..=SECRETS_MAX).contains(&keys.len())).map(Self).ok_or(SecretError::Value)
     }
 
     /// Signs a body with each secret. `text` is `ID.TIMESTAMP.`, which is signed as well; the value of the header `webhook-signature` is appended to it.

@@ -1,14 +1,14 @@
 //! How a web application is called: address, secret, limits and times.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_files::FileError;
 
 use crate::headers::FixedHeaders;
-use crate::secret::{SecretError, Secrets};
+use crate::secret::{SecretError, SecretSource};
 use crate::url::{self, Url};
 
 /// Time for the whole exchange.
@@ -51,8 +51,8 @@ pub enum SetupError {
         /// The cause.
         source: FileError,
     },
-    /// There is no file with the secret.
-    #[error("a web application needs a file with the secret that signs its requests")]
+    /// There is no secret.
+    #[error("a web application needs the secret that signs its requests; set `secret_file` or `secret`")]
     NoSecret,
     /// The secret cannot be read.
     #[error("cannot read the secret")]
@@ -134,7 +134,7 @@ pub struct HttpService {
     pub(crate) empty_values: EmptyValues,
     pub(crate) ignore_null_body: bool,
     pub(crate) logout_keeps_groups: bool,
-    pub(crate) secret_file: Option<PathBuf>,
+    secret: Option<SecretSource>,
     pub(crate) authority: Option<PathBuf>,
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
     pub(crate) timeout: Duration,
@@ -159,7 +159,7 @@ impl HttpService {
             empty_values: EmptyValues::default(),
             ignore_null_body: false,
             logout_keeps_groups: false,
-            secret_file: None,
+            secret: None,
             authority: None,
             identity: None,
             timeout: TIMEOUT_DEFAULT,
@@ -176,7 +176,13 @@ impl HttpService {
     /// The file with the secrets that sign requests, one a line. Required: the application trusts the `uid` of a request. The file is read again
     /// when it changes.
     pub fn secret_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.secret_file = Some(path.into());
+        self.secret = Some(SecretSource::File(path.into()));
+        self
+    }
+
+    /// The secrets as a value instead of a [file](Self::secret_file), separated by commas.
+    pub fn secret(mut self, secrets: impl Into<String>) -> Self {
+        self.secret = Some(SecretSource::Value(Private(secrets.into())));
         self
     }
 
@@ -292,7 +298,7 @@ impl HttpService {
     pub fn check(&self) -> Result<(), SetupError> {
         self.url()?;
         self.fixed_headers.read()?;
-        Secrets::read(self.secret_path()?)?;
+        self.secret_source()?.read()?;
         crate::transport::tls(self).map(drop)
     }
 
@@ -306,7 +312,7 @@ impl HttpService {
         Url::parse(&self.url.0)
     }
 
-    pub(crate) fn secret_path(&self) -> Result<&Path, SetupError> {
-        self.secret_file.as_deref().ok_or(SetupError::NoSecret)
+    pub(crate) fn secret_source(&self) -> Result<&SecretSource, SetupError> {
+        self.secret.as_ref().ok_or(SetupError::NoSecret)
     }
 }

@@ -116,8 +116,11 @@ impl Bookmarks {
         self.by_mark.insert(marked.entry(session));
         self.expiries.push_back((expires_at, session));
         let mark = marked.client.mark;
-        let oldest = self.parked(mark).next().and_then(|oldest| self.sessions.get(&oldest)?.parked_at);
-        if oldest != Some(position) {
+        let ends = [self.parked(mark).next(), self.parked(mark).next_back()];
+        if ends
+            .into_iter()
+            .any(|end| end.and_then(|end| self.sessions.get(&end)?.parked_at) != Some(position))
+        {
             self.ambiguous.insert(mark);
         }
     }

@@ -40,8 +40,8 @@ use crate::limits::{BOOKMARK_TIME, DOUBT_CHECK, POSITION_DELAY};
 use crate::members::Members;
 use crate::open::{SharedHistory, lock};
 use crate::payloads::{
-    Append, At, EraseItems, GrantInfo, Key, OfMember, Outdate, Publish, Push, ReadHistory, ReadMembers,
-    Remove, Removed, SendItem, SetInfo, Subscribe, Unsubscribe,
+    Append, At, EraseItems, GrantInfo, Key, OfMember, Outdate, ParkAt, Publish, Push, ReadHistory,
+    ReadMembers, Remove, Removed, SendItem, SetInfo, Subscribe, Unsubscribe,
 };
 use crate::position::Position;
 use crate::refusal;
@@ -153,6 +153,12 @@ impl Channel {
     #[request(to = key)]
     async fn park(&mut self, room: Room, session: Session, Msg(_ask): Msg<Key>) -> Result<()> {
         self.park_with(&room, &session)
+    }
+
+    /// Like `park`, for a subscription whose connection has broken after this position.
+    #[request(to = key)]
+    async fn park_at(&mut self, room: Room, session: Session, Msg(ask): Msg<ParkAt>) -> Result<()> {
+        self.park_broken(&room, &session, ask.position)
     }
 
     /// Changes what presence shows of the user.

@@ -121,5 +121,9 @@ pub(crate) const START_AGE_MAX: Duration = Duration::from_secs(29 * 24 * 60 * 60
 pub(crate) const FAILURE_TIME: Duration = Duration::from_secs(60);
 /// Number of channels whose failures it reports.
 pub(crate) const FAILURES_MAX: usize = 100;
+/// Time for which presence keeps the user of a broken connection that has left a bookmark: pusher-js
+/// reconnects after a second.
+pub(crate) const RECONNECT_TIME: Duration = Duration::from_secs(3);
+
 /// Time for which a channel keeps a bookmark: pusher-js waits 15 s after a refused connection.
 pub(crate) const BOOKMARK_TIME: Duration = Duration::from_secs(30);

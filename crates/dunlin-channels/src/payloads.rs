@@ -18,6 +18,12 @@ pub(crate) struct Key {
 }
 
 #[derive(Deserialize)]
+pub(crate) struct ParkAt {
+    pub(crate) key: String,
+    pub(crate) position: Position,
+}
+
+#[derive(Deserialize)]
 pub(crate) struct Subscribe {
     pub(crate) key: String,
     pub(crate) since: Option<Position>,

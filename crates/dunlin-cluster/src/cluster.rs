@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dunlin_files::UsedCertificate;
 use dunlin_ids::NodeId;
-use dunlin_net::is_near;
+use dunlin_net::{is_near, own_addresses};
 use dunlin_registry::grpc::{self, RemoteRegistry};
 use dunlin_registry::nodes::{
     AnnounceError, Announced, NodeFault, NodeRecord, NodeReport, NodeRole, NodeState, NodeTable, Nodes,
@@ -454,6 +454,7 @@ fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {
     let Offer { services, idempotent_routes, is_gate, mut features, rooms } = offer;
     features.extend([NodeRecord::FITNESS, FRAMED_FEATURE, RELAY_FEATURE].map(str::to_owned));
     let addr = config.advertise.as_deref().unwrap_or(addr);
+    let scheme = if config.tls.is_some() { "https" } else { "http" };
     let roles = [
         (NodeRole::Backend, !services.is_empty()),
         (NodeRole::Gate, is_gate),
@@ -463,7 +464,7 @@ fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {
     NodeRecord {
         id: fastrand::u64(1..),
         name: config.name.clone(),
-        urls: vec![format!("{}://{addr}", if config.tls.is_some() { "https" } else { "http" })],
+        urls: addr.split(',').map(|addr| format!("{scheme}://{}", addr.trim())).collect(),
         services,
         labels: config.labels.clone(),
         roles,
@@ -519,7 +520,8 @@ fn follow_files(tls: Option<&Tls>, node: &LocalNode) {
 fn warn_of_plain_text(config: &ClusterConfig, addr: &str) {
     // Addresses of networks inside the process are not socket addresses.
     let Ok(addr) = addr.parse::<SocketAddr>() else { return };
-    if config.tls.is_none() && !is_near(addr.ip()) {
+    let ips = if addr.ip().is_unspecified() { own_addresses() } else { [addr.ip()].into() };
+    if config.tls.is_none() && (ips.is_empty() || !ips.into_iter().all(is_near)) {
         tracing::warn!(%addr, "the cluster port accepts plain text on an address outside of private networks; set up TLS");
     }
 }

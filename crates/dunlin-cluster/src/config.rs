@@ -23,6 +23,7 @@ pub struct ClusterConfig {
     /// Address for other nodes, as `host:port`. Port 0 selects a free port.
     pub listen: String,
     /// Address that other nodes use instead of `listen`, as `host:port`. Default: the address of `listen`.
+    /// A node that is no voter can list several, separated by commas; other nodes try them in turn.
     pub advertise: Option<String>,
     /// Further properties of the node, such as its zone or version.
     pub labels: BTreeMap<String, String>,

@@ -29,7 +29,7 @@ pub use self::calls::{
     Alive, Altered, Answer, Attributes, Call, Client, Close, Ended, Hurry, Outcome, Push, Refusal, Reply,
 };
 pub use self::handover::{
-    Claim, ClaimStatus, Claimed, Installed, Late, QueuedPacket, Rehome, Revoke, SessionState,
+    Claim, ClaimStatus, Claimed, Installed, Late, QueuedPacket, Rehome, Revoke, SessionOffer, SessionState,
 };
 pub use self::keys::{ClaimKey, KeyClaimed, KeyStatus, Keys, KeysState};
 pub use self::logins::{
@@ -170,6 +170,9 @@ pub enum Said {
     /// A copy of a session is stale.
     #[prost(message, tag = "27")]
     Revoke(Revoke),
+    /// A stopping gate has the session of an absent client.
+    #[prost(message, tag = "28")]
+    SessionOffer(SessionOffer),
     /// A search for a room.
     #[prost(message, tag = "40")]
     Find(Find),
@@ -250,7 +253,7 @@ macro_rules! said {
 }
 said!(Hello, Call, Answer, Push, Close, Ended, Altered, Ping, Alive, Pong, Hurry);
 said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, BindResult);
-said!(Claim, Claimed, Installed, Late, Rehome, Revoke);
+said!(Claim, Claimed, Installed, Late, Rehome, Revoke, SessionOffer);
 said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, Carried, List, Listed);
 said!(ClaimKey, KeyClaimed, Keys);
 said!(Position, Gap, Parting, Draining);
@@ -296,7 +299,7 @@ impl Frame {
             Some(Said::Claimed(claimed)) => claimed.encoded_len(),
             Some(Said::Late(late)) => late.packet.len(),
             Some(Said::Rehome(rehome)) => rehome.encoded_len(),
-            Some(Said::Claim(_)) => 2 * FRAME_OVERHEAD,
+            Some(Said::Claim(_) | Said::SessionOffer(_)) => 2 * FRAME_OVERHEAD,
             Some(Said::Keys(keys)) => 8 * keys.keys.len(),
             Some(Said::Revoke(revoke)) => revoke.reason.len(),
             Some(

@@ -50,6 +50,9 @@ pub const REDIAL_PAUSE_MIN: Duration = Duration::from_millis(50);
 /// Connections in a row that deliver no frame, after which a link is lost. A path may pass only small packets.
 pub(crate) const STALLS_MAX: u32 = 16;
 
+/// How long one address of a node is tried before the next one is tried too, as RFC 8305 recommends.
+pub(crate) const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
+
 /// The pause between two attempts to continue an interrupted link: a small part of `comeback`.
 pub(crate) const RESUME_PAUSE: Duration = Duration::from_millis(20);
 

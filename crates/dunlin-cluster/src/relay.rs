@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::NodeRecord;
 use dunlin_registry::relay::Relay;
 use futures_util::future::BoxFuture;
 use tonic::transport::Channel;
@@ -25,18 +24,17 @@ struct NodeRelay {
     channel: Channel,
 }
 
-/// The other nodes that can relay. Each connects with its first request.
+/// The other nodes that can relay, once for each of their addresses. Each connects with its first request.
 pub(crate) fn relays(node: &LocalNode) -> Vec<Arc<dyn Relay>> {
     let (from, table) = (node.record.node_id(), node.membership.table.borrow().clone());
-    let relay = |other: &NodeRecord| -> Option<Arc<dyn Relay>> {
-        let channel = node.connector.lazy_channel(other.urls.first()?);
-        Some(Arc::new(NodeRelay { from, name: other.name.clone(), channel }))
-    };
-    table
-        .iter()
-        .filter(|other| other.node_id() != from && other.can(RELAY_FEATURE))
-        .filter_map(relay)
-        .collect()
+    let mut relays: Vec<Arc<dyn Relay>> = Vec::new();
+    for other in table.iter().filter(|other| other.node_id() != from && other.can(RELAY_FEATURE)) {
+        for url in &other.urls {
+            let channel = node.connector.lazy_channel(url);
+            relays.push(Arc::new(NodeRelay { from, name: other.name.clone(), channel }));
+        }
+    }
+    relays
 }
 
 impl Relay for NodeRelay {

@@ -66,14 +66,21 @@ struct Account {
     secrets: Secrets,
     has_client_events: bool,
     has_bookmarks: bool,
+    has_bookmarks_after_breaks: bool,
 }
 
 impl Pusher {
     /// The application with these credentials. Pages have the key; the secret is only for servers.
     pub fn new(app_id: impl Into<String>, key: impl Into<String>, secret: &str) -> Self {
         let (app_id, key, secrets) = (app_id.into(), key.into(), Secrets::new(secret));
-        let account =
-            Arc::new(Account { app_id, key, secrets, has_client_events: true, has_bookmarks: true });
+        let account = Arc::new(Account {
+            app_id,
+            key,
+            secrets,
+            has_client_events: true,
+            has_bookmarks: true,
+            has_bookmarks_after_breaks: false,
+        });
         Self { account, origin: OriginPolicy::Any, history: HISTORY_DEFAULT, is_stored: false, webhook: None }
     }
 
@@ -93,6 +100,13 @@ impl Pusher {
     /// `true`.
     pub fn bookmarks(mut self, are_kept: bool) -> Self {
         Arc::make_mut(&mut self.account).has_bookmarks = are_kept;
+        self
+    }
+
+    /// Sets whether a connection that breaks leaves [bookmarks](Self::bookmarks) too. Some platforms close
+    /// the connections of a node before they stop it. Default `false`.
+    pub fn bookmarks_after_breaks(mut self, are_kept: bool) -> Self {
+        Arc::make_mut(&mut self.account).has_bookmarks_after_breaks = are_kept;
         self
     }
 

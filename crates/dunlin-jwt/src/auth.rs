@@ -81,6 +81,11 @@ impl JwtAuth {
         Builder::new(path.into())
     }
 
+    /// Configures the validation with a shared secret of at least 32 bytes. The default algorithm is then HS256.
+    pub fn with_secret(secret: impl Into<String>) -> Builder {
+        Builder::with_secret(secret.into())
+    }
+
     /// A validator for `App::validate`. A client without a valid token is refused with code 401 and the reason, or with 503 if its key cannot be fetched
     /// now. The session of any other client is bound to its user and has the [`Claims`].
     pub fn validator(

@@ -29,7 +29,7 @@ pub struct Builder {
 impl Builder {
     pub(crate) fn new(path: PathBuf) -> Self {
         Self {
-            location: Location { path, authority: None, allows_plain_http: false },
+            location: Location { path, secret: None, authority: None, allows_plain_http: false },
             algorithms: Algorithm::DEFAULT.to_vec(),
             claims: Vec::new(),
             issuers: Vec::new(),
@@ -39,6 +39,13 @@ impl Builder {
             uid_claim: "sub".to_owned(),
             ends_sessions: false,
         }
+    }
+
+    pub(crate) fn with_secret(secret: String) -> Self {
+        // Errors show the path.
+        let mut builder = Self::new("the settings".into()).algorithms([Algorithm::Hs256]);
+        builder.location.secret = Some(secret);
+        builder
     }
 
     /// Trusts the authorities of this PEM file for the URL of the keys, besides the public ones.

@@ -70,6 +70,9 @@ pub enum KeyError {
         /// The path.
         path: PathBuf,
     },
+    /// The value of a shared secret is a key in PEM or JSON.
+    #[error("expected a shared secret, found a key in PEM or JSON; such keys need a file or a URL")]
+    PublicKeyAsSecret,
     /// A file has a shared secret that could be guessed.
     #[error("the shared secret in {} is shorter than {SECRET_LEN_MIN} bytes", path.display())]
     SecretTooShort {

@@ -62,6 +62,18 @@ impl KeySet {
         Self::of(path, keys, algorithms)
     }
 
+    /// The key of a shared secret. `origin` is its name in errors.
+    pub(crate) fn of_secret(origin: &Path, secret: &str, algorithms: &[Algorithm]) -> Result<Self, KeyError> {
+        if secret.contains("-----BEGIN ") || secret.starts_with('{') {
+            // Anyone could sign with the text of a public key.
+            return Err(KeyError::PublicKeyAsSecret);
+        }
+        if secret.len() < SECRET_LEN_MIN {
+            return Err(KeyError::SecretTooShort { path: origin.to_owned() });
+        }
+        Self::of(origin, vec![secret_key(secret)], algorithms)
+    }
+
     /// Parses keys in a form that issuers publish. `origin` is their name in errors.
     pub(crate) fn parse(origin: &Path, text: &str, algorithms: &[Algorithm]) -> Result<Self, KeyError> {
         Self::of(origin, published_keys(origin, text)?, algorithms)

@@ -22,6 +22,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Location {
     /// A file, a folder or a URL.
     pub(crate) path: PathBuf,
+    /// A shared secret, which replaces the files.
+    pub(crate) secret: Option<String>,
     /// Further trusted authorities for a URL.
     pub(crate) authority: Option<PathBuf>,
     pub(crate) allows_plain_http: bool,
@@ -30,9 +32,10 @@ pub(crate) struct Location {
 impl Location {
     /// Reads the files and checks the URL.
     pub(crate) fn check(&self, algorithms: &[Algorithm]) -> Result<(), KeyError> {
-        match is_url(&self.path) {
-            true => KeyUrl::new(self, algorithms).map(drop),
-            false => KeySet::read(&self.path, algorithms).map(drop),
+        match &self.secret {
+            Some(secret) => KeySet::of_secret(&self.path, secret, algorithms).map(drop),
+            None if is_url(&self.path) => KeyUrl::new(self, algorithms).map(drop),
+            None => KeySet::read(&self.path, algorithms).map(drop),
         }
     }
 }
@@ -45,15 +48,29 @@ impl fmt::Debug for Location {
 }
 
 /// The keys of a location.
-#[derive(Debug)]
 pub(crate) enum KeySource {
     Files(PathBuf, Renewed<KeySet>),
     Url(FetchedKeys),
+    Secret(Arc<KeySet>),
+}
+
+/// Shows no key.
+impl fmt::Debug for KeySource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Files(path, _) => path.fmt(f),
+            Self::Url(keys) => keys.fmt(f),
+            Self::Secret(_) => f.write_str("a shared secret"),
+        }
+    }
 }
 
 impl KeySource {
     /// Reads the files, or starts to fetch the URL.
     pub(crate) fn open(location: Location, algorithms: &[Algorithm]) -> Result<Self, KeyError> {
+        if let Some(secret) = &location.secret {
+            return Ok(Self::Secret(Arc::new(KeySet::of_secret(&location.path, secret, algorithms)?)));
+        }
         if is_url(&location.path) {
             return FetchedKeys::start(KeyUrl::new(&location, algorithms)?).map(Self::Url);
         }
@@ -68,6 +85,7 @@ impl KeySource {
         match self {
             Self::Files(_, keys) => Some(keys.latest()),
             Self::Url(keys) => keys.latest(),
+            Self::Secret(keys) => Some(keys.clone()),
         }
     }
 
@@ -81,7 +99,7 @@ impl KeySource {
     /// Fetches the keys of a URL, for a token with an unknown key. An error is the refusal of that token.
     pub(crate) async fn fetch_again(&self) -> Result<(), Refused> {
         match self {
-            Self::Files(..) => Err(Refused::UnknownKey),
+            Self::Files(..) | Self::Secret(_) => Err(Refused::UnknownKey),
             Self::Url(keys) => keys.fetch_again().await.then_some(()).ok_or(Refused::KeyUnavailable),
         }
     }
@@ -90,7 +108,7 @@ impl KeySource {
     pub(crate) fn reload(&self, algorithms: &[Algorithm]) -> Result<(), KeyError> {
         match self {
             Self::Files(path, keys) => keys.read_again(|| KeySet::read(path, algorithms)),
-            Self::Url(_) => Ok(()),
+            Self::Url(_) | Self::Secret(_) => Ok(()),
         }
     }
 }

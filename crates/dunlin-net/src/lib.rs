@@ -10,6 +10,7 @@
 mod accept;
 mod address;
 mod backoff;
+mod interfaces;
 mod log_limit;
 mod token_bucket;
 mod url;
@@ -17,6 +18,7 @@ mod url;
 pub use accept::{Listener, accept_connections};
 pub use address::{connectable, is_internal, is_near};
 pub use backoff::{Backoff, retry_pause};
+pub use interfaces::own_addresses;
 pub use log_limit::LogLimit;
 pub use token_bucket::TokenBucket;
 pub use url::{masked_query, masked_url};

@@ -43,6 +43,9 @@ pub trait Entrance: Send {
     /// The node stops. A session that the entrance does not close ends within the linger time.
     fn handle_stop(&mut self, effects: &mut Effects<'_>);
 
+    /// The connection has broken without a Close frame. Calls still run, but get no response.
+    fn handle_loss(&mut self, _effects: &mut Effects<'_>) {}
+
     /// The last input, unless the connection is lost. Returns the close code for a WebSocket, if the protocol
     /// has one of its own. Further actions are ignored.
     fn handle_close(&mut self, reason: &CloseReason, effects: &mut Effects<'_>) -> Option<u16>;

@@ -171,16 +171,16 @@ pub use bytes;
 #[cfg(feature = "schema")]
 pub use app::ApiDocument;
 pub use app::{
-    App, CallError, ConnectError, ExpectError, Extension, LocalClient, LocalEnd, Node, NotReady, Push,
-    ServeError, Shards, StartError, StopSignals, Stopped,
+    App, CallError, ConnectError, ExpectError, Extension, LocalClient, LocalEnd, Node, Push, ServeError,
+    Shards, StartError, StopSignals, Stopped,
 };
 #[cfg(feature = "cluster")]
 pub use app::{LinkState, TestCluster};
 #[cfg(feature = "cluster")]
 pub use cluster::{Audience, ClusterPush, LoadShare, MovedRooms, Operator, RunningRoom};
 pub use context::{
-    Admission, Admitted, CallOptions, Cluster, GateConfig, GateStats, NodeAnswer, Refusal, Resume, Resumed,
-    UpgradeHeaders,
+    Admission, Admitted, CallOptions, Cluster, GateConfig, GateStats, NodeAnswer, NotReady, Refusal, Resume,
+    Resumed, UpgradeHeaders,
 };
 pub use dunlin_client::{
     ChannelItem, ChannelPosition, Erasure, ItemPage, Members, Received, StayEnd, SubscribeOptions,

@@ -79,7 +79,7 @@ fn new_key_is_found_by_its_text_beside_the_others_of_the_file() {
     std::fs::write(&path, "\u{feff}[old]\r\nmay = ['online']").unwrap();
     let key = add_key(&path, "the \"shop\"", &["push".to_owned()]).unwrap();
     assert!(matches!(add_key(&path, "old", &[]), Err(KeysError::Key { .. })));
-    let keys = Keys::read(&path).unwrap();
+    let keys = Keys::parse(&path, &read_text(&path).unwrap()).unwrap();
     assert_eq!(keys.by_text(&key).unwrap().name, "the \"shop\"");
     assert!(keys.by_name("old").is_some() && keys.by_text("").is_none());
     assert!(!std::fs::read_to_string(&path).unwrap().contains(&key));
@@ -93,6 +93,8 @@ fn new_key_keeps_the_mode_of_the_file_and_a_link_to_it() {
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
     symlink(&path, &link).unwrap();
     add_key(&link, "new", &[]).unwrap();
-    assert!(link.is_symlink() && Keys::read(&path).unwrap().by_name("new").is_some());
+    assert!(
+        link.is_symlink() && Keys::parse(&path, &read_text(&path).unwrap()).unwrap().by_name("new").is_some()
+    );
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o644);
 }

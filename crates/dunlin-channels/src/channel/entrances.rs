@@ -15,10 +15,11 @@ use tokio::time::Instant;
 
 use super::{Channel, Place};
 use crate::bookmarks::{Bookmark, Client};
-use crate::limits::{BOOKMARK_TIME, LISTED_USERS_MAX};
+use crate::limits::{BOOKMARK_TIME, LISTED_USERS_MAX, RECONNECT_TIME};
 use crate::members::{Change, Subscription};
 use crate::open::{Occupied, lock};
 use crate::payloads::{MemberChange, Parked};
+use crate::position::Position;
 use crate::refusal;
 use crate::rules::Basis;
 
@@ -85,6 +86,18 @@ impl Channel {
             member.push(&Parked { channel: &channel, position }).ok();
             room.remove(&member);
         }
+        self.settle(room)
+    }
+
+    /// Parks one subscription. Its page may be gone for good, so presence does not wait for the bookmark to expire.
+    pub(super) fn park_broken(&mut self, room: &Room, session: &Session, position: Position) -> Result<()> {
+        let (bookmarks, now) = (self.bookmarks.as_mut().ok_or_else(refusal::not_subscribed)?, Instant::now());
+        if bookmarks.is_parked(session.id()) {
+            return Ok(());
+        }
+        bookmarks.park(session.id(), position, now + BOOKMARK_TIME);
+        self.members.handle_left(session.id(), Some(now + RECONNECT_TIME));
+        room.remove(session);
         self.settle(room)
     }
 

@@ -39,6 +39,29 @@ pub struct Claim {
     /// Whether the sender keeps [`Client::claims`].
     #[prost(bool, tag = "15")]
     pub takes_claims: bool,
+    /// Whether the claim follows a [`SessionOffer`]. No client has returned, so `client`, `connection` and
+    /// `received` are unset.
+    #[prost(bool, tag = "16")]
+    pub is_offered: bool,
+}
+
+/// The sender stops, and asks the receiver to claim the session of an absent client.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[prost(skip_debug)]
+pub struct SessionOffer {
+    /// A token of the session. A secret.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub resume_token: Bytes,
+    /// Capabilities of the client, as bits.
+    #[prost(uint32, tag = "2")]
+    pub abilities: u32,
+}
+
+/// Without the token.
+impl fmt::Debug for SessionOffer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SessionOffer").finish_non_exhaustive()
+    }
 }
 
 /// Without the token.

@@ -23,7 +23,8 @@ use crate::core::{Receipt, Replay};
 use crate::frame::{Alive, Frame, Hello, Position, Said};
 use crate::host::{Host, Loss, settled};
 use crate::limits::{
-    CALL_HOLD_TIME, FRAME_SESSIONS_MAX, MESSAGE_LEN_MAX, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN, RESUME_PAUSE,
+    CALL_HOLD_TIME, FRAME_SESSIONS_MAX, MESSAGE_LEN_MAX, NEXT_ADDRESS_DELAY, REDIAL_PAUSE_MAX,
+    REDIAL_PAUSE_MIN, RESUME_PAUSE,
 };
 use crate::net::Io;
 
@@ -90,12 +91,14 @@ pub fn redial_backoff() -> Backoff {
 impl Links<'_> {
     async fn keep(&mut self) {
         let (dialer, peer, mut backoff) = (self.dialer, self.peer, redial_backoff());
-        let mut has_proxy = false;
+        // `address` counts through the node's URLs. It stays at one that has worked.
+        let (mut has_proxy, mut address) = (false, 0);
         while !peer.is_gone() {
             let is_framed = !has_proxy && peer.record().can(FRAMED_FEATURE);
             let resumed = self.link.as_ref().filter(|link| link.sequence.can_resume());
             let position = resumed.map(|link| link.receipt.position());
-            let opening = timeout(dialer.node.waits.hello, open(dialer, peer, position, is_framed));
+            let opening =
+                timeout(dialer.node.waits.hello, open(dialer, peer, position, is_framed, &mut address));
             let Some(opened) = self.or_give_up(opening).await else { continue };
             match opened.unwrap_or(Err(LinkError::TimedOut)) {
                 Ok(opened) => {
@@ -105,6 +108,8 @@ impl Links<'_> {
                 Err(error) => {
                     has_proxy |= matches!(error, LinkError::NotFramed(_));
                     log_failure(peer, &error);
+                    // A private address may belong to another machine here, so a connection proves nothing.
+                    address += usize::from(self.link.is_none());
                 }
             }
             // A backoff would miss the end of a break that is just shorter than `comeback`.
@@ -222,6 +227,7 @@ async fn open(
     peer: &Peer,
     position: Option<Position>,
     is_framed: bool,
+    address: &mut usize,
 ) -> Result<Opened, LinkError> {
     let sender = Arc::new(FrameSender::default());
     sender.append(Hello { to: peer.node_id().0, group: dialer.group.get(), ..dialer.me.clone() }.into());
@@ -229,7 +235,7 @@ async fn open(
     sender.append(Position::default().into());
     sender.append(Said::Received(position.unwrap_or_default()).into());
     let batches = sender.clone().timed_batches(dialer.node.started_at, CALL_HOLD_TIME);
-    let mut stream = connect(&dialer.node, peer, batches, is_framed).await?;
+    let mut stream = connect(&dialer.node, peer, batches, is_framed, address).await?;
     let first = match stream.try_next().await {
         Ok(first) => first.unwrap_or_default(),
         Err(cause) if is_framed && framed::is_other_protocol(&cause) => {
@@ -257,11 +263,14 @@ async fn connect(
     peer: &Peer,
     batches: BatchStream,
     is_framed: bool,
+    address: &mut usize,
 ) -> Result<Batches, LinkError> {
     let record = peer.record();
-    let url = record.urls.first().ok_or(LinkError::NoAddress)?;
+    let url =
+        record.urls.iter().cycle().nth(*address % record.urls.len().max(1)).ok_or(LinkError::NoAddress)?;
     if is_framed {
-        let io = dial(node, peer, url).await.map_err(|error| LinkError::Dial(error.into()))?;
+        let io =
+            dial(node, peer, &record.urls, address).await.map_err(|error| LinkError::Dial(error.into()))?;
         let (stream, writer) = framed::split(io);
         tokio::spawn(writer.send(batches));
         return Ok(stream);
@@ -274,14 +283,40 @@ async fn connect(
     Ok(response.into_inner().err_into().boxed())
 }
 
-/// While a link is interrupted, attempts overlap: TCP retransmits a lost SYN only after a second.
-async fn dial(node: &LocalNode, peer: &Peer, url: &str) -> io::Result<Box<dyn Io>> {
+/// Connects to the first of the URLs that accepts, beginning at `address`, and sets that to the winner.
+///
+/// Attempts overlap. An address that drops packets must not hold up the next one, and while a link is
+/// interrupted, TCP would retransmit a lost SYN only after a second.
+async fn dial(
+    node: &LocalNode,
+    peer: &Peer,
+    urls: &[String],
+    address: &mut usize,
+) -> io::Result<Box<dyn Io>> {
     let mut attempts = FuturesUnordered::new();
+    // An interrupted link continues at its address.
+    let count = if peer.has_link() { 1 } else { urls.len() };
+    let mut order = urls.iter().enumerate().cycle().skip(*address % urls.len().max(1)).take(count).cycle();
+    let mut started = 0;
     loop {
-        attempts.push(node.connector.dial(url));
-        let patience = if peer.has_link() { node.config.timing.comeback / 10 } else { node.waits.hello };
-        if let Ok(Some(result)) = timeout(patience.max(RESUME_PAUSE), attempts.next()).await {
-            return result;
+        let (index, url) = order.next().ok_or(io::ErrorKind::AddrNotAvailable)?;
+        attempts.push(async move { (index, node.connector.dial(url).await) });
+        started += 1;
+        let patience = match started < count {
+            true => NEXT_ADDRESS_DELAY,
+            false if peer.has_link() => node.config.timing.comeback / 10,
+            false => node.waits.hello,
+        };
+        while let Ok(Some((index, result))) = timeout(patience.max(RESUME_PAUSE), attempts.next()).await {
+            match result {
+                Ok(io) => {
+                    *address = index;
+                    return Ok(io);
+                }
+                Err(_) if started < count => break,
+                Err(error) if count == 1 || attempts.is_empty() => return Err(error),
+                Err(_) => {}
+            }
         }
     }
 }

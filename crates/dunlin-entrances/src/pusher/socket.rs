@@ -258,6 +258,10 @@ impl Entrance for Socket {
         self.subscriptions.stop(effects);
     }
 
+    fn handle_loss(&mut self, effects: &mut Effects<'_>) {
+        self.subscriptions.handle_loss(effects);
+    }
+
     fn handle_close(&mut self, reason: &CloseReason, effects: &mut Effects<'_>) -> Option<u16> {
         let code = match reason {
             CloseReason::Refused { code } => return Some(*code),

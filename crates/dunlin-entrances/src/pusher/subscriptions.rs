@@ -275,6 +275,20 @@ impl Subscriptions {
         self.close_if_parked(effects);
     }
 
+    /// Leaves a bookmark at the last position that each subscription has written. The channel may be further.
+    pub(super) fn handle_loss(&self, effects: &mut Effects<'_>) {
+        let Account { has_bookmarks, has_bookmarks_after_breaks, .. } = *self.client.account;
+        if !(has_bookmarks && has_bookmarks_after_breaks) {
+            return;
+        }
+        for Subscription { feed, .. } in self.list.iter().filter(|subscription| !subscription.is_parked) {
+            if let Some(position) = feed.position {
+                let (route, key) = feed.route("park_at");
+                effects.call(UNSUBSCRIBE, route, json!({ "key": key, "position": position }).to_string());
+            }
+        }
+    }
+
     fn close_if_parked(&self, effects: &mut Effects<'_>) {
         if self.parking == Some(0) && self.list.iter().all(|subscription| subscription.is_parked) {
             effects.actions.push(Action::Close(CloseReason::Shutdown));

@@ -254,3 +254,78 @@ async fn events_for_the_channels_of_a_node_that_was_outside_of_the_cluster_are_a
     trigger(&nodes.node(others[0]), json!({"name": "n", "channel": "public", "data": 2})).await;
     assert_eq!(socket.shown().await, ["dunlin:reset={}", "n=2"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn clients_miss_nothing_if_the_balancer_closes_their_connections_before_the_nodes_stop() {
+    let mut nodes = Nodes::start(|| app_with(pusher().bookmarks_after_breaks(true))).await;
+    let mut sockets = Vec::new();
+    for (user, node) in [("ann", "a"), ("bob", "b")] {
+        let mut socket =
+            Socket::over(Wire::open(&nodes.node(node)).unwrap(), "/app/key", &[("User-Agent", user)]).await;
+        for channel in CHANNELS {
+            socket.subscribe(channel, channel.starts_with("presence").then_some(user)).await;
+        }
+        sockets.push(socket);
+    }
+    let (survivor, event) =
+        (nodes.node("c"), |number| json!({"name": "n", "channels": CHANNELS, "data": number}));
+    trigger(&survivor, event(0)).await;
+    pause(0.1).await;
+    drop(sockets);
+    trigger(&survivor, event(1)).await;
+    nodes.stop("a").await;
+    nodes.stop("b").await;
+    trigger(&survivor, event(2)).await;
+    for user in ["ann", "bob"] {
+        let mut socket =
+            Socket::over(Wire::open(&survivor).unwrap(), "/app/key", &[("User-Agent", user)]).await;
+        for channel in CHANNELS {
+            let shown = socket.subscribe(channel, channel.starts_with("presence").then_some(user)).await;
+            assert_eq!(shown, ["n=1", "n=2"], "{user} in {channel}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_page_leaves_no_bookmark_and_the_user_of_a_broken_connection_soon_leaves_presence() {
+    let nodes = Nodes::start(|| app_with(pusher().bookmarks_after_breaks(true))).await;
+    let node = nodes.node("a");
+    let open = async |user| {
+        let mut socket = Socket::over(Wire::open(&node).unwrap(), "/app/key", &[("User-Agent", user)]).await;
+        let shown = socket.subscribe("presence-a", Some(user)).await;
+        (socket, shown)
+    };
+    let (closed, broken) = (open("ann").await.0, open("bob").await.0);
+    closed.close().await;
+    drop(broken);
+    pause(4.0).await;
+    assert_eq!(query(&node, "/channels/presence-a/users", "").await, json!({"users": []}));
+    trigger(&node, json!({"name": "n", "channel": "presence-a", "data": 1})).await;
+    assert_eq!(open("ann").await.1, [""; 0]);
+    assert_eq!(open("bob").await.1, ["n=1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_stop_delay_serves_triggers_and_sends_readers_on_until_its_port_closes() {
+    let delayed = || app().configure(|gate| gate.stop_delay = Some(std::time::Duration::from_secs(2)));
+    let nodes = Nodes::start(delayed).await;
+    let mut socket = Socket::connect(&nodes.node("b")).await;
+    socket.subscribe("public", None).await;
+    let (node, begin) = (nodes.node("a"), tokio::time::Instant::now());
+    let stopping = tokio::spawn({
+        let node = node.clone();
+        async move { node.stop().await }
+    });
+    for number in 0..3 {
+        tokio::time::sleep_until(begin + std::time::Duration::from_secs(number + 1)).await;
+        trigger(&node, json!({"name": "n", "channel": "public", "data": number})).await;
+    }
+    let mut reader = Wire::open(&node).unwrap();
+    reader.send("GET /events?channel=news:a HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    let response = reader.text().await;
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("retry: 100"), "{response}");
+    drop(reader);
+    assert!(stopping.await.unwrap().is_clean);
+    assert!(begin.elapsed().as_secs_f64() < 4.5, "{:?}", begin.elapsed());
+    assert_eq!(socket.shown().await, ["n=0", "n=1", "n=2"]);
+}

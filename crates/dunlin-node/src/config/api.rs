@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::lists::list;
+use super::secrets::{Secret, unless_empty};
+
 /// The server API.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -12,8 +15,14 @@ use serde::{Deserialize, Serialize};
 pub struct ApiSection {
     /// Address of the API, `host:port`, or `off` for a gate that is only reached through other nodes.
     pub listen: String,
-    /// File with the keys of other programs, which `dunlin key` writes. Required unless `api.listen` is `off`. Read again when it changes.
+    /// File with the keys of other programs, which `dunlin key` writes. Read again when it changes.
     pub keys_file: Option<PathBuf>,
+    /// A key of at least 32 characters as a value, or several with commas. Overrides `api.keys_file`; one of the two is required unless `api.listen` is `off`.
+    #[serde(deserialize_with = "unless_empty")]
+    pub key: Option<Secret>,
+    /// The commands that `api.key` allows, as with `dunlin key --may`.
+    #[serde(deserialize_with = "list")]
+    pub key_may: Vec<String>,
     /// Certificate of the API, as PEM files. Read again when they change.
     pub tls: Option<ApiTlsSection>,
 }
@@ -34,7 +43,13 @@ pub struct ApiTlsSection {
 
 impl Default for ApiSection {
     fn default() -> Self {
-        Self { listen: "127.0.0.1:7080".to_owned(), keys_file: None, tls: None }
+        Self {
+            listen: "127.0.0.1:7080".to_owned(),
+            keys_file: None,
+            key: None,
+            key_may: vec!["*".to_owned()],
+            tls: None,
+        }
     }
 }
 
@@ -55,7 +70,12 @@ mod with_feature {
                 return None;
             }
             // Without the setting the check has failed.
-            let config = ApiConfig::new(&self.listen, self.keys_file.clone().unwrap_or_default());
+            let config = match &self.key {
+                Some(keys) => {
+                    ApiConfig::with_keys(&self.listen, keys.expose().split(',').map(str::trim), &self.key_may)
+                }
+                None => ApiConfig::new(&self.listen, self.keys_file.clone().unwrap_or_default()),
+            };
             let Some(tls) = &self.tls else { return Some(config) };
             let files = TlsFiles::new(&tls.certificate, &tls.key);
             Some(config.tls(match &tls.clients_authority {
@@ -68,12 +88,14 @@ mod with_feature {
         pub(in crate::config) fn problems(&self) -> Vec<Problem> {
             let mut port = self.clone();
             port.tls = port.tls.filter(|tls| !is_any_pipe([&tls.certificate, &tls.key]));
+            let key = if self.key.is_some() { "api.key" } else { "api.keys_file" };
             match port.config().map(|config| config.check()) {
                 None => Vec::new(),
-                Some(_) if self.keys_file.is_none() => {
-                    vec![Problem::error("api.keys_file", "is required; `dunlin key NAME` creates the file")]
+                Some(_) if self.keys_file.is_none() && self.key.is_none() => {
+                    let message = "is required; `dunlin key NAME` creates the file. Or set api.key";
+                    vec![Problem::error(key, message)]
                 }
-                Some(Err(error @ ApiError::Keys(_))) => vec![Problem::error("api.keys_file", chain(&error))],
+                Some(Err(error @ ApiError::Keys(_))) => vec![Problem::error(key, chain(&error))],
                 Some(checked) => of_certificates("api.tls", checked),
             }
         }

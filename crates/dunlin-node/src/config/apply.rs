@@ -67,10 +67,12 @@ impl AdminSection {
     /// The configuration of the port with its token, or `None` if the node has no admin port.
     pub(crate) fn config(&self) -> Result<Option<AdminConfig>, dunlin_admin::AdminError> {
         let Some(config) = self.port() else { return Ok(None) };
-        Ok(Some(match &self.token_file {
-            Some(path) => config.token(Token::from_file(path)?),
-            None => config,
-        }))
+        Ok(Some(self.read_token()?.into_iter().fold(config, AdminConfig::token)))
+    }
+
+    pub(super) fn read_token(&self) -> Result<Option<Token>, dunlin_admin::AdminError> {
+        let value = self.token.as_ref().map(|token| Token::new(token.expose()));
+        value.or_else(|| self.token_file.as_ref().map(Token::from_file)).transpose()
     }
 
     /// The configuration of the port without its token, or `None` if the node has no admin port.
@@ -115,6 +117,8 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     app = app.configure(|gate| {
         gate.start_timeout = config.node.start_timeout.0;
         gate.stop_timeout = config.node.stop_timeout.0;
+        gate.stop_delay = config.node.stop_delay.map(|delay| delay.0);
+        gate.strict_stop = config.node.strict_stop;
         gate.shards = config.node.shards;
         gate.room_threads = config.node.room_threads;
         gate.saves_format_1 = config.node.saves_format_1;

@@ -17,6 +17,7 @@ use super::check::Problem;
 use super::endpoint::endpoint;
 use super::endpoint::{http_timeout, requests_max, waiting_max};
 use super::lists::list;
+use super::secrets::{Secret, unless_empty};
 use super::sections::{Config, TlsSection};
 use super::units::Time;
 
@@ -77,9 +78,12 @@ pub struct ChannelSection {
     /// URL that is called, as it is, for each subscription with `allow = "application"`.
     #[serde(default)]
     pub url: Option<String>,
-    /// As in `http_services`. Required with `url`.
+    /// As in `http_services`. With `url`, this or `secret` is required.
     #[serde(default)]
     pub secret_file: Option<PathBuf>,
+    /// As in `http_services`.
+    #[serde(default, deserialize_with = "unless_empty")]
+    pub secret: Option<Secret>,
     /// As in `http_services`.
     #[serde(default)]
     pub unix_socket: Option<PathBuf>,
@@ -171,8 +175,8 @@ impl ChannelSection {
                 "allow = \"application\" needs `url`, which decides each subscription",
             ),
             (
-                asks && self.secret_file.is_none(),
-                "allow = \"application\" needs `secret_file`, which `dunlin secret` creates",
+                asks && !self.has_secret(),
+                "allow = \"application\" needs `secret_file` or `secret`, which `dunlin secret` creates",
             ),
             (
                 !asks && self.url.is_some(),
@@ -235,6 +239,10 @@ impl ChannelSection {
         problems.chain(warnings.map(|(_, message)| Problem::warning("channels", message))).collect()
     }
 
+    const fn has_secret(&self) -> bool {
+        self.secret_file.is_some() || self.secret.is_some()
+    }
+
     fn pattern_problem(&self, name: &str) -> Option<Problem> {
         let is_foreign =
             |pattern: &&String| !pattern.starts_with('{') && !pattern.starts_with(&format!("{name}:"));
@@ -269,7 +277,8 @@ impl ChannelSection {
 
     #[cfg(feature = "http-services")]
     fn service(&self) -> Option<dunlin_bridge::HttpService> {
-        let service = endpoint!(self, self.url.as_ref()?, self.secret_file.as_ref()?);
+        let service =
+            endpoint!(self, self.url.as_ref().filter(|_| self.has_secret())?, self.secret_file.as_ref());
         Some(service.requests_max(self.requests_max).waiting_max(self.waiting_max))
     }
 

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use dunlin::{App, CertificateWarning, OriginPolicy, StartError};
-use dunlin_admin::{AdminError, Token};
+use dunlin_admin::AdminError;
 use dunlin_files::chain;
 use dunlin_net::masked_url;
 
@@ -99,8 +99,13 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
         checker
             .add("clients.listen", "no client and no node could connect; set this, cluster.listen, or both");
     }
-    if clients.drain_window.0 > node.stop_timeout.0 / 2 {
-        checker.add("clients.drain_window", "must be at most half of node.stop_timeout");
+    // The gate shortens the default window by itself.
+    let window =
+        Some(clients.drain_window).filter(|window| *window != ClientsSection::default().drain_window);
+    for (key, time) in [("clients.drain_window", window), ("node.stop_delay", node.stop_delay)] {
+        if time.is_some_and(|time| time.0 > node.stop_timeout.0 / 2) {
+            checker.add(key, "must be at most half of node.stop_timeout");
+        }
     }
     checker.clients(clients);
     checker.cluster(cluster);
@@ -250,15 +255,19 @@ impl Checker {
         {
             self.add("admin.advertise", format!("`{url}` is not a URL, such as http://10.0.0.1:7070"));
         }
-        if let Some(path) = &admin.token_file {
-            if let Err(error) = Token::from_file(path) {
-                self.add("admin.token_file", chain(&error));
+        let key = if admin.token.is_some() { "admin.token" } else { "admin.token_file" };
+        match admin.read_token() {
+            Err(error) => self.add(key, chain(&error)),
+            Ok(None) if addrs.iter().any(|addr| !addr.ip().is_loopback()) => {
+                let listen = &admin.listen;
+                self.add(
+                    key,
+                    format!(
+                        "is required, because other machines can connect to {listen}; or set admin.token"
+                    ),
+                );
             }
-        } else if addrs.iter().any(|addr| !addr.ip().is_loopback()) {
-            self.add(
-                "admin.token_file",
-                format!("is required, because other machines can connect to {}", admin.listen),
-            );
+            Ok(_) => {}
         }
         match port.check() {
             Err(AdminError::Tls(error)) => self.add("admin.tls", chain(&*error)),

@@ -74,11 +74,16 @@ pub(super) const fn waiting_max() -> usize {
 #[cfg(feature = "http-services")]
 macro_rules! endpoint {
     ($section:expr) => {
-        endpoint!($section, &$section.url, &$section.secret_file)
+        endpoint!($section, &$section.url, Some(&$section.secret_file))
     };
     ($section:expr, $url:expr, $secret_file:expr) => {{
         let section = $section;
-        let mut service = dunlin_bridge::HttpService::new($url).secret_file($secret_file);
+        let mut service = dunlin_bridge::HttpService::new($url);
+        if let Some(secret) = &section.secret {
+            service = service.secret(secret.expose());
+        } else if let Some(path) = $secret_file.filter(|path| !path.as_os_str().is_empty()) {
+            service = service.secret_file(path);
+        }
         if let Some(path) = &section.unix_socket {
             service = service.unix_socket(path);
         }

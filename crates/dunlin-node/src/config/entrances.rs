@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::Problem;
 use super::lists::list;
+use super::secrets::{Secret, unless_empty};
 use super::sections::Config;
 
 /// Server-Sent Events.
@@ -38,14 +39,21 @@ pub struct PusherSection {
     #[schemars(with = "String")]
     pub key: String,
     /// File with the secret of the application, which is read at the start. Signatures by secrets on further
-    /// lines are accepted too. Required.
+    /// lines are accepted too.
+    #[serde(default)]
     pub secret_file: PathBuf,
+    /// That secret as a value, or several with commas. Overrides `pusher.secret_file`; one of the two is required.
+    #[serde(default, deserialize_with = "unless_empty")]
+    pub secret: Option<Secret>,
     /// Whether clients may send `client-` events.
     #[serde(default = "yes")]
     pub client_events: bool,
     /// Whether a stopping gate leaves bookmarks, at which its clients continue on another one.
     #[serde(default = "yes")]
     pub bookmarks: bool,
+    /// Whether a connection that breaks leaves bookmarks too, as when a balancer closes it before the node stops.
+    #[serde(default)]
+    pub bookmarks_after_breaks: bool,
     /// Origins of pages that may connect. All unless set.
     #[serde(default, deserialize_with = "list")]
     pub origins: Vec<String>,
@@ -150,8 +158,19 @@ mod with_pusher {
 
     impl PusherSection {
         pub(super) fn settings(&self) -> anyhow::Result<Pusher> {
-            let text = read_text(&self.secret_file)?;
-            let secrets = secrets_in(&text);
+            let text;
+            let secrets = if let Some(value) = &self.secret {
+                let secrets: Vec<_> = value.expose().split([',', '\n']).map(trimmed).collect();
+                anyhow::ensure!(!secrets.contains(&""), "pusher.secret has an empty entry");
+                secrets
+            } else {
+                anyhow::ensure!(
+                    !self.secret_file.as_os_str().is_empty(),
+                    "is required; or set pusher.secret"
+                );
+                text = read_text(&self.secret_file)?;
+                secrets_in(&text)
+            };
             let Some((first, others)) = secrets.split_first() else {
                 anyhow::bail!(
                     "{} has no secret: neither as a line, nor as the value of {}; `dunlin secret` creates one",
@@ -166,6 +185,7 @@ mod with_pusher {
             }
             pusher = self.webhook_url.iter().fold(pusher, Pusher::webhook);
             pusher = if self.stored { pusher.stored() } else { pusher };
+            pusher = pusher.bookmarks_after_breaks(self.bookmarks_after_breaks);
             Ok(pusher.client_events(self.client_events).bookmarks(self.bookmarks).history(self.history))
         }
 

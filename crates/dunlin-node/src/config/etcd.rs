@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::lists::list;
+use super::secrets::{Secret, unless_empty};
 
 /// An existing etcd cluster that stores the registry, instead of voters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -24,6 +25,9 @@ pub struct EtcdSection {
     /// File with the password of the user. Read again for each login.
     #[serde(default)]
     pub password_file: Option<PathBuf>,
+    /// That password as a value. Overrides `cluster.etcd.password_file`.
+    #[serde(default, deserialize_with = "unless_empty")]
+    pub password: Option<Secret>,
     /// Certificates for members with `https://` URLs. Files are PEM, and read again for each connection.
     #[serde(default)]
     pub tls: Option<EtcdTlsSection>,
@@ -89,7 +93,9 @@ mod with_feature {
         pub fn registry(&self) -> Result<EtcdRegistry, EtcdError> {
             let registry = EtcdRegistry::new(self.members.iter().map(String::as_str))?;
             let mut registry = registry.with_prefix(self.prefix.clone())?;
-            if let (Some(user), Some(path)) = (&self.user, &self.password_file) {
+            if let (Some(user), Some(password)) = (&self.user, &self.password) {
+                registry = registry.with_user(user, password.expose());
+            } else if let (Some(user), Some(path)) = (&self.user, &self.password_file) {
                 registry = registry.with_password_file(user, path)?;
             }
             match &self.tls {
@@ -120,8 +126,13 @@ mod with_feature {
                 );
             }
             match (&self.user, &self.password_file) {
+                (Some(_), _) if self.password.is_some() => {}
+                (None, _) if self.password.is_some() => {
+                    add("cluster.etcd.user", "is required with cluster.etcd.password".to_owned());
+                }
                 (Some(_), None) => {
-                    add("cluster.etcd.password_file", "is required with cluster.etcd.user".to_owned());
+                    let message = "is required with cluster.etcd.user; or set cluster.etcd.password";
+                    add("cluster.etcd.password_file", message.to_owned());
                 }
                 (None, Some(_)) => {
                     add("cluster.etcd.user", "is required with cluster.etcd.password_file".to_owned());

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::endpoint::{EmptyValues, NullUid, http_timeout, requests_max, waiting_max};
 use super::lists::list;
+use super::secrets::{Secret, unless_empty};
 use super::sections::TlsSection;
 use super::units::{Size, Time};
 
@@ -20,7 +21,11 @@ pub struct HttpServiceSection {
     /// URL of the service. The name of the method replaces `{method}` in it, or else is appended to the path: `Chat.join` is `POST` to `url/join`.
     pub url: String,
     /// File with the secrets that sign requests, one a line. Read again when it changes.
+    #[serde(default)]
     pub secret_file: PathBuf,
+    /// Those secrets as a value, separated by commas. Overrides `secret_file`; one of the two is required.
+    #[serde(default, deserialize_with = "unless_empty")]
+    pub secret: Option<Secret>,
     /// Unix socket to connect to, instead of the URL's host.
     #[serde(default)]
     pub unix_socket: Option<PathBuf>,

@@ -29,7 +29,12 @@ pub(super) struct Key {
 impl Key {
     /// Whether its value is a string, even if it looks like a number.
     pub(super) fn is_text(&self) -> bool {
-        matches!(&*self.kind, "text" | "time" | "size") || self.kind.starts_with('`')
+        matches!(&*self.kind, "text" | "secret" | "time" | "size") || self.kind.starts_with('`')
+    }
+
+    /// Whether its value is a secret.
+    pub(super) fn is_secret(&self) -> bool {
+        self.kind == "secret"
     }
 
     /// Whether it is a table whose keys the operator chooses.
@@ -46,7 +51,7 @@ impl Key {
     pub(super) fn names_secret_file(&self) -> bool {
         self.name().ends_with("_file")
             || self.name().ends_with("_files")
-            || (matches!(self.name(), "key" | "keys") && self.path != "pusher.key")
+            || (matches!(self.name(), "key" | "keys") && !self.is_secret() && self.path != "pusher.key")
     }
 
     /// Whether the operator chooses the name at this position of a path to the key or into its table.
@@ -193,7 +198,7 @@ fn kind(schema: &Value) -> String {
             || schema["type"].as_array().is_some_and(|types| types.iter().any(|one| one == name))
     };
     match schema["format"].as_str() {
-        Some(format @ ("time" | "size")) => format.to_owned(),
+        Some(format @ ("secret" | "time" | "size")) => format.to_owned(),
         Some("limit") => "number, or `none`".to_owned(),
         _ if of_type("boolean") => "true or false".to_owned(),
         _ if of_type("integer") => "number".to_owned(),

@@ -2,12 +2,14 @@
 //!
 //! - `sections.rs`: the structure with its defaults; `units.rs` and `lists.rs` parse its values.
 //! - `args.rs`: the flags that name the sources; `sources.rs` merges them, `file.rs` reads the file.
+//! - `addresses.rs`: variables and wildcards in addresses.
 //! - `keys.rs`: every key by itself, and the table in `docs/configuration.md`.
 //! - `secrets.rs`: keeps secrets in settings out of all output. `readers.rs`: files that a node may not be allowed to read.
 //! - `check.rs`: finds settings that cannot work. `apply.rs` applies settings to an application.
 //! - `api.rs`, `channels.rs`, `dev.rs`, `entrances.rs`, `etcd.rs`, `http_services.rs`, `login.rs`, `registry.rs`, `store.rs`, `tokens.rs`, `webhooks.rs`: one section each, with its type, its
 //!   check and its application. `endpoint.rs` has what the sections of web applications share. `features.rs` refuses a section whose feature is off.
 
+mod addresses;
 mod api;
 mod apply;
 mod args;
@@ -50,6 +52,7 @@ pub use self::http_services::HttpServiceSection;
 pub(crate) use self::keys::{changed, table};
 pub use self::login::LoginSection;
 pub(crate) use self::readers::root_only_files;
+pub use self::secrets::Secret;
 pub use self::sections::{
     AdminSection, ClientsSection, ClusterSection, ClusterTlsSection, Config, LogFormat, LogSection,
     NodeSection, RegistryKind, SessionsPerUser, TimingSection, TlsSection, VoterSection, WhenFull,

@@ -1,28 +1,32 @@
-//! `cluster.registry`: the database of the store as the registry, and the address that such a node announces.
+//! `cluster.registry`: the database of the store as the registry, and the addresses that such a node announces.
 
 use std::collections::BTreeSet;
-use std::fs::read_to_string;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, ensure};
 use dunlin::ClusterConfig;
-use dunlin_net::is_internal;
+use dunlin_net::{is_internal, own_addresses};
 use dunlin_postgres::Postgres;
 
-/// Makes the database the registry. A node that listens on all addresses gets one to announce.
+/// Addresses that a node announces. A host with many containers has one for each of their networks.
+const ADDRESSES_MAX: usize = 6;
+
+/// Makes the database the registry. A node that listens on all addresses announces those that others may reach.
 pub(super) async fn apply(cluster: &mut ClusterConfig, postgres: &Postgres) -> Result<()> {
     cluster.registry = Some(Arc::new(postgres.registry(&cluster.cluster)));
     let listen = cluster.listen.parse::<SocketAddr>().ok().filter(|addr| addr.ip().is_unspecified());
-    if let Some(listen) = listen.filter(|_| cluster.advertise.is_none()) {
-        let routed: Vec<_> = postgres.addresses().await.into_iter().filter_map(source_for).collect();
-        let [ipv4, ipv6] = ["fib_trie", "if_inet6"].map(|name| read_to_string(format!("/proc/net/{name}")));
-        let own = own_addresses(&ipv4.unwrap_or_default(), &ipv6.unwrap_or_default());
-        let ip = choose(listen.ip(), &routed, &own).with_context(|| {
-            format!("set cluster.advertise: the database {postgres} is not at another machine's address")
-        })?;
-        cluster.advertise = Some(SocketAddr::new(ip, listen.port()).to_string());
+    let Some(listen) = listen.filter(|_| cluster.advertise.is_none()) else { return Ok(()) };
+    let routed: Vec<_> = postgres.addresses().await.into_iter().filter_map(source_for).collect();
+    if listen.is_ipv4() && !routed.is_empty() && routed.iter().all(|ip| ip.is_ipv6() && !ip.is_loopback()) {
+        tracing::warn!(
+            "the database is reached over IPv6, but other nodes can connect only over IPv4; set cluster.listen to *:{}",
+            listen.port()
+        );
     }
+    let ips = choose(listen.ip(), &routed, &own_addresses())?;
+    let addrs: Vec<_> = ips.into_iter().map(|ip| SocketAddr::new(ip, listen.port()).to_string()).collect();
+    cluster.advertise = Some(addrs.join(","));
     Ok(())
 }
 
@@ -35,31 +39,30 @@ fn source_for(server: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip().to_canonical())
 }
 
-/// The addresses of this machine, from two files of Linux.
-fn own_addresses(fib_trie: &str, if_inet6: &str) -> BTreeSet<IpAddr> {
-    let pairs = fib_trie.lines().zip(fib_trie.lines().skip(1));
-    let local = pairs.filter(|(_, kind)| kind.trim() == "/32 host LOCAL");
-    let ipv4 = local.filter_map(|(line, _)| line.split_whitespace().last()?.parse().ok());
-    let bits = if_inet6.lines().filter_map(|line| u128::from_str_radix(line.get(..32)?, 16).ok());
-    ipv4.chain(bits.map(|bits| Ipv6Addr::from_bits(bits).into())).collect()
-}
-
-/// Takes the first address that leads to the database, or else the machine's only private one.
-fn choose(listen: IpAddr, routed: &[IpAddr], own: &BTreeSet<IpAddr>) -> Result<IpAddr> {
+/// The addresses that lead to the database, followed by the machine's private ones. Older nodes and operators'
+/// commands use only the first.
+fn choose(listen: IpAddr, routed: &[IpAddr], own: &BTreeSet<IpAddr>) -> Result<Vec<IpAddr>> {
     let is_reachable = |ip: &&IpAddr| match ip {
         IpAddr::V4(ip) => !ip.is_loopback() && !ip.is_link_local(),
         IpAddr::V6(ip) => listen.is_ipv6() && !ip.is_loopback() && !ip.is_unicast_link_local(),
     };
-    if let Some(ip) = routed.iter().find(is_reachable) {
-        return Ok(*ip);
-    }
-    let private: Vec<_> = own.iter().filter(is_reachable).filter(|ip| is_internal(**ip)).collect();
-    let listed = own.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    match private[..] {
-        [ip] => Ok(*ip),
-        [] => bail!("this machine has no private address for {listen}; it has [{listed}]"),
-        _ => bail!("this machine has several private addresses for {listen}; it has [{listed}]"),
-    }
+    // IPv6 comes first, because bridges of containers have the same IPv4 addresses on every machine.
+    let (ipv6, ipv4): (Vec<_>, Vec<_>) =
+        own.iter().filter(|ip| is_internal(**ip)).partition(|ip| ip.is_ipv6());
+    let mut seen = BTreeSet::new();
+    let candidates = routed.iter().chain(ipv6).chain(ipv4).filter(is_reachable);
+    let ips: Vec<_> = candidates.filter(|ip| seen.insert(**ip)).take(ADDRESSES_MAX).copied().collect();
+    ensure!(
+        !ips.is_empty(),
+        "cannot find an address for other nodes among [{}]; set {}",
+        own.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+        if listen.is_ipv4() {
+            "cluster.listen to *:PORT for IPv6, or cluster.advertise"
+        } else {
+            "cluster.advertise"
+        }
+    );
+    Ok(ips)
 }
 
 #[cfg(test)]
@@ -71,31 +74,32 @@ mod tests {
     }
 
     #[test]
-    fn the_address_towards_the_database_is_announced_or_else_the_only_private_one() {
-        let several = "several private addresses for 0.0.0.0; it has [10.0.0.5, 172.17.0.1]";
-        let none = "no private address for 0.0.0.0; it has [127.0.0.1, 192.0.2.2, fd00::2]";
+    fn the_address_towards_the_database_is_announced_first_and_then_the_private_ones() {
         for (listen, routed, own, expected) in [
-            ("0.0.0.0", "10.0.0.5", "10.0.0.5 172.17.0.1", Ok("10.0.0.5")),
-            ("0.0.0.0", "fd00::2 192.0.2.2", "", Ok("192.0.2.2")),
-            ("::", "fd00::2 192.0.2.2", "", Ok("fd00::2")),
-            ("0.0.0.0", "127.0.0.1", "127.0.0.1 169.254.172.2 100.64.0.9 fd00::2", Ok("100.64.0.9")),
-            ("::", "", "::1 fe80::1 192.0.2.2 fd00::2", Ok("fd00::2")),
-            ("0.0.0.0", "127.0.0.1", "10.0.0.5 172.17.0.1", Err(several)),
-            ("0.0.0.0", "", "127.0.0.1 192.0.2.2 fd00::2", Err(none)),
+            ("0.0.0.0", "172.17.0.1", "10.0.0.5 172.17.0.1", "172.17.0.1 10.0.0.5"),
+            ("0.0.0.0", "fd00::2 192.0.2.2", "", "192.0.2.2"),
+            ("::", "fd00::2 192.0.2.2", "", "fd00::2 192.0.2.2"),
+            (
+                "::",
+                "172.19.0.2",
+                "172.19.0.2 172.19.0.3 fdaa::2 2001:db8::1",
+                "172.19.0.2 fdaa::2 172.19.0.3",
+            ),
+            ("0.0.0.0", "127.0.0.1", "127.0.0.1 169.254.172.2 100.64.0.9 fd00::2", "100.64.0.9"),
+            ("::", "", "::1 fe80::1 192.0.2.2 fd00::2", "fd00::2"),
         ] {
             let chosen = choose(listen.parse().unwrap(), &ips::<Vec<_>>(routed), &ips(own));
-            let chosen = chosen.map(|ip| ip.to_string()).map_err(|error| error.to_string());
-            let expected = expected.map(str::to_owned).map_err(|text| format!("this machine has {text}"));
-            assert_eq!(chosen, expected);
+            assert_eq!(chosen.unwrap(), ips::<Vec<_>>(expected));
         }
+        assert_eq!(source_for("127.0.0.1:5432".parse().unwrap()), "127.0.0.1".parse().ok());
     }
 
     #[test]
-    fn the_addresses_of_the_machine_are_read_without_networks_and_broadcasts() {
-        let trie = "Main:\n  +-- 10.0.0.0/24 2 0 2\n     |-- 10.0.0.0\n        /24 link UNICAST\n     |-- 10.0.0.5
-            /32 host LOCAL\n     |-- 10.0.0.255\n        /32 link BROADCAST\n     |-- 127.0.0.0\n        /8 host LOCAL\n";
-        let inet6 = "fd000000000000000000000000000002 04 40 00 82     eth0\n";
-        assert_eq!(own_addresses(&trie.repeat(2), inet6), ips("10.0.0.5 fd00::2"));
-        assert_eq!(source_for("127.0.0.1:5432".parse().unwrap()), "127.0.0.1".parse().ok());
+    fn a_machine_with_only_ipv6_is_told_to_listen_on_it() {
+        let error =
+            choose(Ipv4Addr::UNSPECIFIED.into(), &ips::<Vec<_>>("fd00::2"), &ips("127.0.0.1 fd00::2"));
+        assert!(
+            error.unwrap_err().to_string().contains("[127.0.0.1, fd00::2]; set cluster.listen to *:PORT")
+        );
     }
 }

@@ -1,15 +1,62 @@
-//! Keeps secrets in settings out of all output: passwords and queries of URLs, values of fixed headers, and secrets that were written in place of
+//! Keeps secrets in settings out of all output: [`Secret`] values, passwords and queries of URLs, values of fixed headers, and secrets that were written in place of
 //! the path of their file.
 
+use std::borrow::Cow;
+use std::fmt;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use dunlin_net::masked_url;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Deserializer, Serialize};
 use toml::Table;
 
 use super::keys::visit_texts;
 use super::sections::Config;
 use super::sources::from_table;
+
+/// A secret that is given as a value, for platforms that have variables but no files. `Debug` does not show it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Secret(String);
+
+impl Secret {
+    /// The secret itself.
+    #[must_use]
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for Secret {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(MASK)
+    }
+}
+
+impl JsonSchema for Secret {
+    fn schema_name() -> Cow<'static, str> {
+        "Secret".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "string", "format": "secret" })
+    }
+}
+
+/// An empty variable unsets a setting of the file. Platforms also create such variables for missing values.
+pub(super) fn unless_empty<'de, D: Deserializer<'de>, T: From<String>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    Ok((!text.is_empty()).then(|| text.into()))
+}
 
 /// Stands for a secret in output.
 const MASK: &str = "***";
@@ -48,7 +95,7 @@ impl Config {
     pub(crate) fn shown(&self) -> anyhow::Result<String> {
         let mut settings = Table::try_from(self)?;
         visit_texts(&mut settings, &mut |key, text| {
-            let is_secret = matches!(key.name(), "fixed_headers" | "postgres_url");
+            let is_secret = key.is_secret() || matches!(key.name(), "fixed_headers" | "postgres_url");
             *text = if is_secret { MASK.to_owned() } else { masked_url(text) };
         });
         // The structure has the order of the documentation, a table that of the alphabet.
@@ -156,6 +203,35 @@ mod tests {
             for path in ["/run/no-such/token", "Missing.secret", "src/Missing"] {
                 assert!(output(&setting.replace("VALUE", path)).contains(path), "{setting} with {path}");
             }
+        }
+    }
+
+    #[test]
+    fn a_secret_that_is_given_as_a_value_is_not_shown_whether_or_not_it_is_valid() {
+        let settings = [
+            "admin.token = VALUE",
+            "api.key = VALUE",
+            "channels.chat = { allow = 'application', url = 'http://app/', secret = VALUE }",
+            "clients.jwt.secret = VALUE",
+            "clients.login = { url = 'http://app/', secret = VALUE }",
+            "cluster = { listen = '127.0.0.1:0', etcd = { members = 'http://a:1', user = 'a', password = VALUE } }",
+            "http_services.Chat = { url = 'http://app/', secret = VALUE }",
+            "pusher = { app_id = 'a', key = 'a', secret = VALUE }",
+            "webhooks.app = { url = 'http://app/', secret = VALUE }",
+        ];
+        assert_eq!(crate::config::keys::keys().iter().filter(|key| key.is_secret()).count(), settings.len());
+        let valid = format!("'whsec_{}'", "2002".repeat(10));
+        for setting in settings {
+            for secret in [&*valid, "'20022002'", "20022002", "['20022002']", "'é 20022002'"] {
+                let output = output(&setting.replace("VALUE", secret));
+                assert!(!output.contains("20022002"), "{setting}: {output}");
+            }
+            let settings = format!("clients.listen = '127.0.0.1:0'\n{}", setting.replace("VALUE", &valid));
+            let config = crate::config::from_text(&settings);
+            assert!(!format!("{config:?}").contains("20022002"), "{setting}");
+            let mut found = problems(&config);
+            found.retain(|problem| !problem.message.contains("feature"));
+            assert_eq!(found, [], "{setting}");
         }
     }
 

@@ -18,6 +18,7 @@ use super::etcd::EtcdSection;
 use super::http_services::HttpServiceSection;
 use super::lists::{list, some_list};
 use super::login::LoginSection;
+use super::secrets::{Secret, unless_empty};
 use super::store::StoreSection;
 use super::tokens::JwtSection;
 use super::units::{Limit, Size, Time, bytes, some_size};
@@ -71,6 +72,10 @@ pub struct NodeSection {
     pub start_timeout: Time,
     /// Time limit for running requests and services when the node stops.
     pub stop_timeout: Time,
+    /// How long a stopping node keeps serving new clients while `/readyz` already fails, so that the balancer can notice; at most half of `node.stop_timeout`. Unless set, the clients' port closes at once.
+    pub stop_delay: Option<Time>,
+    /// Whether a stop also ends with exit code 6 if clients get a gap because their state on this node cannot move.
+    pub strict_stop: bool,
     /// Threads that serve clients, each with its own connections; 0 is one for each core.
     pub shards: usize,
     /// Threads for rooms and serial services; 0 is one for each core.
@@ -107,7 +112,7 @@ pub struct ClientsSection {
     pub write_timeout: Time,
     /// Time that a closing connection has to send its remaining data.
     pub linger: Time,
-    /// Time over which clients are sent away when the node stops; at most half of `node.stop_timeout`.
+    /// Longest time over which clients are sent away when the node stops; at most half of `node.stop_timeout`.
     pub drain_window: Time,
     /// Maximum length of a packet body from a client.
     pub packet_body_in_max: Size,
@@ -224,8 +229,8 @@ pub struct TlsSection {
 pub struct ClusterSection {
     /// Address for other nodes, `host:port`. Without it the node is not part of a cluster.
     pub listen: Option<String>,
-    /// Address that other nodes connect to. The same as `cluster.listen` unless set; if that is `0.0.0.0` or `[::]`
-    /// and `cluster.registry` is set, the address from which the node reaches the database.
+    /// Address that other nodes connect to, or several with commas. The same as `cluster.listen` unless set; if that is
+    /// all addresses and `cluster.registry` is set, the one from which the node reaches the database and its private ones.
     pub advertise: Option<String>,
     /// Name of the cluster. Nodes of other clusters are refused.
     pub name: String,
@@ -348,6 +353,9 @@ pub struct AdminSection {
     pub listen: String,
     /// File with the token that requests must have. Use the same token on all nodes: they request each other's state with it.
     pub token_file: Option<PathBuf>,
+    /// That token as a value. Overrides `admin.token_file`.
+    #[serde(deserialize_with = "unless_empty")]
+    pub token: Option<Secret>,
     /// URL at which other nodes reach the admin port, such as `http://10.0.0.1:7070`. The same as `admin.listen` unless set, if that is not loopback.
     pub advertise: Option<String>,
     /// Certificate and key of the admin port, as PEM files. Read again when they change.
@@ -410,6 +418,8 @@ impl Default for NodeSection {
             services: None,
             start_timeout: Time(gate.start_timeout),
             stop_timeout: Time(gate.stop_timeout),
+            stop_delay: gate.stop_delay.map(Time),
+            strict_stop: gate.strict_stop,
             shards: gate.shards,
             room_threads: gate.room_threads,
             saves_format_1: gate.saves_format_1,
@@ -509,6 +519,7 @@ impl Default for AdminSection {
         Self {
             listen: AdminConfig::DEFAULT_ADDR.to_owned(),
             token_file: None,
+            token: None,
             advertise: None,
             tls: None,
             authority: None,

@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use dunlin_files::FileError;
 use toml::{Table, Value};
 
+use super::addresses;
 use super::file::ConfigFile;
 use super::keys::{find, same_letters, suggestion};
 use super::secrets::hide_misplaced;
@@ -88,14 +89,14 @@ impl Sources {
         };
         let table = file.map(|file| file.table.clone()).unwrap_or_default();
         let overrides = self.overrides();
-        match merge(&table, &overrides, None)? {
+        match self.merge(&table, &overrides, None)? {
             Ok(config) => Ok(config),
             Err(error) => {
                 if let Some(file) = file {
                     file.check()?;
                 }
                 // An override is invalid if the settings are valid without it.
-                let is_invalid = |at: &usize| matches!(merge(&table, &overrides, Some(*at)), Ok(Ok(_)));
+                let is_invalid = |at: &usize| matches!(self.merge(&table, &overrides, Some(*at)), Ok(Ok(_)));
                 let (from, key) = match (0..overrides.len()).find(is_invalid) {
                     Some(at) => (overrides[at].from.clone(), overrides[at].path.clone()),
                     None => ("the configuration".to_owned(), "a setting".to_owned()),
@@ -103,6 +104,27 @@ impl Sources {
                 Err(ConfigError::Value { from, key, message: message(error.inner()) })
             }
         }
+    }
+
+    /// Merges the table of the file with the overrides, except for the one at position `without`.
+    fn merge(
+        &self,
+        file: &Table,
+        overrides: &[Override<'_>],
+        without: Option<usize>,
+    ) -> Result<Result<Config, ValueError>, ConfigError> {
+        let mut table = file.clone();
+        for (at, Override { from, path, text }) in overrides.iter().enumerate() {
+            if without != Some(at) {
+                put(&mut table, path, text).map_err(|error| error.into_config_error(from, path))?;
+            }
+        }
+        hide_misplaced(&mut table);
+        addresses::resolve(&mut table, &self.environment).map_err(|(key, message)| {
+            let from = self.place(&key).unwrap_or_else(|| "the configuration".to_owned());
+            ConfigError::Value { from, key, message }
+        })?;
+        Ok(from_table(table))
     }
 
     /// Where a setting or a section is set: variables, flags, or a line of the file that [`load`](Self::load) has read. `None` for defaults.
@@ -169,22 +191,6 @@ struct Override<'a> {
     from: String,
     path: String,
     text: &'a str,
-}
-
-/// Merges the table of the file with the overrides, except for the one at position `without`.
-fn merge(
-    file: &Table,
-    overrides: &[Override<'_>],
-    without: Option<usize>,
-) -> Result<Result<Config, ValueError>, ConfigError> {
-    let mut table = file.clone();
-    for (at, Override { from, path, text }) in overrides.iter().enumerate() {
-        if without != Some(at) {
-            put(&mut table, path, text).map_err(|error| error.into_config_error(from, path))?;
-        }
-    }
-    hide_misplaced(&mut table);
-    Ok(from_table(table))
 }
 
 /// An invalid value, with the path of its setting.

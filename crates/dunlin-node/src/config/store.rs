@@ -7,9 +7,10 @@ use anyhow::Context as _;
 use dunlin::{App, ClusterConfig, FileStore, FileStoreError};
 use dunlin_channels::WithChannels as _;
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::check::Problem;
+use super::secrets::unless_empty;
 use super::sections::Config;
 use super::units::Size;
 
@@ -46,12 +47,6 @@ impl Default for StoreSection {
             history_memory_max: None,
         }
     }
-}
-
-/// An empty variable unsets the store of a file, so that another variable can replace it.
-fn unless_empty<'de, D: Deserializer<'de>, T: From<String>>(deserializer: D) -> Result<Option<T>, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    Ok((!text.is_empty()).then(|| text.into()))
 }
 
 impl StoreSection {

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::lists::{list, lists_by_name};
+use super::secrets::{Secret, unless_empty};
 use super::units::Time;
 
 /// Validation of clients by JSON Web Tokens.
@@ -15,7 +16,11 @@ use super::units::Time;
 #[non_exhaustive]
 pub struct JwtSection {
     /// Keys that sign tokens: the `https://` URL of a key set (JWKS), or a file with a key set, public keys in PEM or a shared secret, or a folder of PEM files named after their `kid`. Changes are followed.
+    #[serde(default)]
     pub keys: PathBuf,
+    /// A shared secret as a value, for tokens with `HS256`. Overrides `clients.jwt.keys`; one of the two is required.
+    #[serde(default, deserialize_with = "unless_empty")]
+    pub secret: Option<Secret>,
     /// Certificate of the authority that signed the certificate of that URL, unless it is a public one.
     #[serde(default)]
     pub authority: Option<PathBuf>,
@@ -74,7 +79,11 @@ mod with_feature {
     }
 
     fn builder(section: &JwtSection) -> anyhow::Result<Builder> {
-        let mut builder = JwtAuth::builder(&section.keys);
+        let mut builder = match &section.secret {
+            Some(secret) => JwtAuth::with_secret(secret.expose()),
+            None if section.keys.as_os_str().is_empty() => anyhow::bail!("needs `keys` or `secret`"),
+            None => JwtAuth::builder(&section.keys),
+        };
         if let Some(authority) = &section.authority {
             builder = builder.authority(authority);
         }

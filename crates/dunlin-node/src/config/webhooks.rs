@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::lists::list;
+use super::secrets::{Secret, unless_empty};
 use super::sections::TlsSection;
 use super::units::Time;
 
@@ -19,7 +20,11 @@ pub struct WebhookSection {
     /// URL that receives the events, used as it is.
     pub url: String,
     /// File with the secrets that sign requests, one a line. Read again when it changes.
+    #[serde(default)]
     pub secret_file: PathBuf,
+    /// Those secrets as a value, separated by commas. Overrides `secret_file`; one of the two is required.
+    #[serde(default, deserialize_with = "unless_empty")]
+    pub secret: Option<Secret>,
     /// Unix socket to connect to, instead of the URL's host.
     #[serde(default)]
     pub unix_socket: Option<PathBuf>,

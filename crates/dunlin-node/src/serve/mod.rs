@@ -252,7 +252,8 @@ fn label(cluster: &mut ClusterConfig, config: &Config, admin: &Admin) {
     let is_reachable = !addr.ip().is_unspecified() && (!addr.ip().is_loopback() || is_local_cluster);
     // Nodes with equal settings cannot set `admin.advertise`.
     let at_cluster_host = || {
-        let (host, _) = cluster.advertise.as_ref().unwrap_or(&cluster.listen).rsplit_once(':')?;
+        let first = cluster.advertise.as_ref().unwrap_or(&cluster.listen).split(',').next()?;
+        let (host, _) = first.trim().rsplit_once(':')?;
         let url = admin.url();
         let (scheme, _) = url.split_once("://")?;
         let is_meant = config.cluster.registry.is_some() && addr.ip().is_unspecified();

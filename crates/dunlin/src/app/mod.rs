@@ -27,7 +27,6 @@ pub use cluster::{LinkState, TestCluster};
 #[cfg(feature = "schema")]
 pub use document::ApiDocument;
 pub use extension::Extension;
-pub use health::NotReady;
 pub use local::{CallError, ConnectError, ExpectError, LocalClient, LocalEnd, Push};
 pub use node::{Node, ServeError};
 pub use shards::Shards;

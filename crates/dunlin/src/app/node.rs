@@ -66,8 +66,6 @@ pub struct Node {
     services: Arc<AppParts>,
     ending: tokio::sync::Mutex<Ending>,
     last_work: LastWork,
-    /// Whether the node is stopping, or code of this process has asked it to.
-    is_stop_asked: watch::Sender<bool>,
     _room_threads: Option<RoomThreads>,
     _blocked_log: Option<BlockedLog>,
 }
@@ -96,13 +94,11 @@ impl Node {
         let shards = std::mem::take(&mut parts.shards);
         let services = lifecycle.parts().clone();
         let ending = Ending::new(lifecycle, shards);
-        let is_stop_asked = watch::Sender::new(false);
         Self {
             parts,
             services,
             ending: tokio::sync::Mutex::new(ending),
             last_work: LastWork::default(),
-            is_stop_asked,
             _room_threads: room_threads,
             _blocked_log: blocked_log,
         }
@@ -114,13 +110,13 @@ impl Node {
 
     /// Asks [`run_until_signal`](Self::run_until_signal) to stop the node, like a signal.
     pub fn ask_to_stop(&self) {
-        self.is_stop_asked.send_replace(true);
+        self.shared().is_stop_asked.send_replace(true);
     }
 
     /// Whether the node is stopping, has stopped, or was asked to stop.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
-        *self.is_stop_asked.borrow()
+        *self.shared().is_stop_asked.borrow()
     }
 
     /// The addresses for clients, with the actual ports.
@@ -273,15 +269,18 @@ impl Node {
     /// Stops the node: new clients are refused, rooms move or are saved, running requests finish, clients are disconnected, and services shut down. Each
     /// step has a share of [`GateConfig::stop_timeout`](crate::GateConfig::stop_timeout). A second call waits for the first one and returns the same result.
     ///
+    /// With [`GateConfig::stop_delay`](crate::GateConfig::stop_delay), the node accepts clients a little
+    /// longer.
+    ///
     /// # Cancel safety
     ///
     /// If the future is dropped early, the steps that have begun go on, and another call continues with the next one.
     pub fn stop(&self) -> impl Future<Output = Stopped> + Send {
         // Boxed, so that each calling crate does not compile it again.
         async move {
-            self.is_stop_asked.send_replace(true);
-            for inbox in &self.shared().inboxes {
-                inbox.stop_accepting();
+            self.shared().is_stop_asked.send_replace(true);
+            if self.shared().gate.stop_delay.is_none() {
+                self.shared().inboxes.iter().for_each(|inbox| inbox.stop_accepting());
             }
             self.ending.lock().await.run(self.shared(), &self.last_work, self.parts.stop_timeout).await
         }
@@ -296,7 +295,7 @@ impl Node {
 
     /// Stops without waiting: connections, ticks and background tasks end at once, and the shutdown hooks of services do not run.
     pub fn abort(&self) {
-        self.is_stop_asked.send_replace(true);
+        self.shared().is_stop_asked.send_replace(true);
         for inbox in &self.shared().inboxes {
             inbox.stop(Instant::now());
         }
@@ -314,7 +313,7 @@ impl Node {
     ///
     /// Dropping the future has no effect on the node.
     pub async fn stop_asked(&self) {
-        let mut asked = self.is_stop_asked.subscribe();
+        let mut asked = self.shared().is_stop_asked.subscribe();
         let by_cluster = async {
             #[cfg(feature = "cluster")]
             if let Some(cluster) = self.shared().cluster.get() {

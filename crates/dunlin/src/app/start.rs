@@ -257,6 +257,7 @@ fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartErro
             #[cfg(feature = "cluster")]
             cluster: OnceLock::new(),
             room_cluster: OnceLock::new(),
+            is_stop_asked: watch::Sender::new(false),
             stats: Stats::default(),
             call_log: CallLog::default(),
             client_log: ClientLog::default(),

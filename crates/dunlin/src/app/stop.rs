@@ -3,6 +3,7 @@
 //! | step | share of the time that is left when it begins |
 //! |---|---|
 //! | other nodes learn of the stop, rooms move, forwarded calls end | see `cluster/stop.rs` |
+//! | the rest of `stop_delay` passes, in which the node still serves new clients | a half of `stop_timeout`, from the start of the stop |
 //! | `before_shutdown` hooks run; the remaining rooms end and are saved | a half; what takes longer continues during the next step |
 //! | clients leave, their sessions move, running calls end | all |
 //! | the work of [`Node::before_leaving`](super::Node::before_leaving) | all, and at least a second |
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, maybe_done};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::context::{AppContext, deadline_in};
 use crate::service::{AppParts, BoxFuture, Lifecycle, Losses};
@@ -31,7 +32,7 @@ const GRACE_TIME: Duration = Duration::from_secs(1);
 #[non_exhaustive]
 pub struct Stopped {
     /// Whether nothing was lost: all running calls have finished, all rooms that move or are saved have done so, their members have
-    /// followed them, and all hooks have succeeded.
+    /// followed them, all sessions that could move have done so, and all hooks have succeeded.
     pub is_clean: bool,
     losses: Losses,
 }
@@ -77,10 +78,14 @@ impl Ending {
             return stopped;
         }
         let (deadline, parts) = (deadline_in(stop_timeout), self.lifecycle.parts().clone());
+        let serves_until = app.gate.stop_delay.map(|delay| deadline_in(delay.min(stop_timeout / 2)));
         parts.losses.begin_stop();
         #[cfg(feature = "cluster")]
         if let Some(cluster) = app.cluster.get() {
             cluster.drain(deadline).await;
+        }
+        if let Some(serves_until) = serves_until {
+            sleep_until(serves_until).await;
         }
         self.end_rooms_and_clients(app, &parts, deadline).await;
         let work = join_all(std::mem::take(&mut *last_work.lock()));

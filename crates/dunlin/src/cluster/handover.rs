@@ -3,6 +3,7 @@
 //!
 //! - The rest of the cluster calls `handover/subsystem.rs`. The shards, whose agents freeze and continue
 //!   sessions, call this file and `handover/claims.rs`.
+//! - `offers.rs` moves the sessions of absent clients off a stopping gate.
 //! - `effects.rs` acts on a gate of the session, and `copies.rs` on a node with a copy.
 //! - `groups.rs` selects the groups that move; `pushes.rs` moves them without a lost or repeated broadcast.
 //!
@@ -14,6 +15,7 @@ mod effects;
 mod frames;
 mod groups;
 mod journal;
+mod offers;
 mod pushes;
 mod subsystem;
 #[cfg(test)]
@@ -38,6 +40,7 @@ use self::effects::handle;
 pub(crate) use self::frames::{Arrival, Departure};
 pub(crate) use self::groups::GROUPS_FEATURE;
 use self::groups::Splits;
+pub(crate) use self::offers::{OFFERS_FEATURE, offer};
 use self::pushes::Transits;
 pub use self::pushes::{Audience, ClusterPush};
 use self::timers::Timers;

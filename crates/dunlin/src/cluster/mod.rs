@@ -36,8 +36,8 @@ pub(crate) use balance::BALANCE_FEATURE;
 pub use balance::LoadShare;
 pub(crate) use calls::dispatch::Dispatch;
 pub(crate) use handover::{
-    Arrival, ClaimDecision, ClaimOutcome, Departure, GROUPS_FEATURE, GateClaim, Reclaimed, SessionGate,
-    can_hand_over, claim,
+    Arrival, ClaimDecision, ClaimOutcome, Departure, GROUPS_FEATURE, GateClaim, OFFERS_FEATURE, Reclaimed,
+    SessionGate, can_hand_over, claim, offer,
 };
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};

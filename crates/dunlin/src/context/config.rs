@@ -63,6 +63,14 @@ pub struct GateConfig {
     pub start_timeout: Duration,
     /// Time limit for running requests and services when the server stops. Default 10 s.
     pub stop_timeout: Duration,
+    /// How long a stopping node keeps serving new clients after it has stopped being ready, so that a load
+    /// balancer has time to notice. It counts against `stop_timeout`, and is at most half of it. The port then
+    /// stays open while clients leave, and tells those that return to retry. Default `None`: the port closes
+    /// at once, which suits a balancer that skips a closed port.
+    pub stop_delay: Option<Duration>,
+    /// Whether a stop is [unclean](crate::Stopped::is_clean) if clients of other gates get a gap because their
+    /// values, groups, timers or callbacks on this node cannot move. Default `false`.
+    pub strict_stop: bool,
     /// Period over which a stopping server sends its clients away, so that they do not all connect to another one at the same time; at most half of
     /// `stop_timeout`. Up to a few hundred clients are sent away at once. Default 5 s.
     pub drain_window: Duration,
@@ -132,6 +140,8 @@ impl Default for GateConfig {
             linger: Duration::from_secs(2),
             start_timeout: Duration::from_secs(60),
             stop_timeout: Duration::from_secs(10),
+            stop_delay: None,
+            strict_stop: false,
             drain_window: Duration::from_secs(5),
             packet_body_in_max: dunlin_wire::PACKET_BODY_LEN_IN_DEFAULT,
             packet_body_out_max: dunlin_wire::PACKET_BODY_LEN_MAX,
@@ -194,6 +204,9 @@ pub(crate) struct EdgeLimits {
     pub(crate) write_timeout_ms: u64,
     pub(crate) linger_ms: u64,
     pub(crate) drain_window_ms: u64,
+    pub(crate) stop_delay: Option<Duration>,
+    #[cfg(feature = "cluster")]
+    pub(crate) strict_stop: bool,
     pub(crate) request_timeout: Duration,
     /// The limit on the wait of a client's request.
     pub(crate) wait: Wait,
@@ -230,6 +243,9 @@ impl EdgeLimits {
             write_timeout_ms: ms(config.write_timeout),
             linger_ms: ms(config.linger),
             drain_window_ms: ms(config.drain_window),
+            stop_delay: config.stop_delay,
+            #[cfg(feature = "cluster")]
+            strict_stop: config.strict_stop,
             request_timeout: config.request_timeout,
             wait: Wait::within(config.request_timeout),
             packet_body_in_max: config.packet_body_in_max.min(dunlin_wire::PACKET_BODY_LEN_MAX),

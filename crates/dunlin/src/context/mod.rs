@@ -19,6 +19,7 @@ mod hooks;
 #[cfg(test)]
 mod logged;
 mod page;
+mod readiness;
 mod resume;
 mod shared;
 mod stats;
@@ -43,6 +44,7 @@ pub(crate) use hooks::{Hooks, contain};
 #[cfg(test)]
 pub(crate) use logged::lines_of;
 pub(crate) use page::Pages;
+pub use readiness::NotReady;
 pub(crate) use resume::Tokens;
 pub use resume::{Resume, Resumed};
 pub(crate) use resume::{ResumeLimits, ShardBlocked};

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use dunlin_wire::ws::{OriginPolicy, RequestHead};
 use dunlin_wire::{ClientAbilities, EncodeError, MessageHead, RouteDictionary};
+use tokio::sync::watch;
 
 use super::{
     ApiVersions, CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks, Pages, ShardStats,
@@ -50,6 +51,8 @@ pub(crate) struct AppContext {
     pub(crate) cluster: OnceLock<Arc<ClusterHost>>,
     /// The same, as rooms see it.
     pub(crate) room_cluster: OnceLock<Arc<dyn RoomCluster>>,
+    /// Whether the node is stopping, or code of this process has asked it to.
+    pub(crate) is_stop_asked: watch::Sender<bool>,
     pub(crate) stats: Stats,
     pub(crate) call_log: CallLog,
     pub(crate) client_log: ClientLog,

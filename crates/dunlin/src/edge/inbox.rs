@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::agent::MoveEvent;
 use super::{Pulse, SlotKey, Token};
 #[cfg(feature = "cluster")]
-use crate::cluster::GateClaim;
+use crate::cluster::{Arrival, GateClaim};
 
 /// Queued messages beyond which a shard is not notified of abandoned sessions. A shard may be blocked forever,
 /// and any client can make up a token.
@@ -39,6 +39,9 @@ pub(crate) enum ShardMessage {
     /// Another gate claims a session.
     #[cfg(feature = "cluster")]
     Claim(Box<GateClaim>),
+    /// A stopping gate has handed over the session of an absent client.
+    #[cfg(feature = "cluster")]
+    Arrival(Box<Arrival>),
     /// Another gate has done something with a session.
     #[cfg(feature = "cluster")]
     Move(SlotKey, MoveEvent),

@@ -13,6 +13,10 @@ pub(crate) struct Losses {
     pub(crate) rooms: usize,
     /// Members that have lost their place in a room that should have moved with them.
     pub(crate) members: usize,
+    /// Sessions that should have moved to another gate, and have ended.
+    pub(crate) sessions: usize,
+    /// Sessions of other gates whose clients get a gap.
+    pub(crate) gaps: usize,
     /// Hooks of services and rooms that failed or did not end in time.
     pub(crate) hooks: usize,
     /// Background tasks that were aborted, and shards that were blocked or had panicked.
@@ -50,6 +54,8 @@ impl fmt::Display for Losses {
             ("calls cut off", self.calls),
             ("rooms not moved or saved", self.rooms),
             ("members expelled", self.members),
+            ("sessions not moved", self.sessions),
+            ("gaps caused", self.gaps),
             ("hooks failed", self.hooks),
             ("tasks aborted", self.tasks),
         ];

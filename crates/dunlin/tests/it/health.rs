@@ -1,10 +1,11 @@
 //! Health of a node: whether it is ready, and the reason if it is not.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::{App, NotReady, StartError};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::support::{echo, eventually, serve};
 
@@ -44,4 +45,35 @@ async fn the_error_of_a_client_whose_application_does_not_start_names_the_cause(
     let error = App::new().route("A.b", route).route("A.b", route).connect().await.unwrap_err().to_string();
     assert!(error.starts_with("failed to start the application: "), "{error}");
     assert!(error.contains("A.b"), "{error}");
+}
+
+async fn status_of(addr: SocketAddr, path: &str) -> String {
+    let mut stream = tokio::net::TcpStream::connect(addr).await.unwrap();
+    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes()).await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    format!("{} {}", head.split(' ').nth(1).unwrap(), body.trim())
+}
+
+#[tokio::test]
+async fn the_port_for_clients_reports_health_unless_the_program_has_these_pages() {
+    let (_node, addr) = serve(echo()).await;
+    assert_eq!(status_of(addr, "/readyz?probe=1").await, "200 ready");
+    assert_eq!(status_of(addr, "/healthz").await, "200 the process is running");
+    let (_node, addr) = serve(echo().page("/readyz", "text/plain", "mine")).await;
+    assert_eq!(status_of(addr, "/readyz").await, "200 mine");
+}
+
+#[tokio::test]
+async fn a_node_serves_new_clients_during_its_stop_delay_although_it_is_not_ready() {
+    let hour = Duration::from_secs(3_600);
+    let app = echo().configure(|gate| (gate.stop_delay, gate.stop_timeout) = (Some(hour), 2 * hour));
+    let (node, addr) = serve(app).await;
+    let mut stopping = Box::pin(node.stop());
+    assert!(futures_util::poll!(&mut stopping).is_pending());
+    assert_eq!(status_of(addr, "/readyz").await, "503 not ready");
+    assert_eq!(status_of(addr, "/healthz").await, "200 the process is running");
+    let client = dunlin_client::Client::builder(&format!("ws://{addr}/")).connect().await;
+    assert!(client.is_ok(), "{:?}", client.err());
 }

@@ -25,7 +25,12 @@ impl Checker {
         };
         let addrs = self.listen("cluster.listen", listen);
         match advertise {
-            Some(addr) => self.remote_address("cluster.advertise", addr),
+            Some(addrs) if addrs.contains(',') && voter.is_some() => {
+                self.add("cluster.advertise", "must be a single address on a voter");
+            }
+            Some(addrs) => {
+                addrs.split(',').for_each(|addr| self.remote_address("cluster.advertise", addr.trim()));
+            }
             // The node finds its address when it starts.
             None if registry.is_some() && listen.parse().is_ok_and(|addr: SocketAddr| addr.port() != 0) => {}
             None if addrs.iter().any(|addr| addr.ip().is_unspecified()) => {

@@ -55,7 +55,8 @@ pub(crate) enum ClaimDecision {
 /// A claim of another gate.
 pub(crate) struct GateClaim {
     pub(crate) token: Token,
-    pub(crate) request: ResumeRequest,
+    /// `None` if the client is absent, and this gate has offered its session.
+    pub(crate) request: Option<ResumeRequest>,
     pub(crate) abilities: ClientAbilities,
     /// Whether route codes in packets mean the same at both gates.
     pub(crate) has_same_dictionary: bool,
@@ -137,18 +138,20 @@ impl Handovers {
         }
     }
 
-    /// Asks all other gates for a session whose gate has left the cluster. The session may have moved, and the client has missed its new token.
+    /// Asks the remaining gates for a session whose gate is gone. That gate may have handed it over in its stop,
+    /// or the client has missed its new token.
     async fn ask_all(
         &self,
         host: &ClusterHost,
-        id: SessionId,
+        (id, asked): (SessionId, NodeId),
         claim: Claim,
         abilities: ClientAbilities,
     ) -> Option<ClaimOutcome> {
         let ask = |(gate, _)| {
             timeout(CLAIM_TIMEOUT, self.ask(host, gate, claim.clone())).map(move |answer| (gate, answer))
         };
-        let mut answers: FuturesUnordered<_> = other_gates(host).into_iter().map(ask).collect();
+        let mut answers: FuturesUnordered<_> =
+            other_gates(host).into_iter().filter(|(gate, _)| *gate != asked).map(ask).collect();
         let (mut next, mut is_incomplete) = (None, false);
         while let Some((gate, answer)) = answers.next().await {
             is_incomplete |= answer.is_err() && may_answer(host, gate);
@@ -183,7 +186,12 @@ impl Handovers {
     }
 
     /// Sends a claim to a gate, and waits for the answer. `None` if the gate is not reached.
-    async fn ask(&self, cluster: &ClusterHost, gate: NodeId, claim: Claim) -> Option<(Arc<Peer>, Claimed)> {
+    pub(super) async fn ask(
+        &self,
+        cluster: &ClusterHost,
+        gate: NodeId,
+        claim: Claim,
+    ) -> Option<(Arc<Peer>, Claimed)> {
         let peer = cluster.links()?.connect(gate).await?;
         let (id, answer) = self.claims.begin();
         let request = OpenClaim { host: cluster, id };
@@ -228,7 +236,7 @@ impl Handovers {
         request.received = claim.received;
         let claim = GateClaim {
             token,
-            request,
+            request: (!claim.is_offered).then_some(request),
             abilities: ClientAbilities::from_bits(u8::try_from(claim.abilities).unwrap_or_default()),
             takes_claims: claim.takes_claims,
             has_same_dictionary: claim.dictionary == app.dictionary_fingerprint(),
@@ -323,7 +331,7 @@ async fn search(
 }
 
 /// The other gates whose sessions can move. One that drains still has sessions, but takes no more.
-fn other_gates(host: &ClusterHost) -> Vec<(NodeId, NodeState)> {
+pub(super) fn other_gates(host: &ClusterHost) -> Vec<(NodeId, NodeState)> {
     let is_gate = |node: &&NodeRecord| {
         node.node_id() != host.id()
             && node.state() != NodeState::Joining
@@ -352,14 +360,18 @@ pub(crate) fn claim(
         dictionary,
         takes_claims: true,
         takes_groups: true,
+        is_offered: false,
     };
     let (host, abilities, id) = (cluster.clone(), claim.abilities(), claim.token.session);
     let is_here = |residence: &Residence| residence.moved_to().is_none();
     let was_here = cluster.handovers.session_if(id, is_here).is_some();
     Box::pin(async move {
         let mut outcome = search(&host, id, gate, frame.clone(), abilities).await;
-        if matches!(outcome, ClaimOutcome::Refused(_)) && !host.has_node(gate) {
-            outcome = host.handovers.ask_all(&host, id, frame, abilities).await.unwrap_or(outcome);
+        // A gate that has stopped may still be listed, or may be the second one on the session's way.
+        if let ClaimOutcome::Refused(Ending { reason, .. }) = &outcome
+            && (!host.has_node(gate) || *reason == ResumeReason::GateLost)
+        {
+            outcome = host.handovers.ask_all(&host, (id, gate), frame, abilities).await.unwrap_or(outcome);
         }
         if let ClaimOutcome::Refused(ending) = &outcome
             && host.handovers.session_if(id, is_here).is_some()

@@ -11,7 +11,7 @@ use dunlin_ids::NodeId;
 use tokio::time::timeout;
 
 use super::effects::{handle, handle_from};
-use super::{Handovers, copies, groups};
+use super::{Handovers, copies, groups, offers};
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::gate_link::GateLink;
 use crate::cluster::subsystem::{Sender, SessionEvent, Subsystem};
@@ -78,6 +78,7 @@ impl Subsystem for Handovers {
             (Sender::Gate(gate), Said::Installed(Installed { session, epoch })) => {
                 handle_from(host, Some(gate), SessionId::of(session), Event::Installed(gate.node(), epoch));
             }
+            (Sender::Gate(gate), Said::SessionOffer(offer)) => offers::handle_offer(host, gate.node(), offer),
             (Sender::Gate(gate), Said::Rehome(rehome)) => copies::handle_rehome(host, gate, &rehome),
             (Sender::Gate(_), Said::Gap(gap)) => {
                 for session in gap.sessions {

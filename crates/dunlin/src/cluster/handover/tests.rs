@@ -1,5 +1,6 @@
 //! Clients that return to other gates than before.
 
+mod absent;
 mod groups;
 mod logins;
 mod player;

@@ -186,10 +186,16 @@ impl ClusterHost {
     pub(in crate::cluster) async fn part(&self, deadline: Instant) {
         self.is_parting.store(true, Ordering::Release);
         let gates: Vec<Arc<GateLink>> = self.gates().values().cloned().collect();
+        let is_strict = self.app.upgrade().is_some_and(|app| app.gate.strict_stop);
+        let count_gaps = |count: usize| self.router.parts().losses.count(|losses| losses.gaps += count);
         for gate in &gates {
             let mut sessions = gate.known_sessions();
             sessions.retain(|session| gate.is_home_of(session) && session.local_part().is_some());
             gate.send_state_lost(sessions.iter().map(Session::id));
+            if let Some((part, name)) = sessions.first().filter(|_| is_strict).and_then(Session::local_part) {
+                tracing::warn!(sessions = sessions.len(), part, name, "sessions lose state that cannot move");
+                count_gaps(sessions.len());
+            }
         }
         let now = Instant::now();
         let deadline = deadline.max(now + PARTING_TIME_MIN);
@@ -198,6 +204,7 @@ impl ClusterHost {
             let sessions = gate.session_count();
             if timeout_at(deadline, gate.part()).await.is_err() && sessions > 0 {
                 tracing::warn!(sessions, "a gate has not confirmed the last pushes of this node");
+                count_gaps(sessions);
             }
         };
         // A gate that does not get everything notifies all sessions that have called this node.

@@ -74,6 +74,9 @@ impl Agent {
     /// Ends the session of a lost connection, without a notification.
     pub(crate) fn abort(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
         if !self.is_closing() {
+            if *reason == CloseReason::ByClient {
+                self.lose_entrance(ctx);
+            }
             if self.detach(reason, ctx) || (*reason == CloseReason::ByClient && self.keep_for_calls(ctx)) {
                 return;
             }
@@ -144,6 +147,10 @@ impl Agent {
             // The session continues on another gate.
             self.session = None;
             return;
+        }
+        #[cfg(feature = "cluster")]
+        if *reason == CloseReason::Shutdown {
+            self.count_if_stranded(ctx);
         }
         if self.resume_state.is_some() {
             // A kick counts also if the connection was lost before it was written.

@@ -11,7 +11,8 @@
 //! ```
 //!
 //! A client that can resume its session on another gate keeps its session, and uses the connection until it leaves
-//! (`SessionKept`). The session then waits here until the other gate claims it.
+//! (`SessionKept`). The session then waits here until the other gate claims it. If its client is absent, it is
+//! offered to another gate.
 //!
 //! For other clients the connection just ends. It ends right after an answer, when the client has most likely sent
 //! nothing new:
@@ -98,7 +99,8 @@ impl Agent {
             // A call that starts late in the stop would be cut off half-way.
             return self.start_calls_within(patience_ms / 2, ctx);
         }
-        if self.entered.is_some() || (self.awaits_request() && !ctx.app().entrances.is_empty()) {
+        let serves_requests = !ctx.app().entrances.is_empty() || ctx.app().gate.stop_delay.is_some();
+        if self.entered.is_some() || (self.awaits_request() && serves_requests) {
             return self.drain_entrance(patience_ms, ctx);
         }
         // The agent ends with the last call that began here. The session's next gate waits for that, and for the answers.
@@ -132,7 +134,7 @@ impl Agent {
 
     /// Whether the client can continue its session on another gate.
     #[cfg(feature = "cluster")]
-    fn can_move(&mut self, ctx: &AgentContext<'_>) -> bool {
+    pub(super) fn can_move(&mut self, ctx: &AgentContext<'_>) -> bool {
         let session = self.session.clone().filter(|session| self.is_opened && !session.is_closed());
         let cluster = ctx.app().cluster.get();
         self.resumable().is_some()
@@ -144,10 +146,13 @@ impl Agent {
     /// Asks the client to continue its session on another gate. A detached session waits for that.
     #[cfg(feature = "cluster")]
     fn send_to_other_gate(&mut self, away_ms: u64, ctx: &mut AgentContext<'_>) {
-        if self.is_detached() || self.drain_phase != DrainPhase::Inactive {
+        if self.drain_phase != DrainPhase::Inactive {
             return;
         }
         self.drain_phase = DrainPhase::SessionKept;
+        if self.is_detached() {
+            return;
+        }
         // A client in the middle of its return reads no packets yet.
         if !self.protocol.abilities().takes_away() || !self.protocol.is_working() {
             return self.close(&CloseReason::ByClient, ctx);
@@ -156,6 +161,22 @@ impl Agent {
         // A few bytes always fit a packet.
         if dunlin_wire::encode_away_with_session(away_ms, &mut packet).is_ok() {
             self.write_packet(&packet, ctx);
+        }
+    }
+
+    /// Whether the session is meant to continue on another gate, and is still here.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn awaits_next_gate(&self) -> bool {
+        self.drain_phase == DrainPhase::SessionKept
+            && self.session.is_some()
+            && !(self.has_left() || self.is_leaving())
+    }
+
+    /// Counts a session that the stop ends although another gate could have taken it.
+    #[cfg(feature = "cluster")]
+    pub(super) fn count_if_stranded(&mut self, ctx: &AgentContext<'_>) {
+        if self.awaits_next_gate() && self.can_move(ctx) {
+            ctx.shard.router.parts().losses.count(|losses| losses.sessions += 1);
         }
     }
 

@@ -162,6 +162,17 @@ impl Agent {
         true
     }
 
+    /// Lets the entrance make its last calls, because its connection has broken.
+    pub(super) fn lose_entrance(&mut self, ctx: &mut AgentContext<'_>) {
+        if self.run_entrance(ctx, |entrance, effects| entrance.handle_loss(effects)).is_some() {
+            // Only calls still have an effect.
+            if let Some(entered) = &mut self.entered {
+                entered.actions.retain(|action| matches!(action, Action::Call { .. }));
+            }
+            self.act(ctx);
+        }
+    }
+
     fn wait_in(&mut self, state: ConnState, time_ms: u64, ctx: &mut AgentContext<'_>) {
         (self.state, self.deadline) = (state, ctx.now.plus(time_ms));
         ctx.wake_by(self.deadline);

@@ -11,7 +11,7 @@ use dunlin_wire::resume::ResumeReason;
 use super::backlog::ClientCall;
 use super::resume::ResumeState;
 use super::{Agent, AgentContext, ConnState};
-use crate::cluster::{Arrival, Departure, GateClaim};
+use crate::cluster::{self, Arrival, Departure, GateClaim};
 use crate::edge::resume::{Denied, Resumable, RunningCalls, Secret};
 use crate::error::Error;
 use crate::service::CallOrder;
@@ -22,6 +22,8 @@ pub(super) struct Frozen {
     pub(super) resumable: Resumable,
     queue: Outbox,
     waiting: Vec<ClientCall>,
+    /// Whether the claim was that of a client, and not the result of an offer.
+    has_client: bool,
 }
 
 /// A session that continues on another gate.
@@ -74,13 +76,42 @@ impl Agent {
         self.order == CallOrder::Running && self.running_calls().is_some_and(|calls| !calls.has_ordered())
     }
 
+    /// The secret of the only token that an absent client can have. `None` while a client may be returning,
+    /// here or at another gate.
+    fn absent_secret(&self) -> Option<Secret> {
+        match self.resume_state.as_deref().filter(|_| self.state == ConnState::Detached)? {
+            ResumeState::Active(resumable) => resumable.only_secret(),
+            ResumeState::Frozen(frozen) if !frozen.has_client => frozen.resumable.only_secret(),
+            _ => None,
+        }
+    }
+
+    /// Asks another gate to take the session, because this one stops and the client has not moved it.
+    pub(crate) fn offer_session(&mut self, ctx: &mut AgentContext<'_>) {
+        if !self.can_move(ctx) {
+            return;
+        }
+        if !self.is_detached() {
+            self.close(&CloseReason::ByClient, ctx);
+        }
+        let (Some(secret), Some(session)) = (self.absent_secret(), &self.session) else { return };
+        if let Some((token, cluster)) = self.token(secret, ctx).zip(ctx.app().cluster.get()) {
+            cluster::offer(cluster, &token, session.abilities());
+        }
+    }
+
     /// Checks whether another gate may have the session.
     pub(crate) fn check_claim(&mut self, claim: &GateClaim, is_stopping: bool) -> Result<(), Denied> {
         let session = self.session.clone().filter(|session| !session.is_closed());
         let (Some(session), Some(resumable)) = (session, self.resumable()) else {
             return Err(Denied::Over(ResumeReason::Unknown));
         };
-        resumable.check_reconnect(&claim.request, &claim.token.secret)?;
+        match &claim.request {
+            Some(request) => resumable.check_reconnect(request, &claim.token.secret)?,
+            None if self.absent_secret() == Some(claim.token.secret) => {}
+            // The client has returned since the offer.
+            None => return Err(Denied::Moved),
+        }
         if claim.abilities != session.abilities() || !claim.has_same_dictionary {
             return Err(Denied::Over(ResumeReason::Changed));
         }
@@ -106,7 +137,8 @@ impl Agent {
         let Some(ResumeState::Active(mut resumable)) = self.resume_state.take().map(|state| *state) else {
             return;
         };
-        let moved = resumable.hand_over(ctx.now, &claim.request, claim.token.secret);
+        let moved = resumable.hand_over(ctx.now, claim.request.as_ref(), claim.token.secret);
+        let has_client = claim.request.is_some();
         let queue = session.take_queue();
         let mut running = session.running_elsewhere();
         running.extend(resumable.running.requests());
@@ -122,7 +154,7 @@ impl Agent {
             dropped,
         });
         self.resume_state =
-            Some(Box::new(ResumeState::Frozen(Box::new(Frozen { resumable, queue, waiting }))));
+            Some(Box::new(ResumeState::Frozen(Box::new(Frozen { resumable, queue, waiting, has_client }))));
     }
 
     /// Continues a frozen session here. If `may_start` is `false`, the other gate may have started the calls that waited, so
@@ -130,7 +162,7 @@ impl Agent {
     pub(crate) fn thaw(&mut self, may_start: bool, ctx: &mut AgentContext<'_>) {
         let frozen = self.resume_state.take_if(|state| matches!(**state, ResumeState::Frozen(_)));
         let Some(ResumeState::Frozen(frozen)) = frozen.map(|state| *state) else { return };
-        let Frozen { resumable, queue, waiting } = *frozen;
+        let Frozen { resumable, queue, waiting, .. } = *frozen;
         ctx.wake_by(resumable.grace_ends_at());
         self.resume_state = Some(Box::new(ResumeState::Active(resumable)));
         if let Some(session) = &self.session {

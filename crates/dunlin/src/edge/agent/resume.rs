@@ -108,16 +108,20 @@ impl Agent {
         returned: Option<Returned>,
         ctx: &AgentContext<'_>,
     ) -> Option<ResumeAnswer> {
-        let session = self.session.as_ref()?.id();
-        let shard = u16::try_from(ctx.shard.index).ok()?;
-        let token = Token { process: ctx.app().process_id(), session, shard, slot: ctx.key, secret };
         let mut answer = ResumeAnswer::default();
-        answer.token = token.encode();
+        answer.token = self.token(secret, ctx)?.encode();
         answer.grace_ms = ctx.app().gate.resume.as_ref()?.grace_ms;
         answer.ack_ms = ACK_MS;
         answer.returned = returned;
         answer.url.clone_from(&ctx.app().gate.resume_url);
         Some(answer)
+    }
+
+    /// The token that leads to this agent.
+    pub(super) fn token(&self, secret: Secret, ctx: &AgentContext<'_>) -> Option<Token> {
+        let session = self.session.as_ref()?.id();
+        let shard = u16::try_from(ctx.shard.index).ok()?;
+        Some(Token { process: ctx.app().process_id(), session, shard, slot: ctx.key, secret })
     }
 
     /// The session of this agent, if the claim has a valid token for it.

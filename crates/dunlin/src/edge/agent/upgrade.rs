@@ -1,5 +1,5 @@
 //! Detects the transport of a connection by its first byte, and serves HTTP: the upgrade to WebSocket,
-//! pages, and the choice of an entrance.
+//! pages, health checks, and the choice of an entrance.
 
 use dunlin_wire::ws::{self, HEAD_LEN_MAX, RequestHead};
 
@@ -108,14 +108,22 @@ impl Agent {
         self.state = ConnState::WebSocket;
     }
 
-    /// Answers a GET with one of the application's pages, and closes the connection.
+    /// Responds to a GET with one of the application's pages or the node's health, and closes the connection.
     fn serve_page(&mut self, request: &RequestHead<'_>, ctx: &mut AgentContext<'_>) {
-        let is_head = request.method == "HEAD";
+        let (path, is_head) = (request.path_only(), request.method == "HEAD");
         if request.method != "GET" && !is_head {
             return self.refuse_http(405, "only GET is served here", ctx);
         }
-        if !ctx.shard.app.pages.encode(request.path_only(), is_head, ctx.out) {
-            return self.refuse_http(404, "no such page", ctx);
+        if !ctx.shard.app.pages.encode(path, is_head, ctx.out) {
+            // This port is public, so the response does not say why a node is not ready.
+            match path {
+                "/readyz" if ctx.app().check_state().is_err() => {
+                    encode_health("503 Service Unavailable", "not ready\n", is_head, ctx);
+                }
+                "/readyz" => encode_health("200 OK", "ready\n", is_head, ctx),
+                "/healthz" => encode_health("200 OK", "the process is running\n", is_head, ctx),
+                _ => return self.refuse_http(404, "no such page", ctx),
+            }
         }
         self.end_http(ctx);
     }
@@ -135,4 +143,14 @@ impl Agent {
         self.linger(ctx);
         self.backlog = None;
     }
+}
+
+fn encode_health(status: &str, body: &str, is_head: bool, ctx: &mut AgentContext<'_>) {
+    let response = format!(
+        "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {len}\r\n\
+         Cache-Control: no-store\r\nConnection: close\r\n\r\n{body}",
+        len = body.len(),
+        body = if is_head { "" } else { body },
+    );
+    ctx.out.bytes.extend_from_slice(response.as_bytes());
 }

@@ -14,7 +14,7 @@ use super::super::pending::{Completed, RunResult};
 use super::super::resume::Denied;
 use super::EventLoop;
 use super::table::Slot;
-use crate::cluster::{self, ClaimDecision, ClaimOutcome, GateClaim, Reclaimed, SessionGate};
+use crate::cluster::{self, Arrival, ClaimDecision, ClaimOutcome, GateClaim, Reclaimed, SessionGate};
 use crate::service::Started;
 
 impl<N: Net> EventLoop<N> {
@@ -85,9 +85,7 @@ impl<N: Net> EventLoop<N> {
         let ending = match outcome {
             RunResult::Returned(ClaimOutcome::Granted(arrival)) => {
                 // Also if the client has gone: the other gate has given the session away.
-                let owner = self.table.insert(Slot::without_conn(Agent::new(now, &self.shard.app)));
-                self.run_agent(owner, now, |agent, ctx| agent.arrive(*arrival, ctx));
-                claim.token.slot = owner;
+                claim.token.slot = self.receive_session(*arrival, now);
                 return self.resume_claim(key, claim, now);
             }
             _ if !self.awaits_answer(key) => return,
@@ -102,11 +100,20 @@ impl<N: Net> EventLoop<N> {
         self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
     }
 
+    /// Gives a session of another gate an agent, which waits for the client.
+    pub(super) fn receive_session(&mut self, arrival: Arrival, now: Millis) -> SlotKey {
+        let owner = self.table.insert(Slot::without_conn(Agent::new(now, &self.shard.app)));
+        self.run_agent(owner, now, |agent, ctx| agent.arrive(arrival, ctx));
+        // A stop that began during the claim has to pass the session on.
+        self.drain_connection(owner, now);
+        owner
+    }
+
     /// Decides on the claim of another gate.
     pub(super) fn answer_claim(&mut self, claim: GateClaim, now: Millis) {
         let (token, is_stopping) = (claim.token, self.stop_by.is_some());
         let Some(cluster) = self.shard.app.cluster.get().cloned() else { return };
-        let is_other_page = claim.request.received.is_none();
+        let is_other_page = claim.request.as_ref().is_some_and(|request| request.received.is_none());
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
             return claim.answer.refuse(ending);
         }

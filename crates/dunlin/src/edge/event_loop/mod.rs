@@ -44,7 +44,7 @@ use dunlin_wire::Millis;
 use tokio::time::Instant;
 
 use self::batch::{BATCH_LEN, HeldOutput};
-use self::shutdown::DrainQueue;
+use self::shutdown::Drain;
 use self::table::{Slot, Table};
 use self::unsent::WRITE_LEN_MAX;
 use super::agent::{Agent, AgentContext, UserCode};
@@ -122,8 +122,8 @@ pub(crate) struct EventLoop<N: Net> {
     churn_queue: VecDeque<SlotKey>,
     /// Set when the shard stops: the time at which all remaining connections are closed.
     stop_by: Option<Instant>,
-    /// Connections that have yet to be closed because the node stops.
-    drain_queue: Option<Box<DrainQueue>>,
+    /// Set when the shard stops.
+    drain: Option<Box<Drain>>,
     /// Whether sessions may wait for other gates while the node stops.
     has_waiting: bool,
 }
@@ -161,7 +161,7 @@ impl<N: Net> EventLoop<N> {
             write_queue: VecDeque::new(),
             churn_queue: VecDeque::new(),
             stop_by: None,
-            drain_queue: None,
+            drain: None,
             has_waiting: true,
         }
     }
@@ -186,7 +186,7 @@ impl<N: Net> EventLoop<N> {
             self.run_timers(now),
         ];
         self.limit_detached(now);
-        self.drain_connections(now);
+        self.continue_stop(now);
         if self.is_stopped(now) {
             return Ok(Turn::Stopped);
         }
@@ -225,12 +225,7 @@ impl<N: Net> EventLoop<N> {
             self.handle_message(message, now);
         }
         if shutdown.is_accept_stopped {
-            if !self.shard.app.entrances.is_empty() {
-                // A listener that closes resets the connections that wait, and no proxy repeats their POSTs.
-                self.net.check_listeners();
-                self.accept(now);
-            }
-            self.net.stop_accepting();
+            self.close_listeners(now);
         }
         if let Some(deadline) = shutdown.stop_by {
             self.begin_stop(deadline, now);
@@ -290,6 +285,7 @@ impl<N: Net> EventLoop<N> {
             self.shard.stats.connections.add(1);
             let deadline_ms = now.0.saturating_add(self.shard.app.gate.handshake_timeout_ms);
             self.schedule_timer(key, deadline_ms);
+            self.drain_connection(key, now);
         }
         Turn::More
     }

@@ -70,6 +70,10 @@ impl<N: Net> EventLoop<N> {
             #[cfg(feature = "cluster")]
             ShardMessage::Claim(claim) => self.answer_claim(*claim, now),
             #[cfg(feature = "cluster")]
+            ShardMessage::Arrival(arrival) => {
+                self.receive_session(*arrival, now);
+            }
+            #[cfg(feature = "cluster")]
             ShardMessage::Move(key, event) => {
                 self.run_agent(key, now, |agent, ctx| agent.handle_move(event, ctx));
             }

@@ -24,11 +24,17 @@ pub(crate) struct MovedSession {
 
 impl Resumable {
     /// The state for a gate to which the client has returned with `request`. Later claims need a newer connection.
-    pub(crate) fn hand_over(&mut self, now: Millis, request: &ResumeRequest, token: Secret) -> MovedSession {
+    /// There is no request if the client is absent.
+    pub(crate) fn hand_over(
+        &mut self,
+        now: Millis,
+        request: Option<&ResumeRequest>,
+        token: Secret,
+    ) -> MovedSession {
         if self.secret != token {
             self.accept_offer();
         }
-        if let Some(received) = request.received {
+        if let Some(received) = request.and_then(|request| request.received) {
             // A wrong count is found when the client resumes the session.
             self.sent.handle_ack(received).ok();
         }
@@ -41,8 +47,15 @@ impl Resumable {
             sent: self.sent.to_state(),
             away_ms,
         };
-        (self.client, self.connection) = (request.client, request.connection);
+        if let Some(request) = request {
+            (self.client, self.connection) = (request.client, request.connection);
+        }
         moved
+    }
+
+    /// The valid secret, unless there are two because the client has not acknowledged its last resume.
+    pub(crate) fn only_secret(&self) -> Option<Secret> {
+        self.offer.is_none().then_some(self.secret)
     }
 
     /// Pushes that were dropped and that the client does not know of. `dropped` counts those of all absences.
@@ -55,7 +68,7 @@ impl Resumable {
         let MovedSession { client, connection, secret, received, sent, away_ms } = moved;
         let sent = SentPackets::from_state(sent)?;
         let since = Millis(now.0.saturating_sub(away_ms));
-        let until = since.plus(grace_ms).max(now);
+        let until = now.plus(grace_ms.saturating_sub(away_ms));
         let absence = Absence::new(since, until, Loss::Closed, sent.kept_len());
         Some(Self {
             acks: AckDecoder::default(),

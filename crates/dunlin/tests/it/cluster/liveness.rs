@@ -253,3 +253,21 @@ async fn a_first_node_with_a_wrong_address_lets_its_replacement_become_ready() {
     assert_eq!((first.check_state(), fixed.check_state()), (Err(NotReady::Unfit), Ok(())));
     assert!(first.unfit_reason().unwrap().contains("http://wrong:1 does not lead to it"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn nodes_link_by_the_one_address_that_leads_to_each_although_others_are_dead_or_lead_elsewhere() {
+    let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
+    let addrs = ["one", "two", "three"].map(|name| (name, network.addr_of(name)));
+    let mut nodes = Vec::new();
+    for (name, addr) in &addrs {
+        let mut config = ClusterConfig::new(*name, addr).registry(registry.clone()).network(network.clone());
+        // As on a bridge of containers, where the address of one machine is also that of another.
+        config.advertise = Some(format!("wrong:1, {}, {addr}", addrs[0].1));
+        nodes.push(scores().cluster(config).local().await.unwrap());
+    }
+    wait(10).await;
+    for node in &nodes {
+        assert_eq!((node.check_state(), node.faults().len()), (Ok(()), 0));
+        assert_eq!(node.links().iter().filter(|link| link.is_up).count(), 2);
+    }
+}

@@ -1,0 +1,83 @@
+//! Offers: a stopping gate asks another one to claim the session of an absent client.
+//!
+//! The move itself is an ordinary one. The client keeps its old token, with which any gate later finds the
+//! session by asking all others.
+
+use std::sync::Arc;
+
+use dunlin_cluster::frame::{Claim, ClaimStatus, SessionOffer};
+use dunlin_handover::limits::CLAIM_TIMEOUT;
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::NodeState;
+use dunlin_wire::ClientAbilities;
+use tokio::time::timeout;
+
+use super::claims::{other_gates, token_of};
+use super::frames::Arrival;
+use crate::cluster::ClusterHost;
+use crate::context::AppContext;
+use crate::edge::{ShardMessage, Token};
+
+/// Feature of gates that take offered sessions.
+pub(crate) const OFFERS_FEATURE: &str = "offers/1";
+
+/// Offers a session to a random gate. The caller retries until the session has left.
+pub(crate) fn offer(host: &Arc<ClusterHost>, token: &Token, abilities: ClientAbilities) {
+    let nodes = host.nodes();
+    let mut gates = other_gates(host);
+    gates.retain(|(gate, state)| {
+        *state == NodeState::Up
+            && nodes.is_fit_for_clients(*gate)
+            && nodes.get(*gate).is_some_and(|node| node.can(OFFERS_FEATURE))
+    });
+    let (Some((gate, _)), Some(links)) = (fastrand::choice(gates), host.links()) else { return };
+    let offer = SessionOffer { resume_token: token.encode().into(), abilities: abilities.to_bits().into() };
+    let host = host.clone();
+    links.spawn(async move {
+        if let Some(links) = host.links()
+            && let Ok(Some(peer)) = timeout(CLAIM_TIMEOUT, links.connect(gate)).await
+        {
+            peer.send(offer).ok();
+        }
+    });
+}
+
+/// Claims an offered session, unless this gate cannot keep it.
+pub(super) fn handle_offer(host: &ClusterHost, from: NodeId, offer: SessionOffer) {
+    let (Some(app), Some(links)) = (host.app.upgrade(), host.links()) else { return };
+    // As in a search: a session cannot come back while its earlier calls and pushes pass through this gate.
+    let is_here = |token: Token| {
+        let is_here = host.handovers.session_if(token.session, |residence| {
+            residence.is_departing() || residence.moved_to().is_none()
+        });
+        is_here.is_some()
+    };
+    if app.gate.resume.is_some()
+        && app.check_running().is_ok()
+        && !token_of(&offer.resume_token).is_none_or(is_here)
+    {
+        links.spawn(async move { take(&app, from, offer).await.unwrap_or_default() });
+    }
+}
+
+async fn take(app: &AppContext, from: NodeId, offer: SessionOffer) -> Option<()> {
+    let (host, SessionOffer { resume_token, abilities }) = (app.cluster.get()?, offer);
+    let claim = Claim {
+        resume_token: resume_token.clone(),
+        abilities,
+        dictionary: app.dictionary_fingerprint(),
+        takes_claims: true,
+        takes_groups: true,
+        is_offered: true,
+        ..Claim::default()
+    };
+    // A redirect is not followed: it means that the client has returned to another gate in the meantime.
+    let (peer, claimed) = timeout(CLAIM_TIMEOUT, host.handovers.ask(host, from, claim)).await.ok()??;
+    let state = claimed.state.filter(|_| claimed.status == i32::from(ClaimStatus::Ok))?;
+    let abilities = ClientAbilities::from_bits(u8::try_from(abilities).ok()?);
+    let arrival = Arrival::read(*state, peer, abilities, &resume_token)?;
+    let free: Vec<_> = app.inboxes.iter().filter(|inbox| !inbox.pulse.is_blocked()).collect();
+    fastrand::choice(free)?.send(ShardMessage::Arrival(Box::new(arrival)));
+    metrics::counter!("dunlin_claims_total", "result" => "offered").increment(1);
+    Some(())
+}

@@ -1,0 +1,113 @@
+//! Clients that are offline while their gates stop.
+
+use super::*;
+
+/// Lets the gate notice that the client's connection is gone.
+async fn go_offline(player: &mut Player, other: &Node) {
+    player.pipe = other.pipe();
+    sleep(Duration::from_millis(100)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_absent_client_keeps_its_session_and_pushes_through_two_deployments_without_delaying_them() {
+    for (is_noticed, stop_ms_max) in [(true, 1_000), (false, 3_000)] {
+        let (mut cluster, kept) = two_gates().await;
+        let mut player = Player::connect(cluster.node("one")).await;
+        player.request("Keep.me", "hi").await;
+        let session = kept.lock().unwrap().clone().unwrap();
+        if is_noticed {
+            go_offline(&mut player, cluster.node("two")).await;
+        }
+        for (old, new) in [("one", "three"), ("two", "four"), ("three", "five")] {
+            session.push_raw("onNote", old).unwrap();
+            let begin = Instant::now();
+            let stopped = cluster.node(old).stop().await;
+            assert!(stopped.is_clean, "{stopped}");
+            assert!(begin.elapsed() < Duration::from_millis(stop_ms_max), "{old}: {:?}", begin.elapsed());
+            cluster.start(new, gate()).await.unwrap();
+            sleep(Duration::from_secs(15)).await;
+        }
+        player.resume_at(cluster.node("five")).await;
+        for expected in ["one", "two", "three"] {
+            assert_eq!(player.push().await, expected);
+        }
+        assert_eq!(player.request("Keep.me", "back").await, "back");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_has_moved_without_its_client_ends_with_its_first_grace_period() {
+    let (cluster, kept) = two_gates().await;
+    let mut player = Player::connect(cluster.node("one")).await;
+    player.request("Keep.me", "hi").await;
+    let session = kept.lock().unwrap().clone().unwrap();
+    go_offline(&mut player, cluster.node("two")).await;
+    let left = Instant::now();
+    sleep(Duration::from_secs(30)).await;
+    assert!(cluster.node("one").stop().await.is_clean);
+    tokio::time::sleep_until(left + Duration::from_secs(59)).await;
+    assert!(!session.is_closed() && session.is_detached());
+    sleep(Duration::from_secs(2)).await;
+    assert!(session.is_closed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_returns_at_any_moment_of_the_offer_gets_its_session() {
+    for delay_ms in (0..1_000).step_by(50) {
+        let (mut cluster, _) = two_gates().await;
+        cluster.start("three", gate()).await.unwrap();
+        let mut player = Player::connect(cluster.node("one")).await;
+        player.request("Keep.me", "hi").await;
+        go_offline(&mut player, cluster.node("two")).await;
+        let one = cluster.node("one").clone();
+        let stopping = tokio::spawn(async move { one.stop().await });
+        sleep(Duration::from_millis(delay_ms)).await;
+        loop {
+            match player.return_to(cluster.node("two")).await {
+                ClientEvent::Refused { code: 503, .. } => sleep(Duration::from_millis(20)).await,
+                ClientEvent::Resumed { .. } => break,
+                other => panic!("after {delay_ms} ms: {other:?}"),
+            }
+        }
+        assert!(stopping.await.unwrap().is_clean);
+        assert_eq!(player.request("Keep.me", "back").await, "back");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_is_unclean_if_no_gate_takes_a_session_that_could_move() {
+    let mut cluster = TestCluster::new();
+    cluster.start("one", gate()).await.unwrap();
+    // Without `resume` it ignores offers.
+    cluster.start("two", App::new()).await.unwrap();
+    let mut player = Player::connect(cluster.node("one")).await;
+    go_offline(&mut player, cluster.node("two")).await;
+    assert_eq!(cluster.node("one").stop().await.to_string(), "sessions not moved: 1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_gate_ends_absent_sessions_at_once_and_cleanly() {
+    let mut cluster = TestCluster::new();
+    cluster.start("one", gate()).await.unwrap();
+    drop(Player::connect(cluster.node("one")).await);
+    sleep(Duration::from_millis(100)).await;
+    let begin = Instant::now();
+    assert!(cluster.node("one").stop().await.is_clean);
+    assert!(begin.elapsed() < Duration::from_secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gap_for_state_that_cannot_move_makes_only_a_strict_stop_unclean() {
+    for (is_strict, expected) in [(false, "nothing was lost"), (true, "gaps caused: 1")] {
+        let (mut cluster, kept) = (TestCluster::new(), Arc::default());
+        cluster
+            .start("backend", backend(&kept).configure(|gate| gate.strict_stop = is_strict))
+            .await
+            .unwrap();
+        cluster.start("one", gate()).await.unwrap();
+        let mut player = Player::connect(cluster.node("one")).await;
+        player.request("Keep.me", "hi").await;
+        kept.lock().unwrap().as_ref().unwrap().set(7_u32);
+        assert_eq!(cluster.node("backend").stop().await.to_string(), expected);
+    }
+}
