@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# An image with one static binary and nothing else: no shell, no libraries, no root user.
+# An image with one static binary and its default settings: no shell, no libraries, no root user.
 #
 #   docker build -f packaging/Dockerfile -t dunlin .
 #   docker buildx build -f packaging/Dockerfile --platform linux/amd64,linux/arm64 -t dunlin .
@@ -31,6 +31,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target,id=target-$TARGETARCH \
     cargo build --locked --profile dist --package "$PACKAGE" --bin "$BINARY" --features "$FEATURES" --target "$(cat /target-triple)" \
  && install -D "target/$(cat /target-triple)/dist/$BINARY" /image/dunlin \
+ && install -D -m 0644 packaging/image.toml /image/etc/dunlin/dunlin.toml \
  && install -d -m 0700 /state/dunlin
 
 FROM scratch
@@ -43,7 +44,7 @@ COPY --from=build --chown=65532:65532 /state/ /var/lib/
 USER 65532:65532
 # Only voters write files, and only here. The rest can be read-only: docker run --read-only.
 VOLUME ["/var/lib/dunlin"]
-# Ports for clients, other nodes and operators.
+# Ports for clients (unless PORT is set), other nodes and operators.
 EXPOSE 3250 7001 7070
 HEALTHCHECK CMD ["/dunlin", "health", "--config", "/etc/dunlin/dunlin.toml"]
 ENTRYPOINT ["/dunlin"]

@@ -6,7 +6,7 @@ version: ${VERSION}
 section: net
 maintainer: The dunlin contributors
 description: |
-  Realtime server for games, chat and collaboration
+  Realtime server for games, chat and live feeds
   Runs nodes that clients connect to over WebSocket and TCP, and has tools for clusters.
 license: MIT OR Apache-2.0
 contents:

@@ -15,6 +15,7 @@ from api_server import Object, serve
 
 EVERYTHING = "--values=.ci/chart/values.yaml"
 WITHOUT_VOTERS = "--set=voters.replicas=0,postgres.existingSecret=database"
+DIGEST = "sha256:" + "0123456789abcdef" * 4
 WORKLOADS = [("StatefulSet", "voter"), ("Deployment", "gate"), ("Deployment", "backend")]
 
 
@@ -77,6 +78,7 @@ class Rendering(unittest.TestCase):
 
     def test_upgrade_that_reuses_the_values_of_the_first_chart_changes_no_selector(self) -> None:
         added = ["api", "serviceAccount", "settings", "networkPolicy.egress", "gates.preStopSeconds", "gates.settings"]
+        added += ["fullnameOverride", "ipv6", "image.digest", "gates.autoscaled", "gates.service.ipFamilyPolicy"]
         objects = render(*(f"--set={name}=null" for name in [*added, "postgres", "balance"]))
         self.assertEqual(objects, render())
         for kind, role in WORKLOADS[:2]:
@@ -94,6 +96,32 @@ class Rendering(unittest.TestCase):
             for settings in [expected, found]:
                 settings["cluster"].setdefault("labels", {})
             self.assertEqual(found, expected)
+
+    def test_image_has_a_tag_a_digest_or_both(self) -> None:
+        for flag, expected in [
+            ("--set=image.tag=1234567", "dunlin:1234567"),
+            ("--set-json=image.tag=1234567", "dunlin:1234567"),
+            (f"--set=image.digest={DIGEST}", f"dunlin@{DIGEST}"),
+            (f"--set=image.repository=dunlin@{DIGEST}", f"dunlin@{DIGEST}"),
+            (f"--set=image.tag=v1,image.digest={DIGEST}", f"dunlin:v1@{DIGEST}"),
+            (f"--set=image.tag=v1@{DIGEST}", f"dunlin:v1@{DIGEST}"),
+        ]:
+            self.assertEqual(pod(render(flag), "Deployment", "gate")["spec"]["containers"][0]["image"], expected)
+
+    def test_only_an_autoscaled_role_has_no_replicas(self) -> None:
+        for flag, expected in [
+            ("gates.autoscaled=true", ["absent", 2]),
+            ("gates.replicas=null", ["absent", 2]),
+            ("backends.autoscaled=true,gates.replicas=0", [0, "absent"]),
+        ]:
+            objects = render(EVERYTHING, f"--set={flag}")
+            specs = [find(objects, *workload)["spec"] for workload in WORKLOADS[1:]]
+            self.assertEqual([spec.get("replicas", "absent") for spec in specs], expected)
+
+    def test_name_override_replaces_the_release_name_everywhere(self) -> None:
+        release = ["helm", "template", "other", "packaging/helm", "--namespace=dunlin", "--set=image.repository=dunlin"]
+        for flags in [[], [EVERYTHING]]:
+            self.assertEqual(run(*release, *flags, "--set=fullnameOverride=dunlin"), template(*flags))
 
 
 class NumberOfVoters(unittest.TestCase):
@@ -189,7 +217,7 @@ class Settings(unittest.TestCase):
         run(dunlin, "key", "shop", "--may=push", "--file", at / "keys/api-keys.toml")
         run("openssl", "pkey", "-pubout", "-in", at / "node/gate.key", "-out", at / "login/key.pem")
 
-    def check(self, objects: list[Object], kind: str, role: str) -> str:
+    def check(self, objects: list[Object], kind: str, role: str, ip: str = "10.0.0.1") -> str:
         """Runs `check-config` with the files that a pod mounts and its variables, and returns the settings."""
         spec = pod(objects, kind, role)["spec"]
         text = find(objects, "ConfigMap", role)["data"]["dunlin.toml"]
@@ -202,7 +230,7 @@ class Settings(unittest.TestCase):
         # The one variable of dunlin that comes from a field of the pod is the ID of a voter.
         env = {each["name"]: each.get("value", "1") for each in spec["containers"][0]["env"]}
         for name, value in env.items():
-            env[name] = value.replace("$(POD)", f"dunlin-{role}-1").replace("$(POD_IP)", "10.0.0.1")
+            env[name] = value.replace("$(POD)", f"dunlin-{role}-1").replace("$(POD_IP)", ip)
         return run(self.dunlin, "check-config", "--show", "--config", file, **env)
 
     def test_default_settings_are_valid(self) -> None:
@@ -235,6 +263,21 @@ class Settings(unittest.TestCase):
         objects = render(EVERYTHING, "--set-string=image.tag=7")
         for role, version in [("gate", "7"), ("backend", "server:1")]:
             self.assertIn(f'version = "{version}"', self.check(objects, "Deployment", role))
+
+    def test_roles_with_the_same_tag_or_digest_have_the_same_version(self) -> None:
+        for value, image, version in [("tag=v1", "server:v1", "v1"), (f"digest={DIGEST}", f"dunlin@{DIGEST}", DIGEST)]:
+            objects = render(EVERYTHING, f"--set=image.{value},backends.image={image}")
+            for workload in WORKLOADS[1:]:
+                self.assertIn(f'version = "{version}"', self.check(objects, *workload))
+
+    def test_with_ipv6_pods_of_either_family_have_valid_addresses(self) -> None:
+        objects = render(EVERYTHING, "--set=ipv6=true")
+        for ip, host in [("fd58::11", "[fd58::11]"), ("10.0.0.1", "10.0.0.1")]:
+            voter, *others = (self.check(objects, *workload, ip) for workload in WORKLOADS)
+            self.assertNotIn("0.0.0.0", "".join([voter, *others]))
+            for shown in others:
+                self.assertIn(f'advertise = "{host}:7001"', shown)
+                self.assertIn(f'advertise = "http://{host}:7070"', shown)
 
     def test_settings_with_mounted_files_are_valid(self) -> None:
         objects = render(EVERYTHING)

@@ -3,7 +3,6 @@
 // All nodes get the environment that Compose computes for them, and nothing else. HAProxy reads the project's file as it is.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { accepts } from "./balancer.mjs";
@@ -37,8 +36,8 @@ export class Containers extends Project {
   async up(count) {
     const options = { cwd: this.folder, env: { ...process.env, ...VARIABLES } };
     const { services } = JSON.parse((await execute("docker-compose", ["config", "--format", "json"], options)).stdout);
-    this.#environment = services.node.environment;
-    writeFileSync(services.node.secrets[0].target, VARIABLES.ADMIN_TOKEN);
+    // Compose prints a literal dollar sign as two.
+    this.#environment = JSON.parse(JSON.stringify(services.node.environment).replaceAll("$$", () => "$"));
     this.spawn("balancer", ["haproxy", "-f", services.balancer.volumes[0].source]);
     await Promise.all([
       this.#startDatabase(services.postgres.environment),

@@ -21,7 +21,6 @@ const PREPARE = `
   ip link set br0 up
   mount -t tmpfs none /run
   mount -t tmpfs none /dev/shm
-  mkdir /run/secrets
   printf '127.0.0.1 localhost\\n${GATEWAY} postgres host.docker.internal\\n' >/run/hosts
   mount --bind /run/hosts /etc/hosts
   export IS_IN_SANDBOX=1

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: dunlin
-description: A dunlin cluster, a realtime server for games, chat and collaboration
+description: A dunlin cluster, a realtime server for games, chat and live feeds
 type: application
 version: 0.1.2
 appVersion: 0.1.2

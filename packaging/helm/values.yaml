@@ -1,10 +1,15 @@
 # Values of the chart. values.schema.json refuses names that are not here.
 
+# The prefix of all object names. Default: the name of the release. Don't change it after the installation.
+fullnameOverride: ""
+
 image:
   # Required: the place that you have pushed the image of packaging/Dockerfile or of your project to.
   repository: ""
-  # Default: the version of the chart's application.
+  # Default: the version of the chart's application, unless there is a digest. Quote a number in a file.
   tag: ""
+  # Pins the image, as in sha256:….
+  digest: ""
   # Always, IfNotPresent or Never. Default: that of Kubernetes.
   pullPolicy: ""
 # Secrets for a private registry, such as { name: registry }.
@@ -19,6 +24,9 @@ serviceAccount:
 
 # The domain of Services in this Kubernetes cluster.
 clusterDomain: cluster.local
+
+# Whether nodes listen on IPv6 as well as IPv4. Required where pods have only IPv6 addresses.
+ipv6: false
 
 # Whether the chart sets `cluster.balance` and the label `version`. Set it to false for an image that lacks that setting.
 balance: true
@@ -54,8 +62,13 @@ api:
 # Gates hold the connections of clients. Without voters and backends they run the services of the image, too.
 gates:
   replicas: 2
+  # Leaves the number of pods to an autoscaler or to `kubectl scale`.
+  autoscaled: false
   service:
     type: LoadBalancer
+    # As in a Service. Default: those of Kubernetes.
+    loadBalancerClass: ""
+    ipFamilyPolicy: ""
     port: 3250
     annotations: {}
 
@@ -104,6 +117,8 @@ voters:
 # Backends run your services: a program that passes its `App` to `dunlin_node::run`.
 backends:
   replicas: 0
+  # As for gates. `replicas` must still be above 0, or there are no backends.
+  autoscaled: false
   image: ""
   resources:
     requests: { cpu: "1", memory: 512Mi }

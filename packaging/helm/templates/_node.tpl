@@ -1,14 +1,43 @@
 {{/* Templates of a node. Their argument is a dictionary: `root`, the chart's scope; `role`: voter, gate or backend; `values` of the role. */}}
 
+{{/* The prefix of all object names. The argument is the chart's scope. */}}
+{{- define "dunlin.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
+{{/* The image of gates and voters. The argument is the chart's scope. */}}
+{{- define "dunlin.image" -}}
+{{- $repository := required "image.repository is required: build packaging/Dockerfile, and push the image to your registry" .Values.image.repository }}
+{{- splitList "@" $repository | first }}{{ include "dunlin.imageSuffix" . }}
+{{- end }}
+
+{{/* What follows the repository: `:TAG`, `@DIGEST` or both. The argument is the chart's scope. */}}
+{{- define "dunlin.imageSuffix" -}}
+{{- $image := .Values.image }}
+{{- $digest := $image.digest | default (regexFind "@.*" ($image.repository | default "") | trimPrefix "@") }}
+{{- /* Helm reads a tag of digits as a float, which would print as 1.234567e+06. */}}
+{{- $tag := ternary (toString (int64 $image.tag)) $image.tag (has (kindOf $image.tag) (list "float64" "int64")) }}
+{{- with $tag | default (ternary .Chart.AppVersion "" (empty $digest)) }}:{{ . }}{{ end }}
+{{- with $digest }}@{{ . }}{{ end }}
+{{- end }}
+
+{{/* The label `version`. Backends with the gates' tag get the same one, so load evens out between the roles. */}}
+{{- define "dunlin.version" -}}
+{{- $suffix := include "dunlin.imageSuffix" .root }}
+{{- if and (eq .role "backend") (not (hasSuffix $suffix .values.image)) }}{{ .values.image }}
+{{- else }}{{ substr 1 -1 $suffix }}
+{{- end }}
+{{- end }}
+
 {{- define "dunlin.labels" -}}
 app.kubernetes.io/name: dunlin
-app.kubernetes.io/instance: {{ .root.Release.Name }}
+app.kubernetes.io/instance: {{ include "dunlin.name" .root }}
 app.kubernetes.io/component: {{ .role }}
 {{- end }}
 
 {{/* The host of a voter, with its ID or the name of its pod: dictionary of `root` and `pod`. */}}
 {{- define "dunlin.voterHost" -}}
-{{ .pod }}.{{ .root.Release.Name }}-voters.{{ .root.Release.Namespace }}.svc.{{ .root.Values.clusterDomain }}
+{{ .pod }}.{{ include "dunlin.name" .root }}-voters.{{ .root.Release.Namespace }}.svc.{{ .root.Values.clusterDomain }}
 {{- end }}
 
 {{/* Not empty if `lookup` reaches a cluster, unlike with `helm template` and Argo CD. Helm lists Secrets for its releases, too. The argument is the chart's scope. */}}
@@ -24,13 +53,13 @@ app.kubernetes.io/component: {{ .role }}
 {{/* The two Secrets of admin.yaml have different names, because the type of a Secret cannot change. */}}
 {{- define "dunlin.adminSecret" -}}
 {{- if .root.Values.admin.existingSecret }}{{ .root.Values.admin.existingSecret }}
-{{- else }}{{ .root.Release.Name }}-admin{{ if not (include "dunlin.hasRandomToken" .root) }}-token{{ end }}
+{{- else }}{{ include "dunlin.name" .root }}-admin{{ if not (include "dunlin.hasRandomToken" .root) }}-token{{ end }}
 {{- end }}
 {{- end }}
 
 {{/* The service account of the pods; empty for the default one. The argument is the chart's scope. */}}
 {{- define "dunlin.account" -}}
-{{- with .Values.serviceAccount }}{{ .name | default (ternary $.Release.Name "" (eq .create true)) }}{{ end }}
+{{- with .Values.serviceAccount }}{{ .name | default (ternary (include "dunlin.name" $) "" (eq .create true)) }}{{ end }}
 {{- end }}
 
 {{/* The affinity of the values as JSON, with the rule that separates voters. */}}
@@ -64,8 +93,7 @@ app.kubernetes.io/component: {{ .role }}
 
 {{/* Metadata and spec of the pods. */}}
 {{- define "dunlin.pod" -}}
-{{- $repository := required "image.repository is required: build packaging/Dockerfile, and push the image to your registry" .root.Values.image.repository }}
-{{- $image := printf "%s:%s" $repository (.root.Values.image.tag | default .root.Chart.AppVersion) }}
+{{- $image := include "dunlin.image" .root }}
 {{- $host := ternary (include "dunlin.voterHost" (dict "root" .root "pod" "$(POD)")) "$(POD_IP)" (eq .role "voter") }}
 {{- $secrets := include "dunlin.secrets" . | fromJsonArray }}
 {{- $preStop := dig "preStopSeconds" (ternary 10 0 (eq .role "gate")) .values | int }}
@@ -120,7 +148,7 @@ spec:
           valueFrom: { fieldRef: { fieldPath: status.podIP } }
         # The container does not start with another number of voters than that of the installation.
         - name: HAS_VOTER_COUNT
-          valueFrom: { configMapKeyRef: { name: {{ .root.Release.Name }}-voter-count, key: installed-with-{{ .root.Values.voters.replicas }}-voters } }
+          valueFrom: { configMapKeyRef: { name: {{ include "dunlin.name" .root }}-voter-count, key: installed-with-{{ .root.Values.voters.replicas }}-voters } }
         - name: DUNLIN_NODE__NAME
           value: $(POD)
         - name: DUNLIN_CLUSTER__ADVERTISE
@@ -182,7 +210,7 @@ spec:
         {{- end }}
   volumes:
     - name: config
-      configMap: { name: {{ .root.Release.Name }}-{{ .role }} }
+      configMap: { name: {{ include "dunlin.name" .root }}-{{ .role }} }
     {{- range $secrets }}
     - name: {{ .volume }}
       secret: { secretName: {{ .name | quote }}, defaultMode: 0440 }
@@ -197,7 +225,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .root.Release.Name }}-{{ .role }}
+  name: {{ include "dunlin.name" .root }}-{{ .role }}
   labels:
     {{- include "dunlin.labels" . | nindent 4 }}
 data:
@@ -207,7 +235,7 @@ data:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .root.Release.Name }}-{{ .role }}
+  name: {{ include "dunlin.name" .root }}-{{ .role }}
   labels:
     {{- include "dunlin.labels" . | nindent 4 }}
 spec:
@@ -222,11 +250,13 @@ spec:
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ .root.Release.Name }}-{{ .role }}
+  name: {{ include "dunlin.name" .root }}-{{ .role }}
   labels:
     {{- include "dunlin.labels" . | nindent 4 }}
 spec:
+  {{- if not (or .values.autoscaled (kindIs "invalid" .values.replicas)) }}
   replicas: {{ .values.replicas }}
+  {{- end }}
   minReadySeconds: {{ .values.minReadySeconds | default 0 }}
   strategy:
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }

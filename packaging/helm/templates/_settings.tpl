@@ -10,6 +10,8 @@
 {{- define "dunlin.chartSettings" -}}
 {{- $scheme := ternary "https" "http" (ne .root.Values.tls.existingSecret "") }}
 {{- $root := .root }}
+{{- /* Not `*`, which older images reject: their containers read this file too if they restart in a rollout. */}}
+{{- $host := ternary "[::]" "0.0.0.0" (eq (toString .root.Values.ipv6) "true") }}
 {{- $hasVoters := .root.Values.voters.replicas }}
 {{- $postgres := .root.Values.postgres | default dict }}
 {{- if not (or $hasVoters $postgres.existingSecret) }}{{ fail "voters.replicas is 0, so the registry needs postgres.existingSecret" }}{{ end }}
@@ -20,14 +22,14 @@ node:
   stop_timeout: 20s
 {{- if eq .role "gate" }}
 clients:
-  listen: ["0.0.0.0:3250"]
+  listen: ["{{ $host }}:3250"]
   {{- if not $hasVoters }}
   # Sessions need it to continue on the next pod.
   resume_grace: 60s
   {{- end }}
 {{- if (.root.Values.api).existingSecret }}
 api:
-  listen: 0.0.0.0:7080
+  listen: "{{ $host }}:7080"
   keys_file: /etc/dunlin-api/api-keys.toml
 {{- end }}
 {{- end }}
@@ -36,18 +38,18 @@ store:
   postgres_url_file: /etc/dunlin-postgres/{{ $postgres.key | default "url" }}
 {{- end }}
 cluster:
-  listen: 0.0.0.0:7001
+  listen: "{{ $host }}:7001"
   {{- /* A node without the setting rejects even `balance = false`. Reused values may lack the chart's value. */}}
   {{- if ne (toString .root.Values.balance) "false" }}
   balance: true
   labels:
     # Load does not move between versions while a rollout is paused.
-    version: {{ ternary .values.image (.root.Values.image.tag | default .root.Chart.AppVersion) (eq .role "backend") | quote }}
+    version: {{ include "dunlin.version" . | quote }}
   {{- end }}
   {{- if $hasVoters }}
   voters:
     {{- range $id := untilStep 1 (int (add1 .root.Values.voters.replicas)) 1 }}
-    "{{ $id }}": {{ $scheme }}://{{ include "dunlin.voterHost" (dict "root" $root "pod" (printf "%s-voter-%d" $root.Release.Name $id)) }}:7001
+    "{{ $id }}": {{ $scheme }}://{{ include "dunlin.voterHost" (dict "root" $root "pod" (printf "%s-voter-%d" (include "dunlin.name" $root) $id)) }}:7001
     {{- end }}
   {{- else }}
   registry: postgres
@@ -62,7 +64,7 @@ cluster:
     key: /etc/dunlin-node/node.key
   {{- end }}
 admin:
-  listen: 0.0.0.0:7070
+  listen: "{{ $host }}:7070"
   token_file: /etc/dunlin-admin/token
 log:
   format: json

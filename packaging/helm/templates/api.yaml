@@ -4,7 +4,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-api
+  name: {{ include "dunlin.name" . }}-api
   labels:
     {{- include "dunlin.labels" $gate | nindent 4 }}
   {{- with (.Values.api.service).annotations }}

@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-gate
+  name: {{ include "dunlin.name" . }}-gate
   labels:
     {{- include "dunlin.labels" $gate | nindent 4 }}
   {{- with .Values.gates.service.annotations }}
@@ -11,6 +11,12 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.gates.service.type }}
+  {{- with .Values.gates.service.loadBalancerClass }}
+  loadBalancerClass: {{ quote . }}
+  {{- end }}
+  {{- with .Values.gates.service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
   {{- if ne .Values.gates.service.type "ClusterIP" }}
   # Gates see the addresses of clients, which some limits need.
   externalTrafficPolicy: Local

@@ -3,12 +3,12 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ include "dunlin.name" . }}-nodes
 spec:
   podSelector:
     matchLabels: &nodes
       app.kubernetes.io/name: dunlin
-      app.kubernetes.io/instance: {{ .Release.Name }}
+      app.kubernetes.io/instance: {{ include "dunlin.name" . }}
   {{- if (.Values.networkPolicy.egress).enabled }}
   policyTypes: [Ingress, Egress]
   egress:
@@ -41,7 +41,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}-clients
+  name: {{ include "dunlin.name" . }}-clients
 spec:
   podSelector:
     matchLabels:

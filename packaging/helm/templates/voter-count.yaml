@@ -1,7 +1,7 @@
 {{- /* New voters with empty disks could found a second, empty registry, and so would a change to or from PostgreSQL. So the number of voters is recorded, and cannot change. */ -}}
-{{- $name := printf "%s-voter-count" .Release.Name -}}
+{{- $name := printf "%s-voter-count" (include "dunlin.name" .) -}}
 {{- $count := toString .Values.voters.replicas -}}
-{{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-voter" .Release.Name)) -}}
+{{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-voter" (include "dunlin.name" .))) -}}
 {{- $installed := dig "data" "count" ($running | default $count | toString) (lookup "v1" "ConfigMap" .Release.Namespace $name) -}}
 {{- if and (ne $installed $count) (has "0" (list $installed $count)) -}}
 {{- fail (printf "voters.replicas is %s, but the registry was installed with %s. To change between voters and PostgreSQL, uninstall the release, and delete the ConfigMap %s if it remains" $count $installed $name) -}}

@@ -3,7 +3,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-voters
+  name: {{ include "dunlin.name" . }}-voters
   labels:
     {{- include "dunlin.labels" $voter | nindent 4 }}
 spec:
@@ -18,11 +18,11 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}-voter
+  name: {{ include "dunlin.name" . }}-voter
   labels:
     {{- include "dunlin.labels" $voter | nindent 4 }}
 spec:
-  serviceName: {{ .Release.Name }}-voters
+  serviceName: {{ include "dunlin.name" . }}-voters
   replicas: {{ .Values.voters.replicas }}
   minReadySeconds: {{ .Values.voters.minReadySeconds | default 0 }}
   # The IDs of voters start at 1.

@@ -18,15 +18,26 @@ const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 /// The user ID of the image's process, as in the Dockerfile.
 const USER: u64 = 65_532;
 
+/// The settings that let the image start without a mounted file.
+const DEFAULT_CONFIG: &str = include_str!("../../../packaging/image.toml");
+
 /// Writes the image.
 pub(super) fn write(path: &Path, binary: &Path, dockerfile: &str, arch: &str, time: u64) -> Result<()> {
     let binary = std::fs::read(binary).with_context(|| format!("cannot read {}", binary.display()))?;
+    super::write(path, &layout(&layer(&binary, time)?, &settings(dockerfile)?, arch, time)?)
+}
+
+/// The image's files, as a tar archive.
+fn layer(binary: &[u8], time: u64) -> Result<Vec<u8>> {
     let mut layer = Archive::new(time);
-    layer.add_file("dunlin", 0o755, &binary)?;
+    layer.add_file("dunlin", 0o755, binary)?;
+    layer.add_dir("etc", 0o755, 0)?;
+    layer.add_dir("etc/dunlin", 0o755, 0)?;
+    layer.add_file("etc/dunlin/dunlin.toml", 0o644, DEFAULT_CONFIG.as_bytes())?;
     layer.add_dir("var", 0o755, 0)?;
     layer.add_dir("var/lib", 0o755, 0)?;
     layer.add_dir("var/lib/dunlin", 0o700, USER)?;
-    super::write(path, &layout(&layer.finish()?, &settings(dockerfile)?, arch, time)?)
+    layer.finish()
 }
 
 /// The layout of an image with one layer.
@@ -88,7 +99,7 @@ fn settings(dockerfile: &str) -> Result<Map<String, Value>> {
                 let test: Vec<String> = std::iter::once("CMD".to_owned()).chain(command).collect();
                 settings.insert("Healthcheck".to_owned(), json!({ "Test": test }));
             }
-            // `COPY`: the files are those of `write`.
+            // `COPY`: the files are those of `layer`.
             _ => {}
         }
     }
@@ -110,6 +121,19 @@ mod tests {
         let health = ["CMD", "/dunlin", "health", "--config", "/etc/dunlin/dunlin.toml"];
         assert_eq!(settings["Healthcheck"]["Test"], json!(health));
         assert_eq!(settings["Labels"]["org.opencontainers.image.title"], "dunlin");
+    }
+
+    #[test]
+    fn both_builds_ship_the_file_that_the_default_command_reads() {
+        let dockerfile = include_str!("../../../packaging/Dockerfile");
+        let settings = settings(dockerfile).unwrap();
+        let path = settings["Cmd"][2].as_str().unwrap();
+        assert!(dockerfile.contains(&format!("packaging/image.toml /image{path} ")));
+        let layer = layer(b"binary", 0).unwrap();
+        let mut archive = tar::Archive::new(&*layer);
+        let mut entries = archive.entries().unwrap().map(Result::unwrap);
+        let file = entries.find(|entry| Path::new("/").join(entry.path().unwrap()) == Path::new(path));
+        assert_eq!(std::io::read_to_string(file.unwrap()).unwrap(), DEFAULT_CONFIG);
     }
 
     #[test]

@@ -31,7 +31,7 @@ impl Compose {
         environment: "
       DUNLIN_HTTP_SERVICES__Chat__URL: ${APPLICATION_URL:?see the README}/chat/{method}{{slash}}
       DUNLIN_CHANNELS__chat__URL: ${APPLICATION_URL}/subscribe{{slash}}
-      DUNLIN_API__LISTEN: 0.0.0.0:7080",
+      DUNLIN_API__LISTEN: \"*:7080\"",
         ports: r#", "127.0.0.1:7080:7080""#,
         listeners: "\nlisten api\n    bind :7080\n    server-template node- 20 node:7080\n",
         variables: "

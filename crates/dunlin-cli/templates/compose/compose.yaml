@@ -9,14 +9,17 @@ services:
       # Nodes with the same database are one cluster.
       DUNLIN_STORE__POSTGRES_URL: postgres://dunlin:${DATABASE_PASSWORD:?see the README}@postgres/dunlin
       DUNLIN_CLUSTER__REGISTRY: postgres
-      DUNLIN_CLUSTER__LISTEN: 0.0.0.0:7001
+      DUNLIN_CLUSTER__LISTEN: "*:7001"
       DUNLIN_CLUSTER__BALANCE: "true"
-      DUNLIN_CLIENTS__LISTEN: 0.0.0.0:3250
+      # Keep serving until the balancer has noticed a stop, and exit with an error if the stop causes a gap.
+      DUNLIN_NODE__STOP_DELAY: 2s
+      DUNLIN_NODE__STRICT_STOP: "true"
+      # With $$ the node expands the container's PORT, instead of Compose expanding your shell's.
+      DUNLIN_CLIENTS__LISTEN: "*:$${PORT:-3250}"
       # The balancer sends the address of each client, from one of Docker's networks.
-      DUNLIN_CLIENTS__PROXIES: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
-      DUNLIN_ADMIN__LISTEN: 0.0.0.0:7070
-      DUNLIN_ADMIN__TOKEN_FILE: /run/secrets/admin-token{{environment}}
-    secrets: [admin-token]
+      DUNLIN_CLIENTS__PROXIES: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,fc00::/7
+      DUNLIN_ADMIN__LISTEN: "*:7070"
+      DUNLIN_ADMIN__TOKEN: ${ADMIN_TOKEN:?see the README}{{environment}}
     depends_on:
       postgres: { condition: service_healthy }
     # Docker's default of 10 s can cut a stop short.
@@ -40,9 +43,6 @@ services:
       interval: 2s
       start_period: 1m
     restart: unless-stopped
-
-secrets:
-  admin-token: { environment: ADMIN_TOKEN }
 
 volumes:
   database:
