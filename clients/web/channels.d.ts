@@ -9,6 +9,19 @@ export interface SubscribeOptions {
   last?: number;
   /** Any JSON for the permission check, sent with each subscription. */
   data?: unknown;
+  /**
+   * With `true`, 401 and 403 do not end the handle. It reports them in `status.error`, and subscribes again after
+   * `client.renewLogin()` and with each new session.
+   */
+  retryDenied?: boolean;
+}
+
+/** The body of the item `$too_large`, which replaces an item that exceeded the size limit in SQL. */
+export interface TooLarge {
+  /** The event of the replaced item. */
+  readonly event: string;
+  /** The length of its body in bytes. */
+  readonly length: number;
 }
 
 export interface Item<Body = any> {
@@ -81,6 +94,8 @@ export interface Channel<Events = any, Info = any> extends Extras<ChannelExtras<
 
   /** Items are missing. The `last` items follow, as for a new handle, and may include delivered ones. No item can cause this event. */
   on(event: "reset", fn: () => void): () => void;
+  /** An item was too large to be delivered. Load its data from your application. */
+  on(event: "$too_large", fn: (body: TooLarge, item: Item<TooLarge>) => void): () => void;
   /** Items and passing events of the application with this name. */
   on<E extends Extract<keyof Events, string>>(event: E, fn: (body: Events[E], item: Item<Events[E]>) => void): () => void;
 

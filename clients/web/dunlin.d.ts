@@ -203,6 +203,8 @@ export interface ClientEvents {
   $outdated: { current: string };
   /** The user leaves the page, and the session stays for the next one. The client can still send notifications. */
   $pagehide: undefined;
+  /** `renewLogin` has succeeded. Automatic renewals do not emit it. */
+  $renewed: undefined;
   /** The server kicked this client, which is closed permanently. */
   kick: { reason: string; [key: string]: unknown };
   /** An attempt to connect failed, a push was malformed or undeliverable, `stay` or a renewal failed, or a listener threw an error. */
@@ -256,6 +258,7 @@ export type RoomState<A extends Api, R extends Key<A["requests"]>, Otherwise> =
  *
  * - `exactCallbacks`: `EachCallbacks` declares `key?: undefined`.
  * - `exactChannels`: an item's `event` selects the type of its body, and `isCut` and `retry` of `useChannel` have exact types.
+ * - `exactRenewal`: `renewLogin` has its exact type, and a mock of `Client` needs it.
  * - `partialHandles`: your own implementation of `Client`, `Synced` or `Channel`, such as a mock, can omit the members of `…Extras`.
  */
 export interface TypeOptions {}
@@ -277,7 +280,19 @@ interface ClientExtras {
   tie(service: string, room?: string): () => void;
 }
 
-export interface Client<A extends Api = Api> extends Extras<ClientExtras> {}
+interface Renewal {
+  /**
+   * Renews the login now, for example after the user's rights have changed, and resolves with the validator's data.
+   * Denied `useChannel` hooks and subscriptions with `retryDenied` then subscribe again. It fails like `request`.
+   * `user` defaults to the option `user`. Once accepted, it replaces a fixed value of that option.
+   */
+  renewLogin(user?: unknown): Promise<any>;
+}
+
+/** An optional `any` can be called, and a mock of the client can omit it. */
+type DefaultRenewal = TypeOptions extends { exactRenewal: true } ? Extras<Renewal> : { [Name in keyof Renewal]?: any };
+
+export interface Client<A extends Api = Api> extends Extras<ClientExtras>, DefaultRenewal {}
 
 export class Client<A extends Api = Api> {
   constructor(url: string | URL, options?: Options);

@@ -1,5 +1,5 @@
 // react.d.ts: types of react.js, hooks of React for the synchronized state of a room, and for channels.
-import type { AnyItem, Channel, ChannelNamed, Erasure, EventItem, Item, Presence, SubscribeOptions } from "./channels.js";
+import type { AnyItem, Channel, ChannelNamed, Erasure, EventItem, Item, Presence, SubscribeOptions, TooLarge } from "./channels.js";
 import type { Api, Client, EnteringRoute, RoomState, TypeOptions, WithBody } from "./dunlin.js";
 import type { SyncOptions, SyncStatus, Synced } from "./sync.js";
 
@@ -26,7 +26,7 @@ export function useSyncStatus(handle: Synced | Channel | null | undefined): Sync
 /** Whether the server does not serve the client's version of the API, also if the event `$outdated` came before the component was mounted. */
 export function useOutdated<A extends Api = any>(client: Client<A> | null | undefined): boolean;
 
-export interface UseChannelOptions<I = Item> extends SubscribeOptions {
+export interface UseChannelOptions<I = Item> extends Omit<SubscribeOptions, "retryDenied"> {
   /**
    * Number of the newest items in `items`. By default all with `since`, and otherwise 100, or `last` if that is
    * more. With 0 no item causes a render.
@@ -36,6 +36,11 @@ export interface UseChannelOptions<I = Item> extends SubscribeOptions {
   onItem?: (item: I) => void;
   /** Called when items are missing, or may come again. */
   onReset?: () => void;
+  /**
+   * Called when an item with one of the `events` was too large to be delivered. Without this callback the hook calls
+   * `onReset`, and keeps `items`. Without `events`, the notice is an item with the event `$too_large`.
+   */
+  onTooLarge?: (notice: TooLarge) => void;
   /** Called when items were erased. They are gone from `items`; other copies are up to the page. */
   onErased?: (erasure: Erasure) => void;
 }
@@ -72,6 +77,7 @@ type EventsNamed<A, Name extends string, Events> = ChannelNamed<A, Name, Events,
 /**
  * Calls `subscribe` when the component is mounted, and closes the handle when it is unmounted. In strict mode it subscribes once.
  * After `Activity` has hidden the component, and with another content of `data`, a new handle continues at the last position.
+ * After `client.renewLogin()`, a hook that was denied or removed subscribes again.
  * A later `since` removes the items up to it. Another name begins anew; so do another client, `last`, `events` or an earlier `since`, with `onReset`.
  * With the client's option `trackSince: false`, `since` is read only when the list begins anew, which other `data` causes, too.
  */

@@ -197,6 +197,38 @@ for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMo
       assert.deepEqual([container.textContent.split(",").length, container.textContent.split(",")[0]], [100, "5"]);
     });
 
+    for (const isLate of [false, true]) {
+      test(`a channel that is denied ${isLate ? "just after" : "before"} renewLogin comes back, and a live one is left alone`, async () => {
+        await act(async () => root.render(h(Mode, null, h(Lines, { last: 1 }))));
+        const [{ id }] = socket.takeMessages();
+        const deny = () => deliver(() => socket.answer(id, { code: 403 }, 0x20));
+        const renew = async () => {
+          await deliver(() => void client.renewLogin({ token: 2 }));
+          return (await serve({ position: "1-10", items: [line(1)] })).map(([route]) => route);
+        };
+        if (!isLate) await deny();
+        await renew();
+        if (isLate) await deny();
+        await serve({ position: "1-10", items: [line(1)] });
+        assert.deepEqual([container.textContent, await renew()], ["1", ["$login.refresh"]]);
+      });
+    }
+
+    test("with `events`, an oversized item of those events calls onTooLarge, or else onReset", async () => {
+      const seen = [];
+      const options = { events: ["onLine"], onReset: () => seen.push("reset") };
+      const show = (more) => act(async () => root.render(h(Mode, null, h(Lines, { ...options, ...more }))));
+      const notice = (number, event) => ({ channel: "chat:pond", ...line(number), event: "$too_large", body: { event, length: 70_000 } });
+      await show();
+      await serve({ position: "1-10", items: [line(1)] });
+      await deliver(() => socket.push("$channel.item", notice(2, "onLine")));
+      await show({ onTooLarge: ({ length }) => seen.push(length) });
+      await deliver(() => socket.push("$channel.item", notice(3, "onOther")));
+      await deliver(() => socket.push("$channel.item", notice(4, "onLine")));
+      await publish(5);
+      assert.deepEqual([container.textContent, seen], ["1,5", ["reset", 70_000]]);
+    });
+
     test("with `trackSince: false`, only a new list reads `since`", async () => {
       reconnectWith({ trackSince: false });
       const onReset = () => assert.fail("a reset");

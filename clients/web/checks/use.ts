@@ -83,3 +83,7 @@ let stop = client.stay("Table.join", { table: "pond" }, ({ seat }) => exactly<nu
 stop.repeat();
 stop = () => {};
 exactly<() => void>()(client.stay("Table.join", { table: "pond" }, () => {}, {}).repeat);
+
+// Renewals and oversized items.
+await client.renewLogin({ token: "fresh" });
+subscribe(client, "chat:pond", { retryDenied: true }).on("$too_large", ({ length }) => exactly<number>()(length));

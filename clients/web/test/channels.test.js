@@ -209,3 +209,23 @@ test("`send`, `history` and `members` name the key, and bytes are decoded", asyn
   assert.deepEqual(await answers, [at(2), { items, next: at(1) }, { members: {}, count: 1 }]);
   assert.throws(() => subscribe(client, "pond"), TypeError);
 });
+
+test("a page with a body of 8,000 nested lists is delivered", async () => {
+  const { seen } = open({ last: 2 });
+  await pending();
+  const page = JSON.stringify({ position: at(2), items: [line(1, { body: "deep" }), line(2)] });
+  const text = page.replace('"deep"', "[".repeat(8_000) + "]".repeat(8_000));
+  WebSocket.last.answer(requests.shift().id, new TextEncoder().encode(text));
+  await pending();
+  assert.deepEqual([Array.isArray(seen[0]), seen[1], errors], [true, 2, []]);
+});
+
+test("a handle that has ended with a denial stays ended after renewLogin", async () => {
+  const { pond } = open();
+  await answer("subscribe", { code: 403 }, IS_ERROR);
+  await answer("unsubscribe");
+  const renewal = client.renewLogin({ token: 2 });
+  await answer("$login.refresh");
+  await renewal;
+  assert.deepEqual([pond.status.reason, await pending()], ["refused", []]);
+});

@@ -69,12 +69,14 @@ export class Application {
         return client.close();
       case "check":
         return client.check({ timeout: step.timeout_ms }).then((alive) => report({ event: "checked", alive }));
+      case "renew":
+        return reportOutcome(client.renewLogin(step.user), report);
       case "stay":
         return { close: this.#stay(step, report) };
       case "sync":
         return reportValues(sync(client, route, body, { room: step.room, tied: step.tied }), report);
       case "subscribe":
-        return reportItems(subscribe(client, step.channel, { since: step.position, last: step.last }), report);
+        return reportItems(subscribe(client, step.channel, { since: step.position, last: step.last, retryDenied: step.retry_denied }), report);
       case "presence":
         return reportValues(handle.presence(), report);
       case "send":
