@@ -340,6 +340,7 @@ impl ClientBuilder {
             body_len_out_max: self.protocol.body_len_out_max,
         };
         let shared = self.shared;
+        shared.set_user(connector.user.clone());
         Driver::announce(&shared, &connection, 1);
         let queues = CommandQueues { commands, checks };
         let driver = Driver { connector, reconnect: self.reconnect, queues, shared: Arc::clone(&shared) };

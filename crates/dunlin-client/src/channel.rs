@@ -38,6 +38,7 @@ pub struct SubscribeOptions {
     last: usize,
     since: Option<ChannelPosition>,
     data: Value,
+    retries_denied: bool,
 }
 
 /// A subscription to a channel, see [`Client::channel`]. It does not keep the client open.
@@ -106,6 +107,13 @@ impl SubscribeOptions {
     /// Sets data for the application's check of the permission.
     pub fn data(mut self, data: Value) -> Self {
         self.data = data;
+        self
+    }
+
+    /// Keeps the subscription after the codes 401 and 403. It reports them in [`Subscription::error`], and
+    /// subscribes again after [`Client::renew_login`] and with each new session.
+    pub const fn retry_denied(mut self) -> Self {
+        self.retries_denied = true;
         self
     }
 }
@@ -407,7 +415,9 @@ impl Target {
                 Ok(_) if self.place.entry().is_none() => {}
                 Ok(_) => self.restore_info(),
                 Err(error) => {
-                    let is_final = !is_repeated(&error, self.place.was_entered());
+                    let is_denied = error.server().is_some_and(|error| matches!(error.code, 401 | 403));
+                    let waits = is_denied && self.inbox.retries_denied;
+                    let is_final = !waits && !is_repeated(&error, self.place.was_entered());
                     self.handle_error(SubscriptionError::Request(Arc::new(error)), is_final);
                 }
             }

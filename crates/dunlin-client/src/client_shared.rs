@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use dunlin_wire::HandshakeResponse;
 use dunlin_wire::resume::Returned;
+use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
 use crate::channel::Channels;
+use crate::credentials::Credential;
 use crate::outdated::Outdated;
 use crate::push::Subscriptions;
 use crate::state::{CloseReason, State};
@@ -28,6 +30,8 @@ pub(crate) struct ClientShared {
     pub(crate) has_kept_session: AtomicBool,
     /// Separate from the queue of commands, so that a close takes effect while the server reads nothing.
     pub(crate) close_requested: Notify,
+    /// The application's data for later handshakes and renewals.
+    user: Mutex<Credential<Value>>,
     handshake: Mutex<Arc<HandshakeResponse>>,
     resumed: Mutex<Option<Returned>>,
     /// Code of the kick that has ended the last session, until the next one begins.
@@ -47,6 +51,7 @@ impl ClientShared {
             outdated: Outdated::default(),
             has_kept_session: AtomicBool::new(false),
             close_requested: Notify::new(),
+            user: Mutex::new(Credential::Fixed(Value::Null)),
             handshake: Mutex::default(),
             resumed: Mutex::default(),
             kick_code: Mutex::default(),
@@ -64,6 +69,14 @@ impl ClientShared {
             u64::MAX => None,
             us => Some(Duration::from_micros(us)),
         }
+    }
+
+    pub(crate) fn set_user(&self, user: Credential<Value>) {
+        *self.user.lock().unwrap_or_else(PoisonError::into_inner) = user;
+    }
+
+    pub(crate) fn user(&self) -> Credential<Value> {
+        self.user.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn set_handshake(&self, response: Arc<HandshakeResponse>) {

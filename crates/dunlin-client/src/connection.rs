@@ -52,8 +52,14 @@ pub(crate) struct Connection {
     heartbeat_sent_at: Option<Instant>,
     /// Checks that wait for the answer to a heartbeat.
     checks: Vec<Check>,
-    /// Time of the next heartbeat for `checks`.
+    /// Set after a request has timed out in silence: the connection ends then, unless any byte arrives.
+    probe_deadline: Option<Instant>,
+    /// Time of the next heartbeat for `checks` or the probe.
     check_heartbeat_at: Instant,
+    /// When the last bytes arrived.
+    received_at: Instant,
+    /// Whether the client reconnects after this connection.
+    has_successor: bool,
     /// Calls of [`Client::flush`](crate::Client::flush) that wait for an empty output buffer.
     flushes: Vec<FlushReply>,
     /// The full queue that the next push waits for. Nothing is read from the connection until it has room.
@@ -84,6 +90,8 @@ pub(crate) struct End {
     /// Time of the next attempt if it does not depend on the client's [`Reconnect`](crate::Reconnect): the server sent the client away, or a
     /// check failed.
     pub(crate) reconnect_at: Option<Instant>,
+    /// Whether the server has asked the client to continue its session on another one.
+    pub(crate) is_moving: bool,
     /// The connection itself, if it still expects answers.
     pub(crate) unfinished: Option<Connection>,
     /// The session, if the next connection may continue it.
@@ -157,7 +165,10 @@ impl Connection {
             resumed: None,
             heartbeat_sent_at: None,
             checks: Vec::new(),
+            probe_deadline: None,
             check_heartbeat_at: began,
+            received_at: Instant::now(),
+            has_successor: false,
             flushes: Vec::new(),
             full_queue: None,
             input_end: None,
@@ -197,6 +208,7 @@ impl Connection {
         shared: &ClientShared,
         has_successor: bool,
     ) -> End {
+        self.has_successor = has_successor;
         let reason = loop {
             self.process(shared);
             if let Some(reason) = self.end.take() {
@@ -231,14 +243,16 @@ impl Connection {
                 () = passed(self.sent_away.map(|away| away.reconnect_at)), if has_successor => {
                     let Some(SentAway { within, reconnect_at }) = self.sent_away else { continue };
                     let reason = CloseReason::SentAway { within };
-                    return End { reason, reconnect_at: Some(reconnect_at), unfinished: Some(self), session: None };
+                    let (reconnect_at, unfinished) = (Some(reconnect_at), Some(self));
+                    return End { reason, reconnect_at, is_moving: false, unfinished, session: None };
                 }
             }
         };
         // Nothing waits for a full queue any more: pushes that do not fit are dropped and counted.
         self.handle_all_events(shared);
         // The caller of a failed check needs a connection at once, and another server waits for a client that was sent to it.
-        let urgent = (!self.checks.is_empty() || self.leaving.is_some()).then(Instant::now);
+        let is_moving = self.leaving.is_some();
+        let urgent = (self.next_check_deadline().is_some() || is_moving).then(Instant::now);
         let reconnect_at = self.sent_away.map(|away| away.reconnect_at).or(urgent);
         let is_kept = has_successor && reason.is_retryable() && self.sent_away.is_none();
         let session = if is_kept && self.protocol.has_session() {
@@ -247,7 +261,7 @@ impl Connection {
             self.close(&reason).await;
             None
         };
-        End { reason, reconnect_at, unfinished: None, session }
+        End { reason, reconnect_at, is_moving, unfinished: None, session }
     }
 
     /// Waits for the answers that are still expected after the server has sent the client away, while the next connection is already in use.

@@ -1,5 +1,6 @@
 //! Values for each connection: fixed, or obtained anew each time, as needed for tokens that expire.
 
+use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -32,9 +33,21 @@ impl<T: Clone> Credential<T> {
 
     /// The value for the next connection.
     pub(crate) async fn get(&self) -> Result<T, ConnectError> {
+        self.obtain().await.map_err(ConnectError::Credentials)
+    }
+
+    /// Same as [`get`](Self::get), with the error of the caller's function.
+    pub(crate) async fn obtain(&self) -> Result<T, BoxError> {
         match self {
             Self::Fixed(value) => Ok(value.clone()),
-            Self::Obtained(obtain) => obtain().await.map_err(ConnectError::Credentials),
+            Self::Obtained(obtain) => obtain().await,
         }
+    }
+}
+
+impl<T> fmt::Debug for Credential<T> {
+    // The value may be a secret.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credential").finish_non_exhaustive()
     }
 }

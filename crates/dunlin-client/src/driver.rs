@@ -21,6 +21,7 @@ use crate::command::{Command, CommandQueues, Request};
 use crate::connect::Connector;
 use crate::connection::{Connection, End};
 use crate::error::{ConnectError, NotifyError, RequestError};
+use crate::limits::{MOVE_DELAY_MAX, MOVE_TIME};
 use crate::reconnect::Reconnect;
 use crate::session::Session;
 use crate::state::{CloseReason, State};
@@ -39,6 +40,8 @@ struct Loss {
     reason: CloseReason,
     /// The earliest time for the next connection, if the server has set one.
     reconnect_at: Option<Instant>,
+    /// Until then the session is moving to another gate: failed attempts are expected, and do not count.
+    moving_until: Option<Instant>,
 }
 
 impl Driver {
@@ -74,7 +77,7 @@ impl Driver {
         let mut attempt = 0;
         loop {
             let began = Instant::now();
-            let End { reason, reconnect_at, unfinished, session: mut kept } =
+            let End { reason, reconnect_at, is_moving, unfinished, session: mut kept } =
                 connection.run(&mut self.queues, &self.shared, self.reconnect.is_some()).await;
             let Some(policy) = self.reconnect.filter(|_| self.is_retryable(&reason)) else { return reason };
             if policy.is_success(began.elapsed()) {
@@ -84,7 +87,9 @@ impl Driver {
             if let Some(connection) = unfinished {
                 tokio::spawn(connection.finish(Arc::clone(&self.shared)));
             }
-            let next = self.reconnect(policy, Loss { reason, reconnect_at }, &mut attempt, &mut kept).await;
+            let moving_until = (is_moving && kept.is_some()).then(|| Instant::now() + MOVE_TIME);
+            let loss = Loss { reason, reconnect_at, moving_until };
+            let next = self.reconnect(policy, loss, &mut attempt, &mut kept).await;
             if let Some(session) = kept {
                 session.abandon();
             }
@@ -118,13 +123,16 @@ impl Driver {
         attempt: &mut u32,
         kept: &mut Option<Session>,
     ) -> Result<Connection, CloseReason> {
-        let Loss { reason: mut lost, mut reconnect_at } = loss;
+        let Loss { reason: mut lost, mut reconnect_at, moving_until } = loss;
         let is_sent_away = matches!(lost, CloseReason::SentAway { .. });
         let keeps_commands = is_sent_away || kept.is_some();
         self.shared.has_kept_session.store(kept.is_some(), Ordering::Relaxed);
         let mut last_error: Option<ConnectError> = None;
         loop {
-            let Some(delay) = policy.delay(*attempt, fastrand::f64()) else {
+            let is_moving = moving_until.is_some_and(|until| Instant::now() < until);
+            let random = fastrand::f64();
+            let quick = is_moving.then(|| MOVE_DELAY_MAX.mul_f64(random));
+            let Some(delay) = quick.or_else(|| policy.delay(*attempt, random)) else {
                 return Err(match last_error {
                     Some(error) => CloseReason::from_connect(error, *attempt),
                     None => lost,
@@ -134,7 +142,8 @@ impl Driver {
             let delay =
                 delay + kept.as_mut().map_or(Duration::ZERO, |session| take(&mut session.retry_after));
             let delay = reconnect_at.take().map_or(delay, |at| at.saturating_duration_since(Instant::now()));
-            *attempt = attempt.saturating_add(1);
+            *attempt = attempt.saturating_add(u32::from(!is_moving || last_error.is_none()));
+            self.connector.user = self.shared.user();
             let reason = lost.clone();
             self.shared.state.send_replace(State::Reconnecting { reason, attempt: *attempt, delay });
             let (connector, CommandQueues { commands, checks }) = (&self.connector, &mut self.queues);

@@ -51,6 +51,7 @@ pub use client::Client;
 pub use error::{ConnectError, NotifyError, ProtocolFault, RequestError, ServerError};
 pub use push::{Push, Pushes};
 pub use reconnect::Reconnect;
+pub use renewal::RenewError;
 pub use state::{CloseReason, State, StateWatch};
 pub use stay::{Stay, StayEnd};
 pub use sync::{SyncError, Synced};

@@ -32,6 +32,15 @@ pub(crate) const CATCH_UP: Duration = Duration::from_millis(100);
 /// Interval between the heartbeats of a check. A gate may ignore a heartbeat that arrives within a second after its own.
 pub(crate) const CHECK_BEAT: Duration = Duration::from_millis(1100);
 
+/// Time in which a gate has to send any byte after a request has timed out in silence.
+pub(crate) const PROBE_TIME: Duration = Duration::from_secs(5);
+
+/// Time in which a balancer may send a moving client back to the stopping gate.
+pub(crate) const MOVE_TIME: Duration = Duration::from_secs(3);
+
+/// Longest delay before an attempt in that time.
+pub(crate) const MOVE_DELAY_MAX: Duration = Duration::from_millis(200);
+
 /// Checks of a connection that can wait for the server's answer at the same time. Further ones are queued.
 pub(crate) const CHECKS_MAX: usize = 16;
 

@@ -1,4 +1,5 @@
-//! Renews the login of a client before it expires, with fresh data from [`ClientBuilder::user_with`](crate::ClientBuilder::user_with).
+//! Renews the login of a client: when the program asks for it, and before it expires, with fresh data from
+//! [`ClientBuilder::user_with`](crate::ClientBuilder::user_with).
 
 use std::time::Duration;
 
@@ -6,12 +7,64 @@ use dunlin_wire::login::{REFRESH_ROUTE, parse_expiry};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::WeakClient;
+use crate::client::{Client, WeakClient};
 use crate::credentials::Credential;
 use crate::deadline::{deadline_after, passed};
+use crate::error::{BoxError, RequestError};
 use crate::limits::{RENEW_AHEAD, RENEW_PAUSE_MIN};
 use crate::push::Pushes;
 use crate::refusal::is_temporary;
+
+/// Why [`Client::renew_login`] failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RenewError {
+    /// The function of [`ClientBuilder::user_with`](crate::ClientBuilder::user_with) failed.
+    #[error("failed to obtain the credentials")]
+    Credentials(#[source] BoxError),
+    /// The request failed, for example because the server rejected the data.
+    #[error("failed to renew the login")]
+    Request(#[source] RequestError),
+}
+
+impl Client {
+    /// Renews the login now, for example after the user's rights have changed, and returns the validator's
+    /// data. Subscriptions with [`retry_denied`](crate::SubscribeOptions::retry_denied) then subscribe again.
+    ///
+    /// # Errors
+    ///
+    /// [`RenewError`] names the step that failed.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the login may be renewed without a retry of the subscriptions.
+    pub async fn renew_login(&self) -> Result<Value, RenewError> {
+        let source = self.shared().user();
+        let user = source.obtain().await.map_err(RenewError::Credentials)?;
+        self.renew_login_with(user).await.map_err(RenewError::Request)
+    }
+
+    /// Same as [`renew_login`](Self::renew_login), with this data. Once accepted, it replaces the fixed data
+    /// of [`ClientBuilder::user`](crate::ClientBuilder::user) for later connections.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`Client::request`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`renew_login`](Self::renew_login).
+    pub async fn renew_login_with(&self, user: Value) -> Result<Value, RequestError> {
+        let request = json!({ "user": user });
+        let response: Value = self.request(REFRESH_ROUTE, &request).await?;
+        let shared = self.shared();
+        if !shared.user().is_obtained() {
+            shared.set_user(Credential::Fixed(user));
+        }
+        shared.channels.retry_denied();
+        Ok(response)
+    }
+}
 
 /// The task that renews logins. It ends with the client.
 pub(crate) struct Renewal {

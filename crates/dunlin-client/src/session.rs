@@ -22,6 +22,7 @@ const IDENTIFIED_LEN_MIN: usize = 1024;
 pub(crate) struct PendingRequest {
     pub(crate) reply: Reply,
     pub(crate) timeout: Duration,
+    pub(crate) sent_at: Instant,
     pub(crate) place: Option<Arc<Place>>,
 }
 

@@ -8,9 +8,6 @@ namespace Dunlin
 {
     public partial class DunlinClient
     {
-        private const double CheckTimeoutMs = 5_000;
-        /// <summary>Heartbeat interval of a check. A gate may ignore a heartbeat within a second after its own.</summary>
-        private const double CheckHeartbeatMs = 1_100;
         /// <summary>Bytes beyond <see cref="ClientOptions.MaxBuffered"/> that the network may hold without an acknowledgement.</summary>
         private const long InTransitMax = 8 << 20;
 
@@ -21,8 +18,13 @@ namespace Dunlin
         private int _queuedLength;
         private RouteDictionary _routes = new(JsonValue.Missing);
 
+        internal event Action? LoginRenewed;
+
         /// <summary>Whether the client has no connection, but a session that may continue on the next one.</summary>
         private bool IsDetached => State is ClientState.Connecting or ClientState.Dropped && _session.CanResume;
+
+        /// <summary>Servers other than dunlin gates do not respond to heartbeats, and send no capabilities.</summary>
+        private bool CanCheck => State == ClientState.Connected && _away == null && Handshake["sys"]["caps"].Count > 0;
 
         private bool IsCongested =>
             _link?.Socket.BufferedLength > _options.MaxBuffered || _session.KeptLength > _options.MaxBuffered + InTransitMax;
@@ -42,7 +44,7 @@ namespace Dunlin
         /// <summary>Sends a request, and converts its answer with <paramref name="read"/>.</summary>
         /// <exception cref="DunlinException">The server answered with an error, there is no answer, or it cannot be converted.</exception>
         public Task<T> RequestAsync<T>(Request request, Func<JsonValue, T> read, TimeSpan? timeout = null, CancellationToken cancellationToken = default) =>
-            Await(request.Route, call => Send(request.Route, Serialize(request.Body), call), answer => read(JsonValue.Parse(answer)),
+            Await(request.Route, call => Send(request.Route, Serialize(request.Body), call), answer => read(JsonParser.ParseMessage(request.Route, answer)),
                 timeout, cancellationToken);
 
         /// <summary>Sends a request whose payload and answer are not JSON.</summary>
@@ -90,17 +92,16 @@ namespace Dunlin
             lock (SyncRoot)
             {
                 if (State == ClientState.Dropped && _away == null) Open();
-                // Servers other than dunlin gates do not answer heartbeats, and send no capabilities.
-                if (State != ClientState.Connected || _away != null || Handshake["sys"]["caps"].Count == 0) return Task.FromResult(false);
+                if (!CanCheck) return Task.FromResult(false);
                 var (link, result) = (_link, new TaskCompletionSource<bool>());
                 Scheduler.Alarm? repeat = null;
                 repeat = new(Scheduler, () =>
                 {
                     if (State == ClientState.Connected) _heartbeats.Send();
-                    repeat?.Set(CheckHeartbeatMs);
+                    repeat?.Set(Heartbeats.CheckHeartbeatMs);
                 });
                 repeat.SetOrFire(0);
-                _calls.Add(new PendingCall(Finish, timeout ?? TimeSpan.FromMilliseconds(CheckTimeoutMs), default) { SentOn = link });
+                _calls.Add(new PendingCall(Finish, timeout ?? TimeSpan.FromMilliseconds(Heartbeats.CheckTimeoutMs), default) { SentOn = link });
                 return result.Task;
 
                 void Finish(byte[] answer, Exception? error)
@@ -110,6 +111,28 @@ namespace Dunlin
                     if (isDead) Disconnect(new DunlinException(ErrorKind.Silent, "no answer from the server to a check"), 0);
                     result.SetResult(error == null);
                 }
+            }
+        }
+
+        /// <summary>
+        /// Renews the login now, for example after the user's rights have changed, and returns the validator's data.
+        /// Subscriptions with <see cref="SubscribeOptions.RetryDenied"/> then subscribe again.
+        /// </summary>
+        /// <param name="user">By default the data of the options. Once accepted, it replaces <see cref="ClientOptions.UserData"/>.</param>
+        /// <param name="cancellationToken">Cancels the task.</param>
+        /// <exception cref="DunlinException">The server rejected the data, or there is no response.</exception>
+        public async Task<JsonValue> RenewLoginAsync(JsonValue? user = null, CancellationToken cancellationToken = default)
+        {
+            user ??= _options.User == null ? _options.UserData : await _options.User(cancellationToken);
+            var request = new Request("$login.refresh", new JsonObject { ["user"] = user ?? JsonValue.Missing });
+            // The conversion runs within Update, so the subscriptions need no lock.
+            return await RequestAsync(request, Accept, null, cancellationToken);
+
+            JsonValue Accept(JsonValue response)
+            {
+                _options.UserData = user;
+                LoginRenewed?.Invoke();
+                return response;
             }
         }
 
@@ -245,8 +268,11 @@ namespace Dunlin
             }
         }
 
-        private void HandleCallEnded(PendingCall call)
+        private void HandleCallEnded(PendingCall call, Exception? error)
         {
+            // After a timeout without a received byte, the gate may be gone.
+            bool isSilent = error is DunlinException { Kind: ErrorKind.Timeout } && _heartbeats.ReceivedAt <= call.BeganAt;
+            if (isSilent && call.Id != PendingCall.PingId && _options.Reconnect && CanCheck) _heartbeats.Probe();
             if (call.SentOn != null) CloseIfAnswered(call.SentOn);
             else _queued.RemoveAll(message => message.Call == call);
         }

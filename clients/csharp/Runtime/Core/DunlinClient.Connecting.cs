@@ -9,6 +9,9 @@ namespace Dunlin
         /// <summary>Upper bounds for the delays that a stopping server and a refused login may ask for.</summary>
         private const double AwayMaxMs = 60_000;
         private const double RetryAfterMaxSeconds = 600;
+        /// <summary>Time in which a balancer may send a moving client back to the stopping gate, and the longest retry delay.</summary>
+        private const double MoveMs = 3_000;
+        private const double MoveDelayMaxMs = 200;
 
         private readonly Scheduler.Alarm _retry;
         private readonly Scheduler.Alarm _connectDeadline;
@@ -20,6 +23,8 @@ namespace Dunlin
         private (DunlinException Error, double ReconnectAt)? _away;
         /// <summary>The reason with which <see cref="_leave"/> ends the connection.</summary>
         private DunlinException? _leaveReason;
+        /// <summary>Until this time the session is moving to another gate: failed attempts are expected, and do not count.</summary>
+        private double? _movingUntil;
         private double _connectedAt;
         private double? _lostAt;
         private int _failures;
@@ -72,7 +77,7 @@ namespace Dunlin
             var resume = _session.Begin(sys["resume"], id => _calls.Find(id) != null);
             bool isSame = resume is { Outcome: not ResumeOutcome.New };
             _connectDeadline.Clear();
-            _away = null;
+            (_away, _movingUntil) = (null, null);
             ContinueCalls(link, isSame);
             Handshake = isSame && !answer["user"].HasValue ? new JsonObject { ["user"] = Handshake["user"] }.With(answer) : answer;
             _routes = link.Routes = new RouteDictionary(sys["dict"]);
@@ -140,7 +145,11 @@ namespace Dunlin
             _leaveReason = new DunlinException(ErrorKind.Away, kick["reason"].Text ?? "the server shuts down", kick);
             if (_options.Reconnect) _leave.Set(delay);
             // If another gate continues the session, the client uses this one until it leaves.
-            if (kick["resume"].DeepEquals(true) && _session.CanResume) return;
+            if (kick["resume"].DeepEquals(true) && _session.CanResume)
+            {
+                _movingUntil = _heartbeats.ReceivedAt + delay + MoveMs;
+                return;
+            }
             _session.End("stopped");
             _away = (_leaveReason, _heartbeats.ReceivedAt + delay);
             CloseIfAnswered(link);
@@ -186,8 +195,10 @@ namespace Dunlin
             ReleaseLink(error);
             if (wasConnected && now - _connectedAt >= _options.ReconnectMinUptime.TotalMilliseconds) _failures = 0;
             if (wasConnected) _lostAt = now;
-            bool isFinal = error.IsFinal || !_options.Reconnect || _failures >= _options.ReconnectAttempts;
-            TimeSpan? retryIn = isFinal ? null : PlanRetry(error, delay);
+            bool isMoving = now < _movingUntil && !error.IsFinal;
+            bool isFinal = error.IsFinal || !_options.Reconnect || (!isMoving && _failures >= _options.ReconnectAttempts);
+            TimeSpan? retryIn = isFinal ? null : PlanRetry(error, delay, isMoving);
+            if (wasConnected || !isMoving) _failures++;
             // Queued requests wait for the next connection, and others may still be answered on a draining link.
             _calls.Drop(error, call => isFinal || (!_session.CanResume && call.SentOn is { DrainReason: null }));
             if (isFinal) ReleaseAll();
@@ -197,16 +208,16 @@ namespace Dunlin
             if (Reason != error || error.Kind == ErrorKind.Closed) return;
             if (error.Kind == ErrorKind.Kicked) _kicked.Raise(error);
             else if (wasConnected) _dropped.Raise(change);
-            else RaiseError(error);
+            else if (!isMoving) RaiseError(error);
         }
 
-        private TimeSpan PlanRetry(DunlinException error, double? delay)
+        private TimeSpan PlanRetry(DunlinException error, double? delay, bool isMoving)
         {
             if (_away is var (reason, reconnectAt) && reason == error) delay = Math.Max(0, reconnectAt - Scheduler.Now);
             double asked = error.Kind == ErrorKind.Refused ? error.Details["user"]["retry_after_s"].NumberOr(0) : 0;
-            delay ??= (Math.Clamp(asked, 0, RetryAfterMaxSeconds) * 1000)
-                + Scheduler.Backoff(_failures, _options.ReconnectMinDelay.TotalMilliseconds, _options.ReconnectMaxDelay.TotalMilliseconds);
-            _failures++;
+            delay ??= (Math.Clamp(asked, 0, RetryAfterMaxSeconds) * 1000) + (isMoving
+                ? Scheduler.RandomUpTo(MoveDelayMaxMs)
+                : Scheduler.Backoff(_failures, _options.ReconnectMinDelay.TotalMilliseconds, _options.ReconnectMaxDelay.TotalMilliseconds));
             _retry.Set(delay.Value);
             return TimeSpan.FromMilliseconds(delay.Value);
         }

@@ -90,7 +90,7 @@ namespace Dunlin
             var value = JsonValue.Missing;
             try
             {
-                if (isOwn || (hasListeners && listeners.Json.Entries.Length > 0)) value = JsonValue.Parse(body);
+                if (isOwn || (hasListeners && listeners.Json.Entries.Length > 0)) value = JsonParser.ParseMessage(route, body);
             }
             catch (FormatException cause)
             {

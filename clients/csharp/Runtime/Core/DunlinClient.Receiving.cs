@@ -52,7 +52,7 @@ namespace Dunlin
                 int length = link.Fill();
                 if (length == 0) return state == SocketState.Closed ? link.DescribeEnd(State == ClientState.Connected) : null;
                 total += length;
-                if (link == _link) _heartbeats.ReceivedAt = Scheduler.Now;
+                if (link == _link) _heartbeats.HandleBytes();
                 while (!link.IsClosed && Packet.TryRead(link.Input, _options.ReceiveLimit, out var packet))
                 {
                     if (link == _link) HandlePacket(link, packet);

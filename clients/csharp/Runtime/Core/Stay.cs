@@ -142,7 +142,7 @@ namespace Dunlin
             var answer = JsonValue.Missing;
             try
             {
-                answer = JsonValue.Parse(bytes);
+                answer = JsonParser.ParseMessage(_request.Route, bytes);
             }
             catch (FormatException cause)
             {

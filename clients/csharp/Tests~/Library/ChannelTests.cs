@@ -41,6 +41,18 @@ namespace Dunlin.Tests
             Assert.Logged("eve 7 0, application 00ff", log);
         }
 
+        public static void A_body_that_cannot_be_parsed_becomes_the_notice_of_an_oversized_item()
+        {
+            var (gate, log) = (new FakeGate(), new List<string>());
+            using var client = gate.Connect();
+            client.Subscribe("chat:pond").On(ChannelItem.TooLarge, item => log.Add($"{item.Body["event"].AsString()} {item.Body["length"]}"));
+            gate.Answer(Subscribed);
+            string deep = new string('[', 8_000) + "'},'" + new string(']', 8_000);
+            gate.Push("$channel.item", "{'channel':'chat:pond','position':'2-20','body':" + deep + ",'event':'onDeep'}");
+            gate.Push("$channel.item", "{'channel':'chat:pond','position':'3-30','event':'onHuge','body':1e999}");
+            Assert.Logged("onDeep 16004, onHuge 5", log);
+        }
+
         public static void A_name_needs_a_namespace_and_a_key()
         {
             using var client = new FakeGate().Connect();

@@ -27,6 +27,8 @@ pub(crate) struct Channels(Mutex<Option<HashMap<String, Vec<Arc<Place>>>>>);
 pub(crate) struct Inbox {
     /// Notified when the queue may have grown.
     pub(super) filled: Notify,
+    /// Whether a denial waits for a renewal of the login.
+    pub(super) retries_denied: bool,
     state: Mutex<InboxState>,
 }
 
@@ -59,6 +61,17 @@ impl Channels {
         let Some(places) = channels.get_mut(name) else { return false };
         places.retain(|place| place.end().is_none());
         !places.is_empty() || channels.remove(name).is_none()
+    }
+
+    /// The login was renewed. This also repeats a running call, which the previous login may still fail.
+    pub(crate) fn retry_denied(&self) {
+        let places: Vec<Arc<Place>> =
+            self.lock().iter().flat_map(HashMap::values).flatten().cloned().collect();
+        for place in places {
+            if place.inbox().is_some_and(|inbox| inbox.retries_denied) && place.entry().is_none() {
+                place.repeat();
+            }
+        }
     }
 
     /// Whether pushes of this route are for channels only. A channel still sends some after its handle was dropped.
@@ -113,11 +126,11 @@ impl Channels {
 
 impl Inbox {
     pub(super) fn new(key: &str, options: SubscribeOptions, queue_len_max: usize) -> Self {
-        let SubscribeOptions { last, since, data } = options;
+        let SubscribeOptions { last, since, data, retries_denied } = options;
         let request = json!({ "key": key, "last": last, "data": data, "pages": true });
         let state =
             InboxState { cursor: Cursor::new(since, queue_len_max), error: None, info: None, request };
-        Self { filled: Notify::new(), state: Mutex::new(state) }
+        Self { filled: Notify::new(), retries_denied, state: Mutex::new(state) }
     }
 
     /// The payload of the next `subscribe`.

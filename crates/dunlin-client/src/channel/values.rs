@@ -144,7 +144,7 @@ impl ChannelItem {
     ///
     /// # Errors
     ///
-    /// If the body is not JSON, or does not have the shape of `T`.
+    /// If the body is not JSON, has 128 or more levels, or does not have the shape of `T`.
     pub fn json<T: DeserializeOwned>(&self) -> serde_json::Result<T> {
         dunlin_wire::sync::from_json(&self.body)
     }
@@ -240,7 +240,7 @@ impl<'de> Deserialize<'de> for ChannelPosition {
     }
 }
 
-/// A client can send an item with any event, so only one without a sender counts.
+/// Older nodes let clients send this event, so only an item without a sender counts.
 fn is_of_erasure(item: &ChannelItem) -> bool {
     item.from.is_none() && item.event == ERASED_EVENT
 }

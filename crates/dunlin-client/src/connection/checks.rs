@@ -7,17 +7,33 @@ use tokio::time::Instant;
 use super::Connection;
 use crate::client_shared::ClientShared;
 use crate::command::Check;
-use crate::limits::CHECK_BEAT;
+use crate::limits::{CHECK_BEAT, PROBE_TIME};
 use crate::state::CloseReason;
 
 impl Connection {
-    /// Sends a heartbeat if the server answers heartbeats. Only dunlin gates are known to do that; they send capabilities in their handshake.
     pub(super) fn handle_check(&mut self, check: Check) {
-        let answers_heartbeats = self.handshake.sys.as_ref().is_some_and(|sys| !sys.caps.is_empty());
-        if answers_heartbeats && self.sent_away.is_none() {
+        if self.can_check() {
             self.checks.push(check);
             self.send_check_heartbeat();
         }
+    }
+
+    /// A request has timed out without a received byte, so the gate may be gone.
+    pub(super) fn begin_probe(&mut self) {
+        if self.has_successor && self.probe_deadline.is_none() && self.can_check() {
+            self.probe_deadline = Some(Instant::now() + PROBE_TIME);
+            self.send_check_heartbeat();
+        }
+    }
+
+    /// Only dunlin gates are known to respond to heartbeats. They send capabilities in their handshake.
+    fn can_check(&self) -> bool {
+        self.sent_away.is_none() && self.handshake.sys.as_ref().is_some_and(|sys| !sys.caps.is_empty())
+    }
+
+    /// The first deadline of the checks and the probe.
+    fn first_deadline(&self) -> Option<Instant> {
+        self.checks.iter().map(|check| check.deadline).chain(self.probe_deadline).min()
     }
 
     fn send_check_heartbeat(&mut self) {
@@ -27,12 +43,16 @@ impl Connection {
 
     /// Time of the next heartbeat for a check, or of the first check's deadline.
     pub(super) fn next_check_deadline(&self) -> Option<Instant> {
-        self.checks.iter().map(|check| check.deadline.min(self.check_heartbeat_at)).min()
+        self.first_deadline().map(|deadline| deadline.min(self.check_heartbeat_at))
     }
 
     /// Ends the connection if a check has expired, and sends another heartbeat otherwise.
     pub(super) fn handle_unanswered_checks(&mut self) {
-        let Some(deadline) = self.checks.iter().map(|check| check.deadline).min() else { return };
+        if self.full_queue.is_some() {
+            // The client is not reading, so silence says nothing about the gate.
+            self.probe_deadline = None;
+        }
+        let Some(deadline) = self.first_deadline() else { return };
         if deadline <= Instant::now() {
             let silent = self.heartbeat_sent_at.map_or(Duration::ZERO, |sent_at| sent_at.elapsed());
             self.end_with(CloseReason::Silent { silent });

@@ -56,6 +56,9 @@ impl Connection {
                 self.reply(id, |_| result);
             }
             ClientEvent::TimedOut { id } => {
+                if self.pending.get(&id).is_some_and(|request| self.received_at <= request.sent_at) {
+                    self.begin_probe();
+                }
                 self.reply(id, |&PendingRequest { timeout, .. }| Err(RequestError::TimedOut { timeout }));
             }
             ClientEvent::Push { route, payload } if shared.mirrors.takes(&route) => {
@@ -95,6 +98,7 @@ impl Connection {
                 self.input_end = Some(CloseReason::ByServer { code: None, reason: String::new() });
             }
             Ok(LinkEvent::Received) => {
+                (self.received_at, self.probe_deadline) = (Instant::now(), None);
                 let now = self.now();
                 self.input_end = end_of_input(self.link.feed(&mut self.protocol, now));
             }

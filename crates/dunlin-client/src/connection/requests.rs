@@ -82,7 +82,7 @@ impl Connection {
         }
         match sent {
             Ok(id) => {
-                self.pending.insert(id, PendingRequest { reply, timeout, place });
+                self.pending.insert(id, PendingRequest { reply, timeout, sent_at: Instant::now(), place });
             }
             // Fails if the caller has cancelled the request.
             Err(error) => {

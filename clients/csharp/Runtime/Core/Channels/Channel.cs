@@ -42,6 +42,11 @@ namespace Dunlin
             {
                 _seat = ChannelSeat.Take(client, name);
                 var hooks = new StayOptions<JsonValue> { IgnoresRooms = true, Entering = HandleEntering, Failed = HandleFailure };
+                if (options?.RetryDenied == true)
+                {
+                    hooks.Failed = (error, isRetried) => HandleFailure(error, isRetried || error.Code is 401 or 403);
+                    client.LoginRenewed += HandleRenewal;
+                }
                 Owned.Add(_stay = client.Stay(_seat.RequestOf("subscribe", _ask), static answer => answer, HandleAnswer, hooks));
                 Owned.Add(client.On("$channel.item", push => HandlePush(push, isPassing: false)));
                 Owned.Add(client.On("$channel.event", push => HandlePush(push, isPassing: true)));
@@ -169,9 +174,21 @@ namespace Dunlin
             UpdateStatus(Status.Error);
         }
 
-        /// <summary>Adds the listener of a generated event.</summary>
-        protected void AddListener<T>(string name, Action<T> listener, Func<JsonValue, T> read) =>
-            _items.Add(Only(name, isFromClient: false, item => Client.Deliver(name, item.Body, read, listener)), (name, (Delegate)listener));
+        /// <summary>Adds the listener of a generated event. <see cref="DunlinClient.Error"/> reports an item that it cannot get.</summary>
+        protected void AddListener<T>(string name, Action<T> listener, Func<JsonValue, T> read)
+        {
+            _items.Add(Handle, (name, (Delegate)listener));
+
+            void Handle(ChannelItem item)
+            {
+                if (item.From != null) return;
+                if (item.Event == name) Client.Deliver(name, item.Body, read, listener);
+                else if (item.Event == ChannelItem.TooLarge && item.Body["event"].IsText(name))
+                {
+                    Client.RaiseError(new DunlinException(ErrorKind.TooLong, $"an item {name} of {Name} is too large", item.Body));
+                }
+            }
+        }
 
         /// <summary>Removes the listener of a generated event.</summary>
         protected void RemoveListener(string name, Delegate listener) => _items.Remove((name, listener));
@@ -180,6 +197,7 @@ namespace Dunlin
         {
             // Also after a removal or a refusal: a `subscribe` may be on its way, or an earlier one may still count.
             _seat.Release();
+            Client.LoginRenewed -= HandleRenewal;
             _presence?.End(Status.Reason ?? EndReasons.Left, Status.Error);
             _items.Clear();
             _erased.Clear();
@@ -229,6 +247,12 @@ namespace Dunlin
                     started.TrySetResult(CallAsync(method, fields, read, token));
                 }
             }
+        }
+
+        /// <summary>This also repeats a running request, which the previous login may still fail.</summary>
+        private void HandleRenewal()
+        {
+            if (!IsCurrent) _stay.Repeat();
         }
 
         private void HandleLoss(JsonValue push)

@@ -18,11 +18,23 @@ namespace Dunlin
 
         /// <summary>Data for the permission check, sent with each subscription.</summary>
         public JsonValue? Data { get; set; }
+
+        /// <summary>
+        /// Whether the handle outlasts the codes 401 and 403. It reports them in its status, and subscribes again after
+        /// <see cref="DunlinClient.RenewLoginAsync"/> and with each new session.
+        /// </summary>
+        public bool RetryDenied { get; set; }
     }
 
     /// <summary>One item of a channel.</summary>
     public sealed class ChannelItem
     {
+        /// <summary>
+        /// The event of an item that replaces one which was too large, or nested too deeply. Its body has the original
+        /// <c>event</c>, and the <c>length</c> in bytes.
+        /// </summary>
+        public const string TooLarge = "$too_large";
+
         /// <exception cref="FormatException">A field has another type.</exception>
         internal ChannelItem(JsonValue wire, bool isPassing = false)
         {
@@ -71,8 +83,8 @@ namespace Dunlin
         public bool IsAll { get; }
 
         /// <summary>
-        /// Whether this is a notice, or an erased item, which has no body. A client can send an item with any event,
-        /// so only one without a sender counts.
+        /// Whether this is a notice, or an erased item, which has no body. Older nodes let clients send this event,
+        /// so only an item without a sender counts.
         /// </summary>
         internal static bool Concerns(JsonValue wire) => wire["event"].IsText("$erased") && !wire["from"].HasValue;
     }

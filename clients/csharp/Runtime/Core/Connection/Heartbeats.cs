@@ -5,24 +5,32 @@ namespace Dunlin
 {
     internal sealed class Heartbeats
     {
+        public const double CheckTimeoutMs = 5_000;
+        /// <summary>Heartbeat interval of a check. A gate may ignore a heartbeat within a second after its own.</summary>
+        public const double CheckHeartbeatMs = 1_100;
+
         private readonly Scheduler _scheduler;
         private readonly Action _send;
-        private readonly Action<DunlinException> _silent;
+        private readonly Action<DunlinException, double?> _silent;
         private readonly Scheduler.Alarm _next;
         private readonly Scheduler.Alarm _silence;
+        private readonly Scheduler.Alarm _probe;
+        /// <summary>Time that the probe has left when its alarm fires.</summary>
+        private double _probeLeft;
         private double _period;
         /// <summary>When the first unanswered heartbeat was sent.</summary>
         private double? _askedAt;
 
-        public Heartbeats(Scheduler scheduler, Action send, Action<DunlinException> silent)
+        public Heartbeats(Scheduler scheduler, Action send, Action<DunlinException, double?> silent)
         {
             (_scheduler, _send, _silent) = (scheduler, send, silent);
             _next = new(scheduler, Beat);
             _silence = new(scheduler, CheckSilence);
+            _probe = new(scheduler, ContinueProbe);
         }
 
         /// <summary>When the last bytes arrived.</summary>
-        public double ReceivedAt { get; set; }
+        public double ReceivedAt { get; private set; }
 
         /// <summary>When the last packet was sent.</summary>
         public double SentAt { get; set; }
@@ -41,7 +49,22 @@ namespace Dunlin
         {
             _next.Clear();
             _silence.Clear();
+            _probe.Clear();
             _askedAt = null;
+        }
+
+        public void HandleBytes()
+        {
+            ReceivedAt = _scheduler.Now;
+            _probe.Clear();
+        }
+
+        /// <summary>Sends heartbeats until any byte arrives, and reports silence if none does.</summary>
+        public void Probe()
+        {
+            if (_probe.IsSet) return;
+            _probeLeft = CheckTimeoutMs;
+            ContinueProbe();
         }
 
         public void Send()
@@ -69,6 +92,18 @@ namespace Dunlin
             return false;
         }
 
+        private void ContinueProbe()
+        {
+            if (_probeLeft <= 0)
+            {
+                _silent(new DunlinException(ErrorKind.Silent, "no data from the server after a timeout"), 0);
+                return;
+            }
+            _probe.SetDeadline(Math.Min(_probeLeft, CheckHeartbeatMs));
+            _probeLeft -= CheckHeartbeatMs;
+            Send();
+        }
+
         private void Beat()
         {
             Send();
@@ -79,7 +114,7 @@ namespace Dunlin
         {
             double timeout = 2 * _period, left = timeout - (_scheduler.Now - ReceivedAt);
             if (left > 0) _silence.SetDeadline(Math.Ceiling(left));
-            else _silent(new DunlinException(ErrorKind.Silent, $"no data from the server for {timeout:0} ms"));
+            else _silent(new DunlinException(ErrorKind.Silent, $"no data from the server for {timeout:0} ms"), null);
         }
     }
 }

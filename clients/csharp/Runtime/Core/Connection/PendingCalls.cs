@@ -29,6 +29,8 @@ namespace Dunlin
         /// <summary><c>null</c> while the request waits for the next connection.</summary>
         public Link? SentOn { get; set; }
 
+        public double BeganAt { get; set; }
+
         public Scheduler.Alarm? Deadline { get; set; }
 
         public CancellationTokenRegistration Registration { get; set; }
@@ -38,14 +40,14 @@ namespace Dunlin
     {
         private readonly List<PendingCall> _calls = new();
         private readonly Scheduler _scheduler;
-        private readonly Action<PendingCall> _ended;
+        private readonly Action<PendingCall, Exception?> _ended;
         private readonly Action _cancelled;
         private int _lastId;
 
         /// <param name="scheduler">Runs the timeouts and the callbacks.</param>
         /// <param name="ended">Runs at once when a call has ended.</param>
         /// <param name="cancelled">Runs when a token is cancelled, on any thread.</param>
-        public PendingCalls(Scheduler scheduler, Action<PendingCall> ended, Action cancelled) =>
+        public PendingCalls(Scheduler scheduler, Action<PendingCall, Exception?> ended, Action cancelled) =>
             (_scheduler, _ended, _cancelled) = (scheduler, ended, cancelled);
 
         public int Count => _calls.Count;
@@ -71,6 +73,7 @@ namespace Dunlin
         public void Add(PendingCall call)
         {
             _calls.Add(call);
+            call.BeganAt = _scheduler.Now;
             double timeout = call.Timeout.TotalMilliseconds;
             call.Deadline = new(_scheduler, () => Fail(call, new DunlinException(ErrorKind.Timeout, $"no answer within {timeout:0} ms")));
             call.Deadline.SetDeadline(timeout);
@@ -109,7 +112,7 @@ namespace Dunlin
             // Another thread may have cancelled the call since the last update.
             var result = call.Token.IsCancellationRequested ? new OperationCanceledException(call.Token) : error;
             _scheduler.Defer(() => call.Done(answer, result));
-            _ended(call);
+            _ended(call, error);
         }
     }
 }

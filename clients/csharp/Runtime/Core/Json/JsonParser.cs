@@ -11,19 +11,32 @@ namespace Dunlin
         public const int DepthMax = 128;
 
         private readonly ReadOnlySpan<byte> _bytes;
+        /// <summary>The depth of the objects that are items of a channel; 0 if there are none.</summary>
+        private int _itemDepth;
         private int _offset;
 
-        private JsonParser(ReadOnlySpan<byte> bytes)
+        private JsonParser(ReadOnlySpan<byte> bytes, int itemDepth)
         {
             _bytes = bytes;
+            _itemDepth = itemDepth;
             _offset = 0;
         }
 
         private readonly int Next => _offset < _bytes.Length ? _bytes[_offset] : -1;
 
-        public static JsonValue Parse(ReadOnlySpan<byte> bytes)
+        /// <summary>
+        /// Parses the payload of a push or response. The server passes the bodies of a channel's items on unparsed, so an
+        /// item whose body exceeds a limit of this parser becomes the notice <c>$too_large</c>, and the others still arrive.
+        /// </summary>
+        public static JsonValue ParseMessage(string route, ReadOnlySpan<byte> bytes)
         {
-            var parser = new JsonParser(bytes);
+            int itemDepth = route is "$channel.item" or "$channel.event" ? 1 : route.StartsWith("$channel:", StringComparison.Ordinal) ? 3 : 0;
+            return bytes.IsEmpty ? JsonValue.Missing : Parse(bytes, itemDepth);
+        }
+
+        public static JsonValue Parse(ReadOnlySpan<byte> bytes, int itemDepth = 0)
+        {
+            var parser = new JsonParser(bytes, itemDepth);
             var value = parser.ReadValue(0);
             parser.SkipSpace();
             return parser.Next < 0 ? value : throw parser.Malformed("data after the value");
@@ -49,15 +62,54 @@ namespace Dunlin
         {
             var json = new JsonObject();
             if (TakeToken('}')) return json;
+            int skipped = 0;
             do
             {
                 string key = ReadString();
                 Expect(':');
-                json[key] = ReadValue(depth);
+                json[key] = depth == _itemDepth && key == "body" ? ReadBody(out skipped) : ReadValue(depth);
             }
             while (TakeToken(','));
             Expect('}');
+            if (skipped == 0) return json;
+            json["body"] = new JsonObject { ["event"] = json["event"], ["length"] = skipped };
+            json["event"] = ChannelItem.TooLarge;
             return json;
+        }
+
+        /// <summary>Reads the body of an item, or skips it and reports its length.</summary>
+        private JsonValue ReadBody(out int skipped)
+        {
+            int start = _offset, itemDepth = _itemDepth;
+            (skipped, _itemDepth) = (0, 0);
+            try
+            {
+                return ReadValue(0);
+            }
+            catch (FormatException)
+            {
+                _offset = start;
+                SkipValue();
+                skipped = _offset - start;
+                if (skipped == 0) throw;
+                return JsonValue.Null;
+            }
+            finally
+            {
+                _itemDepth = itemDepth;
+            }
+        }
+
+        /// <summary>Skips the value of a field without recursion.</summary>
+        private void SkipValue()
+        {
+            for (int open = 0; open > 0 || Next is not (',' or '}');)
+            {
+                if (Next < 0) throw Malformed("an unterminated value");
+                open += Next is '{' or '[' ? 1 : Next is '}' or ']' ? -1 : 0;
+                if (Next == '"') _ = ReadString();
+                else _offset++;
+            }
         }
 
         private JsonArray ReadArray(int depth)

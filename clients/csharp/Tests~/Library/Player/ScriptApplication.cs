@@ -125,12 +125,17 @@ namespace Dunlin.Tests
                 case "presence": return ReportValues(((Channel)handle!).Presence(), report);
                 case "subscribe":
                     var options = new SubscribeOptions { Since = step["position"].Text, Last = step["last"].HasValue ? step["last"].AsInt32() : null };
+                    options.RetryDenied = step["retry_denied"].HasValue;
                     return ReportItems(Client.Subscribe(step["channel"].AsString(), options), report);
                 case "notify":
                     if (!Client.Notify(route, body)) report("failure", new() { ["reason"] = "unsent" });
                     break;
                 case "send":
                     _ = ReportOutcomeAsync(((Channel)handle!).SendAsync(step["name"].AsString(), body), position => report("answer", new() { ["body"] = position }), report);
+                    break;
+                case "renew":
+                    var renewal = Client.RenewLoginAsync(step["user"].HasValue ? step["user"] : null);
+                    _ = ReportOutcomeAsync(renewal, answer => report("answer", new() { ["body"] = answer }), report);
                     break;
                 case "pass": _ = ((Channel)handle!).PassAsync(step["name"].AsString(), body); break;
                 case "set_info": ((Channel)handle!).SetInfo(step["body"]); break;

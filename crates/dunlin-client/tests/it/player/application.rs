@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use dunlin_client::{
-    Client, ClientBuilder, CloseReason, ConnectError, Reconnect, RequestError, ServerError, State, StayEnd,
-    Synced,
+    Client, ClientBuilder, CloseReason, ConnectError, Reconnect, RenewError, RequestError, ServerError,
+    State, StayEnd, Synced,
 };
 use dunlin_wire::resume::ResumeOutcome;
 use serde::de::DeserializeOwned;
@@ -152,6 +152,16 @@ impl Call {
             "check" => {
                 let is_alive = client.check(millis(&step["timeout_ms"])).await;
                 reporter.report(json!({ "event": "checked", "alive": is_alive }));
+            }
+            "renew" => {
+                let outcome = match step.get("user") {
+                    Some(user) => client.renew_login_with(user.clone()).await,
+                    None => client.renew_login().await.map_err(|error| match error {
+                        RenewError::Request(error) => error,
+                        other => panic!("{other:?}"),
+                    }),
+                };
+                reporter.outcome("answer", outcome);
             }
             "stay" => self.stay(&client).await,
             "sync" => {

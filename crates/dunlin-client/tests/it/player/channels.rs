@@ -16,6 +16,9 @@ impl Call {
         if let Some(position) = self.step["position"].as_str() {
             options = options.since(position.parse().unwrap());
         }
+        if self.step["retry_denied"] == true {
+            options = options.retry_denied();
+        }
         let (mut channel, mut is_open) = (client.channel(text(&self.step["channel"]), options), true);
         loop {
             tokio::select! {
@@ -75,7 +78,7 @@ impl Call {
 
 fn observation(event: SubscriptionEvent) -> Value {
     let of_item = |event: &str, item: ChannelItem| {
-        let (position, body) = (item.position, item.json::<Value>().unwrap());
+        let (position, body) = (item.position, item.json::<Value>().ok());
         json!({ "event": event, "position": position, "name": item.event, "body": body, "from": item.from })
     };
     match event {
