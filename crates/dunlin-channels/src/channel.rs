@@ -285,7 +285,7 @@ impl Channel {
     async fn remove(&mut self, room: Room, Msg(ask): Msg<Remove>) -> Result<usize> {
         let Place { name, namespace, .. } = self.place()?;
         // A node of version 0.1.0 makes only this call.
-        namespace.host.removals.add(Removal::new(name, &ask.uid));
+        namespace.add_removal(Removal::new(name, &ask.uid));
         let mut sessions = room.members();
         sessions.retain(|session| {
             // A member may have subscribed as a guest, and logged in later.

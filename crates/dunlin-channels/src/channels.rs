@@ -272,7 +272,7 @@ impl Channels {
     }
 
     /// Ends the subscriptions of a user, whose clients get the push `$channel.removed`. Returns their number. Revoke the permission first, or the
-    /// user can subscribe again.
+    /// user can subscribe again. For tokens, see [`removal_lasts`](crate::ChannelRules::removal_lasts).
     ///
     /// # Errors
     ///

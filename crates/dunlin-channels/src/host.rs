@@ -11,14 +11,16 @@ use dunlin_files::chain;
 use metrics::{Counter, counter};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::channel::Channel;
 use crate::event::ChannelEvent;
 use crate::failures::Failures;
+use crate::held::{HeldRemovals, Span};
 use crate::history::Capacity;
+use crate::info::Info;
 use crate::limits::{
     BOOKMARK_TIME, DOUBT_CHECK, HISTORY_LEN_MAX, IDLE, OUTDATE_ATTEMPTS_MAX, PAGE_LEN_MAX,
     QUIET_CHANNELS_MAX, RECHECKS_MAX, STORE_TIMEOUT,
@@ -28,7 +30,7 @@ use crate::open::{OpenChannels, lock};
 use crate::patterns::claim;
 use crate::payloads::Outdate;
 use crate::refusal;
-use crate::removal::RecentRemovals;
+use crate::removal::{RecentRemovals, Removal};
 use crate::rules::{Basis, ChannelRules, Grant};
 use crate::stalls::Stalls;
 use crate::store::{ChannelLocked, HistoryStore, StoreFuture};
@@ -61,6 +63,7 @@ impl Namespaces {
 pub(crate) struct Host {
     pub(crate) open: OpenChannels,
     pub(crate) removals: RecentRemovals,
+    pub(crate) held: HeldRemovals,
     /// Locked before `open`.
     pub(crate) stalls: Mutex<Stalls>,
     /// Turns of the permissions that are checked again.
@@ -78,6 +81,7 @@ impl Host {
         Self {
             open,
             removals: RecentRemovals::default(),
+            held: HeldRemovals::default(),
             stalls: Mutex::default(),
             rechecks: Semaphore::new(RECHECKS_MAX),
             renewed: Mutex::default(),
@@ -159,15 +163,40 @@ impl Namespace {
     /// Decides whether a session may subscribe.
     pub(crate) async fn check(&self, session: &Session, key: &str, data: Value) -> Result<Grant> {
         if let Some(patterns) = &self.rules.patterns {
-            patterns.check(session, &self.channel(key))?;
+            patterns.check(session, &self.channel(key), self.rules.has_strict_patterns)?;
         }
         let mut grant = (self.rules.check)(session.clone(), key.to_owned(), data).await?;
+        if !self.rules.removal_lasts.is_zero() {
+            let channel = self.channel(key);
+            Box::pin(self.host.held.check(&self.host, session, &channel)).await?;
+        }
         if grant.info.is_none() && !self.rules.info_claims.is_empty() {
-            // A claim that the login lacks is `null`, so that the client cannot set it.
-            let field = |name: &String| (name.clone(), claim(session, name).unwrap_or_default());
-            grant.info = Some(self.rules.info_claims.iter().map(field).collect::<Map<_, _>>().into());
+            grant.info = Some(self.info_of_claims(session));
         }
         Ok(grant)
+    }
+
+    /// A claim that is missing or does not fit in an info is `null`, so that the client cannot set it.
+    fn info_of_claims(&self, session: &Session) -> Value {
+        let names = &self.rules.info_claims;
+        let mut info: Value = names.iter().map(|name| (name.clone(), Value::Null)).collect();
+        for name in names {
+            info[name] = claim(session, name).unwrap_or_default();
+            if Info::new(&info).is_err() {
+                info[name] = Value::Null;
+            }
+        }
+        info
+    }
+
+    /// Records a removal for the permission checks that are running, and for later ones if the rules say so.
+    pub(crate) fn add_removal(&self, removal: Removal) {
+        if !self.rules.removal_lasts.is_zero() {
+            let from_us = self.host.now_us();
+            let until_us = from_us.saturating_add(microseconds(self.rules.removal_lasts));
+            self.host.held.add(removal.clone(), Span { from_us, until_us }, from_us);
+        }
+        self.host.removals.add(removal);
     }
 
     /// Whether its channels are saved in the store of rooms.

@@ -18,6 +18,8 @@ use crate::refusal;
 
 /// Event of an erased item, and of the notice of an erasure.
 pub(crate) const ERASED: &str = "$erased";
+/// Event that replaces an item which was too large for `dunlin.enqueue`.
+pub(crate) const TOO_LARGE: &str = "$too_large";
 
 /// What is published to a channel.
 #[derive(Debug, Clone)]

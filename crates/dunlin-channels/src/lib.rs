@@ -44,6 +44,7 @@ mod erasure;
 mod event;
 mod failures;
 mod follower;
+mod held;
 mod history;
 mod host;
 mod info;
@@ -80,5 +81,5 @@ pub use self::removal::UnconfirmedRemovals;
 pub use self::rules::{ChannelRules, Grant};
 pub use self::setup::WithChannels;
 pub use self::store::{
-    Appended, Changes, ChannelLocked, Erased, HistoryStore, Order, StoreError, StoreFuture, StoredPage,
+    Appended, Backlog, Changes, ChannelLocked, Erased, HistoryStore, Order, StoreError, StoreFuture, StoredPage,
 };

@@ -65,6 +65,10 @@ pub(crate) const SAVE_EVERY: Duration = Duration::from_secs(5);
 pub(crate) const POSITION_DELAY: Duration = Duration::from_secs(5);
 /// Time for which a node remembers a removed user, whose permission may have been checked just before: more than a call may take by default.
 pub(crate) const REMOVAL_TIME: Duration = Duration::from_secs(60);
+/// Removals that a node keeps for `removal_lasts`: about 25 MiB. Expired ones are dropped at powers of two.
+pub(crate) const HELD_REMOVALS_MAX: usize = 1 << 17;
+/// Time after its start in which a node may not be known to all others, so that it can miss their removals.
+pub(crate) const JOIN_TIME: Duration = Duration::from_secs(5);
 /// Time after a failed read in which a channel does not ask the store again, so that its waiting calls fail together.
 pub(crate) const STORE_PAUSE: Duration = Duration::from_secs(1);
 /// Time without access to its items after which a channel is stalled: more than one call of the store may

@@ -18,6 +18,7 @@ pub struct PatternError {
 
 pub(crate) struct Patterns(Vec<Vec<Part>>);
 
+#[derive(PartialEq, Eq)]
 enum Part {
     Text(String),
     Uid,
@@ -37,12 +38,23 @@ impl Patterns {
     }
 
     /// Fails unless a pattern matches the name.
-    pub(crate) fn check(&self, session: &Session, name: &str) -> Result<()> {
-        if self.0.iter().any(|parts| is_match(parts, name, session)) {
+    pub(crate) fn check(&self, session: &Session, name: &str, is_strict: bool) -> Result<()> {
+        let is_valid = |part: &Part, value: &str| !is_strict || !self.has_separator(part, value);
+        if self.0.iter().any(|parts| is_match(parts, name, session, &is_valid)) {
             return Ok(());
         }
         session.uid().ok_or_else(refusal::no_user)?;
         Err(Error::forbidden("the login does not permit this channel"))
+    }
+
+    /// Whether a value contains a character that follows its part in any pattern.
+    fn has_separator(&self, part: &Part, value: &str) -> bool {
+        self.0.iter().flat_map(|parts| parts.windows(2)).any(|pair| match pair {
+            [before, Part::Text(text)] if before == part => {
+                text.chars().next().is_some_and(|separator| value.contains(separator))
+            }
+            _ => false,
+        })
     }
 }
 
@@ -80,10 +92,13 @@ fn parse(pattern: &str) -> Result<Vec<Part>, &'static str> {
     Ok(parts)
 }
 
-fn is_match(parts: &[Part], name: &str, session: &Session) -> bool {
+fn is_match(parts: &[Part], name: &str, session: &Session, is_valid: &dyn Fn(&Part, &str) -> bool) -> bool {
     let Some((part, later)) = parts.split_first() else { return name.is_empty() };
     let continues = |text: &str| {
-        !text.is_empty() && name.strip_prefix(text).is_some_and(|rest| is_match(later, rest, session))
+        !text.is_empty()
+            && name
+                .strip_prefix(text)
+                .is_some_and(|rest| is_valid(part, text) && is_match(later, rest, session, is_valid))
     };
     let value = match part {
         Part::Rest => return true,

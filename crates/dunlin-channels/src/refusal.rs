@@ -38,6 +38,10 @@ pub(crate) fn no_user() -> Error {
     Error::unauthenticated("log in first")
 }
 
+pub(crate) fn removed() -> Error {
+    refused(Error::FORBIDDEN, "the user was removed from this channel, and needs a newer token", "removed")
+}
+
 pub(crate) fn not_subscribed() -> Error {
     refused(Error::CONFLICT, "subscribe to the channel first", "not_in_room")
 }

@@ -98,7 +98,7 @@ impl Removal {
     async fn apply(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
         let (namespace, _) = split_name(&self.channel)?;
         let Some(namespace) = own.and_then(|own| own.0.get(namespace)) else { return Ok(0) };
-        namespace.host.removals.add(self.clone());
+        namespace.add_removal(self.clone());
         if namespace.host.open.room(&self.channel).is_none() {
             return Ok(0);
         }

@@ -39,6 +39,8 @@ pub struct ChannelRules {
     pub(crate) check: Check,
     pub(crate) basis: Basis,
     pub(crate) patterns: Option<Arc<Patterns>>,
+    pub(crate) has_strict_patterns: bool,
+    pub(crate) removal_lasts: Duration,
     pub(crate) recheck_every: Option<Duration>,
     pub(crate) rechecks_at_renewal: bool,
     pub(crate) info_claims: Vec<String>,
@@ -106,6 +108,8 @@ impl ChannelRules {
             check: Arc::new(move |session, key, data| Box::pin(check(session, key, data))),
             basis: Basis::Application,
             patterns: None,
+            has_strict_patterns: false,
+            removal_lasts: Duration::ZERO,
             recheck_every: None,
             rechecks_at_renewal: true,
             info_claims: Vec::new(),
@@ -176,6 +180,21 @@ impl ChannelRules {
         Self { basis: Basis::Entrance, stays_for_history: stays, ..self }
     }
 
+    /// A value of the login matches nothing if it contains a character that follows it in any pattern of
+    /// [`matching`](Self::matching). With `org:{claims.org_id}/*`, the ID `acme/hr` then cannot read channels
+    /// of `acme`.
+    pub const fn strict_patterns(mut self) -> Self {
+        self.has_strict_patterns = true;
+        self
+    }
+
+    /// For this long after a [removal](crate::Channels::remove), denies the channel to the user's logins unless
+    /// their claim `iat` is later than the removal. Set it to the lifetime of your tokens. Default: zero.
+    pub const fn removal_lasts(mut self, time: Duration) -> Self {
+        self.removal_lasts = time;
+        self
+    }
+
     /// Also checks the permission of each subscriber again in this interval, of at least a second.
     pub fn recheck_every(mut self, interval: Duration) -> Self {
         self.recheck_every = Some(interval.max(Duration::from_secs(1)));
@@ -189,7 +208,8 @@ impl ChannelRules {
         self
     }
 
-    /// Presence shows these claims of a user's login, unless its [`Grant`] has an info.
+    /// Presence shows these claims of a user's login, unless its [`Grant`] has an info. A claim that would
+    /// take the info over 1 KiB is shown as `null`.
     pub fn info_claims(mut self, names: &[&str]) -> Self {
         self.info_claims = names.iter().map(|name| (*name).to_owned()).collect();
         self

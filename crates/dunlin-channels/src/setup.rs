@@ -11,6 +11,7 @@ use crate::channel::{Channel, report_logout, report_renewal};
 use crate::erasure;
 use crate::event::ChannelEvent;
 use crate::follower::Follower;
+use crate::held::{self, Copier};
 use crate::host::{Hook, Host, Namespace, Namespaces};
 use crate::limits::{
     HISTORIES_LEN_MAX_DEFAULT, MAILBOX_LEN, OPENS_PER_SUBSCRIPTION, PRESENCE_EVERY, SAVE_EVERY,
@@ -84,6 +85,10 @@ impl Extension for Setup {
             app = app.rooms_as(&format!("{SERVICE_PREFIX}{name}"), Channel::default, move |rooms| {
                 options(rooms, &namespace)
             });
+        }
+        if namespaces.values().any(|namespace| !namespace.rules.removal_lasts.is_zero()) {
+            app = app.route_with(held::ROUTE, RouteOptions::default().internal(), held::list);
+            app = app.service(Copier::new(host.clone()));
         }
         if let Some(store) = namespaces.values().find_map(|namespace| namespace.store.clone()) {
             app = app.service(Follower::new(host, store));

@@ -20,7 +20,7 @@ use crate::refused::Refused;
 use crate::source::KeySource;
 
 /// The longest accepted token in bytes. Usual tokens have a few hundred bytes, or a few thousand with many claims.
-const TOKEN_LEN_MAX: usize = 16 * 1024;
+pub(crate) const TOKEN_LEN_MAX: usize = 16 * 1024;
 
 /// Authenticates clients with the tokens of an issuer.
 ///
@@ -136,7 +136,7 @@ impl JwtAuth {
         let token =
             token.and_then(Value::as_str).filter(|token| !token.is_empty()).ok_or(Refused::Missing)?;
         if token.len() > TOKEN_LEN_MAX {
-            return Err(Refused::Invalid);
+            return Err(Refused::TooLong);
         }
         let header = jsonwebtoken::decode_header(token).map_err(|error| Refused::of(&error))?;
         // Critical extensions must be supported (RFC 7515, 4.1.11), and this server supports none.

@@ -3,6 +3,8 @@
 use dunlin::Refusal;
 use jsonwebtoken::errors::{Error, ErrorKind};
 
+use crate::auth::TOKEN_LEN_MAX;
+
 /// Why a token is refused. The texts contain nothing of the token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -46,6 +48,9 @@ pub enum Refused {
     /// The text is not a token, or its signature is wrong.
     #[error("the token is invalid")]
     Invalid,
+    /// The token has more than 16 KiB.
+    #[error("the token is invalid: it exceeds the limit of {} bytes", TOKEN_LEN_MAX)]
+    TooLong,
 }
 
 impl Refused {

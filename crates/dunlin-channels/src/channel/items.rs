@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::{Channel, Place};
 use crate::entry::Entry;
 use crate::history::History;
-use crate::item::{Body, Item, Published};
+use crate::item::{Body, ERASED, Item, Published, TOO_LARGE};
 use crate::limits::{KEEP_AGE, PAGE_COUNT_MAX, POSITION_DELAY, STORE_PAUSE};
 use crate::open::lock;
 use crate::payloads::{At, Push, ReadHistory, SendItem};
@@ -64,6 +64,9 @@ impl Channel {
         // Without a user, members could not tell the item from one of the application.
         let from = subscription.uid.as_deref().filter(|uid| session.uid().as_deref() == Some(uid));
         let from = from.ok_or_else(refusal::no_user)?.to_owned();
+        if [ERASED, TOO_LARGE].contains(&&*ask.event) {
+            return Err(Error::bad_request(format!("the event `{}` is reserved for notices", ask.event)));
+        }
         let body = Body::Json(ask.body.unwrap_or_else(|| RawValue::NULL.to_owned()));
         Ok(Item { from: Some(from), ..Item::new(ask.event, body) })
     }

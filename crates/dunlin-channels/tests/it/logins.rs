@@ -7,8 +7,8 @@ use dunlin::{Admitted, App, Claims, Error, Node, Resume, Session};
 use dunlin_channels::{ChannelRules, Grant, WithChannels as _};
 use serde_json::{Value, json};
 
-use crate::cluster::three;
-use crate::support::{Member, channels, pause};
+use crate::cluster::{NAMES, three};
+use crate::support::{HOUR, Member, channels, pause};
 
 /// An application whose logins have the `claims` and `attributes` that their clients name.
 fn chat(rules: ChannelRules) -> App {
@@ -211,4 +211,83 @@ async fn a_check_that_fails_is_reported_with_its_channel_for_a_minute() {
     assert!(failures[0].channel == "chat:pond" && failures[0].cause.contains("2002 bytes"), "{failures:?}");
     pause(60.0).await;
     assert_eq!(channels(&node).failures(), []);
+}
+
+/// The error code of a subscription to `chat:pond` with these claims.
+async fn denial(node: &Arc<Node>, claims: Value) -> Option<u32> {
+    let ann = Member::connect(node, "ann", false).await;
+    renew(&ann, json!({ "claims": claims })).await;
+    ann.call("subscribe", json!({})).await.err()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_denies_older_tokens_on_all_nodes_even_after_a_deployment() {
+    let app = || chat(ChannelRules::users().removal_lasts(HOUR));
+    let (mut cluster, nodes) = three(app).await;
+    // More than a page, all of which sort before that of `chat:pond`.
+    for number in 0..1_001 {
+        channels(&nodes[0]).remove("chat:lake", &number.to_string()).await.unwrap();
+    }
+    channels(&nodes[0]).remove("chat:pond", "ann").await.unwrap();
+    for node in &nodes {
+        assert_eq!(denial(node, json!({"iat": 1})).await, Some(403));
+    }
+    cluster.start("d", app()).await.unwrap();
+    cluster.settle().await;
+    pause(1.0).await;
+    for name in NAMES {
+        cluster.stop(name).await;
+    }
+    cluster.settle().await;
+    let node = cluster.node("d");
+    assert_eq!(denial(node, json!({"iat": 1})).await, Some(403));
+    assert_eq!(denial(node, json!({"iat": 100_000_000_000_u64})).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_denies_a_login_without_iat_for_its_time_and_by_default_not_at_all() {
+    for (time, expected) in [(HOUR, Some(403)), (Duration::ZERO, None)] {
+        let node = chat(ChannelRules::users().removal_lasts(time)).local().await.unwrap();
+        channels(&node).remove("chat:pond", "ann").await.unwrap();
+        assert_eq!(denial(&node, json!({})).await, expected);
+        pause(3_660.0).await;
+        assert_eq!(denial(&node, json!({})).await, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_strict_patterns_a_value_with_its_separator_matches_nothing() {
+    let rules =
+        ChannelRules::matching(&["chat:{claims.org}", "chat:{claims.org}/*", "{claims.channels}"]).unwrap();
+    for (rules, expected) in [(rules.clone(), None), (rules.strict_patterns(), Some(403))] {
+        let node = chat(rules).local().await.unwrap();
+        let ann = Member::connect(&node, "ann", false).await;
+        renew(&ann, json!({"claims": {"org": ["acme/hr", "a-b"], "channels": ["chat:x/y"]}})).await;
+        for (key, expected) in
+            [("acme/hr", expected), ("acme/hr/1", expected), ("a-b/c/d", None), ("x/y", None)]
+        {
+            assert_eq!(ann.call("subscribe", json!({ "key": key })).await.err(), expected, "{key}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_that_does_not_fit_in_the_info_is_null() {
+    let node = chat(ChannelRules::users().presence().info_claims(&["name", "role"])).local().await.unwrap();
+    let ann = Member::connect(&node, "ann", false).await;
+    renew(&ann, json!({"claims": {"name": "x".repeat(2_000), "role": "boss"}})).await;
+    ann.call("subscribe", json!({})).await.unwrap();
+    let page = ann.call("members", json!({})).await.unwrap();
+    assert_eq!(page["members"]["ann"], json!({"name": null, "role": "boss"}));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_can_neither_send_nor_pass_a_notice() {
+    let node = chat(ChannelRules::users().may_send()).local().await.unwrap();
+    let ann = Member::subscribed(&node, "ann").await;
+    for method in ["send", "pass"] {
+        for (event, expected) in [("$erased", Some(400)), ("$too_large", Some(400)), ("$own", None)] {
+            assert_eq!(ann.call(method, json!({ "event": event })).await.err(), expected, "{method} {event}");
+        }
+    }
 }

@@ -12,6 +12,8 @@ use crate::pushes::{ERASED, Item};
 
 /// The event with which the application ends a stream.
 pub(super) const END: &str = "$end";
+/// The event that replaces an item which was too large.
+const TOO_LARGE: &str = "$too_large";
 
 /// An item as `$channel.item` has it.
 #[derive(Serialize)]
@@ -63,7 +65,8 @@ fn write_lines<'a>(start: &str, lines: impl Iterator<Item = &'a str>, out: &mut 
 /// The event of an item without its ID. It is empty for an item that the stream skips.
 pub(super) fn encode(channel: &str, item: &Item, is_passing: bool, has_envelope: bool) -> Vec<u8> {
     let (mut out, event) = (Vec::new(), item.event.as_deref().unwrap_or_default());
-    if has_envelope && (!event.starts_with('$') || event == ERASED) {
+    let is_shown = !event.starts_with('$') || (event == TOO_LARGE && item.from.is_none());
+    if has_envelope && (is_shown || (event == ERASED && item.from.is_none())) {
         let (body_base64, from) = (item.body_base64.as_deref(), item.from.as_deref());
         let body = item.body.as_deref().or(body_base64.is_none().then_some(RawValue::NULL));
         let envelope = Envelope {
@@ -76,7 +79,7 @@ pub(super) fn encode(channel: &str, item: &Item, is_passing: bool, has_envelope:
             passing: is_passing,
         };
         write_event("message", &serde_json::to_string(&envelope).unwrap_or_default(), &mut out);
-    } else if !event.starts_with('$') && item.from.is_none() {
+    } else if is_shown && item.from.is_none() {
         // A page may insert this text as HTML, so it is never that of a user.
         write_event(event, &item.text(), &mut out);
     }

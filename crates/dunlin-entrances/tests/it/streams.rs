@@ -82,6 +82,36 @@ async fn items_of_users_and_notices_of_erasures_come_only_in_envelopes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_notice_of_an_oversized_item_and_a_deep_item_arrive_with_and_without_envelopes() {
+    let app = app();
+    let node = app.local().await.unwrap();
+    let (mut plain, mut wrapped) =
+        (get(&node, "channel=news:a").await, get(&node, "channel=news:a&envelope=true").await);
+    pause(0.1).await;
+    publish(&node, "news:a", "$too_large", json!({"event": "onIssue"})).await;
+    let deep = ["[".repeat(8_000), "]".repeat(8_000)].concat();
+    let body = Body::Json(serde_json::from_str(&deep).unwrap());
+    channels(&node).publish_item("news:a", Item::new("onDeep", body)).await.unwrap();
+    let expected = [r#"$too_large={"event":"onIssue"}"#.to_owned(), format!("onDeep={deep}")];
+    assert_eq!(Source::of(&plain.text().await).shown(), expected);
+    let events = Source::of(&wrapped.text().await).events;
+    assert!(events[1].1.contains(r#""event":"$too_large""#) && events[2].1.contains(&deep), "{events:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_reader_cannot_return_with_its_old_token() {
+    let app = app().channels("staff", ChannelRules::users().removal_lasts(HOUR));
+    let node = app.local().await.unwrap();
+    let mut wire = get(&node, "channel=staff:a&token=ann").await;
+    assert!(wire.text().await.contains("$open"));
+    assert_eq!(channels(&node).remove("staff:a", "ann").await.unwrap(), 1);
+    for (query, status) in [("channel=staff:a&token=ann", "403"), ("channel=staff:a&token=bob", "200")] {
+        let text = get(&node, query).await.text().await;
+        assert!(text.starts_with(&format!("HTTP/1.1 {status}")), "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_body_and_no_name_forges_a_field() {
     let app = app();
     let node = app.local().await.unwrap();

@@ -77,7 +77,7 @@ async fn each_reason_to_refuse_a_token_has_its_own_message() {
         (format!("{head}."), "the token is invalid"),
         (format!("{good}x"), "the token is invalid"),
         ("no token".to_owned(), "the token is invalid"),
-        ("x".repeat(40_000), "the token is invalid"),
+        ("x".repeat(40_000), "the token is invalid: it exceeds the limit of 16384 bytes"),
         (String::new(), "log in first: there is no token"),
     ];
     for (token, words) in cases {

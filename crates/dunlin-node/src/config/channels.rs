@@ -36,6 +36,12 @@ pub struct ChannelSection {
     /// Names of the channels that a login permits with `allow = "matching"`, such as `org:{claims.org_id}/*` or `{claims.channels}`.
     #[serde(default, deserialize_with = "list")]
     pub patterns: Vec<String>,
+    /// Whether a value that contains the character after it in a pattern, such as `/`, matches nothing.
+    #[serde(default)]
+    pub strict_patterns: bool,
+    /// Time for which a removal denies the user's older tokens, such as the lifetime of a token. Off unless set.
+    #[serde(default)]
+    pub removal_lasts: Option<Time>,
     /// Interval in which all permissions are checked again, at least 1s. Unless set, only a renewed login is.
     #[serde(default)]
     pub recheck_every: Option<Time>,
@@ -205,7 +211,22 @@ impl ChannelSection {
             (self.linger.is_some_and(|linger| linger.0 > HOUR), "linger must be at most 1h"),
             (limits.contains(&Some(0)), "members_max, channels_max and subscriptions_max must be at least 1"),
         ];
+        let errors = errors.into_iter().filter(|(is_so, _)| *is_so);
+        let problems = errors.map(|(_, message)| Problem::error("channels", message));
+        #[cfg(feature = "http-services")]
+        let problems = problems.chain(self.service().filter(|_| asks).and_then(|service| {
+            Some(Problem::error("channels", dunlin_files::chain(&service.check().err()?)))
+        }));
+        problems.chain(self.warnings(config)).collect()
+    }
+
+    fn warnings(&self, config: &Config) -> Vec<Problem> {
+        let has_login = config.clients.jwt.is_some() || config.clients.login.is_some();
         let warnings = [
+            (
+                !has_login && self.patterns.iter().any(|pattern| pattern.contains("{claims.")),
+                "no client has claims without [clients.jwt] or [clients.login], unless your program sets them",
+            ),
             (
                 self.allow == Allow::Matching
                     && config.clients.jwt.as_ref().is_some_and(|jwt| !jwt.ends_sessions),
@@ -229,14 +250,8 @@ impl ChannelSection {
                 "channels in memory never end with history_age = \"none\"; add stored = true",
             ),
         ];
-        let errors = errors.into_iter().filter(|(is_so, _)| *is_so);
         let warnings = warnings.into_iter().filter(|(is_so, _)| *is_so);
-        let problems = errors.map(|(_, message)| Problem::error("channels", message));
-        #[cfg(feature = "http-services")]
-        let problems = problems.chain(self.service().filter(|_| asks).and_then(|service| {
-            Some(Problem::error("channels", dunlin_files::chain(&service.check().err()?)))
-        }));
-        problems.chain(warnings.map(|(_, message)| Problem::warning("channels", message))).collect()
+        warnings.map(|(_, message)| Problem::warning("channels", message)).collect()
     }
 
     const fn has_secret(&self) -> bool {
@@ -264,6 +279,8 @@ impl ChannelSection {
         let mut rules =
             rules.history(self.history, self.history_age.0).info_claims(&texts(&self.info_claims));
         rules = rules.recheck_at_renewal(self.recheck_at_renewal);
+        rules = if self.strict_patterns { rules.strict_patterns() } else { rules };
+        rules = self.removal_lasts.iter().fold(rules, |rules, time| rules.removal_lasts(time.0));
         rules = if self.stored { rules.stored() } else { rules };
         rules = if self.presence { rules.presence() } else { rules };
         rules = if self.may_send { rules.may_send() } else { rules };
@@ -326,6 +343,7 @@ mod tests {
                 Severity::Error,
                 "the pattern \"org:{uid}\" has to",
             ),
+            ("allow = 'matching', patterns = '{claims.channels}'", Severity::Warning, "no client has claims"),
             ("allow = 'matching', patterns = 'chat:{org}'", Severity::Error, "invalid pattern"),
         ] {
             let allow = if settings.starts_with("allow") { "" } else { "allow = 'users'," };

@@ -1,0 +1,147 @@
+//! Removals that keep denying older logins, for [`ChannelRules::removal_lasts`](crate::ChannelRules::removal_lasts).
+//!
+//! Each node with channels keeps all of them in memory, because a channel can open on any node. `removal.rs`
+//! brings them to the nodes in the registry. A node that starts or was absent copies them from the others.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use dunlin::{CallOptions, Cluster, Error, Raw, Result, Session, State, service};
+use serde::{Deserialize, Serialize};
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+use crate::host::{Host, Namespaces};
+use crate::limits::{CONFIRM_ATTEMPT_TIME, HELD_REMOVALS_MAX, JOIN_TIME, PAGE_COUNT_MAX};
+use crate::open::lock;
+use crate::patterns::claim;
+use crate::refusal;
+use crate::removal::Removal;
+
+/// Route of [`list`], on each node with such a namespace.
+pub(crate) const ROUTE: &str = "$removals.list";
+
+/// When a user was removed, and until when that holds, in Unix time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Span {
+    pub(crate) from_us: u64,
+    pub(crate) until_us: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct HeldRemovals {
+    spans: Mutex<BTreeMap<Removal, Span>>,
+    /// Set after the first attempt to copy those of the other nodes.
+    first_copy: OnceCell<bool>,
+}
+
+impl HeldRemovals {
+    /// Of two removals of one user from one channel, the later one counts.
+    pub(crate) fn add(&self, removal: Removal, span: Span, now_us: u64) {
+        let mut spans = lock(&self.spans);
+        if let Some(known) = spans.get_mut(&removal) {
+            *known = span.max(*known);
+            return;
+        }
+        if spans.len().is_power_of_two() {
+            spans.retain(|_, span| span.until_us > now_us);
+        }
+        if spans.len() >= HELD_REMOVALS_MAX {
+            let mut ends: Vec<u64> = spans.values().map(|span| span.until_us).collect();
+            let cutoff = *ends.select_nth_unstable(HELD_REMOVALS_MAX / 4).1;
+            spans.retain(|_, span| span.until_us > cutoff);
+            tracing::warn!(
+                limit = HELD_REMOVALS_MAX,
+                "too many removals: a quarter ends before `removal_lasts`"
+            );
+        }
+        spans.insert(removal, span);
+    }
+
+    /// Fails if the session's user was removed from the channel, unless its token was issued after that.
+    pub(crate) async fn check(&self, host: &Host, session: &Session, channel: &str) -> Result<()> {
+        let Some(uid) = session.uid() else { return Ok(()) };
+        let cluster = session.extract::<Cluster>()?;
+        self.first_copy.get_or_init(|| self.copy(host, &cluster)).await;
+        let span = lock(&self.spans).get(&Removal::new(channel, &uid)).copied();
+        let Some(span) = span.filter(|span| span.until_us > host.now_us()) else { return Ok(()) };
+        let issued = claim(session, "iat").and_then(|iat| Duration::try_from_secs_f64(iat.as_f64()?).ok());
+        if issued.is_some_and(|issued| issued > Duration::from_micros(span.from_us)) {
+            return Ok(());
+        }
+        Err(refusal::removed())
+    }
+
+    /// Copies the removals of all other nodes. Returns whether each has responded.
+    async fn copy(&self, host: &Host, cluster: &Cluster) -> bool {
+        let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
+        let (mut after, mut is_complete) = (None::<Removal>, true);
+        loop {
+            let body = serde_json::to_vec(&after).expect("a removal has only texts");
+            let Ok(nodes) = cluster.call_others_raw(ROUTE, body, &options).await else { return false };
+            let mut ends = Vec::new();
+            for node in nodes {
+                let page: Vec<(Removal, Span)> = match node.answer.map(|body| serde_json::from_slice(&body)) {
+                    Ok(Ok(page)) => page,
+                    // The node is older, or has no such namespace.
+                    Err(error) if error.code() == Error::NOT_FOUND => continue,
+                    _ => {
+                        is_complete = false;
+                        continue;
+                    }
+                };
+                ends.extend(page.get(PAGE_COUNT_MAX - 1).map(|(last, _)| last.clone()));
+                for (removal, span) in page {
+                    self.add(removal, span, host.now_us());
+                }
+            }
+            // The full page that ends first decides where all nodes continue.
+            after = ends.into_iter().min();
+            if after.is_none() {
+                return is_complete;
+            }
+        }
+    }
+}
+
+/// Returns a page of this node's removals, after the one in the request. Both are JSON with every serializer.
+pub(crate) async fn list(State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
+    let after: Option<Removal> = serde_json::from_slice(&body).map_err(refusal::internal)?;
+    let host = own.host().ok_or_else(|| refusal::internal("the node has no channels"))?;
+    let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+    let spans = lock(&host.held.spans);
+    let page: Vec<_> = spans.range((start, Bound::Unbounded)).take(PAGE_COUNT_MAX).collect();
+    let json = serde_json::to_vec(&page).map_err(refusal::internal)?;
+    Ok(Raw(json.into()))
+}
+
+/// Copies the removals that this node may have missed, so that they outlast the nodes that have them.
+pub(crate) struct Copier {
+    host: Arc<Host>,
+    /// From this time on, the other nodes know this one, and send it their new removals.
+    joined_at: Instant,
+    /// When the last complete copy began.
+    copied_at: Mutex<Option<Instant>>,
+}
+
+#[service(name = "$held")]
+impl Copier {
+    pub(crate) fn new(host: Arc<Host>) -> Self {
+        Self { host, joined_at: Instant::now() + JOIN_TIME, copied_at: Mutex::default() }
+    }
+
+    #[every("500ms")]
+    async fn poll(&self, cluster: Cluster) {
+        let (began, copied_at) = (Instant::now(), *lock(&self.copied_at));
+        let is_current =
+            copied_at.is_some_and(|at| at >= self.joined_at && !cluster.may_have_been_absent(at));
+        if is_current || cluster.may_have_been_absent(began) {
+            return;
+        }
+        if self.host.held.copy(&self.host, &cluster).await {
+            *lock(&self.copied_at) = Some(began);
+        }
+    }
+}
