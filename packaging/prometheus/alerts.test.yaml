@@ -29,7 +29,7 @@ tests:
         alertname: DunlinVoterMissing
         exp_alerts:
           - exp_labels: { severity: ticket }
-            exp_annotations: { summary: "0 of three voters respond" }
+            exp_annotations: { summary: "only 0 of the voters respond" }
 
   - name: A room of n1 is overloaded from the tenth minute to the twentieth. Another route has rare long waits, and a third many short ones.
     interval: 1m
@@ -118,7 +118,7 @@ tests:
         alertname: DunlinVoterMissing
         exp_alerts:
           - exp_labels: { severity: ticket }
-            exp_annotations: { summary: "2 of three voters respond" }
+            exp_annotations: { summary: "only 2 of the voters respond" }
       - eval_time: 25m
         alertname: DunlinSnapshotsFail
         exp_alerts:
@@ -228,3 +228,49 @@ tests:
             exp_annotations: { summary: "g1 cannot save the rooms of Farm" }
       - { eval_time: 20m, alertname: DunlinStoreDown, exp_alerts: [] }
       - { eval_time: 20m, alertname: DunlinSavesFail, exp_alerts: [] }
+
+  - name: The queue in the database stalls, and one of five voters is gone. Most nodes need a relay to the registry.
+    interval: 1m
+    input_series:
+      - { series: 'dunlin_channel_queue_oldest_seconds{instance="a"}', values: "0x4 0+60x10 0x10" }
+      - { series: 'dunlin_raft_voters{node="n1"}', values: "5x25" }
+      - { series: 'dunlin_raft_term{node="n1"}', values: "1x25" }
+      - { series: 'dunlin_raft_term{node="n2"}', values: "1x25" }
+      - { series: 'dunlin_raft_term{node="n3"}', values: "1x25" }
+      - { series: 'dunlin_raft_term{node="n4"}', values: "1x25" }
+      - { series: 'dunlin_fault{node="n1",kind="registry"}', values: "1x25" }
+      - { series: 'dunlin_unfit{node="n1",kind="registry"}', values: "0x25" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: DunlinQueueStalled
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations: { summary: "items from SQL have been waiting in the database for 5m 0s" }
+      - { eval_time: 20m, alertname: DunlinQueueStalled, exp_alerts: [] }
+      - eval_time: 10m
+        alertname: DunlinVoterMissing
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations: { summary: "only 4 of the voters respond" }
+      - eval_time: 10m
+        alertname: DunlinRegistryRelayed
+        exp_alerts:
+          - exp_labels: { node: n1, kind: registry, severity: page }
+            exp_annotations: { summary: "n1 reaches the registry only through another node" }
+
+  - name: A process counts a loss before its first scrape. Two voters restart during five elections.
+    interval: 1m
+    input_series:
+      - { series: 'process_start_time_seconds{job="dunlin",instance="a"}', values: "0x30" }
+      - { series: 'process_start_time_seconds{job="dunlin",instance="b"}', values: "0x30" }
+      - { series: 'dunlin_notifications_lost_total{job="dunlin",instance="a"}', values: "1x30" }
+      - { series: 'dunlin_raft_term{job="dunlin",instance="a"}', values: "1+1x5 6x24" }
+      - { series: 'dunlin_raft_term{job="dunlin",instance="b"}', values: "1+1x5 6x24" }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: DunlinNotificationsLost
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations: { summary: "notifications from clients may not have reached their handlers" }
+      - { eval_time: 11m, alertname: DunlinNotificationsLost, exp_alerts: [] }
+      - { eval_time: 6m, alertname: DunlinLeaderChanges, exp_alerts: [] }

@@ -22,6 +22,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.node }} has not been ready for two minutes"
+      - alert: DunlinNodeNotStarted
+        expr: dunlin_build_info unless on (job, instance) dunlin_ready
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "the node at {{ $labels.instance }} has been starting for two minutes"
       - alert: DunlinNodeUnfit
         expr: dunlin_unfit == 1
         for: 1m
@@ -47,6 +53,63 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "the certificate {{ $labels.path }} of {{ $labels.node }} expires in {{ humanizeDuration $value }}"
+  # increase() misses what a process counts before its first scrape. So for a process that is younger than the window,
+  # these rules take any value above 0.
+  - name: dunlin-losses
+    rules:
+      - alert: DunlinNodeCrashed
+        expr: |
+          sum (
+            increase(dunlin_node_crashes_total[10m]) > 0
+            or dunlin_node_crashes_total > 0 and on (job, instance) time() - process_start_time_seconds < 600
+            or increase(dunlin_nodes_removed_total[10m]) > 0
+            or dunlin_nodes_removed_total > 0 and on (job, instance) time() - process_start_time_seconds < 600
+          )
+        labels: { severity: page }
+        annotations:
+          summary: "a node has crashed or was cut off from its cluster"
+      - alert: DunlinRoomsLost
+        expr: |
+          sum (
+            increase(dunlin_room_losses_total[10m]) > 0
+            or dunlin_room_losses_total > 0 and on (job, instance) time() - process_start_time_seconds < 600
+          )
+        labels: { severity: page }
+        annotations:
+          summary: "rooms were lost, with any changes that were not saved"
+      - alert: DunlinGaps
+        expr: |
+          sum by (reason) (
+            increase(dunlin_session_gaps_total[10m]) > 0
+            or dunlin_session_gaps_total > 0 and on (job, instance) time() - process_start_time_seconds < 600
+          )
+        labels: { severity: ticket }
+        annotations:
+          summary: "clients were notified of gaps with the reason {{ $labels.reason }}"
+      - alert: DunlinNotificationsLost
+        expr: |
+          sum (
+            increase(dunlin_notifications_lost_total[10m]) > 0
+            or dunlin_notifications_lost_total > 0 and on (job, instance) time() - process_start_time_seconds < 600
+          )
+        labels: { severity: ticket }
+        annotations:
+          summary: "notifications from clients may not have reached their handlers"
+  - name: dunlin-registry
+    rules:
+      - alert: DunlinRegistryDown
+        expr: dunlin_registry_up == 0
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.node }} cannot renew its record in the registry"
+      - alert: DunlinRegistryRelayed
+        # If few nodes have this fault, they are unfit, which has its own alert.
+        expr: dunlin_fault{kind="registry"} == 1 unless dunlin_unfit == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.node }} reaches the registry only through another node"
   - name: dunlin-voters
     rules:
       - alert: DunlinNoLeader
@@ -73,13 +136,19 @@ groups:
         annotations:
           summary: "voter {{ $labels.node }} cannot write snapshots, so its log grows"
       - alert: DunlinVoterMissing
-        expr: (count(dunlin_raft_term unless on (node) dunlin_raft_running == 0) or vector(0)) < 3
+        # Three are assumed if no voter reports their number: all are gone, or run an older release.
+        expr: |
+          (count(dunlin_raft_term unless on (node) dunlin_raft_running == 0) or vector(0))
+          < (max(dunlin_raft_voters) or 3 * group(last_over_time(dunlin_raft_term[1h])))
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} of three voters respond"
+          summary: "only {{ $value }} of the voters respond"
       - alert: DunlinLeaderChanges
-        expr: max(changes(dunlin_raft_term[15m])) > 3
+        # In a deployment, each voter that restarts may hand over the leadership once.
+        expr: |
+          max(changes(dunlin_raft_term[15m]))
+          > 3 + (count(dunlin_raft_term and on (job, instance) time() - process_start_time_seconds < 1200) or vector(0))
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} elections in 15 minutes"
@@ -191,6 +260,19 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} does not reach the database of its channels"
+      - alert: DunlinStoreFails
+        # Polls only read, so they succeed on a full disk. Nodes without stored channels do not poll.
+        expr: rate(dunlin_channel_store_errors_total[2m]) > 0 unless dunlin_channel_store_up == 0
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "calls from {{ $labels.instance }} to the database of its channels keep failing"
+      - alert: DunlinQueueStalled
+        expr: max(dunlin_channel_queue_oldest_seconds) > 30
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "items from SQL have been waiting in the database for {{ humanizeDuration $value }}"
       - alert: DunlinStoreSlow
         expr: histogram_quantile(0.9, sum by (instance, kind, le) (rate(dunlin_store_seconds_bucket[5m]))) > 1
         for: 5m
@@ -226,7 +308,12 @@ groups:
         annotations:
           summary: "the webhook {{ $labels.endpoint }} accepts no events"
       - alert: DunlinEventsLost
-        expr: sum by (endpoint) (increase(dunlin_webhook_events_total{outcome="lost"}[5m])) > 0
+        # The series begins with the first loss, which increase() does not see.
+        expr: |
+          sum by (endpoint) (
+            increase(dunlin_webhook_events_total{outcome="lost"}[5m]) > 0
+            or dunlin_webhook_events_total{outcome="lost"} > 0 unless dunlin_webhook_events_total offset 5m
+          )
         labels: { severity: page }
         annotations:
           summary: "events for the webhook {{ $labels.endpoint }} were lost"

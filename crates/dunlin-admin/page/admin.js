@@ -94,6 +94,9 @@ function head(state) {
   $("updated").textContent = new Date().toLocaleTimeString();
 }
 
+/** The threshold of the alert DunlinQueueStalled. */
+const QUEUE_AGE_MAX_S = 30;
+
 function tiles(state, now, before) {
   const ends = state.nodes.flatMap(({ look }) => look?.links ?? []);
   const all = [...state.nodes, ...absent(state)];
@@ -124,6 +127,17 @@ function tiles(state, now, before) {
   optional("rooms", "dunlin_rooms", ofRooms, ({ service }) => !namespaceOf(service));
   const stores = now.of("dunlin_channel_store_up");
   if (stores.length) figures.push(["reach the database", ...part(stores.filter(({ value }) => value).length, stores.length), "dunlin_channel_store_up"]);
+  const leases = now.of("dunlin_registry_up");
+  if (leases.some(({ value }) => !value)) {
+    figures.push(["reach the registry", ...part(leases.filter(({ value }) => value).length, leases.length), "dunlin_registry_up"]);
+  }
+  // All nodes measure the same queue.
+  const largest = (metric) => Math.max(0, ...now.of(metric).map(({ value }) => value));
+  if (now.of("dunlin_channel_queue_length").length) {
+    const age = largest("dunlin_channel_queue_oldest_seconds");
+    figures.push(["queued in SQL", short(largest("dunlin_channel_queue_length")), false, "dunlin_channel_queue_length"]);
+    figures.push(["oldest queued", span(age), age > QUEUE_AGE_MAX_S, "dunlin_channel_queue_oldest_seconds"]);
+  }
   const expiries = state.nodes.flatMap(({ look }) => (look?.certificates ?? []).map((certificate) => certificate.expires_at));
   const { left, condition } = expiry(Math.min(...expiries));
   if (condition !== "up") {

@@ -44,7 +44,7 @@ fn channels(shared: &PortState) -> dunlin::Result<Channels> {
         return Err(dunlin::Error::forbidden("reading channels here needs the setting admin.reads_channels"));
     }
     let node = shared.here().into_iter().map(|(_, node)| node).min_by_key(|node| node.is_stopping());
-    node.ok_or_else(|| dunlin::Error::unavailable("no node has started"))?.extract()
+    node.ok_or_else(|| dunlin::Error::unavailable(crate::http::NO_NODE))?.extract()
 }
 
 fn audited<T>(part: &str, channel: &str, page: dunlin::Result<T>) -> Result<Json<T>, (StatusCode, String)> {

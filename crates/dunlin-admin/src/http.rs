@@ -22,6 +22,9 @@ use crate::reports::ProcessReport;
 use crate::state::ClusterState;
 use crate::{PortState, actions, certificates, channels, content, page, process, rooms, sessions, state};
 
+/// The reason why a process without a running node is not ready. The port opens before the node starts.
+pub(crate) const NO_NODE: &str = "the node is still starting; its log shows what it is waiting for";
+
 /// All routes. Health checks need no token, since they reveal only whether the node is ready.
 pub(crate) fn router(shared: Arc<PortState>) -> Router {
     let guarded = Router::new()
@@ -82,7 +85,7 @@ async fn ready(State(shared): State<Arc<PortState>>) -> (StatusCode, String) {
     let not_ready = |why: &str| (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"));
     let nodes = shared.here();
     if nodes.is_empty() {
-        return not_ready("no node has started");
+        return not_ready(NO_NODE);
     }
     for (_, node) in nodes {
         if let Err(error) = node.ready(ECHO_TIMEOUT).await {

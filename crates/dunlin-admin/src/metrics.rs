@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use dunlin::{FaultKind, Group, Node};
+use dunlin::{FaultKind, Group, Node, SessionGap};
 use dunlin_registry::Health;
 use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use serde_json::Value;
+use tokio::time::Instant;
 
 use crate::descriptions::describe_all;
 use crate::error::AdminError;
@@ -104,8 +105,23 @@ fn install() -> Option<(PrometheusHandle, Striped)> {
     let handles = (recorder.others.handle(), recorder.striped.clone());
     metrics::set_global_recorder(recorder).ok()?;
     describe_all();
+    register_losses();
     gauge!("dunlin_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     Some(handles)
+}
+
+/// Starts the counters of rare losses at 0. Prometheus sees no increase in the first sample of a series.
+fn register_losses() {
+    for name in ["dunlin_node_crashes_total", "dunlin_nodes_removed_total", "dunlin_notifications_lost_total"]
+    {
+        counter!(name).increment(0);
+    }
+    for source in ["host", "member", "stop"] {
+        counter!("dunlin_room_losses_total", "source" => source).increment(0);
+    }
+    for reason in [SessionGap::LINK, SessionGap::STATE, SessionGap::NOTIFICATION] {
+        counter!("dunlin_session_gaps_total", "reason" => reason).increment(0);
+    }
 }
 
 fn measure_counts(name: &str, node: &Node) {
@@ -140,6 +156,10 @@ fn measure_counts(name: &str, node: &Node) {
 }
 
 fn measure_faults(name: &str, node: &Node) {
+    if let Some(until) = node.with_links(|links| links.lease().borrow().until()) {
+        let is_renewed = Instant::now().into_std() < until;
+        gauge!("dunlin_registry_up", "node" => name.to_owned()).set(u8::from(is_renewed));
+    }
     let faults = node.faults();
     for kind in FaultKind::ALL.iter().filter(|_| node.record().is_some()) {
         let fault = faults.iter().find(|fault| fault.kind() == *kind);
@@ -173,6 +193,7 @@ fn measure_voter(name: &str, node: &Node) {
     let yes = |is_so: bool| f64::from(u8::from(is_so));
     let now = [
         ("dunlin_raft_term", state.term as f64),
+        ("dunlin_raft_voters", voter.members().iter().filter(|member| !member.is_learner).count() as f64),
         ("dunlin_raft_is_leader", yes(state.leader == voter.member_id())),
         ("dunlin_raft_has_leader", yes(state.leader != 0)),
         ("dunlin_raft_running", yes(!matches!(state.health, Health::Stopped(_)))),

@@ -189,7 +189,10 @@ async fn pages_of_other_origins_can_neither_read_nor_change_anything() {
 async fn a_node_is_ready_only_while_its_shards_respond() {
     let port = Port::new(loopback()).await;
     assert_eq!(port.get("/healthz").await.0, 200);
-    assert_eq!(port.get("/readyz").await, (503, "no node has started\n".to_owned()));
+    assert_eq!(
+        port.get("/readyz").await,
+        (503, "the node is still starting; its log shows what it is waiting for\n".to_owned())
+    );
     let node = gate("ready").await;
     port.admin.watch("ready", &node);
     assert_eq!(port.get("/readyz").await, (200, "ready\n".to_owned()));
@@ -202,7 +205,10 @@ async fn another_process_can_probe_the_port_with_its_configuration() {
     let port = Port::new(loopback()).await;
     let config = AdminConfig::new(port.admin.addr().to_string());
     let error = config.probe(PATIENCE).await.unwrap_err();
-    assert_eq!(error.to_string(), "not ready: no node has started");
+    assert_eq!(
+        error.to_string(),
+        "not ready: the node is still starting; its log shows what it is waiting for"
+    );
     let node = gate("probed-once").await;
     port.admin.watch("probed-once", &node);
     config.probe(PATIENCE).await.unwrap();
@@ -235,7 +241,12 @@ async fn concurrent_readiness_checks_of_starting_nodes_give_no_wrong_reason() {
     for probe in probes {
         let reasons = probe.await.unwrap();
         let is_true = |reason: &String| {
-            ["ready\n", "no node has started\n", "the node is stopping\n"].contains(&&**reason)
+            [
+                "ready\n",
+                "the node is still starting; its log shows what it is waiting for\n",
+                "the node is stopping\n",
+            ]
+            .contains(&&**reason)
         };
         assert!(reasons.iter().all(is_true), "{reasons:?}");
     }

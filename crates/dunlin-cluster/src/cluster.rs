@@ -389,6 +389,24 @@ impl Cluster {
         }
     }
 
+    /// Publishes the number of rooms that this node's stop has lost, so that other nodes count them in their
+    /// metrics when it leaves.
+    ///
+    /// # Errors
+    ///
+    /// [`RegistryError`] when the number is not in the registry.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has the effect of an error.
+    pub async fn report_lost_rooms(&self, count: u64) -> Result<(), RegistryError> {
+        let mut report = self.report.borrow().clone();
+        report.lost_rooms = count;
+        let reporter = self.announced.lock().await.as_ref().map(Announced::reporter);
+        let Some(reporter) = reporter else { return Ok(()) };
+        reporter.report(report, false).await
+    }
+
     /// Leaves the cluster: removes the record from the registry, ends all links, and stops the voter.
     ///
     /// # Cancel safety

@@ -169,7 +169,14 @@ impl Monitor {
         let before = self.report.borrow().clone();
         let mut report = self.link_report(&table);
         report.is_blocked = self.observed.node.host.is_blocked();
-        for fault in self.stores.borrow().iter().chain(&self.observed.registry_fault()) {
+        report.room_versions = self.observed.node.host.room_versions();
+        for version in &mut report.room_versions {
+            // Saved rooms keep their version after they have ended.
+            version.writes = version.writes.or_else(|| before.room_version(&version.service)?.writes);
+        }
+        // Running nodes are exempt, or the first new node of a rollout could make all others unfit.
+        let outdated = if self.is_joining { self.observed.version_fault(&table, &report) } else { None };
+        for fault in self.stores.borrow().iter().chain(&self.observed.registry_fault()).chain(&outdated) {
             // The first cause stays, so that a text with changing details is not written again and again.
             let known = before.faults.iter().find(|known| known.kind == fault.kind);
             report.faults.push(known.unwrap_or(fault).clone());
@@ -261,6 +268,20 @@ impl Observed {
         let reason = format!("it reaches the registry only through {}{cause}", relay.name());
         let services = self.node.record.rooms.iter().map(|service| service.name.clone()).collect();
         Some(NodeFault::new(FaultKind::Registry, &reason, services))
+    }
+
+    /// The fault of a node that cannot read the rooms of the running nodes.
+    fn version_fault(&self, table: &NodeTable, report: &NodeReport) -> Option<NodeFault> {
+        self.node.record.rooms.iter().find_map(|service| {
+            let name = &service.name;
+            let reads = report.room_version(name).map_or(1, |version| version.reads);
+            let required = table.required_room_version(name);
+            (reads < required).then(|| {
+                let reason =
+                    format!("it reads {name} rooms up to version {reads}, and the cluster uses {required}");
+                NodeFault::new(FaultKind::RoomVersion, &reason, vec![name.clone()])
+            })
+        })
     }
 
     /// Tests this node's own address if other nodes fail to reach it and none succeeds. Without that evidence

@@ -3,7 +3,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use dunlin_registry::nodes::NodeFault;
+use dunlin_registry::nodes::{NodeFault, RoomVersion};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -58,6 +58,12 @@ pub trait Host: Send + Sync + 'static {
     /// during the start, and then once a second. The last result counts until the future ends.
     fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {
         Box::pin(ready(Vec::new()))
+    }
+
+    /// The services whose rooms have a version above 1, with `writes` set for those that have open rooms.
+    /// Called during the start, and then once a second.
+    fn room_versions(&self) -> Vec<RoomVersion> {
+        Vec::new()
     }
 
     /// The number of the list of login owners that the node uses; 0 if it has none. The node publishes it in

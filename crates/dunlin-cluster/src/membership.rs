@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{Announced, NodeRecord, NodeTable, Nodes, Question, key_of};
+use dunlin_registry::nodes::{Announced, NodeRecord, NodeState, NodeTable, Nodes, Question, key_of};
 use dunlin_registry::relay::RelayedRegistry;
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{RegistryError, RegistryExt as _};
@@ -103,8 +103,21 @@ impl Membership {
         self.contacts.send_modify(|contacts| contacts.handle_listed(listed));
         let records = table.clone();
         draining.iter().for_each(|node| Arc::make_mut(&mut table).set_draining(*node));
+        self.count_departures(&table, &draining);
         *shown = Some((records, draining));
         self.table.send_replace(table);
+    }
+
+    /// Counts the crashes and lost rooms of the nodes that are missing from the next table.
+    fn count_departures(&self, next: &NodeTable, draining: &BTreeSet<NodeId>) {
+        let before = self.table.borrow().clone();
+        for node in before.iter().filter(|node| node.node_id() != self.me && next.get(node.id).is_none()) {
+            if let Some(lost_rooms) = next.stopped(node.node_id()) {
+                metrics::counter!("dunlin_room_losses_total", "source" => "stop").increment(lost_rooms);
+            } else if node.state() == NodeState::Up && !draining.contains(&node.node_id()) {
+                metrics::counter!("dunlin_node_crashes_total").increment(1);
+            }
+        }
     }
 
     fn publish_lease(&self, renewed_at: Instant, absent_at: Option<Instant>, can_be_removed: bool) {

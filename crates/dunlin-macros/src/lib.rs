@@ -52,6 +52,7 @@ use proc_macro::TokenStream;
 /// | `moves` | a room moves to another node when its node stops; its type has `Serialize` and `Deserialize` of serde | it ends |
 /// | `saved = "10s"` | a room is stored that often, and outlives its node; its type has `Serialize` and `Deserialize` | it ends |
 /// | `version = 2, migrate = Self::migrate` | the version of the type, and the function that converts rooms of earlier ones, see `EarlierRoom` | version 1 |
+/// | `writes = 1, downgrade = Self::downgrade` | writes an older version, to allow a rollback | `version` |
 /// | `strict` | two rooms with one key never run at the same time, at the price of pauses | after a network split there may be two for a moment |
 /// | `unlisted` | new rooms are in no list, see `Room::set_listed` | they are in the list of the service |
 /// | `sync_every = "100ms"` | least time between two rounds of the synchronized state; with a tick of this period, a round follows each tick | `"50ms"` |

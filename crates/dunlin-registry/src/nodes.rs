@@ -28,7 +28,7 @@ pub use self::announce::{AnnounceError, Announced, Reporter, remove_earlier};
 pub use self::missing::{MissingLink, missing_links, report_missing_links};
 pub use self::question::Question;
 pub use self::record::{NodeRecord, NodeRole, NodeState, RoomService};
-pub use self::report::{FaultKind, NodeFault, NodeReport};
+pub use self::report::{FaultKind, NodeFault, NodeReport, RoomVersion};
 pub use self::stop::{ask_to_stop, stop_asked};
 pub use self::table::{NodeTable, key_of, named};
 pub use self::watch::Nodes;

@@ -192,6 +192,10 @@ mod tests {
             (quote!(room, saved = "1s", version = 2), "add `migrate = "),
             (quote!(room, saved = "1s", migrate = upgrade), "add `version = 2`"),
             (quote!(room, version = 2, migrate = upgrade), "add `saved` or `moves`"),
+            (quote!(room, moves, version = 2, migrate = up, writes = 1), "add `downgrade = "),
+            (quote!(room, moves, version = 2, migrate = up, downgrade = down), "add `writes = 1`"),
+            (quote!(room, moves, version = 2, migrate = up, writes = 2, downgrade = down), "must be lower"),
+            (quote!(room, moves, writes = 1, downgrade = down), "must be lower"),
         ] {
             let code = crate::service::expand(options, &block).to_string();
             assert!(code.matches("compile_error").count() == 1 && code.contains(expected), "{code}");

@@ -36,6 +36,10 @@ pub(super) struct RoomOptions {
     version: Option<LitInt>,
     /// Function that converts the values of earlier versions.
     migrate: Option<Expr>,
+    /// The older version in which rooms are still written.
+    writes: Option<LitInt>,
+    /// Function that converts a room to that version.
+    downgrade: Option<Expr>,
     /// Time between two rounds of the synchronized state, with the span of its option.
     sync_every_ms: Option<(u64, Span)>,
 }
@@ -58,6 +62,8 @@ impl RoomOptions {
             "saved" => self.saved_ms = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "version" => self.version = Some(version(value(input, option)?)?),
             "migrate" => self.migrate = Some(value(input, option)?),
+            "writes" => self.writes = Some(version(value(input, option)?)?),
+            "downgrade" => self.downgrade = Some(value(input, option)?),
             "sync_every" => {
                 self.sync_every_ms = Some((period::parse(&value::<LitStr>(input, option)?)?, option.span()));
             }
@@ -78,7 +84,9 @@ impl RoomOptions {
                 mistakes.push(Error::new(option.span(), format!("only rooms have `{option}`: add `room`")));
             }
             // An option with a mistake counts as missing.
-            _ if mistakes.is_empty() => mistakes.extend(self.check_version().err()),
+            _ if mistakes.is_empty() => {
+                mistakes.extend(self.check_version().and_then(|()| self.check_writes()).err())
+            }
             _ => {}
         }
         self.room.is_some().then_some(self)
@@ -102,6 +110,22 @@ impl RoomOptions {
             _ => return Ok(()),
         };
         Err(Error::new_spanned(&self.version, message))
+    }
+
+    fn check_writes(&self) -> Result<()> {
+        let Some(writes) = &self.writes else {
+            let message = "`downgrade` converts rooms to an older version: add `writes = 1`";
+            return self.downgrade.as_ref().map_or(Ok(()), |path| Err(Error::new_spanned(path, message)));
+        };
+        let version = self.version.as_ref().map_or(Ok(1), LitInt::base10_parse::<u32>)?;
+        let message = if writes.base10_parse::<u32>()? >= version {
+            "`writes` must be lower than `version`; without it, rooms are written in the current version"
+        } else if self.downgrade.is_none() {
+            "add `downgrade = Self::downgrade`, with `fn downgrade(&self) -> dunlin::Result<OlderType>`"
+        } else {
+            return Ok(());
+        };
+        Err(Error::new_spanned(writes, message))
     }
 
     /// Checks that a service with `sync_every` has parts.
@@ -129,7 +153,9 @@ impl RoomOptions {
         let moves = self.may_move.then(|| quote!(.moves()));
         let version = self.version.as_ref().zip(self.migrate.as_ref());
         let version = version.map(|(version, migrate)| quote!(.version(#version, #migrate)));
-        quote!(mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #moves #unlisted #strict #saved #version #sync_every)
+        let writes = self.writes.as_ref().zip(self.downgrade.as_ref());
+        let writes = writes.map(|(version, downgrade)| quote!(.writes(#version, #downgrade)));
+        quote!(mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #moves #unlisted #strict #saved #version #writes #sync_every)
     }
 }
 

@@ -355,6 +355,10 @@ pub async fn remove_earlier(registry: &impl Registry, node: &NodeRecord) -> Resu
             id = earlier.id,
             "removing the record of an earlier incarnation of this node"
         );
+        // This may be the only node, so no other one would notice the crash.
+        if earlier.state() == NodeState::Up {
+            metrics::counter!("dunlin_node_crashes_total").increment(1);
+        }
         // The number is released with the same lease.
         match registry.revoke_lease(lease).await {
             Ok(()) => {}

@@ -98,6 +98,17 @@ impl NodeTable {
         if is_joining { failing < users().count() } else { fault.is_own || 2 * failing <= users().count() }
     }
 
+    /// The version of a service's rooms that a node must read to join: the newest one in use, once all running
+    /// nodes read it. Until then a rollout is under way, and must be able to restart old nodes or to go back.
+    #[must_use]
+    pub fn required_room_version(&self, service: &str) -> u32 {
+        let hosts = || self.up().filter(|node| node.has(service));
+        let versions = || hosts().map(|node| self.report(node.node_id())?.room_version(service));
+        let read_by_all = versions().map(|version| version.map_or(1, |version| version.reads)).min();
+        let in_use = versions().filter_map(|version| version?.writes).max();
+        in_use.unwrap_or(1).min(read_by_all.unwrap_or(1))
+    }
+
     /// Takes out the node with the most missing links until the others have all of theirs. Returns these
     /// nodes, and the number of all.
     fn excluded_by_links(&self) -> (BTreeSet<NodeId>, usize) {

@@ -31,6 +31,27 @@ pub struct NodeReport {
     /// Whether the node has found that its advertised address does not lead to it.
     #[prost(bool, tag = "105")]
     pub has_wrong_address: bool,
+    /// The node's services whose rooms have a version above 1.
+    #[prost(message, repeated, tag = "106")]
+    pub room_versions: Vec<RoomVersion>,
+    /// Rooms that the node's stop has lost. Other nodes count them, because its own metrics end with it.
+    #[prost(uint64, tag = "107")]
+    pub lost_rooms: u64,
+}
+
+/// The versions of a service's rooms that a node reads and writes.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct RoomVersion {
+    /// Name of the service.
+    #[prost(string, tag = "1")]
+    pub service: String,
+    /// The newest version that the node reads.
+    #[prost(uint32, tag = "2")]
+    pub reads: u32,
+    /// The version that the node writes; `None` until it has hosted a room of the service.
+    #[prost(uint32, optional, tag = "3")]
+    pub writes: Option<u32>,
 }
 
 /// Something that a node needs, and that does not work for it.
@@ -67,11 +88,14 @@ pub enum FaultKind {
     HistoryStore = 3,
     /// The connection to the registry. The node uses the registry through another node meanwhile.
     Registry = 4,
+    /// The running nodes have rooms of a version that this node cannot read. Only joining nodes report it.
+    RoomVersion = 5,
 }
 
 impl FaultKind {
     /// All kinds that nodes of this version report.
-    pub const ALL: &[Self] = &[Self::Links, Self::RoomStore, Self::HistoryStore, Self::Registry];
+    pub const ALL: &[Self] =
+        &[Self::Links, Self::RoomStore, Self::HistoryStore, Self::Registry, Self::RoomVersion];
 
     /// Name of the kind for metrics and scripts.
     #[must_use]
@@ -82,6 +106,7 @@ impl FaultKind {
             Self::RoomStore => "room_store",
             Self::HistoryStore => "history_store",
             Self::Registry => "registry",
+            Self::RoomVersion => "room_version",
         }
     }
 }
@@ -105,6 +130,12 @@ impl NodeFault {
 }
 
 impl NodeReport {
+    /// The versions of a service's rooms; `None` if they have version 1, or the node does not report them.
+    #[must_use]
+    pub fn room_version(&self, service: &str) -> Option<&RoomVersion> {
+        self.room_versions.iter().find(|version| version.service == service)
+    }
+
     /// The value of a record in the registry.
     pub(super) fn after(&self, record: &NodeRecord) -> Vec<u8> {
         [record.encode_to_vec(), self.encode_to_vec()].concat()

@@ -1,6 +1,6 @@
 //! [`NodeTable`]: the records of all nodes, built from a range request and the events of a watch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use dunlin_ids::NodeId;
 use prost::Message as _;
@@ -8,12 +8,17 @@ use prost::Message as _;
 use super::{NodeRecord, NodeReport, NodeState, RECORDS};
 use crate::store::{Event, EventKind, KeyValue};
 
+/// Stopped nodes that a table remembers. Its readers look at them as soon as the table changes.
+const STOPPED_MAX: usize = 64;
+
 /// Records of the current nodes, by ID.
 #[derive(Debug, Clone, Default)]
 pub struct NodeTable {
     nodes: BTreeMap<NodeId, NodeRecord>,
     reports: BTreeMap<NodeId, NodeReport>,
     created: BTreeMap<NodeId, u64>,
+    /// The last nodes that left after announcing their stop, each with the number of rooms that it lost.
+    stopped: VecDeque<(NodeId, u64)>,
     pub(super) revision: u64,
 }
 
@@ -43,8 +48,12 @@ impl NodeTable {
             EventKind::Put => self.put(&event.entry),
             EventKind::Delete => {
                 if let Some(id) = id_of(&event.entry.key, RECORDS) {
-                    self.nodes.remove(&id);
-                    self.reports.remove(&id);
+                    let state = self.nodes.remove(&id).map(|node| node.state());
+                    let lost_rooms = self.reports.remove(&id).map_or(0, |report| report.lost_rooms);
+                    if matches!(state, Some(NodeState::Draining | NodeState::Down)) {
+                        self.stopped.push_front((id, lost_rooms));
+                        self.stopped.truncate(STOPPED_MAX);
+                    }
                     self.created.remove(&id);
                 }
             }
@@ -87,6 +96,13 @@ impl NodeTable {
     #[must_use]
     pub fn report(&self, id: NodeId) -> Option<&NodeReport> {
         self.reports.get(&id)
+    }
+
+    /// For a node that has just left after announcing its stop: the number of rooms that it lost. A watch can
+    /// deliver the announcement and the removal together, so comparing two tables does not reveal this.
+    #[must_use]
+    pub fn stopped(&self, id: NodeId) -> Option<u64> {
+        self.stopped.iter().find(|(node, _)| *node == id).map(|(_, lost_rooms)| *lost_rooms)
     }
 
     /// Revision of the registry at which a [watch](super::Nodes) had this table. It shrinks only if the
@@ -167,6 +183,17 @@ mod tests {
         table.handle_event(&Event { kind: EventKind::Delete, entry: entry(1, "") });
         assert_eq!(table.iter().map(|node| &*node.name).collect::<Vec<_>>(), ["new"]);
         assert_eq!(table.get(1), None);
+    }
+
+    #[test]
+    fn only_a_node_that_was_draining_counts_as_stopped() {
+        let record = NodeRecord { id: 2, state: NodeState::Draining.into(), ..NodeRecord::default() };
+        let value = NodeReport { lost_rooms: 3, ..NodeReport::default() }.after(&record).into();
+        let mut table = NodeTable::of(&[entry(1, "crashes"), KeyValue { value, ..entry(2, "stops") }]);
+        for id in [1, 2] {
+            table.handle_event(&Event { kind: EventKind::Delete, entry: entry(id, "") });
+        }
+        assert_eq!([1, 2].map(|id| table.stopped(NodeId(id))), [None, Some(3)]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use dunlin_cluster::{Cluster as Links, Peer};
 use dunlin_registry::Health;
-use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole};
+use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole, RoomVersion};
 use tokio::sync::oneshot;
 
 use super::ClusterHost;
@@ -39,6 +39,19 @@ impl ClusterHost {
 
     pub(super) fn are_all_shards_blocked(&self) -> bool {
         self.app.upgrade().is_some_and(|app| app.inboxes.iter().all(|inbox| inbox.pulse.is_blocked()))
+    }
+
+    /// The services whose rooms have a version above 1.
+    pub(super) fn versioned_rooms(&self) -> Vec<RoomVersion> {
+        let services = self.router.parts().rooms.services(|service| service.versions().0 > 1);
+        let versions = services.iter().map(|(name, service)| {
+            let (reads, writes) = service.versions();
+            let mut version = RoomVersion::default();
+            (version.service, version.reads) = (name.to_string(), reads);
+            version.writes = (service.count() > 0).then_some(writes);
+            version
+        });
+        versions.collect()
     }
 
     /// Checks the stores of rooms and channels, and returns a fault for each one that fails.

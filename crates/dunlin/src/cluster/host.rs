@@ -11,7 +11,7 @@ use dunlin_cluster::bridge::is_bridged;
 use dunlin_cluster::frame::{Call, Frame, Outcome, Said};
 use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Timing, Waits};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeFault, NodeRecord, NodeTable};
+use dunlin_registry::nodes::{NodeFault, NodeRecord, NodeTable, RoomVersion};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
@@ -359,6 +359,10 @@ impl Host for ClusterHost {
 
     fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {
         Box::pin(self.store_faults())
+    }
+
+    fn room_versions(&self) -> Vec<RoomVersion> {
+        self.versioned_rooms()
     }
 
     fn login_view(&self) -> u64 {

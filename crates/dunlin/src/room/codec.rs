@@ -87,6 +87,25 @@ pub(super) struct Version {
 
 pub(super) type Migrate = Box<dyn Fn(EarlierRoom<'_>) -> Result<AnyValue> + Send + Sync>;
 
+/// An older version in which rooms are still written, so that the previous release can read them.
+pub(super) struct Downgrade {
+    number: u32,
+    write: WriteOlder,
+}
+
+type WriteOlder = Box<dyn Fn(&AnyValue, Format, usize) -> CodecResult<String> + Send + Sync>;
+
+impl Downgrade {
+    pub(super) fn new<S: 'static, T: Serialize + 'static>(number: u32, convert: fn(&S) -> Result<T>) -> Self {
+        let write: WriteOlder = Box::new(move |value: &AnyValue, format: Format, depth_max: usize| {
+            let older = convert(value.get::<S>())
+                .map_err(|error| CodecError::Downgrade { written: number, cause: chain(&error) })?;
+            exact::write_field(&older, format, depth_max).map_err(CodecError::Value)
+        });
+        Self { number: number.max(1), write }
+    }
+}
+
 /// Why a room cannot be written or read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CodecError {
@@ -100,6 +119,8 @@ pub(super) enum CodecError {
     LaterVersion { stored: u32, own: u32 },
     #[error("its conversion from version {stored} has failed: {cause}")]
     Migration { stored: u32, cause: String },
+    #[error("its conversion to version {written} has failed: {cause}")]
+    Downgrade { written: u32, cause: String },
     #[error("its value has panicked")]
     Panicked,
     #[error("cannot start a thread for its deep value: {0}")]
@@ -113,7 +134,8 @@ pub(super) struct Codec {
     write: fn(&AnyValue, Format, usize) -> Result<String, ExactError>,
     read: fn(Document<'_>, &mut Unread) -> Result<AnyValue, ExactError>,
     /// `None` for version 1.
-    pub(super) version: Option<Version>,
+    version: Option<Version>,
+    downgrade: Option<Downgrade>,
 }
 
 impl Codec {
@@ -122,16 +144,34 @@ impl Codec {
             write: |value, format, depth_max| exact::write_field(value.get::<S>(), format, depth_max),
             read: |value, unread| value.read::<S>(unread).map(AnyValue::new),
             version: None,
+            downgrade: None,
         }
+    }
+
+    /// Sets the type's version. A downgrade applies only if its version is older.
+    pub(super) fn set_version(&mut self, version: Option<Version>, downgrade: Option<Downgrade>) {
+        self.version = version;
+        self.downgrade = downgrade.filter(|downgrade| downgrade.number < self.newest_version());
+    }
+
+    /// The newest version that this codec reads.
+    pub(super) fn newest_version(&self) -> u32 {
+        self.version.as_ref().map_or(1, |version| version.number)
+    }
+
+    pub(super) fn written_version(&self) -> u32 {
+        self.downgrade.as_ref().map_or_else(|| self.newest_version(), |downgrade| downgrade.number)
     }
 
     /// Writes a room. The value is not changed, but it may go to another thread and is not `Sync`.
     pub(super) fn write(&self, mut room: PackedRoom<()>, value: &mut AnyValue) -> CodecResult<Bytes> {
-        room.version = self.version.as_ref().map(|version| version.number);
+        room.version = Some(self.written_version()).filter(|number| *number > 1);
         let written = with_enough_stack(move |depth_max| {
             let write = |format| self.write_checked(&room, value, format, depth_max);
             match (!room.needs_format_2()).then(|| write(Format::Plain)) {
                 None | Some(Err(CodecError::Value(_) | CodecError::Unreadable(_))) => write(Format::Tagged),
+                // A downgraded value is read back by `migrate`, which reports an unreadable one.
+                Some(Err(CodecError::Migration { .. })) => write(Format::Tagged),
                 Some(written) => written,
             }
         });
@@ -155,7 +195,10 @@ impl Codec {
         format: Format,
         depth_max: usize,
     ) -> CodecResult<String> {
-        let value = (self.write)(value, format, depth_max)?;
+        let value = match &self.downgrade {
+            Some(downgrade) => (downgrade.write)(value, format, depth_max)?,
+            None => (self.write)(value, format, depth_max)?,
+        };
         // The value is the first field. It is written apart, so the others are not compiled for its type.
         let state = exact::write_as(room, format, depth_max)?.replacen("null", &value, 1);
         if state.len() > STATE_LEN_MAX {
@@ -183,7 +226,7 @@ impl Codec {
             return self.read_within(original, depth_max);
         }
         let (value, unread) = (document.part(room.value), RefCell::new(Unread::default()));
-        let (stored, own) = (room.version.unwrap_or(1), self.version.as_ref().map_or(1, |own| own.number));
+        let (stored, own) = (room.version.unwrap_or(1), self.newest_version());
         let value = match (stored.cmp(&own), &self.version) {
             (Ordering::Greater, _) => return Err(CodecError::LaterVersion { stored, own }),
             (Ordering::Less, Some(version)) => {

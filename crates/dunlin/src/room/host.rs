@@ -41,6 +41,9 @@ pub(crate) trait HostsRooms: Send + Sync {
     /// Whether the rooms are saved in a store.
     fn is_saved(&self) -> bool;
 
+    /// The newest version of the rooms' type that this node reads, and the one that it writes.
+    fn versions(&self) -> (u32, u32);
+
     /// Starts a check of the store of items; `None` if the rooms need none.
     fn check_history_store(&self) -> Option<BoxFuture<'static, Result<(), String>>>;
 
@@ -114,6 +117,10 @@ impl HostsRooms for RoomHost {
 
     fn is_saved(&self) -> bool {
         self.table.is_saved()
+    }
+
+    fn versions(&self) -> (u32, u32) {
+        self.codec.as_ref().map_or((1, 1), |codec| (codec.newest_version(), codec.written_version()))
     }
 
     fn check_history_store(&self) -> Option<BoxFuture<'static, Result<(), String>>> {

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::actor::follow_store;
-use super::codec::{Codec, EarlierRoom, Migrate, Version};
+use super::codec::{Codec, Downgrade, EarlierRoom, Migrate, Version};
 use super::handle::Room;
 use super::limits::EXPIRE_EVERY;
 use super::lobby::seats;
@@ -111,6 +111,7 @@ struct RoomSpec {
     synced: SyncSpec,
     codec: Option<Codec>,
     version: Option<Version>,
+    downgrade: Option<Downgrade>,
     history_check: Option<StoreCheck>,
     routes: Vec<(RouteSpec, Option<SerializerKind>)>,
     needs: Needs,
@@ -303,6 +304,14 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// Writes rooms in an older version, so that the previous release can still read them. `downgrade` runs
+    /// for each save and move. Has no effect unless `number` is lower than the [version](Self::version).
+    #[must_use]
+    pub fn writes<T: Serialize + 'static>(mut self, number: u32, downgrade: fn(&S) -> Result<T>) -> Self {
+        self.spec.downgrade = Some(Downgrade::new(number, downgrade));
+        self
+    }
+
     /// Sets the capacity of a room's mailbox.
     #[must_use]
     pub fn mailbox(mut self, len: usize) -> Self {
@@ -390,6 +399,7 @@ impl RoomSpec {
             synced: SyncSpec::new(),
             codec: None,
             version: None,
+            downgrade: None,
             history_check: None,
             routes: Vec::new(),
             needs: Needs::default(),
@@ -397,10 +407,21 @@ impl RoomSpec {
     }
 
     fn add_to(self, mut mount: Mount<'_>, options: Options) {
-        let Self { value_type, make, hooks, left, synced, mut codec, version, history_check, routes, needs } =
-            self;
+        let Self {
+            value_type,
+            make,
+            hooks,
+            left,
+            synced,
+            mut codec,
+            version,
+            downgrade,
+            history_check,
+            routes,
+            needs,
+        } = self;
         if let Some(codec) = &mut codec {
-            codec.version = version;
+            codec.set_version(version, downgrade);
         }
         let may_move = options.may_move;
         let table = Arc::new(Table::new(mount.name().clone(), value_type, options));

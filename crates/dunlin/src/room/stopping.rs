@@ -73,6 +73,7 @@ impl AppParts {
             return;
         }
         let (service, key) = (&**room.service(), room.key());
+        counter!("dunlin_room_losses_total", "source" => "host").increment(1);
         tracing::error!(service, key, cause, "a room is lost, with any changes that were not saved");
         if self.losses.is_stopping() {
             self.losses.count(|losses| losses.rooms += 1);

@@ -91,6 +91,7 @@ fn hold_until_answered(session: &Session, peer: &Peer, state: &RoomState) {
 pub(in crate::cluster) fn lose_rooms(session: &Session, is_lost: impl Fn(&Stay) -> bool) {
     let stays = with_session_rooms(session, |rooms| rooms.leave_where(is_lost));
     for stay in stays.into_iter().flatten() {
+        metrics::counter!("dunlin_room_losses_total", "source" => "member").increment(1);
         notify(session, &lost_event(&stay));
     }
 }

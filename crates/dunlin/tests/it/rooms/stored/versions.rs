@@ -99,3 +99,140 @@ async fn the_log_names_a_stored_field_that_the_type_has_lost() {
     assert_eq!(pick(App::new().rooms::<Renamed>(), &ledger).await, 0);
     assert!(matches!(&*lines.with("drops stored fields"), [line] if line.contains(r#"fields={"apples"}"#)));
 }
+
+/// The release between `First` and `Second`.
+#[derive(Default, Serialize, Deserialize)]
+struct Between {
+    baskets: Vec<u32>,
+}
+
+#[service(
+    room, name = "Farm", moves, saved = "10s",
+    version = 2, migrate = Self::migrate, writes = 1, downgrade = Self::downgrade
+)]
+impl Between {
+    fn migrate(earlier: EarlierRoom<'_>) -> Result<Self> {
+        let First { apples } = earlier.read()?;
+        Ok(Self { baskets: vec![apples] })
+    }
+
+    fn downgrade(&self) -> Result<First> {
+        match self.baskets.iter().sum::<u32>() {
+            100.. => Err(Error::internal("too many apples for version 1")),
+            apples => Ok(First { apples }),
+        }
+    }
+
+    #[request(enter)]
+    async fn pick(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
+        self.baskets.push(40);
+        Ok(self.baskets.iter().sum())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_that_writes_the_older_version_reads_both_and_can_be_rolled_back() {
+    let ledger = Ledger::default();
+    assert_eq!(pick(App::new().rooms::<Between>(), &ledger).await, 40);
+    assert_eq!(pick(App::new().rooms::<First>(), &ledger).await, 41);
+    assert_eq!(pick(App::new().rooms::<Second>(), &ledger).await, 51);
+    assert_eq!(pick(App::new().rooms::<Between>(), &ledger).await, 91);
+    assert_eq!(pick(App::new().rooms::<First>(), &ledger).await, 92);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_downgrade_is_logged_and_keeps_the_last_save() {
+    let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
+    for apples in [40, 80, 120] {
+        assert_eq!(pick(App::new().rooms::<Between>(), &ledger).await, apples);
+    }
+    assert!(!lines.with("its conversion to version 1 has failed").is_empty());
+    assert_eq!(pick(App::new().rooms::<First>(), &ledger).await, 81);
+}
+
+#[cfg(feature = "cluster")]
+mod rollouts {
+    use std::time::Duration;
+
+    use dunlin::{App, FaultKind, LocalClient, NotReady, TestCluster};
+    use tokio::time::sleep;
+
+    use super::{Between, First, Ledger, Second};
+
+    /// Time for reports to reach all nodes.
+    const SETTLED: Duration = Duration::from_secs(3);
+
+    struct Rollout {
+        cluster: TestCluster,
+        ledger: Ledger,
+    }
+
+    impl Rollout {
+        fn new() -> Self {
+            Self { cluster: TestCluster::new(), ledger: Ledger::default() }
+        }
+
+        /// Starts a node, and returns whether it becomes ready.
+        async fn start(&mut self, name: &str, app: App) -> bool {
+            self.cluster.start(name, app.room_store(self.ledger.clone())).await.unwrap();
+            sleep(SETTLED).await;
+            self.cluster.node(name).check_state().is_ok()
+        }
+
+        async fn pick(&self, name: &str) -> (LocalClient, u32) {
+            let client = self.cluster.connect(name).await.unwrap();
+            let count = client.request("Farm.pick", "pond").await.unwrap();
+            sleep(SETTLED).await;
+            (client, count)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nodes_that_cannot_read_the_running_rooms_are_not_ready_until_the_newer_nodes_are_gone() {
+        let mut rollout = Rollout::new();
+        assert!(rollout.start("new", App::new().rooms::<Second>()).await);
+        let _member = rollout.pick("new").await;
+        for name in ["old-1", "old-2"] {
+            assert!(!rollout.start(name, App::new().rooms::<First>()).await);
+            let node = rollout.cluster.node(name);
+            assert!(matches!(node.check_state(), Err(NotReady::Unfit)));
+            assert_eq!(node.faults()[0].kind(), FaultKind::RoomVersion);
+        }
+        rollout.cluster.stop("new").await;
+        sleep(SETTLED).await;
+        for name in ["old-1", "old-2"] {
+            assert_eq!(rollout.cluster.node(name).unfit_reason(), None);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_old_node_can_restart_in_the_middle_of_a_rollout() {
+        let mut rollout = Rollout::new();
+        assert!(rollout.start("new", App::new().rooms::<Second>()).await);
+        // Nothing has version 2 yet.
+        assert!(rollout.start("old-1", App::new().rooms::<First>()).await);
+        let mut members = Vec::new();
+        for key in 0..20 {
+            let client = rollout.cluster.connect("new").await.unwrap();
+            client.request::<u32>("Farm.pick", key.to_string()).await.unwrap();
+            members.push(client);
+        }
+        sleep(SETTLED).await;
+        assert!(!rollout.cluster.node("new").open_rooms().is_empty());
+        assert!(rollout.start("old-2", App::new().rooms::<First>()).await);
+        assert!(rollout.cluster.node("old-1").check_state().is_ok());
+        drop(members);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_room_moves_back_to_the_release_whose_version_is_still_written() {
+        let mut rollout = Rollout::new();
+        assert!(rollout.start("between", App::new().rooms::<Between>()).await);
+        let (_member, count) = rollout.pick("between").await;
+        assert_eq!(count, 40);
+        assert!(rollout.start("old", App::new().rooms::<First>()).await);
+        rollout.cluster.stop("between").await;
+        assert_eq!(rollout.cluster.node("old").open_rooms().len(), 1);
+        assert_eq!(rollout.pick("old").await.1, 41);
+    }
+}
