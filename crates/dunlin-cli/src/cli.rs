@@ -22,12 +22,25 @@ use crate::token::TokenArgs;
 /// The name of the command.
 pub(crate) const NAME: &str = "dunlin";
 
+/// The headings of `dunlin --help`, each with its commands.
+const GROUPS: [(&str, &[&str]); 7] = [
+    ("Start a project", &["new", "dev", "demo", "gen", "source"]),
+    ("Run a node", &["serve", "check-config", "health", "store"]),
+    ("Create credentials", &["key", "secret", "token", "certs"]),
+    ("Talk to a running server", &["client", "bench", "erase"]),
+    ("Operate a cluster", &["nodes", "rooms", "balance", "drain", "kv"]),
+    ("Manage the registry", &["members", "leader", "backup", "restore"]),
+    ("Shell and help", &["completions", "man", "help"]),
+];
+
 /// dunlin, a realtime server framework
 #[derive(Debug, Parser)]
 #[command(name = NAME, version = dunlin_version(), arg_required_else_help = true, subcommand_required = true)]
+#[command(help_template = help_template())]
 #[command(after_help = "Try it:
   dunlin demo
   dunlin new pond-chat
+  dunlin new issue-board --board
 
 Exit codes: 0 success, 1 failure, 2 invalid command line or settings, 3 key not
 found, 4 error response from the server, 5 no connection or no answer in time.")]
@@ -52,11 +65,11 @@ pub(crate) enum Tool {
     Backup(BackupArgs),
     /// Even out sessions, rooms and channels among the nodes
     Balance(BalanceArgs),
-    /// Measure a server of the nano protocol under load
+    /// Load-test a server
     Bench(BenchArgs),
     /// Create an authority and certificates for development
     Certs(CertsArgs),
-    /// Send requests to a server of the nano protocol
+    /// Connect to a server to send requests and watch pushes or channels
     Client(ClientArgs),
     /// Print a completion script for a shell
     Completions(CompletionsArgs),
@@ -79,7 +92,7 @@ pub(crate) enum Tool {
     Man(ManArgs),
     /// List, add, remove or replace the voters of a cluster
     Members(MembersArgs),
-    /// Create a project: a chat server with tests
+    /// Create a project: a chat, a game or a live issue board
     New(NewArgs),
     /// List the nodes of a cluster
     Nodes(NodesArgs),
@@ -97,6 +110,25 @@ pub(crate) enum Tool {
     Token(TokenArgs),
 }
 
+/// The layout of `dunlin --help`. clap lists all subcommands under one heading, so this writes the groups.
+fn help_template() -> String {
+    // clap adds its own `help` only when it builds the command.
+    let help = clap::Command::new("help").about("Print this message or the help of a command");
+    let all = Command::augment_subcommands(clap::Command::new(NAME)).subcommand(help);
+    let (header, literal) = (all.get_styles().get_header(), all.get_styles().get_literal());
+    let mut lines = vec!["{about-with-newline}\n{usage-heading} {usage}".to_owned()];
+    for (heading, names) in GROUPS {
+        lines.push(format!("\n{header}{heading}:{header:#}"));
+        for name in names {
+            if let Some(about) = all.find_subcommand(name).and_then(clap::Command::get_about) {
+                lines.push(format!("  {literal}{name:<12}{literal:#}  {about}"));
+            }
+        }
+    }
+    lines.push(format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}"));
+    lines.join("\n")
+}
+
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
@@ -106,6 +138,17 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_is_in_exactly_one_group() {
+        let mut command = Cli::command();
+        command.build();
+        let mut names: Vec<_> = command.get_subcommands().map(clap::Command::get_name).collect();
+        let mut grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        names.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, names);
     }
 
     #[test]

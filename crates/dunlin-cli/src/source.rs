@@ -36,9 +36,11 @@ pub(crate) static WEB_MODULES: [(&str, &str); 4] = [
 ];
 
 /// What a page with channels needs in addition.
-pub(crate) static CHANNEL_MODULES: [(&str, &str); 2] = [
+pub(crate) static CHANNEL_MODULES: [(&str, &str); 4] = [
     ("channels.js", include_str!("../../../clients/web/channels.js")),
     ("channels.d.ts", include_str!("../../../clients/web/channels.d.ts")),
+    ("rows.js", include_str!("../../../clients/web/rows.js")),
+    ("rows.d.ts", include_str!("../../../clients/web/rows.d.ts")),
 ];
 
 /// What a page with prediction needs in addition.
@@ -126,6 +128,11 @@ pub(crate) fn write_to(folder: &Path) -> Result<()> {
 /// The lock file of the workspace. Cargo keeps the versions of the crates that a project needs, and drops the others.
 pub(crate) fn lock_file() -> &'static str {
     embedded("Cargo.lock")
+}
+
+/// The files of the package `@dunlin/client`, by their paths in it.
+pub(crate) fn web_client() -> impl Iterator<Item = (&'static str, &'static str)> {
+    FILES.iter().filter_map(|(path, text)| Some((path.strip_prefix("clients/web/")?, text.as_str())))
 }
 
 fn embedded(name: &str) -> &'static str {

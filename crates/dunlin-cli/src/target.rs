@@ -17,7 +17,7 @@ use crate::client::Failure;
 /// Default time limit for connecting and for answers.
 pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
-/// Flags for a server of the nano protocol.
+/// Flags for the connection to a server.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
     /// URL of the server: ws://, wss://, tcp:// or tls://, with a port

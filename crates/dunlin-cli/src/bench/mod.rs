@@ -1,4 +1,4 @@
-//! `dunlin bench`: measures a server of the nano protocol under load.
+//! `dunlin bench`: measures a server under load.
 //!
 //! `clients.rs` connects the clients, `load.rs` has the work of each client, `ticker.rs` notifies them when requests are due. Pure: `plan.rs`, `schedule.rs`,
 //! `counts.rs`, `report.rs` and `chart.rs`.

@@ -1,4 +1,4 @@
-//! `dunlin client`: sends requests to a server of the nano protocol, one or interactively.
+//! `dunlin client`: sends requests to a server, one or interactively.
 //!
 //! `once.rs` runs a single action, with `live.rs` for `sync` and `channel.rs` for `subscribe`; `session.rs` runs an interactive session with lines from `terminal.rs`. Pure: `line.rs` parses
 //! lines, `routes.rs` completes them, `body.rs` checks and formats bodies, `outline.rs` lays out a room's state, `failure.rs` formats failures.

@@ -1,8 +1,10 @@
-//! `dunlin new`: creates a project: a chat server or a game, with tests.
+//! `dunlin new`: creates a project: a chat server, a game or an issue board.
 //!
 //! Pure: `name.rs` checks the name; `project.rs` fills in the templates of a server in Rust, `web.rs` those of a web application from
 //! `frameworks.rs`, and `settings.rs` and `compose.rs` those of their nodes. This file writes them.
+//! `board.rs` has the files of the issue board.
 
+mod board;
 mod compose;
 mod frameworks;
 mod name;
@@ -31,6 +33,7 @@ type File = (String, String);
 #[command(after_help = "Examples:
   dunlin new pond-chat                    create a chat server in pond-chat/
   dunlin new pond-game --game             create a game with rooms and a page
+  dunlin new issue-board --board          create a live issue board, without Rust
   dunlin new . --name pond-chat           use the current folder, which must be empty
   dunlin new pond-chat --path ../dunlin   use the crates of a checkout
   dunlin new pond-chat --http flask       answer the calls of clients in Python")]
@@ -49,6 +52,10 @@ pub(crate) struct NewArgs {
     /// Create a game with rooms and a page instead of a chat server
     #[arg(long)]
     pub(crate) game: bool,
+
+    /// Create a multi-tenant issue board with PostgreSQL, Express and React, without Rust
+    #[arg(long, conflicts_with_all = ["checkout", "game", "http"])]
+    pub(crate) board: bool,
 
     /// Checkout of dunlin to build with, instead of a copy of this command's source
     #[arg(long = "path", value_name = "DIR")]
@@ -71,6 +78,9 @@ pub(crate) fn run(args: &NewArgs, out: &mut impl Write) -> Result<()> {
     };
     let kind = if args.game { Kind::Game } else { Kind::Chat };
     ensure!(is_free(&folder)?, "{} is not empty; choose another folder", folder.display());
+    if args.board {
+        return create_board(args, &folder, &name, out);
+    }
     if let Some(framework) = args.http {
         return create_web(args, &folder, &name, framework, out);
     }
@@ -119,6 +129,19 @@ fn create_web(
         writeln!(out, "  {start:<36}{purpose}").context(OutputClosed)?;
     }
     Ok(())
+}
+
+/// Creates the issue board, with the secret that signs its tokens and the URL of a local database.
+fn create_board(args: &NewArgs, folder: &Path, name: &str, out: &mut impl Write) -> Result<()> {
+    for (path, text) in board::files(name) {
+        write(&folder.join(path), &text)?;
+    }
+    let secret = dunlin_bridge::new_secret().context("cannot create a secret")?;
+    write_secret(&folder.join("jwt.secret"), &format!("{secret}\n"))?;
+    write_secret(&folder.join("database.url"), board::DATABASE_URL)?;
+    let (shown, steps) = (args.path.display(), board::NEXT_STEPS);
+    writeln!(out, "created {name}, an issue board, in {shown}.\n\n  cd {shown}\n{steps}")
+        .context(OutputClosed)
 }
 
 /// Replaces each `{{placeholder}}` of a template with its value.

@@ -1,4 +1,5 @@
 // The chat of {{name}}. dunlin sends each call of a player as an HTTP request, and applies the reply.
+import { randomUUID } from "node:crypto";
 import { fileURLToPath } from "node:url";
 import express from "express";
 import { Refusal, method, push } from "./dunlin-server.js";
@@ -37,7 +38,9 @@ app.post("/subscribe", method((call) => {
 
 app.post("/chat/say", method((call) => {
   const line = { from: author(call), text: call.body };
-  return { push: [{ channel: `chat:${call.attributes.room}`, event: "onLine", body: line }] };
+  const channel = `chat:${call.attributes.room}`;
+  // `id` and `author` let you erase the line later. If you store lines, use their primary key as `id`.
+  return { push: [{ channel, event: "onLine", body: line, id: randomUUID(), author: line.from }] };
 }));
 
 app.post("/chat/whisper", method(async (call) => {

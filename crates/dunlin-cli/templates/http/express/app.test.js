@@ -37,7 +37,9 @@ test("only the joined room may be subscribed to", async () => {
 
 test("a line goes to the room of its author", async () => {
   const reply = await (await call("/chat/say", "hello", { uid: "ann", attributes: { room: "pond" } })).json();
-  assert.deepEqual(reply.push, [{ channel: "chat:pond", event: "onLine", body: { from: "ann", text: "hello" } }]);
+  const [{ id, ...event }] = reply.push;
+  assert.deepEqual(event, { channel: "chat:pond", event: "onLine", body: { from: "ann", text: "hello" }, author: "ann" });
+  assert.equal(id.length, 36);
 });
 
 test("unsigned requests, and lines without a login, are refused", async () => {

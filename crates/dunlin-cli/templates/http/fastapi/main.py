@@ -2,6 +2,7 @@
 
 from pathlib import Path
 from typing import Any, Generic, TypeVar
+from uuid import uuid4
 
 from fastapi import APIRouter, Depends, FastAPI, HTTPException, Request
 from fastapi.staticfiles import StaticFiles
@@ -30,6 +31,8 @@ class Event(BaseModel):
     channel: str | None = None
     group: str | None = None
     user: str | None = None
+    id: str | None = None
+    author: str | None = None
 
 
 class Reply(BaseModel):
@@ -90,7 +93,9 @@ async def subscribe(call: Call[Subscribe]) -> Grant:
 @chat.post("/chat/say")
 async def say(call: Call[str]) -> Reply:
     line = {"from": call.author(), "text": call.body}
-    return Reply(push=[Event(channel="chat:" + call.attributes["room"], event="onLine", body=line)])
+    channel = "chat:" + call.attributes["room"]
+    # `id` and `author` let you erase the line later. If you store lines, use their primary key as `id`.
+    return Reply(push=[Event(channel=channel, event="onLine", body=line, id=str(uuid4()), author=call.uid)])
 
 
 # Without `async`, because `push` blocks: FastAPI runs the function on a thread.

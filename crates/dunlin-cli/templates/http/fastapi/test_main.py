@@ -38,6 +38,7 @@ class ChatTest(unittest.TestCase):
     def test_line_goes_to_the_room_of_its_author(self) -> None:
         [event] = call("/chat/say", "hello", uid="ann", attributes={"room": "pond"}).json()["push"]
         self.assertEqual((event["channel"], event["body"]), ("chat:pond", {"from": "ann", "text": "hello"}))
+        self.assertEqual((event["author"], len(event["id"])), ("ann", 36))
 
     def test_whisper_is_pushed_to_its_receiver_or_refused(self) -> None:
         for receivers, status in [(1, 200), (0, 409)]:

@@ -1,6 +1,7 @@
 """A chat. dunlin sends each call of a player as an HTTP request, and applies the reply."""
 
 from typing import NoReturn
+from uuid import uuid4
 
 from flask import Flask, Response, abort, make_response, request
 
@@ -50,7 +51,9 @@ def subscribe() -> dunlin.Grant:
 def say() -> dunlin.Reply:
     call = verified_call()
     line = {"from": call["uid"] or refuse(403, "join a room first"), "text": call["body"]}
-    return {"push": [{"channel": "chat:" + call["attributes"]["room"], "event": "onLine", "body": line}]}
+    event = {"channel": "chat:" + call["attributes"]["room"], "event": "onLine", "body": line}
+    # `id` and `author` let you erase the line later. If you store lines, use their primary key as `id`.
+    return {"push": [{**event, "id": str(uuid4()), "author": call["uid"]}]}
 
 
 @app.post("/chat/whisper")

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from typing import Any
+from uuid import uuid4
 
 from django.http import HttpRequest, JsonResponse
 from django.views.decorators.csrf import csrf_exempt
@@ -52,7 +53,8 @@ def say(call: dunlin.Call) -> JsonResponse:
         return JsonResponse({"message": "join a room first"}, status=403)
     line = {"from": call["uid"], "text": call["body"]}
     event = {"channel": "chat:" + call["attributes"]["room"], "event": "onLine", "body": line}
-    return JsonResponse(dunlin.Reply(push=[event]))
+    # `id` and `author` let you erase the line later. If you store lines, use their primary key as `id`.
+    return JsonResponse(dunlin.Reply(push=[{**event, "id": str(uuid4()), "author": call["uid"]}]))
 
 
 @method

@@ -44,7 +44,8 @@ final class ChatTest extends TestCase
     {
         $reply = $this->send('/chat/say', 'hello', ['uid' => 'ann', 'attributes' => ['room' => 'pond']]);
         $line = ['from' => 'ann', 'text' => 'hello'];
-        $reply->assertExactJson(['push' => [['channel' => 'chat:pond', 'event' => 'onLine', 'body' => $line]]]);
+        $reply->assertJson(['push' => [['channel' => 'chat:pond', 'event' => 'onLine', 'body' => $line, 'author' => 'ann']]]);
+        $this->assertSame(36, strlen($reply->json('push.0.id')));
     }
 
     public function test_unsigned_request_and_line_without_a_login_are_refused(): void

@@ -35,7 +35,8 @@ class ChatTest < ActionDispatch::IntegrationTest
   test "a line goes to the room of its author" do
     reply = call("/chat/say", "hello", uid: "ann", attributes: { room: "pond" })
     line = { "from" => "ann", "text" => "hello" }
-    assert_equal [{ "channel" => "chat:pond", "event" => "onLine", "body" => line }], reply["push"]
+    assert_equal 36, reply["push"].first.delete("id").length
+    assert_equal [{ "channel" => "chat:pond", "event" => "onLine", "body" => line, "author" => "ann" }], reply["push"]
   end
 
   test "unsigned requests, and lines without a login, are refused" do

@@ -4,6 +4,7 @@ import chat.Dunlin.Call;
 import java.io.IOException;
 import java.util.List;
 import java.util.Map;
+import java.util.UUID;
 import org.springframework.http.HttpStatus;
 import org.springframework.http.HttpStatusCode;
 import org.springframework.web.bind.annotation.PostMapping;
@@ -42,7 +43,10 @@ class ChatController {
     Map<String, Object> say(@RequestBody Call<String> call) {
         Line line = new Line(author(call), call.body());
         String channel = "chat:" + call.attributes().get("room");
-        return Map.of("push", List.of(Map.of("channel", channel, "event", "onLine", "body", line)));
+        // `id` and `author` let you erase the line later. If you store lines, use their primary key as `id`.
+        String id = UUID.randomUUID().toString();
+        var event = Map.of("channel", channel, "event", "onLine", "body", line, "id", id, "author", author(call));
+        return Map.of("push", List.of(event));
     }
 
     @PostMapping("/chat/whisper")

@@ -58,6 +58,8 @@ class ChatTest {
     void lineGoesToTheRoomOfItsAuthor() throws Exception {
         call("/chat/say", "\"hello\"", ANN.formatted("pond"))
                 .andExpect(jsonPath("$.push[0].channel").value("chat:pond"))
+                .andExpect(jsonPath("$.push[0].id").isNotEmpty())
+                .andExpect(jsonPath("$.push[0].author").value("ann"))
                 .andExpect(jsonPath("$.push[0].body.from").value("ann"));
     }
 

@@ -19,7 +19,9 @@ class ChatController < ActionController::API
 
   def say
     line = { from: params[:uid], text: params[:body] }
-    reply push: [{ channel: "chat:#{params[:attributes][:room]}", event: "onLine", body: line }]
+    channel = "chat:#{params[:attributes][:room]}"
+    # `id` and `author` let you erase the line later. If you store lines, use their primary key as `id`.
+    reply push: [{ channel: channel, event: "onLine", body: line, id: SecureRandom.uuid, author: params[:uid] }]
   end
 
   def whisper

@@ -4,6 +4,7 @@ namespace App\Http\Controllers;
 
 use App\Dunlin;
 use Illuminate\Http\Request;
+use Illuminate\Support\Str;
 
 /** The chat of {{name}}. */
 final class ChatController
@@ -29,8 +30,10 @@ final class ChatController
     {
         abort_unless($call->filled('uid'), 403, 'join a room first');
         $line = ['from' => $call->input('uid'), 'text' => $call->input('body')];
+        $event = ['channel' => 'chat:'.$call->input('attributes.room'), 'event' => 'onLine', 'body' => $line];
 
-        return ['push' => [['channel' => 'chat:'.$call->input('attributes.room'), 'event' => 'onLine', 'body' => $line]]];
+        // `id` and `author` let you erase the line later. If you store lines, use their primary key as `id`.
+        return ['push' => [$event + ['id' => (string) Str::uuid(), 'author' => $call->input('uid')]]];
     }
 
     public function whisper(Request $call): array

@@ -1,0 +1,19 @@
+// react-rows.d.ts: types of react-rows.js, the React hook for rows.js.
+import type { Client } from "./dunlin.js";
+import type { RowsOptions, RowsValue } from "./rows.js";
+
+export interface UsedRows<Row> extends RowsValue<Row> {
+  /** Loads the rows again. */
+  reload(): void;
+}
+
+/**
+ * Runs `watchRows` while the component is mounted. Another client, channel, `table` or `data` starts an empty
+ * list; another `load` function does not, so it can be inline. Without a client or a channel, and on the
+ * server, the state is `loading`.
+ */
+export function useRows<Row extends object = any>(
+  client: Client<any> | null | undefined,
+  channel: string | null | undefined,
+  options: RowsOptions<Row>,
+): UsedRows<Row>;

@@ -1,0 +1,34 @@
+// react-rows.js: the React hook for rows.js. react-rows.d.ts describes it.
+import { useCallback, useEffect, useRef, useState } from "react";
+import { watchRows } from "./rows.js";
+
+/** @typedef {import("./rows.js").RowsValue<any>} RowsValue */
+
+/** @type {RowsValue} */
+const LOADING = { rows: Object.freeze([]), state: "loading", error: null };
+
+/**
+ * @param {import("./dunlin.js").Client<any> | null | undefined} client
+ * @param {string | null | undefined} name
+ * @param {import("./rows.js").RowsOptions<any>} options
+ */
+export function useRows(client, name, options) {
+  const latest = useRef(options);
+  const handle = useRef(/** @type {import("./rows.js").Rows<any> | null} */ (null));
+  const [shown, show] = useState(/** @type {{ open: unknown, value: RowsValue } | null} */ (null));
+  useEffect(() => {
+    latest.current = options;
+  });
+  const open = useCallback(() => {
+    if (!client || !name) return null;
+    return watchRows(client, name, { ...latest.current, load: (context) => latest.current.load(context) });
+  }, [client, name, options.table, JSON.stringify(options.data)]);
+  useEffect(() => {
+    const rows = (handle.current = open());
+    rows?.subscribe((value) => show({ open, value }));
+    return () => rows?.close();
+  }, [open]);
+  const reload = useCallback(() => handle.current?.reload(), []);
+  // The render that switches channels must not show the previous channel's rows.
+  return { ...(shown?.open === open ? shown.value : LOADING), reload };
+}

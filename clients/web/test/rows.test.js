@@ -1,0 +1,171 @@
+// rows.test.js: the races and failures of `watchRows`, with a gate that the test plays, in mocked time.
+import assert from "node:assert/strict";
+import { afterEach, beforeEach, test } from "node:test";
+import { connect } from "../dunlin.js";
+import { watchRows } from "../rows.js";
+import { fakeWebSocket } from "../testing/fake-socket.js";
+
+const IS_ERROR = 0x20;
+
+let client, socket, time, handle, loads, number;
+
+const settle = () => new Promise((resolve) => setImmediate(resolve));
+const position = () => `${number}-${1000 + number}`;
+
+beforeEach((t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const WebSocket = fakeWebSocket();
+  client = connect("ws://gate.test/", { WebSocket });
+  [socket, time, loads, number] = [WebSocket.last, t.mock.timers, [], 0];
+  socket.welcome({});
+  const load = ({ signal }) => new Promise((resolve, reject) => loads.push({ resolve, reject, signal }));
+  handle = watchRows(client, "org:a", { table: "issues", load });
+});
+
+afterEach(() => client.close());
+
+/** Responds to the pending `subscribe`. */
+async function admit(fields = {}) {
+  await settle();
+  const request = socket.takeMessages().find(({ route }) => route === "$channel:org.subscribe");
+  socket.answer(request.id, { position: position(), items: [], ...fields });
+  await settle();
+}
+
+async function renew() {
+  const renewal = client.renewLogin({ token: "new" });
+  await settle();
+  for (const { id } of socket.takeMessages()) socket.answer(id, {});
+  await renewal;
+}
+
+async function publish(event, body, from) {
+  number += 1;
+  socket.push("$channel.item", { channel: "org:a", position: position(), event, body, from });
+  await settle();
+}
+
+const change = (key, row, table = "issues") => publish("row", { table, key, row });
+
+async function wait(ms) {
+  time.tick(ms);
+  await settle();
+}
+
+/** Completes the newest load, and waits out the pause after it. */
+async function finish(rows) {
+  loads.at(-1).resolve(rows);
+  await settle();
+  await wait(250);
+}
+
+test("the load waits for the subscription, and changes during it are replayed on its result", async () => {
+  await settle();
+  assert.equal(loads.length, 0);
+  await admit();
+  await change({ id: 1 }, null);
+  await change({ id: 2 }, { id: 2, title: "new" });
+  assert.equal(handle.value.state, "loading");
+  await finish([{ id: 1 }, { id: 2, title: "old" }]);
+  assert.deepEqual(handle.value, { rows: [{ id: 2, title: "new" }], state: "live", error: null });
+  assert.equal(loads.length, 1);
+});
+
+test("no rows are shown before the first load", async () => {
+  await admit();
+  await change({ id: 2 }, { id: 2 });
+  assert.deepEqual(handle.value.rows, []);
+});
+
+test("other tables, clients' items and erasures change nothing", async () => {
+  await admit();
+  await finish([{ id: 1 }]);
+  const before = handle.value;
+  await change({ id: 1 }, null, "comments");
+  await publish("reload", { table: "comments" });
+  await publish("row", { table: "issues", key: { id: 1 }, row: null }, "ann");
+  await publish("$erased", { positions: ["1-1001"] });
+  assert.equal(handle.value, before);
+  assert.equal(loads.length, 1);
+});
+
+test("all reloads that arrive during a load share the next one", async () => {
+  await admit();
+  for (let count = 0; count < 5; count++) await publish("reload", { table: "issues" });
+  await finish([{ id: 1 }]);
+  assert.equal(handle.value.state, "loading");
+  await finish([{ id: 2 }]);
+  assert.deepEqual([handle.value.rows, handle.value.state, loads.length], [[{ id: 2 }], "live", 2]);
+});
+
+test("an oversized item and a reset each cause a load", async () => {
+  await admit();
+  await finish([]);
+  await publish("$too_large", { event: "row", length: 70_000 });
+  await finish([]);
+  assert.equal(loads.length, 2);
+  number += 5;
+  await change({ id: 1 }, null);
+  await admit({ recovered: false });
+  assert.equal(loads.length, 3);
+});
+
+test("a load that fails, hangs or returns no array is reported and retried", async () => {
+  await admit();
+  loads[0].reject(new Error("503"));
+  await settle();
+  assert.deepEqual([handle.value.state, handle.value.error.message, loads.length], ["loading", "503", 1]);
+  await wait(500);
+  await wait(30_000);
+  assert.match(handle.value.error.message, /timed out/);
+  assert(loads[1].signal.aborted);
+  await wait(1000);
+  await finish({ message: "sign in" });
+  assert.match(handle.value.error.message, /array/);
+  await wait(2000);
+  await finish([{ id: 1 }]);
+  assert.deepEqual(handle.value, { rows: [{ id: 1 }], state: "live", error: null });
+});
+
+test("keys match across strings and numbers, and by all their columns", async () => {
+  await admit();
+  await finish([{ org: "a", id: "7" }, { org: "b", id: "7" }]);
+  await change({ id: 7, org: "a" }, null);
+  assert.deepEqual([handle.value.rows, loads.length], [[{ org: "b", id: "7" }], 1]);
+});
+
+test("a rounded or missing key causes a load instead of a guess", async () => {
+  await admit();
+  await finish([{ id: "9007199254740992" }, { id: "9007199254740993" }]);
+  await change(JSON.parse('{"id":9007199254740993}'), null);
+  assert.deepEqual([handle.value.rows.length, loads.length], [2, 2]);
+  await finish([{ title: "without its key" }]);
+  await change({ id: 1 }, { id: 1 });
+  assert.deepEqual([handle.value.rows.length, loads.length], [1, 3]);
+});
+
+test("a removal drops the rows, and the result of a running load", async () => {
+  await admit();
+  await finish([{ id: 1 }]);
+  await publish("reload", { table: "issues" });
+  socket.push("$channel.removed", { channel: "org:a" });
+  await settle();
+  await finish([{ id: 2 }]);
+  assert.deepEqual([handle.value.rows, handle.value.state, loads[1].signal.aborted], [[], "denied", true]);
+  await renew();
+  await admit();
+  await finish([{ id: 3 }]);
+  assert.deepEqual(handle.value, { rows: [{ id: 3 }], state: "live", error: null });
+});
+
+test("a denied list loads nothing until the login is renewed", async () => {
+  client.on("error", () => {});
+  await settle();
+  socket.answer(socket.takeMessages()[0].id, { code: 403, message: "denied" }, IS_ERROR);
+  await settle();
+  assert.deepEqual([handle.value.state, handle.value.error.code, loads.length], ["denied", 403, 0]);
+  await renew();
+  await admit();
+  await finish([{ id: 1 }]);
+  assert.deepEqual(handle.value, { rows: [{ id: 1 }], state: "live", error: null });
+});

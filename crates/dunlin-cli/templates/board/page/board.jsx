@@ -1,0 +1,166 @@
+// The page of {{name}}. It writes through the app's routes, and renders the rows that `useRows` keeps live.
+import { connect } from "@dunlin/client";
+import { useRows } from "@dunlin/client/react-rows";
+import { StrictMode, useEffect, useState } from "react";
+import { createRoot } from "react-dom/client";
+import "./board.css";
+
+/** @typedef {{ id: number, title: string, status: string, author_id: string }} Issue */
+/** @typedef {(method: string, path: string, body?: object) => Promise<boolean>} Write */
+
+const NODE_URL = `ws://${location.hostname}:3250/`;
+const STATUSES = { todo: "To do", doing: "In progress", done: "Done" };
+const NAME = { pattern: "[a-z0-9\\-]{1,30}", title: "Up to 30 lowercase letters, digits and hyphens" };
+
+// DEMO SIGN-IN: each tab picks a name. See server.js.
+const user = sessionStorage.getItem("user") ?? "";
+
+/**
+ * Calls a route of server.js.
+ * @param {string} method
+ * @param {string} path
+ * @param {{ body?: object, signal?: AbortSignal }} options
+ */
+async function api(method, path, { body, signal = AbortSignal.timeout(10_000) } = {}) {
+  const headers = { "content-type": "application/json", "x-demo-user": user };
+  const response = await fetch(`/api${path}`, { method, headers, body: JSON.stringify(body), signal });
+  if (response.ok) return response.json();
+  const { message } = await response.json().catch(() => ({}));
+  throw new Error(message ?? `the server responded with ${response.status}`);
+}
+
+const client = user ? connect(NODE_URL, { user: () => api("GET", "/token"), reconnect: true }) : null;
+
+/** The user's organizations. When they change, the login needs a token that lists them. */
+function useOrgs() {
+  const { rows, state } = useRows(client, `user:${user}`, {
+    table: "memberships",
+    load: ({ signal }) => api("GET", "/memberships", { signal }),
+  });
+  const orgs = rows.map((row) => row.org_id).sort();
+  useEffect(() => {
+    if (state === "live") client?.renewLogin().catch(console.error);
+  }, [state, orgs.join()]);
+  return { orgs, state };
+}
+
+function App() {
+  const { orgs, state } = useOrgs();
+  const [picked, pick] = useState("");
+  const [failure, setFailure] = useState("");
+  const org = orgs.includes(picked) ? picked : orgs[0];
+  /** @type {Write} */
+  const write = (method, path, body) => api(method, path, { body }).then(
+    () => (setFailure(""), true),
+    (error) => (setFailure(error.message), false),
+  );
+  /** @param {string} id */
+  const create = (id) => write("POST", "/orgs", { id }).then((isDone) => (isDone && pick(id), isDone));
+  return (
+    <>
+      <header>
+        <h1>Issue board</h1>
+        <span>{user}</span>
+        <button onClick={() => signIn("")}>Sign out</button>
+      </header>
+      <nav>
+        {orgs.map((id) => <button key={id} aria-current={id === org} onClick={() => pick(id)}>{id}</button>)}
+        <Field label="New organization" action="Create" onSubmit={create} {...NAME} />
+      </nav>
+      {failure && <p role="alert">{failure}</p>}
+      {org && <Board key={org} org={org} write={write} />}
+      {!org && <p className="hint">{state === "live" ? "Create an organization, or ask for an invitation." : "Connecting…"}</p>}
+    </>
+  );
+}
+
+/** @param {{ org: string, write: Write }} props */
+function Board({ org, write }) {
+  const { rows, state, error } = useRows(client, `org:${org}/issues`, {
+    table: "issues",
+    load: ({ signal }) => api("GET", `/orgs/${org}/issues`, { signal }),
+  });
+  const issues = rows.toSorted((a, b) => a.id - b.id);
+  const path = `/orgs/${org}`;
+  return (
+    <main>
+      <div className="bar">
+        <Field label="New issue" action="Add" maxLength={200} onSubmit={(title) => write("POST", `${path}/issues`, { title })} />
+        <span role="status" data-state={state}>{error instanceof Error ? error.message : state}</span>
+        {state === "denied" && <button onClick={() => client?.renewLogin().catch(console.error)}>Retry</button>}
+      </div>
+      <div className="columns">
+        {Object.entries(STATUSES).map(([status, label]) => (
+          <section key={status} aria-label={label}>
+            <h2>{label}</h2>
+            {issues.filter((issue) => issue.status === status).map((issue) => (
+              <Card key={issue.id} issue={issue} path={`${path}/issues/${issue.id}`} write={write} />
+            ))}
+          </section>
+        ))}
+      </div>
+      <footer>
+        <Field label="User to invite" action="Invite" onSubmit={(name) => write("PUT", `${path}/members/${name}`)} {...NAME} />
+        <Field label="User to remove" action="Remove" onSubmit={(name) => write("DELETE", `${path}/members/${name}`)} {...NAME} />
+      </footer>
+    </main>
+  );
+}
+
+/** @param {{ issue: Issue, path: string, write: Write }} props */
+function Card({ issue, path, write }) {
+  return (
+    <article>
+      <p>{issue.title}</p>
+      <div className="bar">
+        <small>#{issue.id} by {issue.author_id}</small>
+        <select aria-label="Status" value={issue.status} onChange={(event) => write("PATCH", path, { status: event.target.value })}>
+          {Object.entries(STATUSES).map(([status, label]) => <option key={status} value={status}>{label}</option>)}
+        </select>
+        <button onClick={() => write("DELETE", path)}>Delete</button>
+      </div>
+    </article>
+  );
+}
+
+/**
+ * A form with one text field. If `onSubmit` fails, the field gets its text back.
+ * @param {{ label: string, action: string, onSubmit: (text: string) => Promise<boolean>,
+ *   pattern?: string, title?: string, maxLength?: number }} props
+ */
+function Field({ label, action, onSubmit, ...rules }) {
+  const [text, setText] = useState("");
+  /** @param {import("react").SyntheticEvent} event */
+  async function submit(event) {
+    event.preventDefault();
+    setText("");
+    if (!(await onSubmit(text))) setText((typed) => typed || text);
+  }
+  return (
+    <form onSubmit={submit}>
+      <input required aria-label={label} placeholder={label} value={text} onChange={(event) => setText(event.target.value)} {...rules} />
+      <button>{action}</button>
+    </form>
+  );
+}
+
+/** @param {string} name */
+async function signIn(name) {
+  sessionStorage.setItem("user", name);
+  location.reload();
+  return true;
+}
+
+function SignIn() {
+  return (
+    <>
+      <h1>Issue board</h1>
+      <p className="hint">This demo has no passwords. Pick any name, and another one in a second window.</p>
+      <Field label="Your name" action="Sign in" onSubmit={signIn} {...NAME} />
+    </>
+  );
+}
+
+createRoot(/** @type {HTMLElement} */ (document.getElementById("root"))).render(
+  <StrictMode>{user ? <App /> : <SignIn />}</StrictMode>,
+);

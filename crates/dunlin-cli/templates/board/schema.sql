@@ -1,0 +1,27 @@
+-- The app's tables. server.js runs this file at each start, so every statement must be safe to run again.
+
+CREATE TABLE IF NOT EXISTS orgs (
+    -- IDs appear in channel names, so they must not contain the separator `/`.
+    id text PRIMARY KEY CHECK (id ~ '^[a-z0-9-]{1,30}$')
+);
+
+CREATE TABLE IF NOT EXISTS memberships (
+    user_id text CHECK (user_id ~ '^[a-z0-9-]{1,30}$'),
+    org_id text REFERENCES orgs ON DELETE CASCADE,
+    PRIMARY KEY (user_id, org_id)
+);
+
+CREATE TABLE IF NOT EXISTS issues (
+    id integer GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    org_id text NOT NULL REFERENCES orgs ON DELETE CASCADE,
+    title text NOT NULL CHECK (length(title) BETWEEN 1 AND 200),
+    status text NOT NULL DEFAULT 'todo' CHECK (status IN ('todo', 'doing', 'done')),
+    author_id text NOT NULL
+);
+CREATE INDEX IF NOT EXISTS issues_by_org ON issues (org_id);
+
+CREATE OR REPLACE TRIGGER live AFTER INSERT OR UPDATE OR DELETE ON issues FOR EACH ROW
+EXECUTE FUNCTION dunlin.publish_row('org:{org_id}/issues', 'id, title, status, author_id', 'author_id');
+
+CREATE OR REPLACE TRIGGER live AFTER INSERT OR UPDATE OR DELETE ON memberships FOR EACH ROW
+EXECUTE FUNCTION dunlin.publish_row('user:{user_id}');

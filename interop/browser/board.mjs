@@ -1,0 +1,130 @@
+// board.mjs: follows docs/live-board.md in Chromium, and checks that the guide quotes the code that runs.
+//
+// Usage: node board.mjs DUNLIN PROJECT LOGS
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { connect } from "../../clients/web/dunlin.js";
+import { watchRows } from "../../clients/web/rows.js";
+import { get } from "../processes/project.mjs";
+import { eventually } from "../processes/wait.mjs";
+import { serve, withDatabase } from "./board-project.mjs";
+import { launch } from "./chromium.mjs";
+
+/** @import { Browser, Page } from "playwright-core" */
+
+const MARKUP = "<img src=x> isn't markup'); --";
+/** Uncaught errors of all pages. @type {Error[]} */
+const errors = [];
+
+/**
+ * Each block must be in the file that the guide named last. Commands must be in the README.
+ * @param {string} folder
+ */
+function checkGuide(folder) {
+  const unindented = (/** @type {string} */ text) => text.replace(/^ +| +#.*/gm, "");
+  const guide = readFileSync(new URL("../../docs/live-board.md", import.meta.url), "utf8");
+  const blocks = [...guide.matchAll(/```(\w+)\n(.*?)```/gs)];
+  assert(blocks.length > 0, "the guide has no code");
+  for (const { 1: language, 2: code, index } of blocks) {
+    const file = [...guide.slice(0, index).matchAll(/From\s`([^`]+)`:/g)].at(-1)?.[1] ?? "README.md";
+    const text = unindented(readFileSync(join(folder, file), "utf8"));
+    const parts = language === "sh" ? code.split("\n").filter((line) => !line.startsWith("dunlin new")) : [code];
+    for (const part of parts) assert(text.includes(unindented(part)), `${file} lacks this code of the guide:\n${part}`);
+  }
+}
+
+/** @param {Page} page @param {string} label @param {string} text */
+async function submit(page, label, text) {
+  await page.getByLabel(label).fill(text);
+  await page.getByLabel(label).press("Enter");
+}
+
+/** @param {Browser} browser @param {string} host @param {string} user */
+async function signIn(browser, host, user) {
+  const page = await browser.newPage({ viewport: { width: 1000, height: 560 } });
+  page.on("pageerror", (error) => errors.push(error));
+  await page.goto(`http://${host}:8000/`);
+  await submit(page, "Your name", user);
+  await page.getByText("ask for an invitation").waitFor();
+  return page;
+}
+
+/**
+ * Waits until the pages are live with these titles in their columns.
+ * @param {Page[]} pages
+ * @param {string[][]} columns
+ */
+async function expectBoard(pages, columns) {
+  for (const page of pages) {
+    await eventually(async () => {
+      const shown = await page.evaluate(() => [
+        document.querySelector("[role=status]")?.textContent,
+        Array.from(document.querySelectorAll("section"), (column) => Array.from(column.querySelectorAll("p"), (p) => p.textContent)),
+      ]);
+      assert.deepEqual(shown, ["live", columns]);
+    });
+  }
+}
+
+/**
+ * Neither the node nor the app serves `acme` to a user outside of it.
+ * @param {string} host
+ * @param {string} user
+ */
+async function expectDenied(host, user) {
+  const headers = { "x-demo-user": user };
+  await assert.rejects(get(`http://${host}:8000/api/orgs/acme/issues`, headers), /403/);
+  const client = connect(`ws://${host}:3250/`, { user: JSON.parse(await get(`http://${host}:8000/api/token`, headers)) });
+  client.on("error", () => {});
+  const [issues, memberships] = ["org:acme/issues", "user:ann"].map((name) => watchRows(client, name, { table: "issues", load: () => [] }));
+  await eventually(async () => assert.deepEqual([issues.value.state, memberships.value.state], ["denied", "denied"]));
+  client.close();
+}
+
+checkGuide(process.argv[3]);
+await withDatabase(process.argv.slice(2), async ({ project, network, db }) => {
+  const host = `${network}.1`;
+  const startNode = () => serve(project, host, ["--config", "dunlin.toml"]);
+  await startNode();
+  project.spawn("app", [process.execPath, "server.js"], { env: { ...process.env, HOST: host, PORT: "8000", DATABASE_URL: "", JWT_SECRET: "" } });
+  await project.ready("app", `http://${host}:8000/`);
+  const browser = await launch();
+  try {
+    const [ann, bob] = [await signIn(browser, host, "ann"), await signIn(browser, host, "bob")];
+    await submit(ann, "New organization", "acme");
+    await submit(ann, "New issue", "Fix the login form");
+    await submit(bob, "New organization", "zenith");
+    await submit(bob, "New issue", "Plan the launch");
+    await expectBoard([ann], [["Fix the login form"], [], []]);
+    await expectBoard([bob], [["Plan the launch"], [], []]);
+    await expectDenied(host, "bob");
+    console.log("ok: tenants are apart");
+
+    await submit(ann, "User to invite", "bob");
+    await bob.getByRole("button", { name: "acme" }).click();
+    await expectBoard([bob], [["Fix the login form"], [], []]);
+    await submit(bob, "New issue", MARKUP);
+    await ann.getByLabel("Status").first().selectOption("doing");
+    await db.query("INSERT INTO issues (org_id, title, status, author_id) VALUES ('acme', 'Added in SQL', 'done', 'ann')");
+    await expectBoard([ann, bob], [[MARKUP], ["Fix the login form"], ["Added in SQL"]]);
+    await ann.screenshot({ path: join(project.logs, "board.png") });
+    console.log("ok: an invited user sees the board, and all changes");
+
+    await project.kill(host);
+    await ann.getByRole("button", { name: "Delete" }).first().click();
+    await startNode();
+    await expectBoard([ann, bob], [[], ["Fix the login form"], ["Added in SQL"]]);
+    await bob.reload();
+    await expectBoard([bob], [[], ["Fix the login form"], ["Added in SQL"]]);
+    console.log("ok: pages catch up after a crash of the node, and after a reload");
+
+    await submit(ann, "User to remove", "bob");
+    await expectBoard([bob], [["Plan the launch"], [], []]);
+    await expectDenied(host, "bob");
+    assert.deepEqual(errors, []);
+    console.log("ok: a removed user loses the board");
+  } finally {
+    await browser.close();
+  }
+});
