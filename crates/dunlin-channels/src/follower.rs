@@ -37,6 +37,10 @@ impl Follower {
 
     #[every("50ms")]
     async fn poll(&self, cluster: Cluster, State(namespaces): State<Namespaces>) {
+        let is_current = !self.is_in_doubt.load(Ordering::Relaxed) && lock(&self.host.open.behind).is_empty();
+        if is_current && !self.store.wait_for_poll().await {
+            return;
+        }
         let (began, behind) = (Instant::now(), self.behind(&cluster, &namespaces).await);
         let was_down = lock(&self.host.stalls).handle_poll(began, behind.as_ref().err().map(cause_of));
         metrics::histogram!("dunlin_store_seconds", "kind" => "history_store").record(began.elapsed());

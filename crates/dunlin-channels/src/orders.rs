@@ -1,4 +1,5 @@
-//! Carries out the orders that other programs leave in the store, such as by `dunlin.remove` in SQL.
+//! Carries out the orders that other programs leave in the store, such as by `dunlin.remove` in SQL. It
+//! also reports the store's backlog as metrics.
 //!
 //! Invariant: an order ends only when it has succeeded, or never can.
 
@@ -18,7 +19,7 @@ use crate::host::{call_if_open, limited};
 use crate::limits::ORDERS_TIME;
 use crate::name::split_name;
 use crate::payloads::Key;
-use crate::store::{HistoryStore, Order};
+use crate::store::{Backlog, HistoryStore, Order};
 
 pub(crate) struct Orders {
     store: Arc<dyn HistoryStore>,
@@ -28,11 +29,16 @@ pub(crate) struct Orders {
 #[service(name = "$orders")]
 impl Orders {
     pub(crate) fn new(store: Arc<dyn HistoryStore>) -> Self {
+        // An alert on its rate would miss the first failure of a counter that appears only then.
+        metrics::counter!("dunlin_channel_store_errors_total").increment(0);
         Self { store, failures: LogLimit::default() }
     }
 
     #[every("500ms")]
     async fn poll(&self, cluster: Cluster, channels: Channels) {
+        if self.store.is_idle() {
+            return;
+        }
         let until = Instant::now() + ORDERS_TIME;
         // Other parts report a store that fails.
         while let Ok(orders) = limited(self.store.take_orders()).await
@@ -43,6 +49,16 @@ impl Orders {
             if Instant::now() >= until {
                 return;
             }
+        }
+    }
+
+    #[every("2s")]
+    async fn report_backlog(&self) {
+        let backlog =
+            if self.store.is_idle() { Ok(Backlog::default()) } else { limited(self.store.backlog()).await };
+        if let Ok(Backlog { length, oldest }) = backlog {
+            metrics::gauge!("dunlin_channel_queue_length").set(f64::from(length));
+            metrics::gauge!("dunlin_channel_queue_oldest_seconds").set(oldest.as_secs_f64());
         }
     }
 }

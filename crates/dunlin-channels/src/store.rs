@@ -45,6 +45,24 @@ pub trait HistoryStore: Send + Sync + 'static {
     /// The channels that have got items since the last call that returned them. A node makes one such call at a time, every 50 ms.
     fn poll(&self) -> StoreFuture<'_, Changes>;
 
+    /// Lets an idle store skip polls. A node calls this every 50 ms, and polls if it returns `true`, which it
+    /// does by default. It may wait for up to 50 ms.
+    fn wait_for_poll(&self) -> BoxFuture<'_, bool> {
+        Box::pin(ready(true))
+    }
+
+    /// Whether the store knows without a call that its [backlog](Self::backlog) is empty. A node then asks
+    /// neither for that nor for [orders](Self::take_orders). By default it does not know.
+    fn is_idle(&self) -> bool {
+        false
+    }
+
+    /// The items and orders that other programs have queued, for metrics. A node calls this every 2 s. By
+    /// default there are none.
+    fn backlog(&self) -> StoreFuture<'_, Backlog> {
+        Box::pin(ready(Ok(Backlog::default())))
+    }
+
     /// The newest positions of channels. After [`Changes::Unknown`] a node reads only the channels whose positions differ from its own, or are
     /// missing here. By default all are missing.
     fn positions<'a>(&'a self, channels: &'a [&'a str]) -> StoreFuture<'a, Vec<(String, Position)>> {
@@ -104,6 +122,24 @@ pub struct Erased {
     pub has_more: bool,
     /// Newest position of the channel afterwards; `None` if the store does not have the channel.
     pub newest: Option<Position>,
+}
+
+/// The result of [`HistoryStore::backlog`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// Number of waiting items and orders. A store may stop counting at a limit.
+    pub length: u32,
+    /// How long the oldest one has waited.
+    pub oldest: Duration,
+}
+
+impl Backlog {
+    /// A backlog of this length and age.
+    #[must_use]
+    pub const fn new(length: u32, oldest: Duration) -> Self {
+        Self { length, oldest }
+    }
 }
 
 /// Work that a program with access to the store asks of the nodes.

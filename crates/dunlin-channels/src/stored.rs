@@ -44,8 +44,8 @@ impl Namespace {
         Ok(position)
     }
 
-    /// Whether a position stands for item 0 of a stored channel. A reader that cannot create the channel
-    /// makes such a position of the current minute.
+    /// Whether a position stands for item 0 of a stored channel. `dunlin.position` makes such a position
+    /// of the current minute for a channel that does not exist yet.
     pub(crate) fn is_start(&self, position: Position) -> bool {
         self.store.is_some()
             && position.number == 0
@@ -58,10 +58,7 @@ impl Namespace {
         let Some(store) = self.store.as_deref() else { return Ok(None) };
         let name = &self.channel(&ask.key);
         let since = match older.since {
-            Some(_) if ask.is_since_start => {
-                Some(self.read_below(store, name, 2, 1).await?.position_before(0))
-                    .filter(|start| start.number == 0)
-            }
+            Some(_) if ask.is_since_start => self.read_start(store, name).await?,
             since => since,
         };
         if let Some(since) = since
@@ -94,8 +91,10 @@ impl Namespace {
     pub(crate) async fn read_history(&self, store: &dyn HistoryStore, ask: &ReadHistory) -> Result<Reply> {
         let (name, expiry_us) = (&self.channel(&ask.key), self.expiry_us());
         if let Some(after) = ask.after {
-            let mut window =
-                self.read_window(store, name, after).await?.ok_or_else(refusal::unknown_position)?;
+            let exact = if self.is_start(after) { self.read_start(store, name).await? } else { Some(after) };
+            let exact = exact.ok_or_else(refusal::unknown_position)?;
+            let items = self.host.limited(name, store.read_after(name, exact)).await?;
+            let mut window = self.window(name, after, &items.ok_or_else(refusal::unknown_position)?)?;
             window.expire(expiry_us);
             return pages::history(&window, ask, !window.is_empty());
         }
@@ -108,6 +107,12 @@ impl Namespace {
         window.expire(expiry_us);
         let before = window.position_before(0);
         pages::history(&window, ask, before.number > 0 && before.time_us >= expiry_us)
+    }
+
+    /// The position of item 0, unless item 1 has expired.
+    async fn read_start(&self, store: &dyn HistoryStore, name: &str) -> Result<Option<Position>> {
+        Ok(Some(self.read_below(store, name, 2, 1).await?.position_before(0))
+            .filter(|start| start.number == 0))
     }
 
     async fn read_below(

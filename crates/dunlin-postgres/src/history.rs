@@ -1,21 +1,23 @@
-//! [`HistoryStore`] by the functions of the schema, which `migrations/1.sql` and `4.sql` explain. Read next:
-//! `rows.rs` and `batches.rs`.
+//! [`HistoryStore`] by the functions of the schema, which the files in `migrations/` explain. Read next:
+//! `rows.rs`, `batches.rs` and `activity.rs`.
 
 use std::time::Duration;
 
+use dunlin::service::BoxFuture;
 use dunlin_channels::{
-    Appended, Body, Changes, ChannelLocked, Erase, Erased, HistoryStore, Item, Order, PAGE_COUNT_MAX,
-    PAGE_LEN_MAX, Position, Published, StoreFuture, StoredPage,
+    Appended, Backlog, Body, Changes, ChannelLocked, Erase, Erased, HistoryStore, Item, Order,
+    PAGE_COUNT_MAX, PAGE_LEN_MAX, Position, Published, StoreFuture, StoredPage,
 };
 use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
+use crate::activity::{Check, Cursor};
 use crate::error::Failure;
 use crate::limits::{
-    AGE_MIN, CALL_TIME, CHANGES_MAX, DELETE_COUNT_MAX, DRAIN_COUNT_MAX, DRAIN_TIME_MS, ERASE_WAIT_MS,
-    EXPIRE_TIME, ORDERS_MAX,
+    AGE_MIN, BACKLOG_COUNT_MAX, CALL_TIME, CHANGES_MAX, DELETE_COUNT_MAX, DRAIN_COUNT_MAX, DRAIN_TIME_MS,
+    ERASE_WAIT_MS, EXPIRE_TIME, ORDERS_MAX,
 };
 use crate::pool::{Parameters, bigint, lock, pause};
 use crate::rows::{Rows, position};
@@ -24,25 +26,19 @@ use crate::store::Postgres;
 const READ_BEFORE: &str = "SELECT number, time_us, previous_us, is_json, event, body, uid, id FROM dunlin.read_before($1, $2, $3, $4)";
 const READ_AFTER: &str = "SELECT number, time_us, previous_us, is_json, event, body, uid, id FROM dunlin.read_after($1, $2, $3, $4)";
 const CREATE: &str = "SELECT dunlin.lock_channel($1, 0)";
-const CHANGES: &str = "SELECT mark, names, numbers, times, (SELECT min(number) FROM dunlin.queue) IS NOT NULL
-    FROM dunlin.changes($1, $2)";
-const DRAIN: &str = "SELECT FROM dunlin.drain($1, $2)";
+const POLL: &str = "CALL dunlin.poll($1, $2, $3, $4, $5, NULL, NULL, NULL, NULL)";
 const POSITIONS: &str = "SELECT name, last, time_us FROM dunlin.channels WHERE name = ANY ($1)";
 const EXPIRE: &str = "SELECT dunlin.expire($1, $2, $3)";
 const KEEP: &str = "UPDATE dunlin.channels SET kept_us = dunlin.microseconds(now()) WHERE name IN (
     SELECT name FROM dunlin.channels WHERE name = ANY ($1) AND kept_us < dunlin.microseconds(now() - interval '1 day')
     FOR NO KEY UPDATE SKIP LOCKED)";
-const ERASE: &str = "SELECT erased, has_more, last, time_us FROM dunlin.erase_now($1, $2, $3, $4)";
-const CHANNELS_OF: &str =
-    "(SELECT DISTINCT channel FROM dunlin.items WHERE coalesce(uid, author) = $1 LIMIT $2)
-    UNION SELECT channel FROM dunlin.queue WHERE author = $1 LIMIT $2";
-/// Orders of a later version are left to its nodes. A removal takes up to 6 s.
+const ERASE: &str = "CALL dunlin.run_erasure($1, $2, $3, $4, NULL, NULL, NULL, NULL)";
+const CHANNELS_OF: &str = "CALL dunlin.channels_of($1, $2, NULL)";
+/// Orders of a later version are left to its nodes.
 const TAKE_ORDERS: &str =
-    "UPDATE dunlin.orders SET due = now() + interval '10 seconds' WHERE number = ANY (ARRAY(
-    SELECT number FROM dunlin.orders WHERE due <= now() AND kind IN ('remove', 'erase_user', 'reload', 'all', 'id', 'at')
-    ORDER BY due, number LIMIT $1 FOR UPDATE SKIP LOCKED
-)) RETURNING number, kind, coalesce(channel, ''), coalesce(target, '')";
-const END_ORDER: &str = "DELETE FROM dunlin.orders WHERE number = $1";
+    "CALL dunlin.take_orders('{remove,erase_user,reload,all,id,at}', $1, NULL, NULL, NULL, NULL)";
+const END_ORDER: &str = "CALL dunlin.end_order($1)";
+const BACKLOG: &str = "CALL dunlin.backlog($1, NULL, NULL)";
 
 impl HistoryStore for Postgres {
     fn append<'a>(&'a self, channel: &'a str, item: &'a Item) -> StoreFuture<'a, Appended> {
@@ -97,25 +93,40 @@ impl HistoryStore for Postgres {
 
     fn poll(&self) -> StoreFuture<'_, Changes> {
         Box::pin(async move {
-            // A call that fails or is dropped leaves no mark: a crash of the server can lose commits that were not durable yet.
-            let previous = lock(&self.mark).take();
-            let changes = async || {
-                let parameters: &Parameters<'_> = &[(&previous, Type::TEXT), (&CHANGES_MAX, Type::INT8)];
-                self.query_row(CHANGES, parameters).await
-            };
-            let mut row = changes().await?;
-            if row.try_get(4)? {
-                let limits: &Parameters<'_> = &[(&DRAIN_COUNT_MAX, Type::INT8), (&DRAIN_TIME_MS, Type::INT4)];
-                self.pool.query_committed(DRAIN, limits).await?;
-                row = changes().await?;
-            }
-            let names: Option<Vec<String>> = row.try_get(1)?;
-            let (numbers, times): (Option<Vec<i64>>, Option<Vec<i64>>) = (row.try_get(2)?, row.try_get(3)?);
-            *lock(&self.mark) = row.try_get(0)?;
+            let (previous, began) = (std::mem::take(&mut *lock(&self.cursor)), Some(Instant::now()));
+            let parameters: &Parameters<'_> = &[
+                (&CHANGES_MAX, Type::INT8),
+                (&DRAIN_COUNT_MAX, Type::INT8),
+                (&DRAIN_TIME_MS, Type::INT4),
+                (&previous.mark, Type::TEXT),
+                (&previous.empty_mark, Type::TEXT),
+            ];
+            let row = self.pool.query_one(CALL_TIME, POLL, parameters).await?;
+            let names: Option<Vec<String>> = row.try_get(3)?;
+            let (numbers, times): (Option<Vec<i64>>, Option<Vec<i64>>) = (row.try_get(4)?, row.try_get(5)?);
+            self.activity.record(Check::Poll, row.try_get(2)?);
+            *lock(&self.cursor) = Cursor { mark: row.try_get(0)?, empty_mark: row.try_get(1)?, began };
             let positions = numbers.into_iter().flatten().zip(times.into_iter().flatten());
             let positions = positions.map(|(number, time_us)| position(number, time_us));
             Ok(names
                 .map_or(Changes::Unknown, |names| Changes::Known(names.into_iter().zip(positions).collect())))
+        })
+    }
+
+    fn wait_for_poll(&self) -> BoxFuture<'_, bool> {
+        let polled_at = lock(&self.cursor).began;
+        Box::pin(self.activity.wait_for_poll(polled_at))
+    }
+
+    fn is_idle(&self) -> bool {
+        self.activity.is_idle()
+    }
+
+    fn backlog(&self) -> StoreFuture<'_, Backlog> {
+        Box::pin(async move {
+            let row = self.pool.query_one(CALL_TIME, BACKLOG, &[(&BACKLOG_COUNT_MAX, Type::INT8)]).await?;
+            let oldest = Duration::try_from_secs_f64(row.try_get(1)?).unwrap_or_default();
+            Ok(Backlog::new(row.try_get::<_, i64>(0)?.try_into()?, oldest))
         })
     }
 
@@ -165,7 +176,7 @@ impl HistoryStore for Postgres {
                 (&target, Type::BYTEA),
                 (&ERASE_WAIT_MS, Type::INT4),
             ];
-            let row = match self.query_row(ERASE, parameters).await {
+            let row = match self.pool.query_one(CALL_TIME, ERASE, parameters).await {
                 Err(failure) if failure.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
                     return Err(ChannelLocked::default().into());
                 }
@@ -181,53 +192,31 @@ impl HistoryStore for Postgres {
     fn channels_of<'a>(&'a self, uid: &'a str) -> StoreFuture<'a, Vec<String>> {
         Box::pin(async move {
             let (uid, count_max) = (uid.as_bytes(), bigint(PAGE_COUNT_MAX));
-            let rows = self
-                .pool
-                .query_committed(CHANNELS_OF, &[(&uid, Type::BYTEA), (&count_max, Type::INT8)])
-                .await?;
-            rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+            let parameters: &Parameters<'_> = &[(&uid, Type::BYTEA), (&count_max, Type::INT8)];
+            Ok(self.pool.query_one(CALL_TIME, CHANNELS_OF, parameters).await?.try_get::<_, Vec<String>>(0)?)
         })
     }
 
     fn take_orders(&self) -> StoreFuture<'_, Vec<(u64, Order)>> {
         Box::pin(async move {
-            let rows = self.pool.query_committed(TAKE_ORDERS, &[(&ORDERS_MAX, Type::INT8)]).await?;
-            let read = |row: &Row| {
-                let order = match row.try_get(1)? {
-                    "remove" => Order::Remove(row.try_get(2)?, row.try_get(3)?),
-                    "erase_user" => Order::EraseUser(row.try_get(3)?),
-                    "all" => Order::Erase(row.try_get(2)?, Erase::All),
-                    "id" => Order::Erase(row.try_get(2)?, Erase::Id(row.try_get(3)?)),
-                    // `erase_at` has checked the position.
-                    "at" => Order::Erase(
-                        row.try_get(2)?,
-                        Erase::At(row.try_get::<_, &str>(3)?.parse().unwrap_or_default()),
-                    ),
-                    _ => Order::Reload(row.try_get(2)?),
-                };
-                Ok((row.try_get::<_, i64>(0)?.unsigned_abs(), order))
-            };
-            rows.iter().map(read).collect()
+            let row = self.pool.query_one(CALL_TIME, TAKE_ORDERS, &[(&ORDERS_MAX, Type::INT8)]).await?;
+            let Some(numbers) = row.try_get::<_, Option<Vec<i64>>>(0)? else { return Ok(Vec::new()) };
+            let (kinds, channels, targets): (Vec<String>, Vec<String>, Vec<String>) =
+                (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?);
+            let orders = kinds.iter().zip(channels).zip(targets);
+            let orders = orders.map(|((kind, channel), target)| order(kind, channel, target));
+            Ok(numbers.into_iter().map(i64::unsigned_abs).zip(orders).collect())
         })
     }
 
     fn end_order(&self, number: u64) -> StoreFuture<'_, ()> {
         Box::pin(async move {
-            Ok(self.pool.query_committed(END_ORDER, &[(&bigint(number), Type::INT8)]).await.map(drop)?)
+            Ok(self.pool.query(CALL_TIME, END_ORDER, &[(&bigint(number), Type::INT8)]).await.map(drop)?)
         })
     }
 }
 
 impl Postgres {
-    /// Runs a statement that reads the queue, and returns one row.
-    async fn query_row(&self, statement: &str, parameters: &Parameters<'_>) -> Result<Row, Failure> {
-        self.pool
-            .query_committed(statement, parameters)
-            .await?
-            .pop()
-            .ok_or(Failure::Invalid("number of rows"))
-    }
-
     /// `None`: the channel does not exist.
     async fn read(
         &self,
@@ -243,6 +232,18 @@ impl Postgres {
             (&bigint(PAGE_LEN_MAX), Type::INT8),
         ];
         Rows::read(&self.pool.query(CALL_TIME, statement, parameters).await?)
+    }
+}
+
+fn order(kind: &str, channel: String, target: String) -> Order {
+    match kind {
+        "remove" => Order::Remove(channel, target),
+        "erase_user" => Order::EraseUser(target),
+        "all" => Order::Erase(channel, Erase::All),
+        "id" => Order::Erase(channel, Erase::Id(target)),
+        // `erase_at` has checked the position.
+        "at" => Order::Erase(channel, Erase::At(target.parse().unwrap_or_default())),
+        _ => Order::Reload(channel),
     }
 }
 

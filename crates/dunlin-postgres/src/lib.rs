@@ -18,13 +18,15 @@
 //!
 //! - `store.rs`: the value that programs use. `schema.rs` applies `migrations/`, which have the tables and the functions.
 //! - `rooms.rs`, `history.rs`: the two interfaces of a store. `rows.rs`: pages of items. `batches.rs`: items that share a transaction.
-//!   `copy.rs`: from a directory.
+//!   `activity.rs`: when to poll. `copy.rs`: from a directory.
 //! - `registry.rs`: the log of a registry. `neighbors.rs`: other servers on the same database.
 //! - `pool.rs`: connections. `dialer.rs`, `tls.rs`: how they are made. `config.rs`, `url.rs`, `settings.rs`: from what. `limits.rs`, `error.rs`.
 //!
-//! Invariants: each statement is a transaction of its own and leaves nothing in its session, so a pooler can be in between; names and payloads are
+//! Invariants: no transaction spans two requests, so a frozen node holds no lock; a statement leaves nothing
+//! in its session, so a pooler can be in between; names and payloads are
 //! only parameters; no connection waits long for the lock of a channel; no error or `Debug` output contains the password.
 
+mod activity;
 mod batches;
 mod config;
 mod copy;

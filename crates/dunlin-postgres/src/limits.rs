@@ -59,6 +59,19 @@ pub(crate) const START_TIME: Duration = Duration::from_secs(3);
 /// Pause between its later attempts.
 pub(crate) const PREPARE_PAUSE: Duration = Duration::from_secs(1);
 
+/// Time after the last work for which a node polls at the full rate.
+pub(crate) const BUSY_TIME: Duration = Duration::from_secs(1);
+/// Time between two polls after that: 8 statements a second, and at most 75 ms more for the first item.
+pub(crate) const IDLE_POLL: Duration = Duration::from_millis(125);
+/// Time for which a registry's probe replaces polls: two of its idle intervals, and their round trips.
+pub(crate) const PROBE_AGE_MAX: Duration = Duration::from_millis(300);
+/// Longest time between two polls. It keeps a connection open, and shows whether that works.
+pub(crate) const HEALTH_POLL: Duration = Duration::from_secs(5);
+/// How long a caller waits for a poll to become due: one tick of its timer.
+pub(crate) const POLL_WAIT: Duration = Duration::from_millis(50);
+/// Rows of the queue and the orders at which counting stops, so that it stays cheap.
+pub(crate) const BACKLOG_COUNT_MAX: i64 = 10_000;
+
 /// Rows of the queue that one statement takes: a page, which is what a channel reads between two polls.
 pub(crate) const DRAIN_COUNT_MAX: i64 = 1_000;
 /// Time after which it takes no further row, because their channels stay locked until it commits.

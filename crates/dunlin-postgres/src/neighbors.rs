@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tokio_postgres::types::Type;
 
 use crate::error::Failure;
-use crate::limits::{NEIGHBORS_EVERY, NEIGHBORS_FIRST_ROUNDS};
+use crate::limits::{CALL_TIME, NEIGHBORS_EVERY, NEIGHBORS_FIRST_ROUNDS};
 use crate::pool::Pool;
 use crate::store::Postgres;
 
@@ -72,7 +72,7 @@ async fn look(
     known: &mut BTreeMap<i64, Neighbor>,
 ) -> Result<BTreeMap<i64, Neighbor>, Failure> {
     let mut found = BTreeMap::new();
-    for row in pool.query_committed(REFRESH, &[(&id, Type::INT8), (&name, Type::TEXT)]).await? {
+    for row in pool.query(CALL_TIME, REFRESH, &[(&id, Type::INT8), (&name, Type::TEXT)]).await? {
         let (id, other, seen): (i64, String, SystemTime) =
             (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
         let mut neighbor = known.remove(&id).unwrap_or(Neighbor { first_seen: seen, is_logged: false });

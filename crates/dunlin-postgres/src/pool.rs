@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dunlin_net::retry_pause;
-use futures_util::future::join3;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -22,16 +21,10 @@ use tokio_postgres::types::{ToSql, Type};
 
 use crate::dialer::{Dialed, Dialer};
 use crate::error::Failure;
-use crate::limits::{CALL_TIME, CANCEL_TIME, CONFLICT_RETRIES_MAX, CONNECT_PAUSE, IDLE_TIME, RETRY_PAUSES};
+use crate::limits::{CANCEL_TIME, CONFLICT_RETRIES_MAX, CONNECT_PAUSE, IDLE_TIME, RETRY_PAUSES};
 
 /// Values with their types. So a statement needs no preparation, which poolers cannot keep.
 pub(crate) type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
-
-#[derive(Clone, Copy)]
-enum Isolation {
-    OfRole,
-    ReadCommitted,
-}
 
 pub(crate) struct Pool {
     pub(crate) runtime: Handle,
@@ -89,31 +82,11 @@ impl Pool {
         statement: &str,
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
-        self.query_at(Isolation::OfRole, time, statement, parameters).await
-    }
-
-    /// [`query`](Self::query) under `READ COMMITTED`, within the time of a call. Under `SERIALIZABLE`, a read
-    /// of a table into which applications insert could fail their transactions.
-    pub(crate) async fn query_committed(
-        &self,
-        statement: &str,
-        parameters: &Parameters<'_>,
-    ) -> Result<Vec<Row>, Failure> {
-        self.query_at(Isolation::ReadCommitted, CALL_TIME, statement, parameters).await
-    }
-
-    async fn query_at(
-        &self,
-        isolation: Isolation,
-        time: Duration,
-        statement: &str,
-        parameters: &Parameters<'_>,
-    ) -> Result<Vec<Row>, Failure> {
         self.statements.fetch_add(1, Ordering::Relaxed);
         let attempts = async {
             let mut retry = 0;
             loop {
-                let result = self.lease().await?.query(isolation, statement, parameters).await;
+                let result = self.lease().await?.query(statement, parameters).await;
                 if retry == CONFLICT_RETRIES_MAX || !result.as_ref().is_err_and(Failure::is_conflict) {
                     return result;
                 }
@@ -225,24 +198,9 @@ impl Queue {
 }
 
 impl Lease<'_> {
-    async fn query(
-        mut self,
-        isolation: Isolation,
-        statement: &str,
-        parameters: &Parameters<'_>,
-    ) -> Result<Vec<Row>, Failure> {
+    async fn query(mut self, statement: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Failure> {
         let client = &self.connection.as_ref().ok_or(Failure::Ended)?.dialed.client;
-        let query = client.query_typed(statement, parameters);
-        let result = match isolation {
-            Isolation::OfRole => query.await,
-            // All three are sent at once, in this order. After an error `COMMIT` rolls back.
-            Isolation::ReadCommitted => {
-                let begin = client.batch_execute("BEGIN ISOLATION LEVEL READ COMMITTED");
-                let (begun, rows, committed) = join3(begin, query, client.batch_execute("COMMIT")).await;
-                begun.and(rows).and_then(|rows| committed.map(|()| rows))
-            }
-        };
-        let result = result.map_err(Failure::from);
+        let result = client.query_typed(statement, parameters).await.map_err(Failure::from);
         // The server may be closing the connection, or have become a standby.
         let is_suspect =
             result.as_ref().is_err_and(|failure| failure.is_retryable() && !failure.is_conflict());

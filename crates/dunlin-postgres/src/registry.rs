@@ -4,7 +4,8 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use dunlin_registry::LogRegistry;
@@ -14,13 +15,17 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
+use crate::activity::{Activity, Check};
 use crate::error::Failure;
 use crate::limits::{ADDRESS_TIME, CALL_TIME, SAVE_TIME};
-use crate::pool::{Parameters, Pool, bigint};
+use crate::pool::{Parameters, Pool, bigint, lock};
 use crate::store::{Postgres, Thread};
 
 /// One for exchanges, and one while an image is saved.
 const CONNECTIONS_MAX: usize = 2;
+
+const EXCHANGE: &str = "SELECT * FROM dunlin.registry_exchange($1, $2, $3, $4, $5)";
+const EXCHANGE_AND_PROBE: &str = "CALL dunlin.registry_poll($1, $2, $3, $4, $5, NULL, NULL, NULL, $6, NULL)";
 
 impl Postgres {
     /// The registry of the cluster with this name, for `ClusterConfig::registry`. It connects with its first
@@ -38,7 +43,13 @@ impl Postgres {
         // After a failover all nodes have to return within the TTL of a lease, also one that was dialing.
         let dialer = self.dialer.copy(self.dialer.settings().address_time.unwrap_or(ADDRESS_TIME));
         let pool = Pool::start(dialer, CONNECTIONS_MAX, self.pool.runtime.clone());
-        LogRegistry::new(Log { pool, cluster: cluster.to_owned(), _thread: self.thread.clone() })
+        LogRegistry::new(Log {
+            pool,
+            cluster: cluster.to_owned(),
+            activity: self.activity.clone(),
+            empty_mark: Mutex::default(),
+            _thread: self.thread.clone(),
+        })
     }
 
     /// The addresses of the database's hosts, from which a node can derive its own. Unix sockets and names
@@ -55,6 +66,9 @@ impl Postgres {
 struct Log {
     pool: Arc<Pool>,
     cluster: String,
+    activity: Arc<Activity>,
+    /// What the last probe for channel work has returned, unless it has failed.
+    empty_mark: Mutex<Option<String>>,
     _thread: Arc<Thread>,
 }
 
@@ -62,15 +76,23 @@ impl Log {
     async fn exchange(&self, after: Position, entries: Vec<Entry>) -> Result<Option<Page>, Failure> {
         let (tags, commands): (Vec<i64>, Vec<&[u8]>) =
             entries.iter().map(|entry| (entry.tag.cast_signed(), &*entry.command)).unzip();
+        let empty_mark = lock(&self.empty_mark).take();
         let parameters: &Parameters<'_> = &[
             (&self.cluster, Type::TEXT),
             (&bigint(after.number), Type::INT8),
             (&after.tag.cast_signed(), Type::INT8),
             (&tags, Type::INT8_ARRAY),
             (&commands, Type::BYTEA_ARRAY),
+            (&empty_mark, Type::TEXT),
         ];
-        let statement = "SELECT * FROM dunlin.registry_exchange($1, $2, $3, $4, $5)";
-        let row = self.pool.query_one(CALL_TIME, statement, parameters).await?;
+        let row = if self.activity.has_channels.load(Ordering::Relaxed) {
+            let row = self.pool.query_one(CALL_TIME, EXCHANGE_AND_PROBE, parameters).await?;
+            *lock(&self.empty_mark) = row.try_get(3)?;
+            self.activity.record(Check::Probe, row.try_get(4)?);
+            row
+        } else {
+            self.pool.query_one(CALL_TIME, EXCHANGE, &parameters[..5]).await?
+        };
         let Some(last) = row.try_get::<_, Option<i64>>(0)? else { return Ok(None) };
         let (tags, commands): (Vec<i64>, Vec<Vec<u8>>) = (row.try_get(1)?, row.try_get(2)?);
         let entry = |(tag, command): (i64, Vec<u8>)| Entry::new(tag.cast_unsigned(), command.into());

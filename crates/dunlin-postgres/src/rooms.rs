@@ -12,8 +12,7 @@ use crate::limits::{CALL_TIME, DELETE_COUNT_MAX, SAVE_TIME, SCAN_TIME};
 use crate::pool::{Parameters, bigint};
 use crate::store::Postgres;
 
-const LOAD: &str = "UPDATE dunlin.rooms SET token = greatest(token, $3), number = CASE WHEN token < $3 THEN 0 ELSE number END
-    WHERE service = $1 AND key = $2 RETURNING value, token = $3";
+const LOAD: &str = "CALL dunlin.load_room($1, $2, $3, NULL, NULL)";
 
 const SAVE: &str =
     "INSERT INTO dunlin.rooms AS r (service, key, token, number, value) VALUES ($1, $2, $3, $4, $5)
@@ -23,9 +22,12 @@ const SAVE: &str =
 const STATE: &str = "SELECT value IS NOT NULL, token FROM dunlin.rooms WHERE service = $1 AND key = $2";
 
 /// An expired room is closed, so its ID still refuses late saves.
-const EXPIRE: &str = "UPDATE dunlin.rooms SET value = NULL, changed = now() WHERE service = $1 AND key = ANY (ARRAY(
-    SELECT key FROM dunlin.rooms WHERE service = $1 AND changed < $2 AND value IS NOT NULL LIMIT $3 FOR UPDATE SKIP LOCKED
-)) RETURNING true";
+const EXPIRE: &str = "WITH expired AS (
+    UPDATE dunlin.rooms SET value = NULL, changed = now() WHERE service = $1 AND key = ANY (ARRAY(
+        SELECT key FROM dunlin.rooms WHERE service = $1 AND changed < $2 AND value IS NOT NULL
+        LIMIT $3 FOR UPDATE SKIP LOCKED
+    )) RETURNING true
+) SELECT count(*) FROM expired";
 
 /// Returns whether the caller has the room, and otherwise the name and the seconds of its holder.
 ///
@@ -87,19 +89,13 @@ impl RoomStore for Postgres {
         token: RoomToken,
     ) -> Result<Option<Bytes>, RoomStoreError> {
         let (key, token) = (key.as_bytes(), token.to_bytes());
-        let rows = self
-            .pool
-            .query(
-                CALL_TIME,
-                LOAD,
-                &[(&service, Type::TEXT), (&key, Type::BYTEA), (&token.as_slice(), Type::BYTEA)],
-            )
-            .await?;
-        match rows.first() {
-            None => Ok(None),
-            Some(row) if column(row, 1)? => Ok(column::<Option<&[u8]>>(row, 0)?.map(Bytes::copy_from_slice)),
-            Some(_) => Err(RoomStoreError::Superseded),
+        let parameters: &Parameters<'_> =
+            &[(&service, Type::TEXT), (&key, Type::BYTEA), (&token.as_slice(), Type::BYTEA)];
+        let row = self.pool.query_one(CALL_TIME, LOAD, parameters).await?;
+        if column::<Option<bool>>(&row, 1)? == Some(false) {
+            return Err(RoomStoreError::Superseded);
         }
+        Ok(column::<Option<&[u8]>>(&row, 0)?.map(Bytes::copy_from_slice))
     }
 
     async fn save_in_order(
@@ -142,8 +138,12 @@ impl RoomStore for Postgres {
     async fn expire(&self, service: &str, before: SystemTime) -> Result<(), RoomStoreError> {
         let parameters: &Parameters<'_> =
             &[(&service, Type::TEXT), (&before, Type::TIMESTAMPTZ), (&DELETE_COUNT_MAX, Type::INT8)];
-        while bigint(self.pool.query(SCAN_TIME, EXPIRE, parameters).await?.len()) == DELETE_COUNT_MAX {}
-        Ok(())
+        loop {
+            let row = self.pool.query_one(SCAN_TIME, EXPIRE, parameters).await?;
+            if column::<i64>(&row, 0)? < DELETE_COUNT_MAX {
+                return Ok(());
+            }
+        }
     }
 
     async fn hold_room(

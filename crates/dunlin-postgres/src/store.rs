@@ -10,6 +10,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::types::Type;
 
+use crate::activity::{Activity, Cursor};
 use crate::batches::Batches;
 use crate::config::PostgresConfig;
 use crate::dialer::Dialer;
@@ -28,7 +29,8 @@ pub struct Postgres {
     pub(crate) pool: Arc<Pool>,
     pub(crate) batches: Batches,
     /// What the last poll has seen. Each clone has its own, so that several nodes of one process get all changes.
-    pub(crate) mark: Mutex<Option<String>>,
+    pub(crate) cursor: Mutex<Cursor>,
+    pub(crate) activity: Arc<Activity>,
     /// For the connections of registries.
     #[cfg(feature = "registry")]
     pub(crate) dialer: Arc<Dialer>,
@@ -67,7 +69,8 @@ impl Postgres {
         Ok(Self {
             batches: Batches::start(&pool),
             pool,
-            mark: Mutex::default(),
+            cursor: Mutex::default(),
+            activity: Arc::default(),
             #[cfg(feature = "registry")]
             dialer: Arc::new(dialer),
             thread: Arc::new(Thread(Some(runtime))),
@@ -160,7 +163,8 @@ impl Clone for Postgres {
         Self {
             pool: self.pool.clone(),
             batches: self.batches.clone(),
-            mark: Mutex::default(),
+            cursor: Mutex::default(),
+            activity: self.activity.clone(),
             #[cfg(feature = "registry")]
             dialer: self.dialer.clone(),
             thread: self.thread.clone(),

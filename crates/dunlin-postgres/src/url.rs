@@ -48,7 +48,8 @@ pub(crate) struct Values(BTreeMap<String, Vec<u8>>);
 
 impl Values {
     pub(crate) fn parse(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
-        let (text, mut values) = (without_variable(text.trim()), Self::default());
+        let text = without_comments(text);
+        let (text, mut values) = (without_variable(trimmed(&text)), Self::default());
         match text.split_once("://") {
             _ if text.is_empty() => return Err(UrlError::Syntax("it is empty")),
             Some(_) if text.contains('\n') => return Err(UrlError::Syntax("it has more than one line")),
@@ -161,6 +162,23 @@ fn split_login(rest: &str) -> (&str, &str) {
     let mut parts =
         rest.rmatch_indices('@').filter_map(|(index, _)| rest.get(..index).zip(rest.get(index + 1..)));
     parts.find(|(login, _)| !has_parameter(login)).unwrap_or(("", rest))
+}
+
+/// Removes comment lines, and a comment after a URL.
+fn without_comments(text: &str) -> String {
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    lines.map(without_trailing_comment).collect::<Vec<_>>().join("\n")
+}
+
+/// A `#` that precedes the URL's `@` belongs to a password that lacks its percent-encoding.
+fn without_trailing_comment(line: &str) -> &str {
+    let is_comment = |(url, rest): &(&str, &str)| {
+        url.contains("://") && url.ends_with([' ', '\t']) && (url.contains('@') || !rest.contains('@'))
+    };
+    line.match_indices('#')
+        .map(|(index, _)| line.split_at(index))
+        .find(is_comment)
+        .map_or(line, |(url, _)| url)
 }
 
 /// The value in a line of a `.env` file, such as `DATABASE_URL="…"`; any other text as it is. The names of

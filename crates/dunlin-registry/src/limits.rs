@@ -221,6 +221,12 @@ pub(crate) const LOG_BATCH_MAX: usize = 1_024;
 /// Time after which a node without requests asks a shared log for new entries: the delay of a watch.
 pub(crate) const LOG_POLL: std::time::Duration = std::time::Duration::from_millis(50);
 
+/// The same while no key changes. Renewals are no changes, so an idle node makes 8 exchanges a second.
+pub(crate) const LOG_IDLE_POLL: std::time::Duration = std::time::Duration::from_millis(125);
+
+/// Time after a change for which a node polls at the full rate. It covers the steps of a start or a removal.
+pub(crate) const LOG_BUSY_TIME: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// Delay after a failed exchange. Nodes return within this time of each other, far below the TTL of a lease.
 pub(crate) const LOG_RETRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(250);
 

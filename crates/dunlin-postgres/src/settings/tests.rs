@@ -25,6 +25,9 @@ fn urls_of_providers_and_frameworks_are_accepted() {
     for (url, expected, mode, check) in [
         ("postgres://u:p@db/app\r\n", "db:5432/app", Prefer, Nothing),
         ("DATABASE_URL=\"postgres://u:p@db/app?sslmode=require\"\n", "db:5432/app", Require, Nothing),
+        ("# production\r\nDATABASE_URL=postgres://db/app\r\n # old\n", "db:5432/app", Prefer, Nothing),
+        ("postgres://u:p@db/app # ask ops@example.com", "db:5432/app", Prefer, Nothing),
+        ("DATABASE_URL=\"postgres://db/app?sslmode=require\"\t# live", "db:5432/app", Require, Nothing),
         ("export POSTGRES_URL_2=postgres://u:p@db/app", "db:5432/app", Prefer, Nothing),
         ("postgresql://u:p@db/app?sslmode=require&channel_binding=require", "db:5432/app", Require, Nothing),
         ("postgres://u.ref:p@db:6543/app?pgbouncer=true&supa=base-pooler.x&", "db:6543/app", Prefer, Nothing),
@@ -69,7 +72,7 @@ fn urls_of_providers_and_frameworks_are_accepted() {
 
 #[test]
 fn a_password_may_have_special_characters_and_is_never_shown() {
-    for password in ["hunter2@x", "x@hunter2", "x/hunter2?y", "x?hunter2=y", "x:hunter2#y"] {
+    for password in ["hunter2@x", "x@hunter2", "x/hunter2?y", "x?hunter2=y", "x:hunter2#y", "x #hunter2"] {
         let settings = parse(&format!("postgres://u:{password}@db/app?sslmode=require"));
         assert_eq!(
             (settings.login.get_password(), &*place(&settings)),
@@ -105,7 +108,6 @@ fn an_error_names_the_mistake() {
     for (url, mistake) in [
         (" \n", "it is empty"),
         ("DATABASE_URL=\"postgres://db/app\"\nSECRET=a", "it has more than one line"),
-        ("# production\npostgres://db/app", "it has more than one line"),
         ("postgres://u:p@a/app\npostgres://u:p@b/app", "it has more than one line"),
         ("host='db", "a quote is not closed"),
         ("postgres://db/app?connect_timeout=2s", "invalid value of `connect_timeout`"),

@@ -23,8 +23,8 @@ use super::{Entry, Position, SharedLog, SharedLogError};
 use crate::error::RegistryError;
 use crate::lease_clock::LeaseClock;
 use crate::limits::{
-    LOG_BATCH_MAX, LOG_IMAGE_ENTRIES, LOG_IMAGE_LEN, LOG_LEASE_CHECK, LOG_PAGE_LEN_MAX, LOG_POLL,
-    LOG_RETRY_PAUSE,
+    LOG_BATCH_MAX, LOG_BUSY_TIME, LOG_IDLE_POLL, LOG_IMAGE_ENTRIES, LOG_IMAGE_LEN, LOG_LEASE_CHECK,
+    LOG_PAGE_LEN_MAX, LOG_POLL, LOG_RETRY_PAUSE,
 };
 use crate::numbers::begins_client;
 use crate::store::{Answered, Command, LeaseRevoke, LeaseStatus, Operation, Outcome, Store, StoreError};
@@ -142,11 +142,17 @@ impl Follower {
     /// Runs until all handles are dropped.
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
         let mut first = inbox.recv().await;
+        let (mut revision, mut changed_at) = (0, Instant::now());
         while !inbox.is_closed() {
             self.take(first.take(), &mut inbox);
             match self.exchange().await {
                 Ok(true) if self.expired.is_empty() => {
-                    first = timeout(LOG_POLL, inbox.recv()).await.ok().flatten();
+                    let latest = self.replica.store().revision();
+                    if latest != revision {
+                        (revision, changed_at) = (latest, Instant::now());
+                    }
+                    let pause = if changed_at.elapsed() < LOG_BUSY_TIME { LOG_POLL } else { LOG_IDLE_POLL };
+                    first = timeout(pause, inbox.recv()).await.ok().flatten();
                 }
                 Ok(_) => {}
                 Err(Failure::Log(error)) => {

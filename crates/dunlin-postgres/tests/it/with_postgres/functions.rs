@@ -6,10 +6,11 @@ use dunlin_channels::{
 };
 use dunlin_files::chain;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use tokio_postgres::error::SqlState;
 
 use super::server::{Server, Way};
-use super::support::{chat, recovery, subscribe};
+use super::support::{chat, publish, recovery, subscribe};
 
 /// The statements of the manual that name this role.
 pub(crate) fn grants(role: &str) -> String {
@@ -126,4 +127,59 @@ async fn the_function_refuses_the_same_names_and_sizes_as_a_node_with_the_same_w
         odd.len() == 4 && odd.iter().all(|published| matches!(published.item.body, Body::Json(_))),
         "{odd:?}"
     );
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn no_function_runs_a_hostile_callers_code_with_other_rights() {
+    let run = |server: &Server| {
+        server.sql(&format!("CREATE ROLE web; {}\n{}", grants("web"), include_str!("hostile.sql")))
+    };
+    let server = Server::new(Way::Direct);
+    drop(server.store().await);
+    assert_eq!(run(&server), "t");
+
+    // The script finds each kind of hole that schema 4 had.
+    let old = Server::new(Way::Direct);
+    old.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-4.sql")));
+    let holes = run(&old);
+    for name in ["enqueue", "erase", "erase_user", "remove", "publish", "follow_edit"] {
+        assert!(holes.contains(&format!("dunlin.{name}(")), "{name} is not in {holes}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn a_position_of_a_new_channel_writes_nothing_and_stays_valid_after_a_rollback() {
+    let server = Server::new(Way::Direct);
+    let node = chat(server.store().await).local().await.unwrap();
+    let (reader, position) = (server.connect("dunlin").await, "SELECT dunlin.position('chat:pond')");
+    reader.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await.unwrap();
+    let since: String = reader.query_one(position, &[]).await.unwrap().get(0);
+    publish(&node, 1).await.unwrap();
+    assert_eq!(reader.query_one(position, &[]).await.unwrap().get::<_, String>(0), since);
+    let wrote = reader.query_one("SELECT pg_current_xact_id_if_assigned() IS NOT NULL", &[]).await.unwrap();
+    assert!(!wrote.get::<_, bool>(0));
+    reader.batch_execute("ROLLBACK").await.unwrap();
+    let client = node.connect_with(ClientConfig::default()).await.unwrap();
+    let response = subscribe(&client, "pond", Some(since.parse().unwrap())).await.unwrap();
+    assert_eq!(recovery(&response), (true, vec![1]));
+    let page: Value =
+        client.request("$channel:chat.history", json!({"key": "pond", "after": since})).await.unwrap();
+    assert_eq!((&page["after"], &page["items"][0]["body"]), (&json!(since), &json!(1)));
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn an_author_is_text_an_integer_or_a_uuid() {
+    let server = Server::new(Way::Direct);
+    drop(server.store().await);
+    let uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
+    let authors = server.sql(&format!(
+        "SELECT dunlin.enqueue('chat:a', 'e', '1', NULL, 7), dunlin.enqueue('chat:a', 'e', to_json(1), 1, 'ann'),
+            dunlin.enqueue('chat:a', 'e', to_jsonb(1), 'x', '{uuid}'::uuid),
+            dunlin.enqueue('chat:a', 'e', '1', 2, NULL) \\gset
+        SELECT string_agg(convert_from(author, 'UTF8'), ' ' ORDER BY number) FROM dunlin.queue"
+    ));
+    assert_eq!(authors, format!("7 ann {uuid}"));
 }

@@ -9,12 +9,19 @@ use super::functions::grants;
 use super::server::{Server, Way};
 use super::support::{Reader, await_rows, chat, line, publish, read_pages};
 
-/// The manual's trigger for the table `issues`.
-fn trigger() -> &'static str {
-    let manual = include_str!("../../../../../docs/operating/postgres.md");
-    let mut blocks = manual.split("```sql").filter_map(|rest| rest.split("```").next());
-    blocks.find(|block| block.contains("CREATE TRIGGER")).unwrap()
-}
+/// A trigger that an application has written itself, and ours.
+const TRIGGERS: &str = "CREATE FUNCTION publish_issue() RETURNS trigger LANGUAGE plpgsql AS $$
+    BEGIN
+        IF TG_OP = 'INSERT' THEN
+            PERFORM dunlin.enqueue('chat:' || NEW.board, 'onIssue', to_jsonb(NEW), NEW.id, NEW.author_id::text);
+        ELSE
+            PERFORM dunlin.erase('chat:' || OLD.board, OLD.id);
+        END IF;
+        RETURN NULL;
+    END $$;
+    CREATE TRIGGER publish_issue AFTER INSERT OR DELETE ON issues FOR EACH ROW EXECUTE FUNCTION publish_issue();
+    CREATE TRIGGER live AFTER INSERT OR DELETE ON issues
+    FOR EACH ROW EXECUTE FUNCTION dunlin.publish_row('rows:{board}');";
 
 async fn history(node: &Node, channel: &str) -> Vec<Value> {
     let page = node.extract::<Channels>().unwrap().history(channel, None, 1_000).await.unwrap();
@@ -23,14 +30,13 @@ async fn history(node: &Node, channel: &str) -> Vec<Value> {
 
 #[tokio::test]
 #[ignore = "slow: runs in CI"]
-async fn the_trigger_of_the_manual_harms_no_transaction_under_any_isolation_level() {
+async fn triggers_that_enqueue_harm_no_transaction_under_any_isolation_level() {
     let server = Server::new(Way::Pooled);
     server.sql("ALTER ROLE dunlin SET default_transaction_isolation = 'serializable'");
     let node = chat(server.store().await).local().await.unwrap();
     server.sql(&format!(
-        "CREATE TABLE issues (id bigint PRIMARY KEY, board text, author_id bigint, title text); {}
+        "CREATE TABLE issues (id bigint PRIMARY KEY, board text, author_id bigint, title text); {TRIGGERS}
          CREATE ROLE web LOGIN; GRANT ALL ON issues TO web; {}",
-        trigger().replace("board:", "chat:"),
         grants("web")
     ));
     let clients = join_all((0..4).map(|_| server.connect("web"))).await;
@@ -53,7 +59,8 @@ async fn the_trigger_of_the_manual_harms_no_transaction_under_any_isolation_leve
         }
         count += 4 * 16;
     }
-    await_rows(&server, "SELECT count(*) FROM dunlin.items", &count.to_string()).await;
+    await_rows(&server, "SELECT count(*) FROM dunlin.items WHERE channel LIKE 'chat:%'", &count.to_string())
+        .await;
     for board in ["a", "b"] {
         let mut ids: Vec<_> = history(&node, &format!("chat:{board}"))
             .await

@@ -5,6 +5,7 @@ use dunlin_channels::{Erase, HistoryStore as _, Order};
 use dunlin_postgres::Postgres;
 use dunlin_registry::{Consistency, RegistryExt as _};
 
+use super::functions::grants;
 use super::server::{Server, Way};
 use super::support::PATIENCE;
 
@@ -93,4 +94,28 @@ async fn a_stored_queue_is_published_after_the_stored_items_and_erasures() {
         (3, Order::Remove(pond(), "eve".into())),
     ];
     assert_eq!(orders, expected);
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn the_grants_and_node_statements_of_schema_4_keep_working() {
+    let server = Server::new(Way::Direct);
+    server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-4.sql")));
+    server.sql(&format!(
+        "CREATE ROLE node; {} CREATE ROLE web LOGIN; GRANT USAGE ON SCHEMA dunlin TO web;
+        GRANT EXECUTE ON FUNCTION dunlin.erase, dunlin.enqueue(text, text, text, anycompatible, text) TO web",
+        grants("node")
+    ));
+    drop(server.store().await);
+    let web = server.connect("web").await;
+    let allowed = "SELECT dunlin.enqueue('chat:new', 'e', '1', 7), dunlin.erase('chat:new', 7)";
+    web.batch_execute(allowed).await.unwrap();
+    for denied in ["SELECT dunlin.erase_user('ann')", "SELECT dunlin.erase_user_as_text('ann')"] {
+        assert_eq!(web.batch_execute(denied).await.unwrap_err().code().unwrap().code(), "42501");
+    }
+    let state = server.sql(
+        "SET ROLE node; BEGIN; SELECT FROM dunlin.drain(1000, 600000); COMMIT;
+        SELECT last, dunlin.lock_channel('chat:other', 0) FROM dunlin.channels WHERE name = 'chat:new'",
+    );
+    assert_eq!(state, "2|t");
 }
