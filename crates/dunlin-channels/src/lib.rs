@@ -81,5 +81,6 @@ pub use self::removal::UnconfirmedRemovals;
 pub use self::rules::{ChannelRules, Grant};
 pub use self::setup::WithChannels;
 pub use self::store::{
-    Appended, Backlog, Changes, ChannelLocked, Erased, HistoryStore, Order, StoreError, StoreFuture, StoredPage,
+    Appended, Backlog, Changes, ChannelLocked, Erased, HistoryStore, Order, StoreError, StoreFuture,
+    StoredPage,
 };

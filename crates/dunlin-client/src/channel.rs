@@ -409,7 +409,7 @@ impl fmt::Debug for Subscription {
 impl Target {
     /// The task of a subscription.
     async fn run(self: Arc<Self>, mut visit: Visit) {
-        let report = |_: &str, outcome| {
+        let report = |_: &str, outcome: Result<_, RequestError>| {
             match outcome {
                 // Another call follows, for example for the next page.
                 Ok(_) if self.place.entry().is_none() => {}

@@ -85,7 +85,7 @@ impl RoomOptions {
             }
             // An option with a mistake counts as missing.
             _ if mistakes.is_empty() => {
-                mistakes.extend(self.check_version().and_then(|()| self.check_writes()).err())
+                mistakes.extend(self.check_version().and_then(|()| self.check_writes()).err());
             }
             _ => {}
         }

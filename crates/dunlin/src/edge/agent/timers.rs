@@ -11,6 +11,8 @@ pub(super) const ANSWERED_HEARTBEATS_MAX: u8 = 4;
 /// A heartbeat that arrives so long after our last one is always answered, so that the client can measure its round
 /// trip.
 const ANSWERED_HEARTBEAT_PAUSE_MS: u64 = 1_000;
+/// Interval of heartbeats to a client that is not being read: well below the 5 s for which it probes a gate.
+const UNREAD_HEARTBEAT_MS: u64 = 2_000;
 
 impl Agent {
     /// Checks deadlines and sends heartbeats. Returns the time of the next tick.
@@ -69,9 +71,18 @@ impl Agent {
             // A heartbeat would only wait behind other output. The write timeout decides about this client.
             return ctx.now.plus((interval_ms / 4).max(1));
         }
+        let mut next_sign = Millis::MAX;
         if !self.accepts_input(ctx.app()) {
             // The socket is not read, so the client may have sent heartbeats.
             self.protocol.handle_life(ctx.now);
+            // Our clients leave a gate that responds to none of them.
+            if self.protocol.abilities().takes_away() {
+                if ctx.now.since(self.protocol.last_heartbeat()) >= UNREAD_HEARTBEAT_MS {
+                    self.write_heartbeat(ctx);
+                    self.protocol.handle_heartbeat_sent(ctx.now);
+                }
+                next_sign = ctx.now.plus(UNREAD_HEARTBEAT_MS);
+            }
         }
         match self.protocol.handle_tick(ctx.now, interval_ms) {
             Some(Liveness::Dead) => {
@@ -84,7 +95,7 @@ impl Agent {
             }
             None => {}
         }
-        self.protocol.next_tick(interval_ms)
+        self.protocol.next_tick(interval_ms).min(next_sign)
     }
 
     /// Answers a heartbeat, unless it seems to be the answer to one of ours and there were too many of those.
