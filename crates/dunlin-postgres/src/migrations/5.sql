@@ -10,10 +10,11 @@ LOCK TABLE dunlin.queue, dunlin.orders, dunlin.items IN SHARE UPDATE EXCLUSIVE M
 PERFORM set_config('lock_timeout', '300ms', true);
 LOCK TABLE dunlin.queue, dunlin.orders, dunlin.items;
 
--- For a live table, `source` is its name, `row_key` a hash of the row's key, and `depth` the trigger depth.
+-- For a live table, `source` is its name, and `row_key` a hash of the row's key. `old_tid` and `new_tid` identify
+-- the row's versions before and after the change, if it has that key and channel. A `reload` has only `source`.
 ALTER TABLE dunlin.queue
     ADD xid xid8 NOT NULL DEFAULT pg_current_xact_id(), ADD added timestamptz NOT NULL DEFAULT statement_timestamp(),
-    ADD source text COLLATE "C", ADD row_key bytea, ADD depth integer;
+    ADD source text COLLATE "C", ADD row_key bytea, ADD old_tid tid, ADD new_tid tid;
 ALTER TABLE dunlin.orders
     ADD xid xid8 NOT NULL DEFAULT pg_current_xact_id(), ADD added timestamptz NOT NULL DEFAULT statement_timestamp();
 ALTER TABLE dunlin.items ADD source text COLLATE "C", ADD row_key bytea;
@@ -250,6 +251,7 @@ DECLARE
     fields text;
     author text;
     body bytea;
+    stays boolean;
 BEGIN
     IF TG_NARGS NOT BETWEEN 1 AND 3 OR TG_ARGV[0] !~ '^[^:]+:.' OR TG_WHEN <> 'AFTER'
     OR (TG_LEVEL = 'ROW') = (TG_OP = 'TRUNCATE') THEN
@@ -270,9 +272,10 @@ BEGIN
             reading.author) INTO channel, key, fields, author USING NEW;
         channels[2] := channel; keys[2] := key;
     END IF;
+    stays := channels[1] = channels[2] AND keys[1] = keys[2];
     -- Side 1 is where the row was, and side 2 where it is.
     FOR side IN 1..2 LOOP
-        CONTINUE WHEN channels[side] IS NULL OR (side = 1 AND channels[1] = channels[2] AND keys[1] = keys[2]);
+        CONTINUE WHEN channels[side] IS NULL OR (side = 1 AND stays);
         IF channels[side] COLLATE "C" !~ '^[A-Za-z0-9_-]{1,32}:[^\x01-\x1f\x7f]+$'
         OR octet_length(channels[side]) - strpos(channels[side], ':') > 128 THEN
             RAISE WARNING 'a row of % is not published, because the name of its channel is invalid', source;
@@ -284,8 +287,9 @@ BEGIN
         IF octet_length(body) > 65536 OR (side = 1 AND reading.is_deferrable) THEN
             INSERT INTO dunlin.queue (channel, source, event, body) VALUES (channels[side], source, 'reload', reload);
         ELSE
-            INSERT INTO dunlin.queue (channel, source, event, body, row_key, depth, author)
-            VALUES (channels[side], source, 'row', body, sha256(convert_to(keys[side], 'UTF8')), pg_trigger_depth(),
+            INSERT INTO dunlin.queue (channel, source, event, body, row_key, old_tid, new_tid, author)
+            VALUES (channels[side], source, 'row', body, sha256(convert_to(keys[side], 'UTF8')),
+                CASE WHEN side = 1 OR stays THEN OLD.ctid END, CASE WHEN side = 2 THEN NEW.ctid END,
                 CASE WHEN side = 2 AND octet_length(author) BETWEEN 1 AND 256 THEN convert_to(author, 'UTF8') END);
         END IF;
     END LOOP;
@@ -311,7 +315,8 @@ BEGIN
 END $$;
 
 -- Replaces a table's queued changes in a locked channel by one `reload`, if there are more than 100, one needs a
--- reload, or their order is in doubt: a nested trigger's change is queued before the change that caused it.
+-- reload, or their order is in doubt: a change by a trigger or a function is queued before that of the statement
+-- which called it. In the right order, each change continues from the version that the one before has left.
 -- Returns null if they stay, false if it has done only a part, and true after the reload.
 CREATE FUNCTION dunlin.collapse_rows(channel text, source text) RETURNS boolean LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
@@ -320,19 +325,25 @@ DECLARE
     queued bigint[];
     needs_reload boolean;
     outdated bigint[];
+    added bigint;
 BEGIN
     SELECT array_agg(w.number ORDER BY w.number), count(*) > 100 OR bool_or(w.event = 'reload' OR w.is_late)
     INTO queued, needs_reload FROM (
-        SELECT n.number, n.event, n.depth < lag(n.depth) OVER (PARTITION BY n.xid, n.row_key ORDER BY n.number) AS is_late
+        SELECT n.number, n.event, n.new_tid = first_value(n.old_tid) OVER same_row OR (
+            row_number() OVER same_row > 1 AND n.old_tid IS DISTINCT FROM lag(n.new_tid) OVER same_row
+            -- Two triggers may queue the same change.
+            AND (n.old_tid, n.new_tid) IS DISTINCT FROM (lag(n.old_tid) OVER same_row, lag(n.new_tid) OVER same_row)
+        ) AS is_late
         FROM (
-            SELECT q.number, q.event, q.depth, q.xid, q.row_key FROM dunlin.queue q
+            SELECT q.number, q.event, q.old_tid, q.new_tid, q.xid, q.row_key FROM dunlin.queue q
             WHERE q.source = source AND q.channel BETWEEN channel AND channel ORDER BY q.channel, q.number LIMIT 5101
-        ) n
+        ) n WINDOW same_row AS (PARTITION BY n.xid, n.row_key ORDER BY n.number)
     ) w;
     IF needs_reload IS NOT TRUE THEN
         RETURN NULL;
     END IF;
-    outdated := ARRAY(SELECT i.number FROM dunlin.items i WHERE i.channel = channel AND i.source = source LIMIT 1000);
+    outdated := ARRAY(SELECT i.number FROM dunlin.items i
+        WHERE i.channel = channel AND i.source = source AND i.row_key IS NOT NULL LIMIT 1000);
     PERFORM dunlin.erase_rows(channel, outdated);
     IF cardinality(outdated) = 1000 THEN
         RETURN false;
@@ -342,8 +353,46 @@ BEGIN
         RETURN false;
     END IF;
     DELETE FROM dunlin.queue q WHERE q.number = ANY (queued);
-    PERFORM dunlin.add_item(channel, 'reload', convert_to(format('{"table":%s}', to_json(source)), 'UTF8'), true, NULL, NULL);
+    SELECT a.number INTO added
+    FROM dunlin.add_item(channel, 'reload', convert_to(format('{"table":%s}', to_json(source)), 'UTF8'), true, NULL, NULL) a;
+    UPDATE dunlin.items i SET source = source WHERE i.channel = channel AND i.number = added;
     RETURN true;
+END $$;
+
+-- A page may not have received a live table's item before it is erased, so each erasure of one queues a reload.
+CREATE FUNCTION dunlin.queue_reloads(channel text, sources text[]) RETURNS void LANGUAGE sql AS $$
+    INSERT INTO dunlin.queue (channel, source, event, body)
+    SELECT DISTINCT channel, s, 'reload', convert_to(format('{"table":%s}', to_json(s)), 'UTF8')
+    FROM unnest(sources) s WHERE s IS NOT NULL
+$$;
+
+EXECUTE replace(replace(pg_get_functiondef('dunlin.erase_items'::regproc), 'WITH changed AS (',
+    'PERFORM dunlin.queue_reloads(channel, ARRAY(
+        SELECT i.source FROM dunlin.items i WHERE i.channel = channel AND i.number = ANY (numbers)
+    ));
+    WITH changed AS ('), 'author = NULL', 'author = NULL, source = NULL, row_key = NULL');
+
+CREATE OR REPLACE FUNCTION dunlin.erase_now(
+    channel text, kind text, target bytea, wait_ms integer,
+    OUT erased bigint, OUT has_more boolean, OUT last bigint, OUT time_us bigint
+) LANGUAGE plpgsql AS $$
+#variable_conflict use_variable
+DECLARE
+    queued bigint;
+    sources text[];
+BEGIN
+    IF NOT dunlin.lock_channel(channel, wait_ms) THEN
+        RAISE lock_not_available;
+    END IF;
+    WITH dropped AS (
+        DELETE FROM dunlin.queue q WHERE q.channel = channel AND q.erases IS NULL
+        AND (kind = 'all' OR (kind = 'user' AND q.author = target) OR (kind = 'id' AND convert_to(q.id, 'UTF8') = target))
+        RETURNING q.source
+    )
+    SELECT count(*), array_agg(DISTINCT d.source) INTO queued, sources FROM dropped d;
+    PERFORM dunlin.queue_reloads(channel, sources);
+    SELECT e.erased + queued, e.has_more INTO erased, has_more FROM dunlin.erase_items(channel, kind, target) e;
+    SELECT c.last, c.time_us INTO last, time_us FROM dunlin.channels c WHERE c.name = channel;
 END $$;
 
 -- As before, and a row item erases the previous one with its key.
@@ -621,7 +670,7 @@ BEGIN
             WHEN p.proname = 'erase_user_as_text' THEN 'dunlin.erase_user(anycompatible)'
             WHEN p.proname = 'remove_as_text' THEN 'dunlin.remove(text, anycompatible)'
             WHEN p.prokind = 'p' OR p.proname IN ('create_channel', 'json_of', 'row_expressions', 'erase_rows',
-                'collapse_rows', 'expand_truncate', 'pending') THEN 'dunlin.drain(bigint, integer)'
+                'collapse_rows', 'queue_reloads', 'expand_truncate', 'pending') THEN 'dunlin.drain(bigint, integer)'
         END)::regprocedure WHERE p.pronamespace = 'dunlin'::regnamespace
     LOOP
         EXECUTE format('ALTER ROUTINE %s OWNER TO %s', routine.name, routine.owner);

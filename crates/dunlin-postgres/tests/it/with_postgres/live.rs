@@ -123,6 +123,54 @@ async fn changes_whose_order_would_mislead_a_page_cause_a_reload() {
 
 #[tokio::test]
 #[ignore = "slow: runs in CI"]
+async fn a_function_that_changes_its_callers_row_again_causes_a_reload() {
+    let server = board().await;
+    server.sql(
+        "CREATE FUNCTION run(statement text) RETURNS void LANGUAGE plpgsql AS 'BEGIN EXECUTE statement; END'",
+    );
+    for (outer, inner) in [
+        ("INSERT INTO issues (id) VALUES (1)", "UPDATE issues SET title = 'a'"),
+        ("UPDATE issues SET title = 'b'", "UPDATE issues SET title = 'c'"),
+        ("DELETE FROM issues", "INSERT INTO issues (id) VALUES (1)"),
+        ("INSERT INTO issues (id) VALUES (2)", "DELETE FROM issues WHERE id = 2"),
+    ] {
+        let statement =
+            format!("WITH changed AS ({outer} RETURNING id) SELECT run($${inner}$$) FROM changed");
+        assert_eq!(change(&server, &statement), [reload()], "{statement}");
+    }
+    let in_order =
+        "BEGIN; DELETE FROM issues; INSERT INTO issues (id) VALUES (1); UPDATE issues SET board_id = 2;
+        UPDATE issues SET board_id = 1; UPDATE issues SET title = 'd'; COMMIT";
+    assert_eq!(change(&server, in_order), [row(1, "d")]);
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn a_reload_follows_each_erasure_of_a_live_tables_item() {
+    let server = board().await;
+    let now = |kind, target| {
+        format!("CALL dunlin.run_erasure('{BOARD}', '{kind}', '{target}', 100, NULL, NULL, NULL, NULL);")
+    };
+    let history = format!("SELECT dunlin.erase_history('{BOARD}');");
+    let erasures = [
+        now("user", "ann"),
+        now("all", ""),
+        history.clone(),
+        format!("{DRAIN} {}", now("user", "ann")),
+        format!("{DRAIN} SELECT dunlin.erase_at('{BOARD}', dunlin.position('{BOARD}'));"),
+        // The second one erases the first one's reload.
+        format!("{history} {DRAIN} {history}"),
+    ];
+    for (id, erasure) in erasures.iter().enumerate() {
+        let last = server.sql(&format!("SELECT split_part(dunlin.position('{BOARD}'), '-', 1)"));
+        server.sql(&format!("INSERT INTO issues (id, author_id) VALUES ({id}, 'ann'); {erasure} {DRAIN}"));
+        assert_eq!(items(&server, BOARD, last.parse().unwrap()), [reload()], "{erasure}");
+    }
+    assert_eq!(server.sql("SELECT count(*) FROM dunlin.items WHERE row_key IS NOT NULL"), "0");
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
 async fn concurrent_writers_of_the_same_rows_leave_a_page_equal_to_the_table() {
     let server = board().await;
     let writers = join_all((0..4).map(|_| server.connect("writer"))).await;
