@@ -245,12 +245,16 @@ class RowList {
 /**
  * A row's key as text, or `null` if it is missing or inexact. Drivers return a `bigint` as a string, so 7
  * equals "7". `JSON.parse` rounds integers from 2^53 on, so such a number may stand for several rows.
+ * Drivers also spell times and decimals differently than the trigger does.
  * @param {Row | undefined} row
  * @param {string[]} columns
  */
 function identify(row, columns) {
   const values = columns.map((column) => row?.[column] ?? null);
-  const isRounded = (/** @type {unknown} */ value) => typeof value === "number" && Math.abs(value) >= 2 ** 53;
-  if (values.length === 0 || values.includes(null) || values.some(isRounded)) return null;
+  const isInexact = (/** @type {unknown} */ value) =>
+    typeof value === "number"
+      ? !Number.isSafeInteger(value)
+      : value instanceof Date || (typeof value === "string" && /^(\d{4}-\d\d-\d\d([T ]|$)|-?\d+\.\d+$)/.test(value));
+  if (values.length === 0 || values.includes(null) || values.some(isInexact)) return null;
   return JSON.stringify(values.map((value) => (typeof value === "object" ? value : String(value))));
 }

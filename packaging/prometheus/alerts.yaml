@@ -77,6 +77,15 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "rooms were lost, with any changes that were not saved"
+      - alert: DunlinSessionsNotMoved
+        expr: |
+          sum (
+            increase(dunlin_sessions_not_moved_total[10m]) > 0
+            or dunlin_sessions_not_moved_total > 0 and on (job, instance) time() - process_start_time_seconds < 600
+          )
+        labels: { severity: ticket }
+        annotations:
+          summary: "a stop has ended sessions that should have moved"
       - alert: DunlinGaps
         expr: |
           sum by (reason) (

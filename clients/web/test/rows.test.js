@@ -144,6 +144,14 @@ test("a rounded or missing key causes a load instead of a guess", async () => {
   assert.deepEqual([handle.value.rows.length, loads.length], [1, 3]);
 });
 
+test("a key that the driver and the trigger spell differently causes a load instead of a second row", async () => {
+  await admit();
+  await finish([{ id: 1, at: "2026-01-01T00:00:00.000Z" }]);
+  const key = { at: "2026-01-01T00:00:00+00:00", id: 1 };
+  await change(key, key);
+  assert.deepEqual([handle.value.rows.length, loads.length], [1, 2]);
+});
+
 test("a removal drops the rows, and the result of a running load", async () => {
   await admit();
   await finish([{ id: 1 }]);

@@ -167,6 +167,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_sessions", "Open sessions."),
     ("dunlin_sessions_closed_total", "Sessions that ended."),
     ("dunlin_sessions_detached", "Sessions whose clients are disconnected and may resume."),
+    ("dunlin_sessions_not_moved_total", "Sessions that stopping nodes should have moved, and have ended."),
     (
         "dunlin_sessions_not_resumed_total",
         "Resumes of sessions that had ended; the clients got new sessions.",

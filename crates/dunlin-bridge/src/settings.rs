@@ -52,7 +52,9 @@ pub enum SetupError {
         source: FileError,
     },
     /// There is no secret.
-    #[error("a web application needs the secret that signs its requests; set `secret_file` or `secret`")]
+    #[error(
+        "a web application needs a file with the secret that signs its requests, or that secret as a value"
+    )]
     NoSecret,
     /// The secret cannot be read.
     #[error("cannot read the secret")]

@@ -389,19 +389,19 @@ impl Cluster {
         }
     }
 
-    /// Publishes the number of rooms that this node's stop has lost, so that other nodes count them in their
-    /// metrics when it leaves.
+    /// Publishes the numbers of rooms and sessions that this node's stop has lost, so that other nodes count
+    /// them in their metrics when it leaves.
     ///
     /// # Errors
     ///
-    /// [`RegistryError`] when the number is not in the registry.
+    /// [`RegistryError`] when the numbers are not in the registry.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future has the effect of an error.
-    pub async fn report_lost_rooms(&self, count: u64) -> Result<(), RegistryError> {
+    pub async fn report_losses(&self, rooms: u64, sessions: u64) -> Result<(), RegistryError> {
         let mut report = self.report.borrow().clone();
-        report.lost_rooms = count;
+        (report.lost_rooms, report.lost_sessions) = (rooms, sessions);
         let reporter = self.announced.lock().await.as_ref().map(Announced::reporter);
         let Some(reporter) = reporter else { return Ok(()) };
         reporter.report(report, false).await

@@ -30,6 +30,7 @@ pub use self::calls::{
 };
 pub use self::handover::{
     Claim, ClaimStatus, Claimed, Installed, Late, QueuedPacket, Rehome, Revoke, SessionOffer, SessionState,
+    UnconfirmedResume,
 };
 pub use self::keys::{ClaimKey, KeyClaimed, KeyStatus, Keys, KeysState};
 pub use self::logins::{
@@ -84,7 +85,7 @@ pub struct Frame {
     /// The message. `None` means a type from a newer version; it is ignored.
     #[prost(
         oneof = "Said",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 65"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 65"
     )]
     pub said: Option<Said>,
 }

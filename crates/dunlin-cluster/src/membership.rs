@@ -108,12 +108,14 @@ impl Membership {
         self.table.send_replace(table);
     }
 
-    /// Counts the crashes and lost rooms of the nodes that are missing from the next table.
+    /// Counts the crashes and losses of the nodes that are missing from the next table.
     fn count_departures(&self, next: &NodeTable, draining: &BTreeSet<NodeId>) {
         let before = self.table.borrow().clone();
         for node in before.iter().filter(|node| node.node_id() != self.me && next.get(node.id).is_none()) {
-            if let Some(lost_rooms) = next.stopped(node.node_id()) {
-                metrics::counter!("dunlin_room_losses_total", "source" => "stop").increment(lost_rooms);
+            if let Some(report) = next.stopped(node.node_id()) {
+                metrics::counter!("dunlin_room_losses_total", "source" => "stop")
+                    .increment(report.lost_rooms);
+                metrics::counter!("dunlin_sessions_not_moved_total").increment(report.lost_sessions);
             } else if node.state() == NodeState::Up && !draining.contains(&node.node_id()) {
                 metrics::counter!("dunlin_node_crashes_total").increment(1);
             }

@@ -249,6 +249,8 @@ async fn a_removal_denies_a_login_without_iat_for_its_time_and_by_default_not_at
     for (time, expected) in [(HOUR, Some(403)), (Duration::ZERO, None)] {
         let node = chat(ChannelRules::users().removal_lasts(time)).local().await.unwrap();
         channels(&node).remove("chat:pond", "ann").await.unwrap();
+        // A check that begins at the same instant counts as overlapping the removal, and has to be retried.
+        pause(1.0).await;
         assert_eq!(denial(&node, json!({})).await, expected);
         pause(3_660.0).await;
         assert_eq!(denial(&node, json!({})).await, None);

@@ -87,7 +87,7 @@ async fn ask_all<'a>(
     ask: impl AsyncFn(&'a str) -> dunlin::Result<Vec<LoadShare>>,
 ) -> Result<Loads<'a>> {
     let serves = |node: &&NodeRecord| node.state() == NodeState::Up && !nodes.is_cut_off(node.node_id());
-    let asking = nodes.iter().filter(serves).map(async |node| match ask(url(node)).await {
+    let asking = nodes.iter().filter(serves).map(async |node| match ask(url(nodes, node)).await {
         Err(error) if error.code() == 400 => {
             bail!("{} has an earlier version, which cannot even out load", node.name)
         }

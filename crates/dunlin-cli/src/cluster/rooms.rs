@@ -32,7 +32,7 @@ pub(super) async fn run(
         (Some(_), Some(service)) => bail!("`{service}` has no effect before a command"),
         (Some(RoomsCommand::Move { node }), None) => {
             let node = one_node(&nodes, node)?;
-            let moving = operator.move_rooms(url(node)).await;
+            let moving = operator.move_rooms(url(&nodes, node)).await;
             let result = moving.with_context(|| format!("cannot move the rooms of {}", node.name))?;
             match args.at.json {
                 true => print_line(out, format_args!("{}", json!(result)))?,
@@ -54,9 +54,11 @@ pub(super) async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// The address of a node for other nodes.
-pub(super) fn url(node: &NodeRecord) -> &str {
-    node.urls.first().map_or("", String::as_str)
+/// The address of a node for other nodes. One that several nodes have, as on a bridge of containers, may lead
+/// to the wrong one.
+pub(super) fn url<'a>(nodes: &NodeTable, node: &'a NodeRecord) -> &'a str {
+    let is_own = |url: &&String| nodes.iter().all(|other| other.id == node.id || !other.urls.contains(url));
+    node.urls.iter().find(is_own).or_else(|| node.urls.first()).map_or("", String::as_str)
 }
 
 /// Asks all nodes with rooms at the same time. Warns of those that do not answer.
@@ -65,7 +67,7 @@ async fn ask_all<'a, T>(
     ask: impl AsyncFn(&'a str) -> dunlin::Result<T>,
 ) -> Vec<(&'a NodeRecord, T)> {
     let hosts = nodes.iter().filter(|node| !node.rooms.is_empty());
-    let answers = join_all(hosts.map(async |node| (node, ask(url(node)).await))).await;
+    let answers = join_all(hosts.map(async |node| (node, ask(url(nodes, node)).await))).await;
     let answered = answers.into_iter().filter_map(|(node, answer)| match answer {
         Ok(answer) => Some((node, answer)),
         Err(error) => {

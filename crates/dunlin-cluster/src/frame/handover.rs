@@ -181,6 +181,31 @@ pub struct SessionState {
     /// Whether the sender delivers broadcasts to the session until it sends [`Late::groups`].
     #[prost(bool, tag = "22")]
     pub sends_groups: bool,
+    /// Only in the response to a claim with `is_offered`: the client may have either token.
+    #[prost(message, optional, tag = "23")]
+    pub unconfirmed: Option<UnconfirmedResume>,
+}
+
+/// A resume whose response the client may not have received.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[prost(skip_debug)]
+pub struct UnconfirmedResume {
+    /// The secret of the token in that response.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub secret: Bytes,
+    /// Packets that the client had received; unset if it did not know.
+    #[prost(uint64, optional, tag = "2")]
+    pub received: Option<u64>,
+    /// The part of [`SessionState::dropped`] that the response has reported.
+    #[prost(uint64, tag = "3")]
+    pub dropped: u64,
+}
+
+/// Without the secret.
+impl fmt::Debug for UnconfirmedResume {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("UnconfirmedResume").finish_non_exhaustive()
+    }
 }
 
 /// A packet for a client.

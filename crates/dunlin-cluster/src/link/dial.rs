@@ -107,9 +107,12 @@ impl Links<'_> {
                 }
                 Err(error) => {
                     has_proxy |= matches!(error, LinkError::NotFramed(_));
-                    log_failure(peer, &error);
                     // A private address may belong to another machine here, so a connection proves nothing.
                     address += usize::from(self.link.is_none());
+                    let is_last = address % peer.record().urls.len().max(1) == 0;
+                    if is_last || !matches!(error, LinkError::Refused(_) | LinkError::OtherNode) {
+                        log_failure(peer, &error);
+                    }
                 }
             }
             // A backoff would miss the end of a break that is just shorter than `comeback`.

@@ -100,12 +100,9 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
             .add("clients.listen", "no client and no node could connect; set this, cluster.listen, or both");
     }
     // The gate shortens the default window by itself.
-    let window =
-        Some(clients.drain_window).filter(|window| *window != ClientsSection::default().drain_window);
-    for (key, time) in [("clients.drain_window", window), ("node.stop_delay", node.stop_delay)] {
-        if time.is_some_and(|time| time.0 > node.stop_timeout.0 / 2) {
-            checker.add(key, "must be at most half of node.stop_timeout");
-        }
+    let is_default = clients.drain_window == ClientsSection::default().drain_window;
+    if !is_default && clients.drain_window.0 > node.stop_timeout.0 / 2 {
+        checker.add("clients.drain_window", "must be at most half of node.stop_timeout");
     }
     checker.clients(clients);
     checker.cluster(cluster);

@@ -21,7 +21,7 @@ use super::login::LoginSection;
 use super::secrets::{Secret, unless_empty};
 use super::store::StoreSection;
 use super::tokens::JwtSection;
-use super::units::{Limit, Size, Time, bytes, some_size};
+use super::units::{Limit, Size, Time, bytes, some_size, some_time};
 use super::webhooks::WebhookSection;
 use crate::logs;
 
@@ -72,7 +72,8 @@ pub struct NodeSection {
     pub start_timeout: Time,
     /// Time limit for running requests and services when the node stops.
     pub stop_timeout: Time,
-    /// How long a stopping node keeps serving new clients while `/readyz` already fails, so that the balancer can notice; at most half of `node.stop_timeout`. Unless set, the clients' port closes at once.
+    /// How long a stopping node keeps serving new clients while `/readyz` already fails, so that the balancer can notice; capped at half of `node.stop_timeout`. Unless set, or with `none`, the clients' port closes at once.
+    #[serde(deserialize_with = "some_time")]
     pub stop_delay: Option<Time>,
     /// Whether a stop also ends with exit code 6 if clients get a gap because their state on this node cannot move.
     pub strict_stop: bool,

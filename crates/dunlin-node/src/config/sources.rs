@@ -99,7 +99,10 @@ impl Sources {
                 let is_invalid = |at: &usize| matches!(self.merge(&table, &overrides, Some(*at)), Ok(Ok(_)));
                 let (from, key) = match (0..overrides.len()).find(is_invalid) {
                     Some(at) => (overrides[at].from.clone(), overrides[at].path.clone()),
-                    None => ("the configuration".to_owned(), "a setting".to_owned()),
+                    None => {
+                        let key = error.path().to_string();
+                        (self.place(&key).unwrap_or_else(|| "the configuration".to_owned()), key)
+                    }
                 };
                 Err(ConfigError::Value { from, key, message: message(error.inner()) })
             }
@@ -356,6 +359,19 @@ mod tests {
         assert!(sources.load().unwrap_err().to_string().contains("missing field `id`"));
         sources.environment = pairs(&[("DUNLIN_CLUSTER__VOTER__ID", "2")]);
         assert_eq!(sources.load().unwrap().cluster.voter.unwrap().id, 2);
+    }
+
+    #[test]
+    fn a_section_that_variables_leave_incomplete_is_named_and_a_variable_unsets_the_stop_delay() {
+        let environment = pairs(&[("DUNLIN_PUSHER__KEY", "a"), ("DUNLIN_PUSHER__SECRET", "b")]);
+        let text = Sources { environment, ..Sources::default() }.load().unwrap_err().to_string();
+        assert!(text.ends_with("`pusher`: missing field `app_id`"), "{text}");
+        let file = file("node.stop_delay = '2s'");
+        for (value, is_set) in [("", false), ("none", false), ("1s", true)] {
+            let environment = pairs(&[("DUNLIN_NODE__STOP_DELAY", value)]);
+            let sources = Sources { file: Some(file.path().to_owned()), environment, ..Sources::default() };
+            assert_eq!(sources.load().unwrap().node.stop_delay.is_some(), is_set);
+        }
     }
 
     #[test]

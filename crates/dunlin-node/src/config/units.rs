@@ -221,6 +221,14 @@ impl<'de> Deserialize<'de> for Limit {
     }
 }
 
+/// A time that `none` or an empty variable unsets.
+pub(super) fn some_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Time>, D::Error> {
+    match serde_json::Value::deserialize(deserializer)? {
+        none if none == "none" || none == "" => Ok(None),
+        time => Time::deserialize(time).map(Some).map_err(serde::de::Error::custom),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -344,9 +344,12 @@ impl Announcer {
 pub async fn remove_earlier(registry: &impl Registry, node: &NodeRecord) -> Result<(), RegistryError> {
     let (entries, _) = all(registry, KeyRange::prefix(RECORDS)).await?;
     let table = NodeTable::of(&entries);
-    let is_earlier = |other: &&NodeRecord| {
-        other.id != node.id && other.name == node.name && other.urls.iter().any(|url| node.urls.contains(url))
+    // One shared address proves nothing, because bridges of containers have the same ones on every machine.
+    let has_same_place = |urls: &[String]| {
+        !urls.is_empty() && !node.urls.is_empty() && urls.iter().zip(&node.urls).all(|(url, own)| url == own)
     };
+    let is_earlier =
+        |other: &&NodeRecord| other.id != node.id && other.name == node.name && has_same_place(&other.urls);
     for earlier in table.iter().filter(is_earlier) {
         let key = Bytes::from(key_of(earlier.id));
         let lease = entries.iter().find(|entry| entry.key == key).map_or(0, |entry| entry.lease);

@@ -37,6 +37,9 @@ pub struct NodeReport {
     /// Rooms that the node's stop has lost. Other nodes count them, because its own metrics end with it.
     #[prost(uint64, tag = "107")]
     pub lost_rooms: u64,
+    /// Sessions that the stop has ended although another gate could have taken them.
+    #[prost(uint64, tag = "108")]
+    pub lost_sessions: u64,
 }
 
 /// The versions of a service's rooms that a node reads and writes.

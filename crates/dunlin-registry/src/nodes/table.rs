@@ -17,8 +17,8 @@ pub struct NodeTable {
     nodes: BTreeMap<NodeId, NodeRecord>,
     reports: BTreeMap<NodeId, NodeReport>,
     created: BTreeMap<NodeId, u64>,
-    /// The last nodes that left after announcing their stop, each with the number of rooms that it lost.
-    stopped: VecDeque<(NodeId, u64)>,
+    /// The last nodes that left after announcing their stop, each with its last report.
+    stopped: VecDeque<(NodeId, NodeReport)>,
     pub(super) revision: u64,
 }
 
@@ -49,9 +49,9 @@ impl NodeTable {
             EventKind::Delete => {
                 if let Some(id) = id_of(&event.entry.key, RECORDS) {
                     let state = self.nodes.remove(&id).map(|node| node.state());
-                    let lost_rooms = self.reports.remove(&id).map_or(0, |report| report.lost_rooms);
+                    let report = self.reports.remove(&id).unwrap_or_default();
                     if matches!(state, Some(NodeState::Draining | NodeState::Down)) {
-                        self.stopped.push_front((id, lost_rooms));
+                        self.stopped.push_front((id, report));
                         self.stopped.truncate(STOPPED_MAX);
                     }
                     self.created.remove(&id);
@@ -98,11 +98,11 @@ impl NodeTable {
         self.reports.get(&id)
     }
 
-    /// For a node that has just left after announcing its stop: the number of rooms that it lost. A watch can
+    /// For a node that has just left after announcing its stop: its last report, with its losses. A watch can
     /// deliver the announcement and the removal together, so comparing two tables does not reveal this.
     #[must_use]
-    pub fn stopped(&self, id: NodeId) -> Option<u64> {
-        self.stopped.iter().find(|(node, _)| *node == id).map(|(_, lost_rooms)| *lost_rooms)
+    pub fn stopped(&self, id: NodeId) -> Option<&NodeReport> {
+        self.stopped.iter().find(|(node, _)| *node == id).map(|(_, report)| report)
     }
 
     /// Revision of the registry at which a [watch](super::Nodes) had this table. It shrinks only if the
@@ -193,7 +193,10 @@ mod tests {
         for id in [1, 2] {
             table.handle_event(&Event { kind: EventKind::Delete, entry: entry(id, "") });
         }
-        assert_eq!([1, 2].map(|id| table.stopped(NodeId(id))), [None, Some(3)]);
+        assert_eq!(
+            [1, 2].map(|id| table.stopped(NodeId(id)).map(|report| report.lost_rooms)),
+            [None, Some(3)]
+        );
     }
 
     #[test]

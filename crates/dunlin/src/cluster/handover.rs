@@ -40,7 +40,7 @@ use self::effects::handle;
 pub(crate) use self::frames::{Arrival, Departure};
 pub(crate) use self::groups::GROUPS_FEATURE;
 use self::groups::Splits;
-pub(crate) use self::offers::{OFFERS_FEATURE, offer};
+pub(crate) use self::offers::{OFFERS_FEATURE, has_taker, offer};
 use self::pushes::Transits;
 pub use self::pushes::{Audience, ClusterPush};
 use self::timers::Timers;

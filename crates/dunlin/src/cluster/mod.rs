@@ -37,7 +37,7 @@ pub use balance::LoadShare;
 pub(crate) use calls::dispatch::Dispatch;
 pub(crate) use handover::{
     Arrival, ClaimDecision, ClaimOutcome, Departure, GROUPS_FEATURE, GateClaim, OFFERS_FEATURE, Reclaimed,
-    SessionGate, can_hand_over, claim, offer,
+    SessionGate, can_hand_over, claim, has_taker, offer,
 };
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};

@@ -14,7 +14,7 @@ use crate::cluster::rooms;
 /// arrived by then. Calls that nodes make themselves do not count, because some nodes make them all the time.
 const QUIET_TIME: Duration = Duration::from_millis(300);
 
-/// The longest time that a stop spends on reporting its lost rooms.
+/// The longest time that a stop spends on reporting its losses.
 const REPORT_TIME: Duration = Duration::from_millis(500);
 
 /// Interval between two checks for running calls.
@@ -86,10 +86,10 @@ impl ClusterHost {
             self.router.parts().losses.count(|losses| losses.calls += calls);
         }
         self.part(deadline).await;
-        let lost_rooms = self.router.parts().losses.get().rooms;
-        if lost_rooms > 0 {
-            let reporting = links.report_lost_rooms(u64::try_from(lost_rooms).unwrap_or(u64::MAX));
-            timeout_at(deadline.min(Instant::now() + REPORT_TIME), reporting).await.ok();
+        let losses = self.router.parts().losses.get();
+        if losses.rooms > 0 || losses.sessions > 0 {
+            // Even after the deadline, because that is when a stop gives up on its sessions.
+            timeout(REPORT_TIME, links.report_losses(losses.rooms as u64, losses.sessions as u64)).await.ok();
         }
         links.stop_by(deadline).await;
         self.end_remote_sessions();

@@ -47,7 +47,7 @@ pub(crate) use pending::run_until;
 pub(crate) use pulse::Pulse;
 pub(crate) use resume::{DetachedBytes, Secret, Token};
 #[cfg(feature = "cluster")]
-pub(crate) use resume::{Ending, MovedSession};
+pub(crate) use resume::{Ending, MovedSession, Unconfirmed};
 pub(crate) use shard::{Shard, ShardHandle};
 pub(crate) use socket::{
     AcceptLimits, BoundListener, ConnectionLimiter, Proxies, ShardListeners, SocketNet, bind_shards,

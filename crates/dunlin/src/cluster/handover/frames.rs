@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Call, Late, QueuedPacket, SessionState};
+use dunlin_cluster::frame::{Call, Late, QueuedPacket, SessionState, UnconfirmedResume};
 use dunlin_ids::NodeId;
 use dunlin_wire::resume::{Kept, SentState};
 use dunlin_wire::{ClientAbilities, Millis};
@@ -13,7 +13,7 @@ use dunlin_wire::{ClientAbilities, Millis};
 use super::claims::token_of;
 use super::groups::moving_groups;
 use crate::cluster::rooms;
-use crate::edge::MovedSession;
+use crate::edge::{MovedSession, Secret, Unconfirmed};
 use crate::service::{CallKind, QueuedCall};
 use crate::session::{Outbox, Queued, QueuedKind, Session, SessionId};
 
@@ -108,6 +108,9 @@ impl Departure<'_> {
             rooms: cluster.map(|cluster| rooms::rooms_of(cluster, session)).unwrap_or_default(),
             groups: groups.iter().flatten().map(|group| group.name().to_owned()).collect(),
             sends_groups: groups_to.is_some(),
+            unconfirmed: moved.unconfirmed.map(|Unconfirmed { secret, received, dropped }| {
+                UnconfirmedResume { secret: secret.to_bytes().to_vec().into(), received, dropped }
+            }),
         }
     }
 }
@@ -142,6 +145,11 @@ impl Arrival {
             received: state.received,
             sent,
             away_ms: state.away_ms,
+            unconfirmed: state.unconfirmed.take().and_then(
+                |UnconfirmedResume { secret, received, dropped }| {
+                    Some(Unconfirmed { secret: Secret::new((*secret).try_into().ok()?), received, dropped })
+                },
+            ),
         };
         let queue = std::mem::take(&mut state.queue).into_iter().map(queued).collect();
         Some(Self { state, moved, queue, from, abilities })

@@ -21,16 +21,24 @@ use crate::edge::{ShardMessage, Token};
 /// Feature of gates that take offered sessions.
 pub(crate) const OFFERS_FEATURE: &str = "offers/1";
 
-/// Offers a session to a random gate. The caller retries until the session has left.
-pub(crate) fn offer(host: &Arc<ClusterHost>, token: &Token, abilities: ClientAbilities) {
+/// The gates to which a session can be offered.
+fn takers(host: &ClusterHost) -> Vec<NodeId> {
     let nodes = host.nodes();
-    let mut gates = other_gates(host);
-    gates.retain(|(gate, state)| {
+    let takes = |(gate, state): &(NodeId, NodeState)| {
         *state == NodeState::Up
             && nodes.is_fit_for_clients(*gate)
             && nodes.get(*gate).is_some_and(|node| node.can(OFFERS_FEATURE))
-    });
-    let (Some((gate, _)), Some(links)) = (fastrand::choice(gates), host.links()) else { return };
+    };
+    other_gates(host).into_iter().filter(takes).map(|(gate, _)| gate).collect()
+}
+
+pub(crate) fn has_taker(host: &ClusterHost) -> bool {
+    !takers(host).is_empty()
+}
+
+/// Offers a session to a random gate. The caller retries until the session has left.
+pub(crate) fn offer(host: &Arc<ClusterHost>, token: &Token, abilities: ClientAbilities) {
+    let (Some(gate), Some(links)) = (fastrand::choice(takers(host)), host.links()) else { return };
     let offer = SessionOffer { resume_token: token.encode().into(), abilities: abilities.to_bits().into() };
     let host = host.clone();
     links.spawn(async move {

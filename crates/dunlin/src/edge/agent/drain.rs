@@ -175,7 +175,8 @@ impl Agent {
     /// Counts a session that the stop ends although another gate could have taken it.
     #[cfg(feature = "cluster")]
     pub(super) fn count_if_stranded(&mut self, ctx: &AgentContext<'_>) {
-        if self.awaits_next_gate() && self.can_move(ctx) {
+        let has_taker = || ctx.app().cluster.get().is_some_and(|cluster| crate::cluster::has_taker(cluster));
+        if self.awaits_next_gate() && self.can_move(ctx) && has_taker() {
             ctx.shard.router.parts().losses.count(|losses| losses.sessions += 1);
         }
     }

@@ -76,12 +76,12 @@ impl Agent {
         self.order == CallOrder::Running && self.running_calls().is_some_and(|calls| !calls.has_ordered())
     }
 
-    /// The secret of the only token that an absent client can have. `None` while a client may be returning,
-    /// here or at another gate.
+    /// The secret with which the session of an absent client is offered. `None` while the client is connected
+    /// or returning, here or at another gate.
     fn absent_secret(&self) -> Option<Secret> {
         match self.resume_state.as_deref().filter(|_| self.state == ConnState::Detached)? {
-            ResumeState::Active(resumable) => resumable.only_secret(),
-            ResumeState::Frozen(frozen) if !frozen.has_client => frozen.resumable.only_secret(),
+            ResumeState::Active(resumable) => Some(resumable.secret()),
+            ResumeState::Frozen(frozen) if !frozen.has_client => Some(frozen.resumable.secret()),
             _ => None,
         }
     }
@@ -89,6 +89,10 @@ impl Agent {
     /// Asks another gate to take the session, because this one stops and the client has not moved it.
     pub(crate) fn offer_session(&mut self, ctx: &mut AgentContext<'_>) {
         if !self.can_move(ctx) {
+            // The other gates have begun to stop too, so there is nothing left to wait for.
+            if self.unanswered == 0 && !self.is_frozen() {
+                self.close(&CloseReason::Shutdown, ctx);
+            }
             return;
         }
         if !self.is_detached() {

@@ -76,7 +76,7 @@ impl Agent {
             // The socket is not read, so the client may have sent heartbeats.
             self.protocol.handle_life(ctx.now);
             // Our clients leave a gate that responds to none of them.
-            if self.protocol.abilities().takes_away() {
+            if self.protocol.abilities().takes_away() && self.drain_phase.allows_reads() {
                 if ctx.now.since(self.protocol.last_heartbeat()) >= UNREAD_HEARTBEAT_MS {
                     self.write_heartbeat(ctx);
                     self.protocol.handle_heartbeat_sent(ctx.now);

@@ -37,7 +37,7 @@ use dunlin_wire::resume::{
 
 pub(crate) use self::detached::{AbsenceNumber, DetachedBytes, DetachedSessions};
 #[cfg(feature = "cluster")]
-pub(crate) use self::moved::MovedSession;
+pub(crate) use self::moved::{MovedSession, Unconfirmed};
 #[cfg(feature = "cluster")]
 pub(crate) use self::running::RunningCalls;
 pub(crate) use self::token::{Secret, Token};

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use dunlin_wire::Millis;
-use dunlin_wire::resume::{AckDecoder, ReceivedPackets, ResumeRequest, SentPackets, SentState};
+use dunlin_wire::resume::{AckDecoder, ReceivedPackets, ResumeReason, ResumeRequest, SentPackets, SentState};
 
-use super::{Absence, Loss, Resumable, RunningCalls, Secret};
+use super::{Absence, Loss, Offer, Resumable, RunningCalls, Secret, session_ended};
 
 /// See the module. The client gets the next token from the new gate.
 #[derive(Debug)]
@@ -20,6 +20,17 @@ pub(crate) struct MovedSession {
     pub(crate) sent: SentState<Bytes>,
     /// How long the client has been away.
     pub(crate) away_ms: u64,
+    /// Set if the client vanished in the middle of a resume, and has not returned since.
+    pub(crate) unconfirmed: Option<Unconfirmed>,
+}
+
+/// A resume whose response the client may or may not have.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Unconfirmed {
+    pub(crate) secret: Secret,
+    pub(crate) received: Option<u64>,
+    /// Dropped pushes that only this response has reported.
+    pub(crate) dropped: u64,
 }
 
 impl Resumable {
@@ -46,6 +57,11 @@ impl Resumable {
             received: self.received.count(),
             sent: self.sent.to_state(),
             away_ms,
+            unconfirmed: self.offer.as_ref().filter(|_| request.is_none()).map(|offer| Unconfirmed {
+                secret: offer.secret,
+                received: offer.received,
+                dropped: self.unreported(offer.dropped),
+            }),
         };
         if let Some(request) = request {
             (self.client, self.connection) = (request.client, request.connection);
@@ -53,9 +69,9 @@ impl Resumable {
         moved
     }
 
-    /// The valid secret, unless there are two because the client has not acknowledged its last resume.
-    pub(crate) fn only_secret(&self) -> Option<Secret> {
-        self.offer.is_none().then_some(self.secret)
+    /// The secret of the last token that the client has acknowledged.
+    pub(crate) const fn secret(&self) -> Secret {
+        self.secret
     }
 
     /// Pushes that were dropped and that the client does not know of. `dropped` counts those of all absences.
@@ -65,7 +81,11 @@ impl Resumable {
 
     /// A session that another gate has handed over. `None` if its state is inconsistent.
     pub(crate) fn arrived(now: Millis, grace_ms: u64, moved: MovedSession) -> Option<Self> {
-        let MovedSession { client, connection, secret, received, sent, away_ms } = moved;
+        let MovedSession { client, connection, secret, received, sent, away_ms, unconfirmed } = moved;
+        let offer = unconfirmed.map(|Unconfirmed { secret, received, dropped }| {
+            // No client gets this `returned`: the next resume replaces the offer before it can be acknowledged.
+            Box::new(Offer { secret, received, dropped, returned: session_ended(ResumeReason::Unknown) })
+        });
         let sent = SentPackets::from_state(sent)?;
         let since = Millis(now.0.saturating_sub(away_ms));
         let until = now.plus(grace_ms.saturating_sub(away_ms));
@@ -77,7 +97,7 @@ impl Resumable {
             client,
             connection,
             secret,
-            offer: None,
+            offer,
             absence: Some(absence),
             dropped_reported: 0,
             page: 0,

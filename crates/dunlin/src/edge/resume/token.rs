@@ -25,6 +25,11 @@ impl Secret {
     pub(crate) const fn new(random: [u8; SECRET_LEN]) -> Self {
         Self(random)
     }
+
+    #[cfg(feature = "cluster")]
+    pub(crate) const fn to_bytes(self) -> [u8; SECRET_LEN] {
+        self.0
+    }
 }
 
 impl PartialEq for Secret {

@@ -111,3 +111,36 @@ async fn a_gap_for_state_that_cannot_move_makes_only_a_strict_stop_unclean() {
         assert_eq!(cluster.node("backend").stop().await.to_string(), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_vanishes_in_the_middle_of_a_resume_can_return_with_either_token() {
+    for has_response in [false, true] {
+        let (cluster, kept) = two_gates().await;
+        let mut player = Player::connect(cluster.node("one")).await;
+        player.request("Keep.me", "hi").await;
+        player.begin_return(cluster.node("one").pipe(), b"").await;
+        sleep(Duration::from_millis(100)).await;
+        if has_response {
+            player.read_only().await;
+        }
+        go_offline(&mut player, cluster.node("two")).await;
+        kept.lock().unwrap().as_ref().unwrap().push_raw("onNote", "missed").unwrap();
+        let begin = Instant::now();
+        assert!(cluster.node("one").stop().await.is_clean);
+        assert!(begin.elapsed() < Duration::from_secs(1));
+        player.resume_at(cluster.node("two")).await;
+        assert_eq!(player.push().await, "missed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gate_stops_waiting_for_its_clients_when_the_last_other_gate_stops_too() {
+    let (cluster, _) = two_gates().await;
+    let _silent = Player::connect(cluster.node("one")).await;
+    let (one, begin) = (cluster.node("one").clone(), Instant::now());
+    let stopping = tokio::spawn(async move { one.stop().await });
+    sleep(Duration::from_millis(700)).await;
+    cluster.node("two").stop().await;
+    assert!(stopping.await.unwrap().is_clean);
+    assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
+}

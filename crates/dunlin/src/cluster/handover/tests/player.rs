@@ -75,6 +75,14 @@ impl Player {
         self.pipe.write_all(&bytes).await.unwrap();
     }
 
+    /// Reads what the gate has sent, and does not respond.
+    pub(super) async fn read_only(&mut self) {
+        let mut input = [0; 4096];
+        let (len, now) = (self.pipe.read(&mut input).await.unwrap(), self.now());
+        self.protocol.handle_bytes(now, &input[..len]).unwrap();
+        assert!(matches!(self.protocol.poll_event(), Some(ClientEvent::Resumed { .. })));
+    }
+
     pub(super) async fn event(&mut self) -> ClientEvent {
         let next = async {
             loop {
