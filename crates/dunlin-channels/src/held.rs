@@ -1,4 +1,5 @@
-//! Removals that keep denying older logins, for [`ChannelRules::removal_lasts`](crate::ChannelRules::removal_lasts).
+//! Removals that keep denying older logins, for
+//! [`ChannelRules::removal_lasts`](crate::ChannelRules::removal_lasts).
 //!
 //! Each node with channels keeps all of them in memory, because a channel can open on any node. `removal.rs`
 //! brings them to the nodes in the registry. A node that starts or was absent copies them from the others.

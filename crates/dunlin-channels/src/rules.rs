@@ -188,8 +188,9 @@ impl ChannelRules {
         self
     }
 
-    /// For this long after a [removal](crate::Channels::remove), denies the channel to the user's logins unless
-    /// their claim `iat` is later than the removal. Set it to the lifetime of your tokens. Default: zero.
+    /// For this long after a [removal](crate::Channels::remove), denies the channel to the user's logins
+    /// unless their claim `iat` is later than the removal. Set it to the lifetime of your tokens. Default:
+    /// zero.
     pub const fn removal_lasts(mut self, time: Duration) -> Self {
         self.removal_lasts = time;
         self

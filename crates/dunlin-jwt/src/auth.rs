@@ -81,7 +81,8 @@ impl JwtAuth {
         Builder::new(path.into())
     }
 
-    /// Configures the validation with a shared secret of at least 32 bytes. The default algorithm is then HS256.
+    /// Configures the validation with a shared secret of at least 32 bytes. The default algorithm is then
+    /// HS256.
     pub fn with_secret(secret: impl Into<String>) -> Builder {
         Builder::with_secret(secret.into())
     }

@@ -55,6 +55,11 @@ impl Sessions {
         self.find(id).filter(|session| !session.is_remote())
     }
 
+    /// All sessions, including those that have moved to another gate but not ended here.
+    pub(crate) fn all(&self) -> Vec<Session> {
+        self.lock().values().cloned().collect()
+    }
+
     /// The first sessions after an id, in the order of ids.
     pub(crate) fn after(&self, id: u64, limit: usize) -> Vec<Session> {
         let sessions = self.lock();

@@ -147,11 +147,7 @@ impl NumberedPush {
 
     /// Sends the event to all clients of this node.
     fn send_to_all(&self, local: &LocalClients, body: &Bytes) -> Sent {
-        let mut sessions = local.sessions.after(0, usize::MAX);
-        sessions.retain(|session| !self.except.contains(&session.id().get()));
-        let queued =
-            sessions.iter().filter(|session| session.push_raw(&self.event, body.clone()).is_ok()).count();
-        Sent { queued, refused: sessions.len() - queued }
+        local.cluster.push_among(self.for_audience(Audience::All, body.clone()), &local.sessions.all()).into()
     }
 }
 

@@ -89,7 +89,8 @@ impl Channel {
         self.settle(room)
     }
 
-    /// Parks one subscription. Its page may be gone for good, so presence does not wait for the bookmark to expire.
+    /// Parks one subscription. Its page may be gone for good, so presence does not wait for the bookmark to
+    /// expire.
     pub(super) fn park_broken(&mut self, room: &Room, session: &Session, position: Position) -> Result<()> {
         let (bookmarks, now) = (self.bookmarks.as_mut().ok_or_else(refusal::not_subscribed)?, Instant::now());
         if bookmarks.is_parked(session.id()) {

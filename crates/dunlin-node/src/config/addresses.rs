@@ -43,8 +43,8 @@ fn expand(mut text: &str, variables: &[(String, String)]) -> Result<String, Stri
     Ok(expanded + text)
 }
 
-/// Replaces the host `*` by all addresses of this machine, and puts brackets around an IPv6 address: platforms
-/// provide it without them.
+/// Replaces the host `*` by all addresses of this machine, and puts brackets around an IPv6 address:
+/// platforms provide it without them.
 fn complete(address: &str, has_dual_stack: impl Fn() -> bool) -> String {
     let host_at = address.find("://").map_or(0, |at| at + "://".len());
     let (scheme, rest) = address.split_at(host_at);

@@ -17,7 +17,8 @@ pub struct ApiSection {
     pub listen: String,
     /// File with the keys of other programs, which `dunlin key` writes. Read again when it changes.
     pub keys_file: Option<PathBuf>,
-    /// A key of at least 32 characters as a value, or several with commas. Overrides `api.keys_file`; one of the two is required unless `api.listen` is `off`.
+    /// A key of at least 32 characters as a value, or several with commas. Overrides `api.keys_file`; one of
+    /// the two is required unless `api.listen` is `off`.
     #[serde(deserialize_with = "unless_empty")]
     pub key: Option<Secret>,
     /// The commands that `api.key` allows, as with `dunlin key --may`.

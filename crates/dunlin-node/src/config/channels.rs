@@ -39,7 +39,8 @@ pub struct ChannelSection {
     /// Whether a value that contains the character after it in a pattern, such as `/`, matches nothing.
     #[serde(default)]
     pub strict_patterns: bool,
-    /// Time for which a removal denies the user's older tokens, such as the lifetime of a token. Off unless set.
+    /// Time for which a removal denies the user's older tokens, such as the lifetime of a token. Off unless
+    /// set.
     #[serde(default)]
     pub removal_lasts: Option<Time>,
     /// Interval in which all permissions are checked again, at least 1s. Unless set, only a renewed login is.

@@ -42,7 +42,8 @@ pub struct PusherSection {
     /// lines are accepted too.
     #[serde(default)]
     pub secret_file: PathBuf,
-    /// That secret as a value, or several with commas. Overrides `pusher.secret_file`; one of the two is required.
+    /// That secret as a value, or several with commas. Overrides `pusher.secret_file`; one of the two is
+    /// required.
     #[serde(default, deserialize_with = "unless_empty")]
     pub secret: Option<Secret>,
     /// Whether clients may send `client-` events.
@@ -51,7 +52,8 @@ pub struct PusherSection {
     /// Whether a stopping gate leaves bookmarks, at which its clients continue on another one.
     #[serde(default = "yes")]
     pub bookmarks: bool,
-    /// Whether a connection that breaks leaves bookmarks too, as when a balancer closes it before the node stops.
+    /// Whether a connection that breaks leaves bookmarks too, as when a balancer closes it before the node
+    /// stops.
     #[serde(default)]
     pub bookmarks_after_breaks: bool,
     /// Origins of pages that may connect. All unless set.

@@ -1,4 +1,5 @@
-//! `cluster.registry`: the database of the store as the registry, and the addresses that such a node announces.
+//! `cluster.registry`: the database of the store as the registry, and the addresses that such a node
+//! announces.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -12,7 +13,8 @@ use dunlin_postgres::Postgres;
 /// Addresses that a node announces. A host with many containers has one for each of their networks.
 const ADDRESSES_MAX: usize = 6;
 
-/// Makes the database the registry. A node that listens on all addresses announces those that others may reach.
+/// Makes the database the registry. A node that listens on all addresses announces those that others may
+/// reach.
 pub(super) async fn apply(cluster: &mut ClusterConfig, postgres: &Postgres) -> Result<()> {
     cluster.registry = Some(Arc::new(postgres.registry(&cluster.cluster)));
     let listen = cluster.listen.parse::<SocketAddr>().ok().filter(|addr| addr.ip().is_unspecified());
@@ -39,8 +41,8 @@ fn source_for(server: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip().to_canonical())
 }
 
-/// The addresses that lead to the database, followed by the machine's private ones. Older nodes and operators'
-/// commands use only the first.
+/// The addresses that lead to the database, followed by the machine's private ones. Older nodes and
+/// operators' commands use only the first.
 fn choose(listen: IpAddr, routed: &[IpAddr], own: &BTreeSet<IpAddr>) -> Result<Vec<IpAddr>> {
     let is_reachable = |ip: &&IpAddr| match ip {
         IpAddr::V4(ip) => !ip.is_loopback() && !ip.is_link_local(),

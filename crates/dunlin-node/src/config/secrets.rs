@@ -1,5 +1,5 @@
-//! Keeps secrets in settings out of all output: [`Secret`] values, passwords and queries of URLs, values of fixed headers, and secrets that were written in place of
-//! the path of their file.
+//! Keeps secrets in settings out of all output: [`Secret`] values, passwords and queries of URLs, values of
+//! fixed headers, and secrets that were written in place of the path of their file.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,7 +15,8 @@ use super::keys::visit_texts;
 use super::sections::Config;
 use super::sources::from_table;
 
-/// A secret that is given as a value, for platforms that have variables but no files. `Debug` does not show it.
+/// A secret that is given as a value, for platforms that have variables but no files. `Debug` does not show
+/// it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Secret(String);

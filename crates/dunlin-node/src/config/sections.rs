@@ -72,10 +72,13 @@ pub struct NodeSection {
     pub start_timeout: Time,
     /// Time limit for running requests and services when the node stops.
     pub stop_timeout: Time,
-    /// How long a stopping node keeps serving new clients while `/readyz` already fails, so that the balancer can notice; capped at half of `node.stop_timeout`. Unless set, or with `none`, the clients' port closes at once.
+    /// How long a stopping node keeps serving new clients while `/readyz` already fails, so that the balancer
+    /// can notice; capped at half of `node.stop_timeout`. Unless set, or with `none`, the clients' port
+    /// closes at once.
     #[serde(deserialize_with = "some_time")]
     pub stop_delay: Option<Time>,
-    /// Whether a stop also ends with exit code 6 if clients get a gap because their state on this node cannot move.
+    /// Whether a stop also ends with exit code 6 if clients get a gap because their state on this node cannot
+    /// move.
     pub strict_stop: bool,
     /// Threads that serve clients, each with its own connections; 0 is one for each core.
     pub shards: usize,
@@ -113,7 +116,8 @@ pub struct ClientsSection {
     pub write_timeout: Time,
     /// Time that a closing connection has to send its remaining data.
     pub linger: Time,
-    /// Longest time over which clients are sent away when the node stops; at most half of `node.stop_timeout`.
+    /// Longest time over which clients are sent away when the node stops; at most half of
+    /// `node.stop_timeout`.
     pub drain_window: Time,
     /// Maximum length of a packet body from a client.
     pub packet_body_in_max: Size,
@@ -230,8 +234,9 @@ pub struct TlsSection {
 pub struct ClusterSection {
     /// Address for other nodes, `host:port`. Without it the node is not part of a cluster.
     pub listen: Option<String>,
-    /// Address that other nodes connect to, or several with commas. The same as `cluster.listen` unless set; if that is
-    /// all addresses and `cluster.registry` is set, the one from which the node reaches the database and its private ones.
+    /// Address that other nodes connect to, or several with commas. The same as `cluster.listen` unless set;
+    /// if that is all addresses and `cluster.registry` is set, the one from which the node reaches the
+    /// database and its private ones.
     pub advertise: Option<String>,
     /// Name of the cluster. Nodes of other clusters are refused.
     pub name: String,

@@ -18,7 +18,8 @@ pub struct JwtSection {
     /// Keys that sign tokens: the `https://` URL of a key set (JWKS), or a file with a key set, public keys in PEM or a shared secret, or a folder of PEM files named after their `kid`. Changes are followed.
     #[serde(default)]
     pub keys: PathBuf,
-    /// A shared secret as a value, for tokens with `HS256`. Overrides `clients.jwt.keys`; one of the two is required.
+    /// A shared secret as a value, for tokens with `HS256`. Overrides `clients.jwt.keys`; one of the two is
+    /// required.
     #[serde(default, deserialize_with = "unless_empty")]
     pub secret: Option<Secret>,
     /// Certificate of the authority that signed the certificate of that URL, unless it is a public one.

@@ -225,7 +225,7 @@ impl<'de> Deserialize<'de> for Limit {
 pub(super) fn some_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Time>, D::Error> {
     match serde_json::Value::deserialize(deserializer)? {
         none if none == "none" || none == "" => Ok(None),
-        time => Time::deserialize(time).map(Some).map_err(serde::de::Error::custom),
+        time => Time::deserialize(time).map(Some).map_err(D::Error::custom),
     }
 }
 

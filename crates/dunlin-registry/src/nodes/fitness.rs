@@ -98,8 +98,9 @@ impl NodeTable {
         if is_joining { failing < users().count() } else { fault.is_own || 2 * failing <= users().count() }
     }
 
-    /// The version of a service's rooms that a node must read to join: the newest one in use, once all running
-    /// nodes read it. Until then a rollout is under way, and must be able to restart old nodes or to go back.
+    /// The version of a service's rooms that a node must read to join: the newest one in use, once all
+    /// running nodes read it. Until then a rollout is under way, and must be able to restart old nodes or to
+    /// go back.
     #[must_use]
     pub fn required_room_version(&self, service: &str) -> u32 {
         let hosts = || self.up().filter(|node| node.has(service));

@@ -226,7 +226,7 @@ impl Handovers {
     ) -> Session {
         let Arrival { state, from, abilities, .. } = arrival;
         let id = SessionId::of(state.session);
-        self.transits.expect(state, from.node_id());
+        self.transits.expect(state, from);
         let creating = host.creating();
         let has_used_this_node = state.rooms.iter().any(|room| room.from == host.id().0)
             || state.bound.iter().any(|(_, node)| *node == host.id().0);

@@ -64,12 +64,12 @@ pub struct GateConfig {
     /// Time limit for running requests and services when the server stops. Default 10 s.
     pub stop_timeout: Duration,
     /// How long a stopping node keeps serving new clients after it has stopped being ready, so that a load
-    /// balancer has time to notice. It counts against `stop_timeout`, and is at most half of it. The port then
-    /// stays open while clients leave, and tells those that return to retry. Default `None`: the port closes
-    /// at once, which suits a balancer that skips a closed port.
+    /// balancer has time to notice. It counts against `stop_timeout`, and is at most half of it. The port
+    /// then stays open while clients leave, and tells those that return to retry. Default `None`: the port
+    /// closes at once, which suits a balancer that skips a closed port.
     pub stop_delay: Option<Duration>,
-    /// Whether a stop is [unclean](crate::Stopped::is_clean) if clients of other gates get a gap because their
-    /// values, groups, timers or callbacks on this node cannot move. Default `false`.
+    /// Whether a stop is [unclean](crate::Stopped::is_clean) if clients of other gates get a gap because
+    /// their values, groups, timers or callbacks on this node cannot move. Default `false`.
     pub strict_stop: bool,
     /// Period over which a stopping server sends its clients away, so that they do not all connect to another one at the same time; at most half of
     /// `stop_timeout`. Up to a few hundred clients are sent away at once. Default 5 s.

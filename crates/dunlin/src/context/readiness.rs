@@ -17,10 +17,12 @@ pub enum NotReady {
         /// Index of the shard.
         shard: usize,
     },
-    /// The voter of this node has stopped without being asked to, for example because its disk failed. `Node::voter_failure` returns the cause.
+    /// The voter of this node has stopped without being asked to, for example because its disk failed.
+    /// `Node::voter_failure` returns the cause.
     #[error("the voter of this node has stopped")]
     VoterStopped,
-    /// Other nodes announce a service that this gate has not reached since its start. `Node::unreached_services` returns the names.
+    /// Other nodes announce a service that this gate has not reached since its start.
+    /// `Node::unreached_services` returns the names.
     #[error("a service of other nodes has not been reached yet")]
     Unreached,
     /// The node lacks links or a store that the other nodes have. `Node::unfit_reason` returns the cause.

@@ -29,8 +29,9 @@ const STEPS: [(&str, &str); 11] = [
     ("dunlin.registry_poll(", "count(*) = 2 FROM dunlin.registry_log"),
 ];
 
+/// Predicate locks outlive their commit while an older snapshot exists, and block no one.
 const LOCKS: &str = "SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid)
-    WHERE usename = 'dunlin' AND locktype <> 'virtualxid'";
+    WHERE usename = 'dunlin' AND locktype <> 'virtualxid' AND mode <> 'SIReadLock'";
 
 /// Passes on the first request that contains a text, and nothing after it in either direction.
 struct Proxy {

@@ -14,7 +14,8 @@ const DRAIN: &str = "DO 'BEGIN WHILE EXISTS (SELECT FROM dunlin.queue) LOOP
     PERFORM dunlin.drain(1000, 600000); COMMIT; END LOOP; END';";
 const BOARD: &str = "org:a/board/1";
 
-/// A database with the manual's triggers on `issues`, which the role `writer` changes without any other grant.
+/// A database with the manual's triggers on `issues`, which the role `writer` changes without any other
+/// grant.
 async fn board() -> Server {
     let manual = include_str!("../../../../../docs/operating/postgres.md");
     let blocks = manual.split("```sql").filter_map(|rest| rest.split("```").next());

@@ -138,8 +138,8 @@ impl Handovers {
         }
     }
 
-    /// Asks the remaining gates for a session whose gate is gone. That gate may have handed it over in its stop,
-    /// or the client has missed its new token.
+    /// Asks the remaining gates for a session whose gate is gone. That gate may have handed it over in its
+    /// stop, or the client has missed its new token.
     async fn ask_all(
         &self,
         host: &ClusterHost,

@@ -18,7 +18,7 @@ use crate::cluster::ClusterHost;
 use crate::context::AppContext;
 use crate::edge::{ShardMessage, Token};
 
-/// Feature of gates that take offered sessions.
+/// Feature of gates that take offered sessions, and track pushes to all clients across a move.
 pub(crate) const OFFERS_FEATURE: &str = "offers/1";
 
 /// The gates to which a session can be offered.

@@ -7,11 +7,13 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{Late, SessionState};
 use dunlin_ids::NodeId;
 use tokio::time::Instant;
 
 use super::journal::Journal;
+use super::offers::OFFERS_FEATURE;
 use crate::context::{AppContext, Cluster};
 use crate::error::Result;
 use crate::event::Event;
@@ -48,6 +50,8 @@ pub enum Audience {
     Users(Vec<String>),
     /// One session.
     Session(SessionId),
+    /// All clients. Deliver it with [`Cluster::push_among`].
+    All,
 }
 
 impl ClusterPush {
@@ -64,6 +68,7 @@ impl ClusterPush {
             Audience::Group(name) => groups.contains(&**name),
             Audience::Users(uids) => uid.is_some_and(|uid| uids.iter().any(|named| named == uid)),
             Audience::Session(named) => *named == id,
+            Audience::All => true,
         };
         is_named && !self.except.contains(&id.get())
     }
@@ -96,9 +101,16 @@ impl Cluster {
     /// moves between gates meanwhile gets it once. `find` returns this node's session with an ID. Only with the feature `cluster`.
     #[must_use]
     pub fn push_here(&self, push: ClusterPush, find: impl FnOnce(SessionId) -> Option<Session>) -> Delivery {
+        let named = if let Audience::Session(id) = push.to { find(id) } else { None };
+        self.push_among(push, named.as_slice())
+    }
+
+    /// Like [`push_here`](Self::push_here). `known` are the candidates for [`Audience::Session`] and
+    /// [`Audience::All`], including sessions that have just left this gate. Only with the feature `cluster`.
+    #[must_use]
+    pub fn push_among(&self, push: ClusterPush, known: &[Session]) -> Delivery {
         let Ok(app) = self.app() else { return Delivery::default() };
         let push = Arc::new(push);
-        let named = if let Audience::Session(id) = push.to { find(id) } else { None };
         let cluster = app.cluster.get().filter(|_| app.gate.resume.is_some());
         let mut state = cluster.map(|cluster| cluster.handovers.transits.lock());
         let is_own = |session: &Session| match &state {
@@ -110,7 +122,10 @@ impl Cluster {
             Audience::Users(uids) => {
                 uids.iter().flat_map(|uid| app.sessions.of_uid(uid)).filter(is_own).collect()
             }
-            Audience::Session(_) => named.iter().filter(|session| is_own(session)).cloned().collect(),
+            Audience::Session(id) => {
+                known.iter().filter(|session| session.id() == *id && is_own(session)).cloned().collect()
+            }
+            Audience::All => known.iter().filter(|session| is_own(session)).cloned().collect(),
         };
         let have_it =
             state.as_mut().filter(|_| push.id != 0).map(|state| state.add(&push)).unwrap_or_default();
@@ -139,6 +154,8 @@ struct Arriving {
     claimed: Vec<String>,
     /// Groups from which it was removed here, while they were on their way.
     left: Vec<Arc<str>>,
+    /// Whether that gate names the pushes to all clients that it has delivered. Older versions do not.
+    names_pushes_to_all: bool,
 }
 
 impl State {
@@ -183,10 +200,15 @@ impl Transits {
     }
 
     /// Notes a session that this gate has claimed from another.
-    pub(super) fn expect(&self, session: &SessionState, from: NodeId) {
+    pub(super) fn expect(&self, session: &SessionState, from: &Peer) {
         if session.sends_groups {
-            let arriving =
-                Arriving { from, began: Instant::now(), claimed: session.groups.clone(), left: Vec::new() };
+            let arriving = Arriving {
+                from: from.node_id(),
+                began: Instant::now(),
+                claimed: session.groups.clone(),
+                left: Vec::new(),
+                names_pushes_to_all: from.record().can(OFFERS_FEATURE),
+            };
             self.lock().arriving.insert(SessionId::of(session.session), arriving);
         }
     }
@@ -211,11 +233,17 @@ impl Transits {
         let mut position = 0;
         loop {
             // The session may have ended while the lock was released.
-            let Some(Arriving { began, left, .. }) = state.arriving.get(&id) else { return };
+            let Some(Arriving { began, left, names_pushes_to_all, .. }) = state.arriving.get(&id) else {
+                return;
+            };
             groups.retain(|group| left.iter().all(|left| **left != *group.name()));
             let names: BTreeSet<&str> = groups.iter().map(Group::name).collect();
             let is_missed = |push: &&Arc<ClusterPush>| {
-                late.is_some() && !seen.contains(&push.id) && push.is_for(id, uid.as_deref(), &names)
+                let is_tracked = *names_pushes_to_all || push.to != Audience::All;
+                late.is_some()
+                    && is_tracked
+                    && !seen.contains(&push.id)
+                    && push.is_for(id, uid.as_deref(), &names)
             };
             let missed: Vec<_> = state.journal.recent(*began, position).filter(is_missed).cloned().collect();
             if missed.is_empty() {

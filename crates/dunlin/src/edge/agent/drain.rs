@@ -11,8 +11,8 @@
 //! ```
 //!
 //! A client that can resume its session on another gate keeps its session, and uses the connection until it leaves
-//! (`SessionKept`). The session then waits here until the other gate claims it. If its client is absent, it is
-//! offered to another gate.
+//! (`SessionKept`). The session then waits here until the other gate claims it. If its client is absent, it
+//! is offered to another gate.
 //!
 //! For other clients the connection just ends. It ends right after an answer, when the client has most likely sent
 //! nothing new:

@@ -83,7 +83,8 @@ impl Resumable {
     pub(crate) fn arrived(now: Millis, grace_ms: u64, moved: MovedSession) -> Option<Self> {
         let MovedSession { client, connection, secret, received, sent, away_ms, unconfirmed } = moved;
         let offer = unconfirmed.map(|Unconfirmed { secret, received, dropped }| {
-            // No client gets this `returned`: the next resume replaces the offer before it can be acknowledged.
+            // No client gets this `returned`: the next resume replaces the offer before it can be
+            // acknowledged.
             Box::new(Offer { secret, received, dropped, returned: session_ended(ResumeReason::Unknown) })
         });
         let sent = SentPackets::from_state(sent)?;

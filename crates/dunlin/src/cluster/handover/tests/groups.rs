@@ -148,6 +148,27 @@ async fn a_push_to_all_nodes_arrives_once_whichever_gate_gets_it_before_the_move
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_push_to_all_arrives_once_whichever_gate_gets_it_before_the_move() {
+    let cluster = two_nodes(chat).await;
+    let (one, two) = (cluster.node("one"), cluster.node("two"));
+    let mut player = member_at(one).await;
+    let [old_first, new_first] = ["old", "new"].map(|line| ClusterPush::raw("onLine", line, Audience::All));
+    let arrive = |node: &Node, push: &ClusterPush| {
+        let _delivery = node.cluster().push_among(push.clone(), &node.sessions().of_uid("ann"));
+    };
+    arrive(one, &old_first);
+    arrive(two, &new_first);
+    player.resume_at(two).await;
+    sleep(MOMENT).await;
+    arrive(two, &old_first);
+    arrive(one, &new_first);
+    player.ask("Chat.say", "end");
+    for line in ["old", "new", "end"] {
+        assert_eq!(player.push().await, line);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_session_that_is_removed_from_a_group_while_it_moves_does_not_bring_the_group_along() {
     let cluster = two_nodes(chat).await;
     let (one, two) = (cluster.node("one"), cluster.node("two"));
