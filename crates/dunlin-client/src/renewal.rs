@@ -15,7 +15,7 @@ use crate::limits::{RENEW_AHEAD, RENEW_PAUSE_MIN};
 use crate::push::Pushes;
 use crate::refusal::is_temporary;
 
-/// An error of [`Client::renew_login`]. The session keeps its previous login.
+/// An error of [`Client::renew_login`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RenewError {
