@@ -137,6 +137,7 @@ impl ClusterSettings {
         let routes = router.infos();
         let is_gate = listens.is_none_or(|listens| !listens.is_empty());
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
+        offer.features.extend(shared.gate.resume.map(|_| OFFERS_FEATURE.to_owned()));
         // Gates without the service learn from this that it has synchronized state.
         offer.idempotent_routes.extend(router.ack_routes());
         if distributes_by_key(&host) {
@@ -182,7 +183,7 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
     let features =
         [NodeRecord::MOVE, NodeRecord::MOVE_IN_ORDER, NodeRecord::KEYS, GROUPS_FEATURE, KICKS_FEATURE]
             .into_iter()
-            .chain([BALANCE_FEATURE, OFFERS_FEATURE])
+            .chain([BALANCE_FEATURE])
             .chain(logins.into_iter().flatten())
             .chain(rooms_feature.into_iter().flatten());
     Offer {

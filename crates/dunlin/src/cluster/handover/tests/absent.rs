@@ -24,6 +24,7 @@ async fn an_absent_client_keeps_its_session_and_pushes_through_two_deployments_w
             let stopped = cluster.node(old).stop().await;
             assert!(stopped.is_clean, "{stopped}");
             assert!(begin.elapsed() < Duration::from_millis(stop_ms_max), "{old}: {:?}", begin.elapsed());
+            cluster.stop(old).await;
             cluster.start(new, gate()).await.unwrap();
             sleep(Duration::from_secs(15)).await;
         }
@@ -77,11 +78,11 @@ async fn a_client_that_returns_at_any_moment_of_the_offer_gets_its_session() {
 #[tokio::test(start_paused = true)]
 async fn a_stop_is_unclean_if_no_gate_takes_a_session_that_could_move() {
     let mut cluster = TestCluster::new();
-    cluster.start("one", gate()).await.unwrap();
-    // Without `resume` it ignores offers.
-    cluster.start("two", App::new()).await.unwrap();
+    cluster.start("one", gate().configure(|gate| gate.stop_timeout = Duration::from_secs(3))).await.unwrap();
+    cluster.start("two", gate()).await.unwrap();
     let mut player = Player::connect(cluster.node("one")).await;
     go_offline(&mut player, cluster.node("two")).await;
+    cluster.cut("one", "two");
     assert_eq!(cluster.node("one").stop().await.to_string(), "sessions not moved: 1");
 }
 
@@ -127,7 +128,7 @@ async fn a_client_that_vanishes_in_the_middle_of_a_resume_can_return_with_either
         kept.lock().unwrap().as_ref().unwrap().push_raw("onNote", "missed").unwrap();
         let begin = Instant::now();
         assert!(cluster.node("one").stop().await.is_clean);
-        assert!(begin.elapsed() < Duration::from_secs(1));
+        assert!(begin.elapsed() < Duration::from_secs(1), "{:?}", begin.elapsed());
         player.resume_at(cluster.node("two")).await;
         assert_eq!(player.push().await, "missed");
     }
@@ -135,12 +136,15 @@ async fn a_client_that_vanishes_in_the_middle_of_a_resume_can_return_with_either
 
 #[tokio::test(start_paused = true)]
 async fn a_gate_stops_waiting_for_its_clients_when_the_last_other_gate_stops_too() {
-    let (cluster, _) = two_gates().await;
+    let mut cluster = TestCluster::new();
+    for name in ["one", "two"] {
+        cluster.start(name, gate()).await.unwrap();
+    }
     let _silent = Player::connect(cluster.node("one")).await;
     let (one, begin) = (cluster.node("one").clone(), Instant::now());
     let stopping = tokio::spawn(async move { one.stop().await });
     sleep(Duration::from_millis(700)).await;
     cluster.node("two").stop().await;
-    assert!(stopping.await.unwrap().is_clean);
+    assert_eq!(stopping.await.unwrap().to_string(), "nothing was lost");
     assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
 }
