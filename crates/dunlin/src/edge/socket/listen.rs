@@ -1,7 +1,7 @@
 //! Addresses for clients, with one listening socket for each shard.
 
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{Shutdown, SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Weak};
 
 use mio::net::TcpListener;
@@ -161,7 +161,8 @@ pub(crate) fn bind_shards(addr: &str, shards: usize) -> io::Result<(Vec<TcpListe
     let alone = bind(addr, false)?;
     SockRef::from(&alone).listen(BACKLOG)?;
     let bound = alone.local_addr()?;
-    drop(alone);
+    // Dropping it is not enough: a child process that another thread is spawning has a copy until its `exec`.
+    SockRef::from(&alone).shutdown(Shutdown::Both)?;
     let sockets =
         (0..shards).map(|_| bind(bound, true).map(TcpListener::from_std)).collect::<io::Result<_>>()?;
     Ok((sockets, bound))
