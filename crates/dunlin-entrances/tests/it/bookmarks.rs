@@ -320,12 +320,15 @@ async fn a_node_with_a_stop_delay_serves_triggers_and_sends_readers_on_until_its
         tokio::time::sleep_until(begin + std::time::Duration::from_secs(number + 1)).await;
         trigger(&node, json!({"name": "n", "channel": "public", "data": number})).await;
     }
-    let mut reader = Wire::open(&node).unwrap();
-    reader.send("GET /events?channel=news:a HTTP/1.1\r\nHost: a\r\n\r\n").await;
-    let response = reader.text().await;
-    assert!(response.starts_with("HTTP/1.1 200") && response.contains("retry: 100"), "{response}");
-    drop(reader);
+    // Without the first reader, the port would be closed for the second one.
+    for ms in [3_300, 4_000] {
+        tokio::time::sleep_until(begin + std::time::Duration::from_millis(ms)).await;
+        let mut reader = Wire::open(&node).unwrap();
+        reader.send("GET /events?channel=news:a HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        let response = reader.text().await;
+        assert!(response.starts_with("HTTP/1.1 200") && response.contains("retry: 100"), "{response}");
+    }
     assert!(stopping.await.unwrap().is_clean);
-    assert!(begin.elapsed().as_secs_f64() < 4.5, "{:?}", begin.elapsed());
+    assert!(begin.elapsed().as_secs_f64() < 5.0, "{:?}", begin.elapsed());
     assert_eq!(socket.shown().await, ["n=0", "n=1", "n=2"]);
 }

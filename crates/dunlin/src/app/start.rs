@@ -276,8 +276,17 @@ fn shard_handles(shared: &Arc<AppContext>, router: &Router) -> Vec<Arc<ShardHand
             shared.dictionary.as_ref().map(|dictionary| router.resolve_dictionary(dictionary));
         let routes_by_code = routes_by_code.unwrap_or_default();
         let (inbox, app, stats) = (inbox.clone(), shared.clone(), stats.clone());
-        let detached_bytes = DetachedBytes::default();
-        Arc::new(ShardHandle { index, inbox, app, router, routes_by_code, stats, detached_bytes })
+        let (detached_bytes, has_sent_on) = (DetachedBytes::default(), false.into());
+        Arc::new(ShardHandle {
+            index,
+            inbox,
+            app,
+            router,
+            routes_by_code,
+            stats,
+            detached_bytes,
+            has_sent_on,
+        })
     };
     shared.inboxes.iter().zip(&shared.shard_stats).enumerate().map(of_shard).collect()
 }

@@ -6,6 +6,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ pub(crate) struct ShardHandle {
     pub(crate) routes_by_code: RoutesByCode,
     pub(crate) stats: Arc<ShardStats>,
     pub(crate) detached_bytes: DetachedBytes,
+    /// Set when the stopping shard sends a new client on, which may be sent back again. The loop clears it.
+    pub(crate) has_sent_on: AtomicBool,
 }
 
 /// A shard that is ready to run.

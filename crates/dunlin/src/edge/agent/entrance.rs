@@ -10,6 +10,8 @@
 //! Invariants: actions wait until the input that caused them is handled, so an entrance is never called from
 //! within itself; its session cannot be resumed or moved, and takes no slot of a login.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use dunlin_wire::ws::{self, Control, RequestHead, WsLimits};
 use dunlin_wire::{
@@ -119,6 +121,8 @@ impl Agent {
         self.run_entrance(ctx, |entrance, effects| entrance.handle_request(&request, effects));
         if self.drain_phase != DrainPhase::Inactive {
             self.run_entrance(ctx, |entrance, effects| entrance.handle_stop(effects));
+            // A request with a body is served to its end, so its sender does not return.
+            ctx.shard.has_sent_on.fetch_or(!head.has_body, Ordering::Relaxed);
         }
         self.act(ctx);
     }

@@ -2,6 +2,7 @@
 //! other gates, and what is left at the deadline is closed.
 
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_wire::Millis;
@@ -24,6 +25,10 @@ const WAIT_MARGIN: Duration = Duration::from_millis(250);
 /// times. A client that is still connected after that is probably offline.
 const SETTLE_MS: u64 = 1_500;
 
+/// How long the port stays open after it has sent a client on, who would take a closed port for an outage.
+/// That delays the close by at most this time, so that new clients cannot keep the node from stopping.
+const RETURN_MS: u64 = 1_000;
+
 /// Shortest period over which clients spread their moves. More clients get a millisecond each.
 const AWAY_MIN_MS: u64 = 250;
 
@@ -40,8 +45,10 @@ pub(super) struct Drain {
     patience_ms: u64,
     /// Period over which the clients of one batch move to other gates.
     away_ms: u64,
-    /// When the listeners close; `None` once they have.
+    /// When the listeners close at the earliest; `None` once they have.
     accepts_until: Option<Millis>,
+    /// When the last new client that was sent on has had the time to find another gate.
+    settled_at: Millis,
     /// Sessions that wait for another gate, by the time at which they are offered to one.
     #[cfg(feature = "cluster")]
     offers: std::collections::BTreeMap<Millis, Vec<SlotKey>>,
@@ -67,6 +74,7 @@ impl<N: Net> EventLoop<N> {
             patience_ms: gate.linger_ms.min(time_ms / 4),
             away_ms: client_count.clamp(AWAY_MIN_MS, gate.come_back_ms()),
             accepts_until,
+            settled_at: now,
             #[cfg(feature = "cluster")]
             offers: std::collections::BTreeMap::new(),
         }));
@@ -84,7 +92,15 @@ impl<N: Net> EventLoop<N> {
         if let Some(until) = drain.accepts_until.as_mut().filter(|_| drain.pace.is_over()) {
             *until = (*until).min(now.plus(SETTLE_MS));
         }
-        if drain.accepts_until.take_if(|until| *until <= now).is_some() {
+        if self.shard.has_sent_on.swap(false, Ordering::Relaxed) {
+            drain.settled_at = now.plus(RETURN_MS);
+        }
+        let settled_at = drain.settled_at;
+        if drain
+            .accepts_until
+            .take_if(|until| settled_at.clamp(*until, until.plus(RETURN_MS)) <= now)
+            .is_some()
+        {
             self.close_listeners(now);
         }
         for key in batch {
