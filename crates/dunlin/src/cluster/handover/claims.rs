@@ -341,6 +341,18 @@ pub(super) fn other_gates(host: &ClusterHost) -> Vec<(NodeId, NodeState)> {
     host.nodes().iter().filter(is_gate).map(|node| (node.node_id(), node.state())).collect()
 }
 
+/// This gate's claim to a session, without the fields of a returning client.
+pub(super) fn new_claim(host: &ClusterHost, resume_token: Bytes, abilities: ClientAbilities) -> Claim {
+    Claim {
+        resume_token,
+        abilities: abilities.to_bits().into(),
+        dictionary: host.app.upgrade().map_or(0, |app| app.dictionary_fingerprint()),
+        takes_claims: true,
+        takes_groups: true,
+        ..Claim::default()
+    }
+}
+
 /// Claims the session of a client, from gate to gate.
 pub(crate) fn claim(
     cluster: &Arc<ClusterHost>,
@@ -349,19 +361,7 @@ pub(crate) fn claim(
 ) -> BoxFuture<'static, ClaimOutcome> {
     let ResumeRequest { client, connection, received, .. } = claim.request;
     let token = claim.request.token.clone().unwrap_or_default();
-    let dictionary = cluster.app.upgrade().map_or(0, |app| app.dictionary_fingerprint());
-    let frame = Claim {
-        id: 0,
-        resume_token: token.into(),
-        client,
-        connection,
-        received,
-        abilities: claim.abilities().to_bits().into(),
-        dictionary,
-        takes_claims: true,
-        takes_groups: true,
-        is_offered: false,
-    };
+    let frame = Claim { client, connection, received, ..new_claim(cluster, token.into(), claim.abilities()) };
     let (host, abilities, id) = (cluster.clone(), claim.abilities(), claim.token.session);
     let is_here = |residence: &Residence| residence.moved_to().is_none();
     let was_here = cluster.handovers.session_if(id, is_here).is_some();

@@ -6,13 +6,14 @@
 use std::sync::Arc;
 
 use dunlin_cluster::frame::{Claim, ClaimStatus, SessionOffer};
+use dunlin_handover::Residence;
 use dunlin_handover::limits::CLAIM_TIMEOUT;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeState;
 use dunlin_wire::ClientAbilities;
 use tokio::time::timeout;
 
-use super::claims::{other_gates, token_of};
+use super::claims::{new_claim, other_gates, token_of};
 use super::frames::Arrival;
 use crate::cluster::ClusterHost;
 use crate::context::AppContext;
@@ -53,16 +54,15 @@ pub(crate) fn offer(host: &Arc<ClusterHost>, token: &Token, abilities: ClientAbi
 /// Claims an offered session, unless this gate cannot keep it.
 pub(super) fn handle_offer(host: &ClusterHost, from: NodeId, offer: SessionOffer) {
     let (Some(app), Some(links)) = (host.app.upgrade(), host.links()) else { return };
+    let Some(id) = token_of(&offer.resume_token).map(|token| token.session) else { return };
     // As in a search: a session cannot come back while its earlier calls and pushes pass through this gate.
-    let is_here = |token: Token| {
-        let is_here = host.handovers.session_if(token.session, |residence| {
-            residence.is_departing() || residence.moved_to().is_none()
-        });
-        is_here.is_some()
-    };
-    if app.gate.resume.is_some()
-        && app.check_running().is_ok()
-        && !token_of(&offer.resume_token).is_none_or(is_here)
+    let is_here = |residence: &Residence| residence.is_departing() || residence.moved_to().is_none();
+    // The values and timers of this node's copy would tie the session to it, but the client may return to any
+    // gate. So leave it to another gate if there is one.
+    let would_stay = host.remote_copy(id).is_some_and(|copy| copy.staying_part(true).is_some());
+    if app.check_running().is_ok()
+        && host.handovers.session_if(id, is_here).is_none()
+        && !(would_stay && has_taker(host))
     {
         links.spawn(async move { take(&app, from, offer).await.unwrap_or_default() });
     }
@@ -70,19 +70,11 @@ pub(super) fn handle_offer(host: &ClusterHost, from: NodeId, offer: SessionOffer
 
 async fn take(app: &AppContext, from: NodeId, offer: SessionOffer) -> Option<()> {
     let (host, SessionOffer { resume_token, abilities }) = (app.cluster.get()?, offer);
-    let claim = Claim {
-        resume_token: resume_token.clone(),
-        abilities,
-        dictionary: app.dictionary_fingerprint(),
-        takes_claims: true,
-        takes_groups: true,
-        is_offered: true,
-        ..Claim::default()
-    };
+    let abilities = ClientAbilities::from_bits(u8::try_from(abilities).ok()?);
+    let claim = Claim { is_offered: true, ..new_claim(host, resume_token.clone(), abilities) };
     // A redirect is not followed: it means that the client has returned to another gate in the meantime.
     let (peer, claimed) = timeout(CLAIM_TIMEOUT, host.handovers.ask(host, from, claim)).await.ok()??;
     let state = claimed.state.filter(|_| claimed.status == i32::from(ClaimStatus::Ok))?;
-    let abilities = ClientAbilities::from_bits(u8::try_from(abilities).ok()?);
     let arrival = Arrival::read(*state, peer, abilities, &resume_token)?;
     let free: Vec<_> = app.inboxes.iter().filter(|inbox| !inbox.pulse.is_blocked()).collect();
     fastrand::choice(free)?.send(ShardMessage::Arrival(Box::new(arrival)));

@@ -89,7 +89,8 @@ impl Agent {
     /// Asks another gate to take the session, because this one stops and the client has not moved it.
     pub(crate) fn offer_session(&mut self, ctx: &mut AgentContext<'_>) {
         if !self.can_move(ctx) {
-            // The other gates have begun to stop too, so there is nothing left to wait for.
+            // The other gates have begun to stop too, or the session has gained state that cannot move. It
+            // ends as it would have if that had been so when the drain began.
             if self.unanswered == 0 && !self.is_frozen() {
                 self.close(&CloseReason::Shutdown, ctx);
             }

@@ -148,3 +148,23 @@ async fn a_gate_stops_waiting_for_its_clients_when_the_last_other_gate_stops_too
     assert_eq!(stopping.await.unwrap().to_string(), "nothing was lost");
     assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_offered_session_avoids_a_gate_whose_values_would_tie_it_down() {
+    // The offer goes to a random gate.
+    for _ in 0..10 {
+        let (mut cluster, kept) = (TestCluster::new(), Arc::default());
+        let both = backend(&kept).configure(|gate| gate.resume = Some(Resume::default()));
+        cluster.start("both", both).await.unwrap();
+        for name in ["one", "two"] {
+            cluster.start(name, gate()).await.unwrap();
+        }
+        let mut player = Player::connect(cluster.node("one")).await;
+        player.request("Keep.me", "hi").await;
+        kept.lock().unwrap().as_ref().unwrap().set(7_u32);
+        go_offline(&mut player, cluster.node("two")).await;
+        assert!(cluster.node("one").stop().await.is_clean);
+        player.resume_at(cluster.node("two")).await;
+        assert_eq!(player.request("Keep.me", "back").await, "back");
+    }
+}
