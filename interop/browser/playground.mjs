@@ -2,7 +2,7 @@
 //
 // Usage: node playground.mjs FOLDER DUNLIN CHAT_FOLDER CHAT GAME_FOLDER GAME FIXTURE FLASK_FOLDER. Logs and screenshots go to FOLDER. `tsc` and
 // `flask` must be in the PATH.
-import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, openSync, writeFileSync } from "node:fs";
@@ -162,7 +162,8 @@ await withPlayground("chat", { program: chat, cwd: chatFolder, flags: ["-c", "du
   });
 });
 
-await withPlayground("game", { program: game, cwd: gameFolder, flags: ["-c", "dunlin.toml", "--nodes", "2", ...ANY_PORTS] }, async (page, url) => {
+const GAME_FLAGS = ["-c", "dunlin.toml", "--nodes", "2", "--user", '{"secret":"{client}"}', ...ANY_PORTS];
+await withPlayground("game", { program: game, cwd: gameFolder, flags: GAME_FLAGS }, async (page, url) => {
   const part = (/** @type {string} */ name, /** @type {string} */ part) => page.locator(`.side[data-name="${name}"] [data-part="${part}"]`);
   const nests = () => Promise.all(["ann", "bob"].map(async (name) => (await part(name, "me").innerText()).match(/name: "\w+"/)?.[0]));
   await claim("two clients show different private parts, with the traffic of each part", async () => {
@@ -173,13 +174,30 @@ await withPlayground("game", { program: game, cwd: gameFolder, flags: ["-c", "du
     deepStrictEqual(await nests(), ['name: "ann"', 'name: "bob"']);
     await page.locator("h4", { hasText: /^ducks.*[1-9][\d.]* k?B\/s$/ }).first().waitFor();
   });
+  const player = await page.context().newPage();
   await claim("with two nodes, Restart reports no new session, also for the real page of the game", async () => {
-    const player = await page.context().newPage();
     await player.goto(url.replace("ws:", "http:"));
     await page.locator('.side[data-name="real-1"]').waitFor();
     match(await cause(page, "Restart"), /^ann, bob and real-1 resumed their sessions within [\d.]+ s; no request failed\.$/);
     deepStrictEqual(await nests(), ['name: "ann"', 'name: "bob"']);
     await look(page, "state");
+  });
+  await claim("after a crash of its pond's node, the game's page continues with the same duck", async () => {
+    // A duck rests until it is steered, and a new one would be placed at random.
+    const place = async () => {
+      const { content } = await page.evaluate(() => fetch("api/view?area=state").then((response) => response.json()));
+      /** @type {{ key: string, is_live: boolean, value: any }[]} */
+      const rooms = content.flatMap((/** @type {{ rooms: unknown[] }} */ client) => client.rooms);
+      return rooms.find(({ key, is_live }) => key === "meadow" && is_live)?.value.me.duck.at;
+    };
+    const before = await place();
+    ok(before, "the page of the game has no duck");
+    await openArea(page, "Rooms");
+    await look(page, "rooms");
+    const noticed = player.locator("#notice", { hasText: /the pond went back [\d.]+ s/ }).waitFor();
+    const [sentence] = await Promise.all([cause(page, "Crash the node of Pond meadow"), noticed]);
+    doesNotMatch(sentence, /did not/);
+    deepStrictEqual(await place(), before);
   });
 });
 

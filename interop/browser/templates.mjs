@@ -188,6 +188,15 @@ await claim("the game shows why it refuses a name", async () => {
   await shows(ann, "#connection", "connected");
 });
 
+await claim("a tab with a copy of another tab's storage plays a duck of its own", async () => {
+  // A duplicated tab gets such a copy, too.
+  const [copy] = await Promise.all([ann.waitForEvent("popup"), ann.evaluate(() => void window.open(location.href))]);
+  await shows(copy, "#ducks .you", "ann");
+  await shows(ann, "#ducks li:not(.you)", "ann");
+  await shows(ann, "#connection", "connected");
+  await copy.close();
+});
+
 await checkMovement(browser, game.host, complaints);
 
 await claim("after Ctrl-C and a new start the page plays on, without a reload", async () => {

@@ -4,10 +4,11 @@
 // own, so it can keep the ports of the settings without a conflict.
 import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
-import { mkdtempSync, rmSync } from "node:fs";
+import { chmodSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { accepts, balancerCommand } from "./balancer.mjs";
+import { Postgres } from "./postgres.mjs";
 import { Project } from "./project.mjs";
 import { throttle } from "./throttle.mjs";
 
@@ -25,6 +26,8 @@ export class Deployment extends Project {
   settingsOf = () => ({});
   /** The command of the balancer. @type {string[]} */
   #balancer = [];
+  /** @type {Postgres | null} */
+  #database = null;
   #data = mkdtempSync(join(tmpdir(), "dunlin-voters-"));
   /** The share of a core that each node may use, and the functions that end this limit. @type {{ share: number, releases: (() => void)[] } | null} */
   #quota = null;
@@ -34,6 +37,16 @@ export class Deployment extends Project {
     await Promise.all([this.startApplication(1), ...NODES.map((number) => this.start(number))]);
     this.#balancer = balancerCommand(this, balancer, this.host, this.#data);
     await this.#startBalancer();
+  }
+
+  /** Starts PostgreSQL. Nodes that start later have it as their store and registry, as in compose.yaml. */
+  async startDatabase() {
+    // The server may run as another user.
+    chmodSync(this.#data, 0o711);
+    const folder = join(this.#data, "postgres");
+    const database = new Postgres(this, { folder, host: this.host, user: "dunlin", password: "dunlin" });
+    await database.start();
+    this.#database = database;
   }
 
   /** Kills the balancer, which cuts all connections, and starts it again. */
@@ -57,8 +70,12 @@ export class Deployment extends Project {
     const { host } = this;
     /** @type {Record<string, string>} */
     const settings = { "clients.listen": `${host}:325${number}`, "admin.listen": `${host}:707${number}`, ...this.settingsOf(number) };
-    if (number > 0) {
-      settings["cluster.listen"] = `${host}:700${number}`;
+    if (number > 0) settings["cluster.listen"] = `${host}:700${number}`;
+    if (this.#database) {
+      settings["store.postgres_url"] = `postgres://dunlin:dunlin@${host}/dunlin`;
+      settings["cluster.registry"] = "postgres";
+      settings["node.name"] = `node-${number}`;
+    } else if (number > 0) {
       settings["cluster.voter.dir"] = join(this.#data, "data", `node-${number}`);
       for (const id of NODES) settings[`cluster.voters.${id}`] = `http://${host}:700${id}`;
     }
@@ -68,7 +85,7 @@ export class Deployment extends Project {
       settings["channels.chat.url"] = `${this.pageUrl}subscribe`;
       settings["api.listen"] = `${host}:708${number}`;
     }
-    const file = number > 0 ? `cluster/node-${number}.toml` : "dunlin.toml";
+    const file = number > 0 && !this.#database ? `cluster/node-${number}.toml` : "dunlin.toml";
     const overrides = Object.entries(settings).flatMap(([key, value]) => ["--set", `${key}=${value}`]);
     this.spawn(`node-${number}`, [this.program, "serve", "--config", file, ...overrides]);
     this.#throttle(number);
@@ -110,6 +127,8 @@ export class Deployment extends Project {
 
   /** Kills all processes, and removes the data of the voters. */
   async close() {
+    // After SIGKILL, its other processes could still write to the folder.
+    await this.#database?.stop();
     await super.close();
     rmSync(this.#data, { recursive: true });
   }

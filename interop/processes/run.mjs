@@ -2,6 +2,7 @@
 //
 // Usage: node --experimental-websocket run.mjs LOGS SCENARIO:WORKLOAD:FOLDER:PROGRAM...
 //        node run.mjs LOGS faults:CASES:PROGRAM[:CLIENTS]    CASES is `all`, or names from faults.mjs separated by commas
+//        node --experimental-websocket run.mjs LOGS crashes:game:FOLDER:PROGRAM
 // The projects run one after another. One line is printed for each claim, and the exit code is 0 if all hold. LOGS gets the logs of the nodes, and after
 // a failure the records of the visitors.
 import assert from "node:assert/strict";
@@ -13,6 +14,7 @@ import { BLOCKING_EVENTS, startBlocking } from "./blocking.mjs";
 import { channels } from "./channels.mjs";
 import { chat } from "./chat.mjs";
 import { Containers } from "./containers.mjs";
+import { runCrashes } from "./crashes.mjs";
 import { Deployment, NODES } from "./deployment.mjs";
 import { EVENTS } from "./events.mjs";
 import { CASES, runCase } from "./faults.mjs";
@@ -147,6 +149,7 @@ function parse(logs, argument) {
     });
   }
   const [kind, folder, program] = fields;
+  if (name === "crashes") return [{ label: `${folder}, crashes`, run: () => runCrashes(logs, folder, program) }];
   const scenario = SCENARIOS[name] ?? assert.fail(`unknown scenario ${name}`);
   const project = { name, scenario, createWorkload: WORKLOADS[kind] ?? assert.fail(`unknown workload ${kind}`), folder, program };
   return [{ label: `${folder}, ${name}`, needsSandbox: scenario.Nodes === Containers, run: () => run(logs, project) }];

@@ -73,7 +73,8 @@ export class Visitor {
         super.close(isLoaded ? code : 4001, reason);
       }
     }
-    const client = connect(this.#url, { user: { name: this.name }, reconnect: { maxDelay: 1000 }, resume: true, store, WebSocket: PageSocket });
+    const user = { name: this.name, secret: `secret of ${this.name}` };
+    const client = connect(this.#url, { user, reconnect: { maxDelay: 1000 }, resume: true, store, WebSocket: PageSocket });
     this.#unload = () => {
       isLoaded = false;
       this.#stored = new Map(stored);

@@ -26,12 +26,13 @@ export function showFaults({ faults, nodes, is_gate_busy }) {
 async function cause(button, action, fields) {
   const amount = button.closest(".pair")?.querySelector("input");
   if (amount && !amount.reportValidity()) return;
-  const fault = { kind: button.dataset.fault, ...(amount && { [amount.name]: amount.valueAsNumber }) };
+  const { fault: kind, node } = button.dataset;
+  const fault = { kind, ...(node && { node: Number(node) }), ...(amount && { [amount.name]: amount.valueAsNumber }) };
   byId("refusal").textContent = await act(action, { fault, ...fields }).then(() => "", (error) => error.message);
   byId("events").scrollTop = 0;
 }
 
-onButton(ofGate, (button) => cause(button, "break-gate"));
+for (const area of [ofGate, byId("room-list")]) onButton(area, (button) => cause(button, "break-gate"));
 onButton(ofClients, (button) => {
   const clients = selectedClients().map(({ id }) => id);
   cause(button, "break-clients", { clients: button.dataset.fault === "log-in-twice" ? clients.slice(0, 1) : clients });

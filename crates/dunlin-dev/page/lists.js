@@ -100,7 +100,7 @@ function explained(diagnosis, status) {
 }
 
 /** @param {View} view */
-export function showRooms({ content, clients, nodes }) {
+export function showRooms({ content, clients, nodes, is_gate_busy }) {
   const names = new Map(clients.map(({ session, name }) => [session?.id, name]));
   const rooms = /** @type {{ node: string, rooms: Room[] }[]} */ (content).flatMap(({ node, rooms }) => rooms.map((room) => ({ node, ...room })));
   rooms.sort((one, other) => one.service.localeCompare(other.service) || one.key.localeCompare(other.key));
@@ -108,9 +108,18 @@ export function showRooms({ content, clients, nodes }) {
     const named = members.map((id) => names.get(id) ?? id).sort();
     const others = count > members.length ? [`${count - members.length} more`] : [];
     const cells = [service.replace("$channel:", "channel "), make("code", {}, key), node, [...named, ...others].join(", ") || muted("none"), `${age_s} s`];
-    return make("tr", {}, ...cells.map((cell) => make("td", {}, cell)));
+    const crash = make("button", {
+      type: "button",
+      class: "small",
+      title: `SIGKILL and start ${node}`,
+      "aria-label": `Crash the node of ${service} ${key}`,
+      "aria-disabled": String(is_gate_busy),
+      "data-fault": "crash",
+      "data-node": String(nodes.findIndex(({ name }) => name === node)),
+    }, "Crash");
+    return make("tr", { "data-key": JSON.stringify([service, key, node]) }, ...[...cells, crash].map((cell) => make("td", {}, cell)));
   });
-  const head = make("thead", {}, make("tr", {}, ...["Service", "Key", "Node", "Members", "Age"].map((title) => make("th", {}, title))));
+  const head = make("thead", {}, make("tr", {}, ...["Service", "Key", "Node", "Members", "Age", "Fault"].map((title) => make("th", {}, title))));
   const advice = nodes.length ? "A call that enters a room opens it." : "Only nodes that the playground has started report their rooms.";
   update(byId("room-list"), [rows.length ? make("table", {}, head, make("tbody", {}, ...rows)) : empty("p", "No rooms", advice)]);
 }

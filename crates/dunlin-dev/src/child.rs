@@ -19,6 +19,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::event::cut;
 use crate::report::{Census, Exchange, Ports, Publish, Report, RoomLine, SessionLine, write_line};
+use crate::store::SharedStore;
 
 /// The variable by which a process finds out that it is a node of a playground.
 pub(crate) const VARIABLE: &str = "DUNLIN_PLAYGROUND_NODE";
@@ -49,6 +50,12 @@ impl Child {
     #[must_use]
     pub fn of_this_process() -> Option<Self> {
         serde_json::from_str(&std::env::var(VARIABLE).ok()?).ok()
+    }
+
+    /// Gives an application without a store of rooms the one that the playground's nodes share.
+    #[must_use]
+    pub fn share_store(&self, app: App) -> App {
+        app.default_room_store(SharedStore { dir: self.store.clone() })
     }
 }
 

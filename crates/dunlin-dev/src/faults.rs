@@ -45,8 +45,13 @@ pub(crate) enum ClientFault {
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum GateFault {
     Restart,
-    Crash,
-    Pause { seconds: u64 },
+    /// Of the node at this index, or else of the one with the most sessions.
+    Crash {
+        node: Option<usize>,
+    },
+    Pause {
+        seconds: u64,
+    },
 }
 
 impl Playground {
@@ -153,7 +158,13 @@ impl Playground {
         let busiest = || up.max_by_key(|slot| slot.census().sessions.len()).cloned().context("no node is up");
         let (action, slots) = match fault {
             GateFault::Restart => (restart_of(nodes).to_owned(), nodes.slots.clone()),
-            GateFault::Crash => busiest().map(|slot| (format!("Crash {}", slot.role.name), vec![slot]))?,
+            GateFault::Crash { node } => {
+                let slot = match node {
+                    Some(index) => nodes.slots.get(index).cloned().context("there is no such node")?,
+                    None => busiest()?,
+                };
+                (format!("Crash {}", slot.role.name), vec![slot])
+            }
             GateFault::Pause { seconds } => {
                 let (seconds, slot) = (within(seconds, 1..=20)?, busiest()?);
                 (format!("Pause {}, {seconds} s", slot.role.name), vec![slot])
@@ -193,7 +204,7 @@ impl Playground {
         for slot in slots {
             match fault {
                 GateFault::Restart => slot.stop().await,
-                GateFault::Crash => slot.kill().await,
+                GateFault::Crash { .. } => slot.kill().await,
                 GateFault::Pause { seconds } => {
                     slot.pause(Duration::from_secs(seconds)).await;
                     continue;
@@ -202,7 +213,7 @@ impl Playground {
             if let Err(error) = slot.start().await {
                 return self.world.lock().end_fault(id, Some(format!("{error:#}")));
             }
-            if slot.role.voter.is_some() && matches!(fault, GateFault::Crash) {
+            if slot.role.voter.is_some() && matches!(fault, GateFault::Crash { .. }) {
                 sleep(DETECTION).await;
             }
         }

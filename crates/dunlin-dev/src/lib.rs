@@ -10,7 +10,7 @@
 //! Invariants: every listener is on a loopback address; signals go only to processes that this one has started, and none of them outlives it.
 //!
 //! - Start and end: `options.rs`, `playground.rs`. Processes: `nodes.rs`, `process.rs`, `types.rs`, and `child.rs` within a node, which sends the
-//!   messages of `report.rs`.
+//!   messages of `report.rs`. The nodes share the rooms of `store.rs`.
 //! - Traffic: `simulated.rs` has the clients, `proxy.rs` the connections. `packets.rs` decodes them, `observed.rs` follows one client with its
 //!   `replicas.rs` and `subscriptions.rs`, and yields the events of `event.rs`. `world.rs` keeps all of it.
 //! - Faults: `faults.rs` causes them, `account.rs` writes the sentence about each.
@@ -32,6 +32,7 @@ mod proxy;
 mod replicas;
 mod report;
 mod simulated;
+mod store;
 mod subscriptions;
 mod types;
 mod view;

@@ -5,7 +5,9 @@
 using System;
 using System.Globalization;
 using System.Linq;
+using System.Security.Cryptography;
 using System.Threading;
+using System.Threading.Tasks;
 using Dunlin;
 using Pond;
 
@@ -19,7 +21,10 @@ Console.CancelKeyPress += (_, press) =>
     stop.Cancel();
 };
 
-using var client = new PondGameClient(url, new ClientOptions { Resume = true });
+// The secret logs the player in as a guest, so the duck outlasts a session.
+JsonValue guest = new JsonObject { ["secret"] = Convert.ToHexString(RandomNumberGenerator.GetBytes(16)) };
+var options = new ClientOptions { Resume = true, User = _ => Task.FromResult(guest) };
+using var client = new PondGameClient(url, options);
 client.Dropped += change => Console.WriteLine($"reconnecting: {change.Reason?.Message}");
 client.Error += error => Console.Error.WriteLine(error.Message);
 
@@ -28,6 +33,7 @@ player.State.Ducks.Added += (_, duck) => Console.WriteLine($"{duck.Name} is in t
 player.State.Ducks.Removed += (_, duck) => Console.WriteLine($"{duck.Name} has left");
 player.State.StatusChanged += status =>
 {
+    if (status.Undone is { } undone) Console.WriteLine($"the pond went back by {undone.TotalSeconds:0.0} s");
     if (status.State == SyncState.Ended) stop.Cancel();
 };
 

@@ -17,7 +17,7 @@ namespace Pond
         public Swimmer(PondGameClient client, string pond, string name)
         {
             _client = client;
-            // The client joins again by itself after a new session, which has another ID.
+            // The client joins again by itself after a new session or a crash.
             State = client.Pond.SyncJoin(new Join { Pond = pond, Name = name }, new() { IsTied = true, Entered = id => Id = id });
             var duck = new Prediction<Vector2, Vector2>(State, () => State.Me.Exists ? ToVector(State.Me.Duck.At) : null, Step, Vector2.Lerp, Steer);
             // A game calls this in each frame, and draws the result.
