@@ -12,6 +12,11 @@ export interface Interpolation<T> {
   readonly time: number | undefined;
   /** Returns the value to draw; `undefined` before the first snapshot. `now` is the time of the frame, as from `requestAnimationFrame`. */
   frame(now: number): T | undefined;
+  /**
+   * Runs `fn` in the first frame whose picture has reached a time on the room's clock, to show an event together with its cause.
+   * The default is the time of the latest state, which fits events of `broadcast_after_sync`. If more than 256 calls wait, the oldest runs at once.
+   */
+  defer(fn: () => void, time?: number): void;
   /** Stops following the handle. The end of the handle does that, too. */
   close(): void;
 }
@@ -51,6 +56,11 @@ export interface Prediction<State, Input> {
    * If `read` returns `null` or `undefined`, there is no step, and the next frame calls it again.
    */
   frame(now: number, read: (state: State) => Input | null | undefined): State | undefined;
+  /**
+   * Gives the next input the time of the current picture, or `time`, as its `seen`. Call it when the player clicks: the input is read
+   * up to a step later, when the targets have moved on.
+   */
+  markSeen(time?: number): void;
 }
 
 /** Applies the player's inputs at once, and corrects the result with each state of the room. */

@@ -1,7 +1,7 @@
 // movement.mjs: measures the movement in the page of `dunlin new --game`, at a round trip of 150 ms with jitter. templates.mjs runs it.
 //
 // It counts frames and uses their times, so a slow machine changes no result. A server that skips ticks does slow the ducks down, so the claim
-// about speed needs one undisturbed crossing of the pond.
+// about speed needs three undisturbed crossings of the pond, and the right speed in most frames of all crossings.
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { assert, claim, newPage } from "./claims.mjs";
@@ -15,7 +15,7 @@ const [DELAY_MS, JITTER_MS] = [55, 40];
 /** Units of the pond in a millisecond: a step of 12 in each tick of 50 ms. */
 const SPEED = 12 / 50;
 const PRESSES = 4;
-const CROSSINGS_MAX = 12;
+const [STEADY_MIN, CROSSINGS_MAX] = [3, 24];
 /** The room computes with f32. */
 const ROUNDING = 0.01;
 
@@ -117,11 +117,15 @@ export async function checkMovement(browser, host, complaints) {
 
   await claim("another player sees that duck at its speed, within 10 % in each frame", async () => {
     const ranges = [];
+    let [steady, frames, rightFrames] = [0, 0, 0];
     for (let count = 0; count < CROSSINGS_MAX; count += 1) {
       const speeds = await cross(swimmer, watcher);
       if (speeds.length === 0) continue;
       ranges.push(`${Math.min(...speeds).toFixed(2)} to ${Math.max(...speeds).toFixed(2)} in ${speeds.length} frames`);
-      if (speeds.every((speed) => Math.abs(speed - 1) <= 0.1)) return ranges.join("; ");
+      const right = speeds.filter((speed) => Math.abs(speed - 1) <= 0.1).length;
+      [frames, rightFrames] = [frames + speeds.length, rightFrames + right];
+      if (right === speeds.length) steady += 1;
+      if (steady >= STEADY_MIN && rightFrames > frames / 2) return ranges.join("; ");
     }
     throw new Error(`the speeds were ${ranges.join("; ")}`);
   });

@@ -34,7 +34,13 @@ for (const { name, steps } of VECTORS.interpolation) {
   test(name, () => {
     const room = fakeHandle();
     const others = interpolate(room, ({ x }) => x);
-    play(room, steps, (step) => others.frame(step.frame));
+    const ran = [];
+    play(room, steps, (step) => {
+      if (step.defer) others.defer(() => ran.push(step.defer), step.at);
+      const shown = others.frame(step.frame);
+      assert.equal(ran.splice(0).join(" "), step.runs ?? "", `the frame at ${step.frame}`);
+      return shown;
+    });
   });
 }
 
@@ -43,6 +49,7 @@ for (const { name, steps } of VECTORS.prediction) {
     const [room, sent] = [fakeHandle(), []];
     const own = predict(room, { state: ({ x }) => x, step: (x, input) => x + input, send: (batch) => sent.push(batch) });
     play(room, steps, (step) => {
+      if (step.mark) own.markSeen(step.at);
       const shown = own.frame(step.frame, () => step.input);
       assert.deepEqual(sent.splice(0), step.sends ? [step.sends] : [], `the frame at ${step.frame}`);
       return shown;
@@ -85,6 +92,68 @@ test("an input has the time of the picture, and a closed interpolation takes no 
   others.close();
   room.push(1050, { x: 2 });
   assert.equal(others.frame(5000), 1);
+});
+
+test("a shot has the time of the picture that was clicked, not that of its step", () => {
+  const [room, sent, clicked] = [fakeHandle(), [], []];
+  const others = interpolate(room, ({ x }) => x);
+  const own = predict(room, { state: () => 0, step: (x) => x, send: (batch) => sent.push(batch), others });
+  let shot = null;
+  for (let frame = 0; frame < 300; frame += 1) {
+    // The target's position is the room's time.
+    const time = 1000 + Math.floor(frame / 3) * 50;
+    if (time !== room.time) room.push(time, { x: time, inputs: { applied: sent.length, period_ms: 50 } });
+    const target = others.frame(frame * FRAME_MS);
+    own.frame(frame * FRAME_MS, () => [{ shot }, (shot = null)][0]);
+    if (frame < 30 || frame % 7 !== 0) continue;
+    clicked.push((shot = Math.round(target)));
+    own.markSeen();
+  }
+  assert.deepEqual(sent.filter(({ inputs }) => inputs[0].shot !== null).map(({ seen }) => seen[0]), clicked);
+});
+
+test("deferred calls are bounded without frames, and one that throws costs no other", () => {
+  const [room, ran] = [fakeHandle(), []];
+  const others = interpolate(room, ({ x }) => x);
+  room.push(1000, { x: 0 });
+  for (let index = 0; index < 300; index += 1) others.defer(() => (index === 100 ? assert.fail("broken") : ran.push(index)), 0);
+  assert.equal(ran.length, 300 - 256);
+  assert.throws(() => others.frame(0), /broken/);
+  others.frame(10);
+  assert.deepEqual(ran, Array.from({ length: 300 }, (_, index) => index).filter((index) => index !== 100));
+});
+
+test("inputs take effect within a second after the room has gone back, in the same or a new session", () => {
+  const [period, lag] = [1000 / 60, 5];
+  for (const isNewSession of [false, true]) {
+    for (let savedAt = 130; savedAt < 200; savedAt += 3) {
+      const [room, up, down] = [fakeHandle(), [], []];
+      const own = predict(room, { state: ({ x }) => x, step: (x, input) => x + input, send: (batch) => up.push([frame + lag, batch]) });
+      let [frame, server, saved, worksAt] = [0, { ticks: 0, x: 0, applied: 0, waiting: [] }, null, Infinity];
+      for (; frame < 600; frame += 1) {
+        if (frame === savedAt) saved = structuredClone(server);
+        if (frame === 300) server = isNewSession ? { ...saved, applied: 0, waiting: [] } : saved;
+        const isDown = frame >= 200 && frame < 300;
+        while (up[0]?.[0] <= frame) {
+          const { first, inputs } = up.shift()[1];
+          const known = server.applied + server.waiting.length + 1 - first;
+          if (!isDown && known >= 0) server.waiting.push(...inputs.slice(known));
+        }
+        if (!isDown) {
+          // Only inputs that are made after the crash are negative.
+          for (const input of server.waiting.splice(0, (server.waiting.length - 2) * period >= 150 ? 2 : 1)) {
+            if (input < 0) worksAt = Math.min(worksAt, frame);
+            [server.x, server.applied] = [server.x + input, server.applied + 1];
+          }
+          down.push([frame + lag, Math.floor((server.ticks += 1) * period), { x: server.x, inputs: { applied: server.applied, period_ms: period } }]);
+        }
+        while (down[0]?.[0] <= frame) room.push(...down.shift().slice(1));
+        own.frame(frame * period, () => (frame >= 500 ? null : frame >= 300 ? -1 : 1));
+      }
+      assert((worksAt - 300) * period < 1000, `after ${worksAt - 300} frames, with a save in frame ${savedAt}`);
+      assert.equal(own.state, server.x);
+    }
+  }
 });
 
 test("a step that results in NaN does not outlast the state that confirms it", () => {

@@ -51,6 +51,9 @@ use proc_macro::TokenStream;
 /// | `many` | a session may be in several rooms of the service | entering a room leaves the previous one |
 /// | `moves` | a room moves to another node when its node stops; its type has `Serialize` and `Deserialize` of serde | it ends |
 /// | `saved = "10s"` | a room is stored that often, and outlives its node; its type has `Serialize` and `Deserialize` | it ends |
+/// | `store_optional` | with `saved`: the room also runs without a store | the start fails |
+/// | `rejoin = "10s"` | after a crash, a member with a user keeps its seat that long | it leaves at once |
+/// | `lingers = "10m"` | after `Room::end`, the key stays finished that long | the key is free at once |
 /// | `version = 2, migrate = Self::migrate` | the version of the type, and the function that converts rooms of earlier ones, see `EarlierRoom` | version 1 |
 /// | `writes = 1, downgrade = Self::downgrade` | writes an older version, to allow a rollback | `version` |
 /// | `strict` | two rooms with one key never run at the same time, at the price of pauses | after a network split there may be two for a moment |
@@ -77,6 +80,7 @@ use proc_macro::TokenStream;
 /// | `(deferred)` on a request, in rooms | the handler returns `Result<Deferred<T>>`, whose future runs after the turn |
 /// | `#[left]` | in rooms: runs when a member has left, and takes `Session` and `Left` as well |
 /// | `#[every("50ms")]` | runs periodically (`ms`, `s`, `m`, `h`) while the application runs |
+/// | `#[every("60Hz")]`, `#[every("16.67ms")]` | a frequency or a fraction; `sync_every` accepts both too |
 /// | `#[init]`, `#[after_init]` | run when the application starts, in the order of its services |
 /// | `#[before_shutdown]`, `#[shutdown]` | run when it stops, in reverse order |
 ///

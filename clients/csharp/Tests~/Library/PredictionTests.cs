@@ -11,7 +11,15 @@ namespace Dunlin.Tests
         public static IEnumerable<Case> Interpolation_shows_the_values_of_the_vectors() => Cases("interpolation", room =>
         {
             var others = new Interpolation<double>(room, () => room.Value["x"].AsDouble(), Mix);
-            return (now, _) => others.TryFrame(now, out double shown) ? shown : null;
+            var ran = new List<string>();
+            return (now, step) =>
+            {
+                if (step["defer"].HasValue) others.Defer(() => ran.Add(step["defer"].AsString()), Time(step["at"]));
+                double? result = others.TryFrame(now, out double shown) ? shown : null;
+                Assert.That(string.Join(" ", ran) == (step["runs"].HasValue ? step["runs"].AsString() : ""), $"{step} has run {ran.Count} calls");
+                ran.Clear();
+                return result;
+            };
         });
 
         public static IEnumerable<Case> Prediction_shows_and_sends_the_values_of_the_vectors() => Cases("prediction", room =>
@@ -23,6 +31,7 @@ namespace Dunlin.Tests
             return (now, step) =>
             {
                 sent = JsonValue.Missing;
+                if (step["mark"].HasValue) own.MarkSeen(Time(step["at"]));
                 double? shown = own.Frame(now, _ => Number(step["input"]));
                 Assert.That(sent.DeepEquals(step["sends"]), $"{step} has sent {sent}");
                 return shown;
@@ -50,6 +59,8 @@ namespace Dunlin.Tests
         private static double Mix(double from, double to, float share) => from + ((to - from) * share);
 
         private static double? Number(JsonValue value) => value.HasValue ? value.AsDouble() : null;
+
+        private static TimeSpan? Time(JsonValue value) => value.HasValue ? TimeSpan.FromMilliseconds(value.AsDouble()) : null;
 
         /// <summary>Plays each vector of a kind. <paramref name="begin"/> returns the function that draws a frame.</summary>
         private static IEnumerable<Case> Cases(string kind, Func<Synced, Func<TimeSpan, JsonValue, double?>> begin) =>

@@ -7,7 +7,7 @@ use quote::{ToTokens as _, format_ident, quote, quote_spanned};
 use syn::spanned::Spanned as _;
 use syn::{ItemImpl, LitStr, Type};
 
-use super::method::{CallRole, Method, Role, names};
+use super::method::{CallRole, Method, Role, names, period};
 use super::options::ServiceOptions;
 use super::{Mistakes, stubs, types};
 
@@ -170,8 +170,9 @@ fn hook_statement(method: &Method, options: &ServiceOptions) -> TokenStream {
     let setting = if matches!(method.role, Role::Left) { Setting::leaving() } else { Setting::of(options) };
     let (needs, body) = hook_parts(method, &setting);
     match &method.role {
-        Role::Tick(period_ms) => {
-            quote!(service.every(::core::time::Duration::from_millis(#period_ms), #needs, #body);)
+        Role::Tick(every) => {
+            let every = period::expression(*every);
+            quote!(service.every(#every, #needs, #body);)
         }
         Role::Hook(stage) => {
             let stage = format_ident!("{stage}");
@@ -359,8 +360,11 @@ fn hook_parts(method: &Method, setting: &Setting) -> (TokenStream, TokenStream) 
     (needs, body)
 }
 
+/// Each name has the span of its type, so that an error about its value, such as that of `admit`, points at
+/// the argument.
 fn argument_names(method: &Method) -> Vec<proc_macro2::Ident> {
-    (0..method.arguments.len()).map(|at| format_ident!("argument_{at}")).collect()
+    let name = |(index, ty): (usize, &Type)| format_ident!("argument_{}", index, span = at(ty.span()));
+    method.arguments.iter().enumerate().map(name).collect()
 }
 
 /// Span for generated code: errors point at `span`, and lints treat the code as generated.

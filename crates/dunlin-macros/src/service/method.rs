@@ -2,9 +2,11 @@
 
 pub(super) mod period;
 
+use std::time::Duration;
+
 use proc_macro2::{Span, TokenStream};
 use quote::ToTokens as _;
-use syn::parse::{Parse, ParseStream};
+use syn::parse::ParseStream;
 use syn::spanned::Spanned as _;
 use syn::{
     Attribute, Error, FnArg, Ident, ImplItem, ImplItemFn, ItemImpl, LitStr, Meta, Result, ReturnType,
@@ -32,8 +34,8 @@ pub(super) struct Method {
 /// Purpose of a method.
 pub(super) enum Role {
     Call(Box<CallRole>),
-    /// Runs periodically; the period is in milliseconds.
-    Tick(u64),
+    /// Runs periodically.
+    Tick(Duration),
     /// Runs in a stage of the lifecycle, which is a variant of `Stage`.
     Hook(&'static str),
     /// Runs when a member has left its room.
@@ -92,7 +94,7 @@ pub(super) fn take_all(
             continue;
         }
         let before = mistakes.0.len();
-        let role = mistakes.take(role(mark));
+        let role = mistakes.take(role(mark, options.room.is_some()));
         check(&function.sig, mark, options, mistakes);
         if let Some(role) = role {
             check_role(&role, &function.sig, options, mistakes);
@@ -122,7 +124,7 @@ fn hook(attribute: &Attribute) -> Option<&'static str> {
     HOOKS.iter().find(|(name, _)| attribute.path().is_ident(name)).map(|(_, stage)| *stage)
 }
 
-fn role(mark: &Attribute) -> Result<Role> {
+fn role(mark: &Attribute, is_room: bool) -> Result<Role> {
     if let Some(stage) = hook(mark) {
         mark.meta.require_path_only()?;
         return Ok(Role::Hook(stage));
@@ -134,11 +136,11 @@ fn role(mark: &Attribute) -> Result<Role> {
     if mark.path().is_ident("every") {
         let missing = |_| Error::new(mark.span(), "say how often: `#[every(\"50ms\")]`");
         let period: LitStr = mark.parse_args().map_err(missing)?;
-        return Ok(Role::Tick(period::parse(&period)?));
+        return Ok(Role::Tick(period::parse_rate(&period)?));
     }
     let options = match mark.meta {
         Meta::Path(_) => CallOptions::default(),
-        _ => mark.parse_args()?,
+        _ => mark.parse_args_with(|input: ParseStream<'_>| CallOptions::parse(input, is_room))?,
     };
     let CallOptions { is_concurrent, is_idempotent, is_internal, name, errors, room, outside } = options;
     let is_request = mark.path().is_ident("request");
@@ -166,8 +168,8 @@ struct CallOptions {
     outside: Outside,
 }
 
-impl Parse for CallOptions {
-    fn parse(input: ParseStream<'_>) -> Result<Self> {
+impl CallOptions {
+    fn parse(input: ParseStream<'_>, is_room: bool) -> Result<Self> {
         let mut options = Self::default();
         while !input.is_empty() {
             let option: Ident = input.parse()?;
@@ -184,9 +186,13 @@ impl Parse for CallOptions {
             } else if !options.room.parse_option(&option, input)?
                 && !options.outside.parse_option(&option, input)?
             {
-                let message = format!(
-                    "unknown option `{option}`; a handler has `name`, `concurrent`, `idempotent`, `internal` and `errors`"
-                );
+                let known = if is_room {
+                    "a handler of a room has `enter`, `join`, `watch`, `to`, `create`, `open`, `admit`, \
+                     `deferred`, `name`, `idempotent`, `internal` and `errors`"
+                } else {
+                    "a handler has `name`, `concurrent`, `idempotent`, `internal` and `errors`"
+                };
+                let message = format!("unknown option `{option}`; {known}");
                 return Err(Error::new(option.span(), message));
             }
             if !input.is_empty() {

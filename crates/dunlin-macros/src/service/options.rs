@@ -5,7 +5,8 @@ use syn::ext::IdentExt as _;
 use syn::parse::{Parse, ParseStream};
 use syn::{Error, Expr, Ident, LitInt, LitStr, Result, Token, Type};
 
-use super::room::RoomOptions;
+use super::method::names;
+use super::room::{ROOM_OPTIONS, RoomOptions};
 use crate::crate_path::CratePath;
 
 /// Default capacity of a mailbox.
@@ -59,9 +60,11 @@ impl Parse for ServiceOptions {
     fn parse(input: ParseStream<'_>) -> Result<Self> {
         let mut options = Self::default();
         let (mut mailbox, mut room) = (None, RoomOptions::default());
+        // `room` may follow an unknown option.
+        let is_room = names(input.cursor().token_stream(), "room");
         while !input.is_empty() {
             // The other options stay in effect, because methods are checked against them.
-            if let Err(mistake) = options.parse_option(input, &mut mailbox, &mut room) {
+            if let Err(mistake) = options.parse_option(input, &mut mailbox, &mut room, is_room) {
                 options.mistakes.push(mistake);
                 while !input.is_empty() && !input.peek(Token![,]) {
                     input.parse::<TokenTree>()?;
@@ -88,6 +91,7 @@ impl ServiceOptions {
         input: ParseStream<'_>,
         mailbox: &mut Option<LitInt>,
         room: &mut RoomOptions,
+        is_room: bool,
     ) -> Result<()> {
         let option = input.call(Ident::parse_any)?;
         match option.to_string().as_str() {
@@ -101,8 +105,11 @@ impl ServiceOptions {
             "serializer" => self.serializer = Some(value(input, &option)?),
             _ if room.parse_option(&option, input)? => {}
             _ => {
+                let (subject, own) =
+                    if is_room { ("a room", ROOM_OPTIONS) } else { ("a service", "`serial`, `room`") };
                 let message = format!(
-                    "unknown option `{option}`; a service has `name`, `rename`, `serial`, `room`, `mailbox`, `serializer`, `events`, `client` and `crate`"
+                    "unknown option `{option}`; {subject} has `name`, `rename`, {own}, `mailbox`, \
+                     `serializer`, `events`, `client` and `crate`"
                 );
                 return Err(Error::new(option.span(), message));
             }
@@ -189,6 +196,9 @@ mod tests {
             (quote!(room, saved = "10"), "with its unit"),
             (quote!(saved = 10, room, version = 2, migrate = upgrade), "string literal"),
             (quote!(room, mailbox = 0), "no calls"),
+            (quote!(room, rejoin = "60Hz"), "with its unit"),
+            (quote!(room, lingers), "needs a value"),
+            (quote!(linger = "1m", room), "`rejoin`, `lingers`"),
             (quote!(room, saved = "1s", version = 2), "add `migrate = "),
             (quote!(room, saved = "1s", migrate = upgrade), "add `version = 2`"),
             (quote!(room, version = 2, migrate = upgrade), "add `saved` or `moves`"),
@@ -199,6 +209,25 @@ mod tests {
         ] {
             let code = crate::service::expand(options, &block).to_string();
             assert!(code.matches("compile_error").count() == 1 && code.contains(expected), "{code}");
+        }
+    }
+
+    #[test]
+    fn options_of_a_room_become_calls_of_its_builder() {
+        let block = quote!(impl Farm {
+            #[every("60Hz")] async fn tick(&mut self) {}
+            #[synced] fn size(&self) -> u8 {}
+        });
+        let options = quote!(room, store_optional, rejoin = "10s", lingers = "1m", sync_every = "60Hz");
+        let code = crate::service::expand(options, &block).to_string().replace(' ', "");
+        for call in [
+            ".store_optional()",
+            ".rejoin(::core::time::Duration::new(10u64,0u32))",
+            ".lingers(::core::time::Duration::new(60u64,0u32))",
+            ".sync_every(::core::time::Duration::new(0u64,16666667u32))",
+            ".every(::core::time::Duration::new(0u64,16666667u32),",
+        ] {
+            assert!(code.contains(call) && !code.contains("compile_error"), "{call} in {code}");
         }
     }
 

@@ -1,6 +1,8 @@
 //! What is specific to `#[service(room)]`: its options, how a handler names the room of a call, and the
 //! generated code for both.
 
+use std::time::Duration;
+
 use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
 use syn::parse::ParseStream;
@@ -12,6 +14,11 @@ use super::method::{Method, Role, period, typed};
 use super::options::{ServiceOptions, value};
 use super::stubs::is_named;
 
+/// The options that only rooms have, for the message about an unknown one.
+pub(super) const ROOM_OPTIONS: &str = "`members_max`, `spectators_max`, `idle`, `many`, `moves`, `unlisted`, \
+    `strict`, `saved`, `store_optional`, `rejoin`, `lingers`, `version`, `migrate`, `writes`, \
+    `downgrade`, `sync_every`";
+
 /// Options of `#[service(room, ..)]`.
 #[derive(Default)]
 pub(super) struct RoomOptions {
@@ -21,7 +28,7 @@ pub(super) struct RoomOptions {
     first: Option<Ident>,
     members_max: Option<LitInt>,
     spectators_max: Option<LitInt>,
-    idle_ms: Option<u64>,
+    idle: Option<Duration>,
     /// Whether a session may be in several rooms.
     pub(super) has_many: bool,
     /// Whether rooms move to other nodes.
@@ -31,7 +38,13 @@ pub(super) struct RoomOptions {
     /// Whether two rooms with one key never run at the same time.
     is_strict: bool,
     /// Time between two saves of a room.
-    saved_ms: Option<u64>,
+    saved: Option<Duration>,
+    /// Whether a saved room also runs without a store.
+    is_store_optional: bool,
+    /// How long a member keeps its seat after a crash.
+    rejoin: Option<Duration>,
+    /// How long the key of a room stays finished after its end.
+    lingers: Option<Duration>,
     /// Version of the type of the rooms.
     version: Option<LitInt>,
     /// Function that converts the values of earlier versions.
@@ -41,7 +54,7 @@ pub(super) struct RoomOptions {
     /// Function that converts a room to that version.
     downgrade: Option<Expr>,
     /// Time between two rounds of the synchronized state, with the span of its option.
-    sync_every_ms: Option<(u64, Span)>,
+    sync_every: Option<(Duration, Span)>,
 }
 
 impl RoomOptions {
@@ -54,18 +67,22 @@ impl RoomOptions {
             }
             "members_max" => self.members_max = Some(members_max(value(input, option)?)?),
             "spectators_max" => self.spectators_max = Some(value(input, option)?),
-            "idle" => self.idle_ms = Some(period::parse(&value::<LitStr>(input, option)?)?),
+            "idle" => self.idle = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "many" => self.has_many = true,
             "moves" => self.may_move = true,
             "unlisted" => self.is_unlisted = true,
             "strict" => self.is_strict = true,
-            "saved" => self.saved_ms = Some(period::parse(&value::<LitStr>(input, option)?)?),
+            "saved" => self.saved = Some(period::parse(&value::<LitStr>(input, option)?)?),
+            "store_optional" => self.is_store_optional = true,
+            "rejoin" => self.rejoin = Some(period::parse(&value::<LitStr>(input, option)?)?),
+            "lingers" => self.lingers = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "version" => self.version = Some(version(value(input, option)?)?),
             "migrate" => self.migrate = Some(value(input, option)?),
             "writes" => self.writes = Some(version(value(input, option)?)?),
             "downgrade" => self.downgrade = Some(value(input, option)?),
             "sync_every" => {
-                self.sync_every_ms = Some((period::parse(&value::<LitStr>(input, option)?)?, option.span()));
+                let every = period::parse_rate(&value::<LitStr>(input, option)?)?;
+                self.sync_every = Some((every, option.span()));
             }
             _ => return Ok(false),
         }
@@ -101,7 +118,7 @@ impl RoomOptions {
                     "`migrate` converts rooms of earlier versions: add `version = 2`",
                 ));
             }
-            _ if self.saved_ms.is_none() && !self.may_move => {
+            _ if self.saved.is_none() && !self.may_move => {
                 "only rooms that are written have a version: add `saved` or `moves`"
             }
             (Some(version), None) if version.base10_parse::<u32>()? > 1 => {
@@ -130,7 +147,7 @@ impl RoomOptions {
 
     /// Checks that a service with `sync_every` has parts.
     pub(super) fn check_sync_every(&self, methods: &[Method]) -> Result<()> {
-        match self.sync_every_ms {
+        match self.sync_every {
             Some((_, span)) if !methods.iter().any(|method| matches!(method.role, Role::Synced(_))) => {
                 let message = "this room has no state to send: write `#[synced]` above a method that returns what members see, or leave out `sync_every`";
                 Err(Error::new(span, message))
@@ -143,10 +160,13 @@ impl RoomOptions {
     pub(super) fn mounted(&self, mailbox: usize) -> TokenStream {
         let members_max = self.members_max.as_ref().map(|count| quote!(.members_max(#count)));
         let spectators_max = self.spectators_max.as_ref().map(|count| quote!(.spectators_max(#count)));
-        let time = |ms: u64| quote!(::core::time::Duration::from_millis(#ms));
-        let idle = self.idle_ms.map(time).map(|time| quote!(.idle(#time)));
-        let saved = self.saved_ms.map(time).map(|time| quote!(.saved(#time)));
-        let sync_every = self.sync_every_ms.map(|(ms, _)| time(ms)).map(|time| quote!(.sync_every(#time)));
+        let time = period::expression;
+        let idle = self.idle.map(time).map(|time| quote!(.idle(#time)));
+        let saved = self.saved.map(time).map(|time| quote!(.saved(#time)));
+        let sync_every = self.sync_every.map(|(every, _)| time(every)).map(|time| quote!(.sync_every(#time)));
+        let rejoin = self.rejoin.map(time).map(|time| quote!(.rejoin(#time)));
+        let lingers = self.lingers.map(time).map(|time| quote!(.lingers(#time)));
+        let store_optional = self.is_store_optional.then(|| quote!(.store_optional()));
         let many = self.has_many.then(|| quote!(.many()));
         let unlisted = self.is_unlisted.then(|| quote!(.unlisted()));
         let strict = self.is_strict.then(|| quote!(.strict()));
@@ -155,7 +175,10 @@ impl RoomOptions {
         let version = version.map(|(version, migrate)| quote!(.version(#version, #migrate)));
         let writes = self.writes.as_ref().zip(self.downgrade.as_ref());
         let writes = writes.map(|(version, downgrade)| quote!(.writes(#version, #downgrade)));
-        quote!(mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #moves #unlisted #strict #saved #version #writes #sync_every)
+        quote! {
+            mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #moves #unlisted #strict #saved
+                #store_optional #rejoin #lingers #version #writes #sync_every
+        }
     }
 }
 

@@ -15,11 +15,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::history::{History, Moment};
-use self::queue::Queue;
-use super::handle::Room;
+use self::queue::{Queue, WAITING_MAX};
+use super::handle::{Room, TickTime};
 use crate::serializer::{DeserializeError, SerializerKind};
 use crate::session::{Session, SessionId};
 
+/// Steps of a member in one tick of [`Inputs::take`]. More would look like a jump to the others.
+const STEPS_MAX: usize = 2;
 /// Numbers and times stay below this, so generated clients need no warning about JavaScript's integers.
 #[cfg(feature = "schema")]
 const EXACT_MAX: u64 = (1 << 53) - 1;
@@ -88,17 +90,20 @@ pub struct InputBatch<I> {
 #[derive(Debug, Clone, PartialEq)]
 struct Sent<I>(Result<I, DeserializeError>);
 
-/// One step of a member, from [`Inputs::take`].
+/// One step of a member, from [`Inputs::take`] or [`Inputs::take_or`].
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Input<I> {
-    /// The session that has sent it.
+    /// The session that has sent it. [`Room::member`] finds that session, and with it the user.
     pub member: SessionId,
     /// The input as the client has sent it, so it needs a check.
     pub value: I,
     /// The time on the room's clock that the member claims to have seen, for [`History::at`]. Without a
     /// claim it is that of the tick.
     pub seen: u64,
+    /// From [`Inputs::take_or`]: the inputs before this one that missed their steps, oldest first. They are
+    /// confirmed with it. Apply their one-off actions, such as a shot, but not their movement.
+    pub late: Vec<Self>,
 }
 
 /// What a predicting client needs together with each state.
@@ -132,16 +137,31 @@ impl<I> Inputs<I> {
     /// never gets more than a second ahead of one that has had an input in each tick.
     #[must_use = "the inputs count as applied"]
     pub fn take(&mut self, room: &Room) -> Vec<Input<I>> {
-        let (tick, members) = (room.tick(), room.members());
-        self.period_ms = tick.period.div_duration_f64(std::time::Duration::from_millis(1));
-        self.queues.retain(|id, _| members.binary_search_by_key(id, Session::id).is_ok());
+        let (tick, _) = self.begin_tick(room);
         let mut inputs = Vec::new();
         for (&member, queue) in &mut self.queues {
-            let input =
-                |(value, seen): (I, Option<u64>)| Input { member, value, seen: seen.unwrap_or(tick.time) };
-            inputs.extend(queue.take(tick).map(input));
+            inputs.extend(queue.take(tick, STEPS_MAX).map(|sent| Input::new(member, sent, tick)));
         }
         inputs
+    }
+
+    /// Same as [`take`](Self::take), but returns exactly one input for each member. `default` makes it if
+    /// none is due, so a member stays subject to gravity while its tab is hidden or it holds inputs back.
+    ///
+    /// Delayed inputs add no steps. The member catches up by skipping them, and they are in [`Input::late`].
+    #[must_use = "the inputs count as applied"]
+    pub fn take_or(&mut self, room: &Room, mut default: impl FnMut(&Session) -> I) -> Vec<Input<I>> {
+        let (tick, members) = self.begin_tick(room);
+        let step = |member: &Session| {
+            let input = |sent| Input::new(member.id(), sent, tick);
+            let mut late = Vec::new();
+            if let Some(queue) = self.queues.get_mut(&member.id()) {
+                late.extend(queue.take(tick, WAITING_MAX).map(input));
+            }
+            let current = late.pop().unwrap_or_else(|| input((default(member), None)));
+            Input { late, ..current }
+        };
+        members.iter().map(step).collect()
     }
 
     /// The value of a member's part `inputs`.
@@ -149,6 +169,21 @@ impl<I> Inputs<I> {
     pub fn confirmation(&self, member: &Session) -> Confirmation {
         let applied = self.queues.get(&member.id()).map_or(0, Queue::applied);
         Confirmation { applied, period_ms: self.period_ms }
+    }
+
+    /// Returns the running tick and the members, and forgets all other sessions. A member that is expected
+    /// back after a crash keeps its numbers.
+    fn begin_tick(&mut self, room: &Room) -> (TickTime, Vec<Session>) {
+        let (tick, members) = (room.tick(), room.members());
+        self.period_ms = tick.period.div_duration_f64(std::time::Duration::from_millis(1));
+        self.queues.retain(|id, _| members.binary_search_by_key(id, Session::id).is_ok());
+        (tick, members)
+    }
+}
+
+impl<I> Input<I> {
+    fn new(member: SessionId, (value, seen): (I, Option<u64>), tick: TickTime) -> Self {
+        Self { member, value, seen: seen.unwrap_or(tick.time), late: Vec::new() }
     }
 }
 

@@ -25,6 +25,8 @@ namespace Dunlin
         private const double Slew = 0.05;
         /// <summary>A needless delay beyond this, as after an outage, is skipped.</summary>
         private const double SkipMs = 250;
+        /// <summary>Deferred calls that wait. A paused game has no frames, so with more the oldest runs at once.</summary>
+        private const int DeferredMax = 256;
 
         private readonly Synced _room;
         private readonly Func<T> _select;
@@ -32,6 +34,8 @@ namespace Dunlin
         /// <summary>Oldest first.</summary>
         private readonly List<Sample> _samples = new();
         private readonly List<double> _gaps = new();
+        /// <summary>In the order of their arrival.</summary>
+        private readonly List<Deferred> _deferred = new();
         /// <summary>The picture's time minus the frames' time.</summary>
         private double _offset = double.PositiveInfinity;
         private double _pushedAt, _drawnAt;
@@ -58,6 +62,8 @@ namespace Dunlin
             AdjustOffset(now.TotalMilliseconds);
             double time = Math.Min(now.TotalMilliseconds + _offset, _samples[^1].Time);
             Time = TimeSpan.FromTicks((long)(time * TimeSpan.TicksPerMillisecond));
+            // Not by the picture's time, which stops at the newest value: an event need not change the state.
+            if (_deferred.Count > 0) RunUpTo(now.TotalMilliseconds + _offset);
             int next = _samples.Count;
             while (next > 0 && _samples[next - 1].Time > time) next--;
             value = _samples[Math.Max(next - 1, 0)].Value;
@@ -67,8 +73,28 @@ namespace Dunlin
             return true;
         }
 
+        /// <summary>
+        /// Runs <paramref name="action"/> in the first frame whose picture has reached a time on the room's clock, to show an
+        /// event together with its cause. If more than 256 calls wait, the oldest runs at once.
+        /// </summary>
+        /// <param name="action">Shows the event.</param>
+        /// <param name="time">The default is the time of the latest state, which fits events of <c>broadcast_after_sync</c>.</param>
+        public void Defer(Action action, TimeSpan? time = null)
+        {
+            _deferred.Add(new Deferred(action, (time ?? _room.Time).TotalMilliseconds));
+            if (_deferred.Count > DeferredMax) Run(_deferred[0]);
+        }
+
         /// <summary>Stops following the room. The end of its handle does that, too.</summary>
         public void Dispose() => _room.Updated -= Add;
+
+        private void RunUpTo(double time) => _deferred.FindAll(call => call.Time <= time).ForEach(Run);
+
+        /// <summary>Removes a call before it runs, because it may throw or defer another.</summary>
+        private void Run(Deferred call)
+        {
+            if (_deferred.Remove(call)) call.Action();
+        }
 
         private void Add()
         {
@@ -79,6 +105,7 @@ namespace Dunlin
             {
                 _samples.Clear();
                 _offset = double.PositiveInfinity;
+                foreach (var call in _deferred) call.Time = double.NegativeInfinity;
             }
             // Further pushes before the next tick are 1 ms apart, and have the positions of the same tick.
             if (_samples.Count > 0 && distance <= 1)
@@ -118,6 +145,16 @@ namespace Dunlin
                 _offset = offset - MarginMs;
                 foreach (var earlier in _samples) earlier.Offset = earlier.Offset == null ? null : offset;
             }
+        }
+
+        /// <summary>A call that waits for the picture.</summary>
+        private sealed class Deferred
+        {
+            public Deferred(Action action, double time) => (Action, Time) = (action, time);
+
+            public Action Action { get; }
+
+            public double Time { get; set; }
         }
 
         /// <summary>A value of the room at <see cref="Time"/>. The movement towards it begins at <see cref="Start"/>.</summary>

@@ -34,6 +34,8 @@ namespace Dunlin
         private readonly List<ulong> _seen = new();
         /// <summary>The time of the push that <see cref="State"/> is based on.</summary>
         private TimeSpan? _base;
+        /// <summary>The time that the next input carries, from <see cref="MarkSeen"/>.</summary>
+        private TimeSpan? _marked;
         private long _confirmed;
         /// <summary>The number of pending inputs that were sent.</summary>
         private int _sentCount;
@@ -73,6 +75,8 @@ namespace Dunlin
         /// <summary>The state after all inputs, without smoothing.</summary>
         public TState? State { get; private set; }
 
+        private TimeSpan PictureTime => Seen?.Invoke() ?? _room.Time;
+
         private TimeSpan Period => TimeSpan.FromTicks((long)Math.Round(_periodMs * TimeSpan.TicksPerMillisecond));
 
         /// <summary>
@@ -89,12 +93,18 @@ namespace Dunlin
             return _shown.EndsAt <= time ? _shown.To : _mix(_shown.From, _shown.To, (float)(1 - (_shown.EndsAt - time) / _periodMs));
         }
 
+        /// <summary>
+        /// Gives the next input the time of the current picture, or <paramref name="time"/>, as its <c>seen</c>. Call it when the
+        /// player clicks: the input is read up to a step later, when the targets have moved on.
+        /// </summary>
+        public void MarkSeen(TimeSpan? time = null) => _marked = time ?? PictureTime;
+
         /// <summary>Starts from the room's state, and applies the inputs that it does not contain yet.</summary>
         private void Replay(double now)
         {
             long applied = Confirmation.Current["applied"].AsInt64();
             var state = _select();
-            // A number that goes back is that of another room or session, for which the pending inputs were not meant.
+            // A number that goes back is that of another session or of an older save, for which the pending inputs were not meant.
             int count = applied < _confirmed || state == null ? _pending.Count : (int)Math.Min(applied - _confirmed, _pending.Count);
             _pending.RemoveRange(0, count);
             _seen.RemoveRange(0, count);
@@ -123,7 +133,8 @@ namespace Dunlin
                 {
                     if (_pending.Count == 0) _waitingSince = now;
                     _pending.Add(input);
-                    _seen.Add((ulong)Math.Max((Seen?.Invoke() ?? _room.Time).TotalMilliseconds + 0.5, 0));
+                    _seen.Add((ulong)Math.Max((_marked ?? PictureTime).TotalMilliseconds + 0.5, 0));
+                    _marked = null;
                     (state, uncorrected, endsAt) = (_step(state, input, Period), _step(uncorrected, input, Period), start + _periodMs);
                 }
                 _shown = (_shown.To, _mix(state, uncorrected, (float)Math.Exp((start - endsAt) / Smooth.TotalMilliseconds)), endsAt);

@@ -16,8 +16,10 @@ use crate::room::handle::TickTime;
 pub(super) const WAITING_MAX: usize = 128;
 /// The first input after a pause waits this long, so that jitter does not interrupt the following ones.
 const BUFFER: Duration = Duration::from_millis(50);
-/// With more waiting inputs than those of this time, a member catches up.
+/// With more waiting inputs than those of this time, a member catches up at once.
 const BACKLOG_MAX: Duration = Duration::from_millis(150);
+/// A smaller backlog beyond [`BUFFER`] may be jitter. If it lasts this long, the member catches up too.
+const SURPLUS_MAX: Duration = Duration::from_secs(1);
 /// Time without inputs that a member can make up for.
 const CREDIT_MAX: Duration = Duration::from_secs(1);
 /// A step costs its period less one of this many parts. Otherwise a client whose clock runs fast would fall
@@ -37,11 +39,20 @@ pub(super) struct Queue<I> {
     /// continue, so the next node begins with the full credit.
     #[serde(skip)]
     spent: Duration,
+    /// For how long each tick could have taken another input, and still left [`BUFFER`].
+    #[serde(skip)]
+    surplus: Duration,
 }
 
 impl<I> Queue<I> {
     pub(super) const fn new() -> Self {
-        Self { applied: 0, waiting: VecDeque::new(), buffered: Duration::ZERO, spent: Duration::ZERO }
+        Self {
+            applied: 0,
+            waiting: VecDeque::new(),
+            buffered: Duration::ZERO,
+            spent: Duration::ZERO,
+            surplus: Duration::ZERO,
+        }
     }
 
     pub(super) const fn applied(&self) -> u64 {
@@ -58,15 +69,24 @@ impl<I> Queue<I> {
         self.waiting.extend(inputs.into_iter().map(|input| input.0.ok()).zip(seen).skip(known).take(free));
     }
 
-    /// Removes the inputs of one tick.
-    pub(super) fn take(&mut self, tick: TickTime) -> impl Iterator<Item = (I, Option<u64>)> {
-        let count = self.count_due(tick);
+    /// Removes the inputs of one tick: at most `count_max`, and more than one only to catch up.
+    pub(super) fn take(
+        &mut self,
+        tick: TickTime,
+        count_max: usize,
+    ) -> impl Iterator<Item = (I, Option<u64>)> {
+        let count = self.count_due(tick, count_max);
         self.waiting.drain(..count).filter_map(|(input, seen)| Some((input?, seen)))
     }
 
     /// The number of inputs for this tick, which count as applied from now on.
-    fn count_due(&mut self, TickTime { time, period }: TickTime) -> usize {
-        if self.waiting.is_empty() {
+    fn count_due(&mut self, TickTime { time, period }: TickTime, count_max: usize) -> usize {
+        let waiting = self.waiting.len();
+        let left_after = |count: usize| {
+            period.saturating_mul(u32::try_from(waiting.saturating_sub(count)).expect("the queue is bounded"))
+        };
+        self.surplus = if left_after(2) >= BUFFER { self.surplus + period } else { Duration::ZERO };
+        if waiting == 0 {
             self.buffered = Duration::ZERO;
             return 0;
         }
@@ -74,12 +94,12 @@ impl<I> Queue<I> {
             self.buffered += period;
             return 0;
         }
-        let backlog = u32::try_from(self.waiting.len()).expect("the queue is bounded").saturating_sub(2);
-        let wanted = if period.saturating_mul(backlog) >= BACKLOG_MAX { 2 } else { 1 };
+        let is_behind = left_after(2) >= BACKLOG_MAX || self.surplus >= SURPLUS_MAX;
+        let extra = (2..=count_max).take_while(|count| is_behind && left_after(*count) >= BUFFER).count();
         let now = Duration::from_millis(time);
         self.spent = self.spent.max(now.saturating_sub(CREDIT_MAX));
         let mut count = 0;
-        while count < wanted && self.spent <= now {
+        while count <= extra && self.spent <= now {
             self.spent += period - period / DRIFT_PARTS;
             self.applied += 1;
             count += 1;

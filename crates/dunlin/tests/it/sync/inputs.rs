@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use dunlin::{App, Confirmation, History, InputBatch, Inputs, Msg, Result, Room, Session, service};
+use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -139,6 +140,195 @@ async fn an_unreadable_input_is_confirmed_and_logged_and_costs_no_other() {
     let value = range.wait_for(|value| value["inputs"]["applied"] == 4).await.unwrap();
     assert!(value["shots"].as_array().unwrap().iter().map(|shot| &shot[0]).eq(&[json!(1), json!(4)]));
     assert_eq!(lines.with("an unreadable input is skipped").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_metric_counts_only_the_rewinds_beyond_the_bound() {
+    let recorder = DebuggingRecorder::new();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+    let app = ranges();
+    let ann = app.connect().await.unwrap();
+    let mut range = ann.sync::<Value>("Range.join", "pond");
+    range.wait_for(|value| value["target"].as_u64() > Some(50)).await.unwrap();
+    let time = range.time().unwrap().as_millis();
+    let batch = json!({ "first": 1, "inputs": [1, 2, 3], "seen": [time, time - 600, 0] });
+    ann.request::<()>("Range.shoot", batch).await.unwrap();
+    range.wait_for(|value| value["inputs"]["applied"] == 3).await.unwrap();
+    let mut metrics = recorder.snapshotter().snapshot().into_vec().into_iter();
+    let rewinds = metrics.find(|(key, ..)| key.key().name() == "dunlin_room_rewinds_beyond_bound_total");
+    assert_eq!(rewinds.unwrap().3, DebugValue::Counter(2));
+}
+
+/// A room with default inputs, which are 0.
+#[derive(Default, Serialize, Deserialize)]
+struct Level {
+    ticks: u64,
+    /// Each step of any member, with its late inputs.
+    steps: Vec<(u64, Vec<u64>)>,
+    inputs: Inputs<u64>,
+}
+
+#[service(room, sync_every = "60Hz")]
+impl Level {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[request]
+    async fn act(&mut self, session: Session, Msg(batch): Msg<InputBatch<u64>>) -> Result<()> {
+        self.inputs.push(&session, batch);
+        Ok(())
+    }
+
+    #[request]
+    async fn report(&mut self) -> Result<(u64, Vec<(u64, Vec<u64>)>)> {
+        Ok((self.ticks, self.steps.clone()))
+    }
+
+    #[every("60Hz")]
+    async fn tick(&mut self, room: Room) {
+        self.ticks += 1;
+        for input in self.inputs.take_or(&room, |_| 0) {
+            self.steps.push((input.value, input.late.iter().map(|late| late.value).collect()));
+        }
+    }
+
+    #[synced]
+    fn ticks(&self) -> u64 {
+        self.ticks
+    }
+
+    #[synced]
+    fn inputs(&self, session: &Session) -> Confirmation {
+        self.inputs.confirmation(session)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_holds_inputs_back_makes_one_step_in_each_tick_and_loses_no_input() {
+    let app = App::new().rooms::<Level>();
+    let ann = app.connect().await.unwrap();
+    ann.request::<()>("Level.join", "pond").await.unwrap();
+    pause(2_000).await;
+    ann.request::<()>("Level.act", InputBatch::<u64>::new(1, (1..=30).collect())).await.unwrap();
+    pause(200).await;
+    let (ticks, steps): (usize, Vec<(u64, Vec<u64>)>) = ann.request("Level.report", ()).await.unwrap();
+    assert_eq!(steps.len(), ticks);
+    let sent: Vec<_> = steps.into_iter().filter(|step| *step != (0, vec![])).collect();
+    assert_eq!(sent, [(27, Vec::from_iter(1..=26)), (28, vec![]), (29, vec![]), (30, vec![])]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_tick_of_60_hz_has_a_push_whose_time_does_not_drift() {
+    let app = App::new().rooms::<Level>();
+    let ann = app.connect().await.unwrap();
+    let mut level = ann.sync::<Value>("Level.join", "pond");
+    let first = level.wait_for(|value| value["ticks"] != 0).await.unwrap()["ticks"].as_u64().unwrap();
+    let began = level.time().unwrap();
+    for count in 1..=3_600_u32 {
+        let value = level.changed().await.unwrap();
+        assert_eq!(value["ticks"], first + u64::from(count));
+        assert!((value["inputs"]["period_ms"].as_f64().unwrap() - 1_000.0 / 60.0).abs() < 1e-5);
+        let error = (level.time().unwrap() - began).abs_diff(Duration::from_secs(count.into()) / 60);
+        assert!(error <= Duration::from_millis(1), "{error:?} after {count} ticks");
+    }
+}
+
+#[cfg(feature = "cluster")]
+mod crashes {
+    use dunlin::TestCluster;
+
+    use super::*;
+    use crate::rooms::stored::Shelf;
+
+    #[derive(Default, Serialize, Deserialize)]
+    struct Arena {
+        last: u64,
+        inputs: Inputs<u64>,
+    }
+
+    #[service(room, saved = "10s", rejoin = "20s")]
+    impl Arena {
+        #[request(enter)]
+        async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+            Ok(())
+        }
+
+        #[request]
+        async fn act(&mut self, session: Session, Msg(batch): Msg<InputBatch<u64>>) -> Result<()> {
+            self.inputs.push(&session, batch);
+            Ok(())
+        }
+
+        /// The number of sessions of which `Inputs` has a record.
+        #[request]
+        async fn queues(&mut self) -> Result<usize> {
+            Ok(serde_json::to_value(&self.inputs).unwrap()["queues"].as_object().unwrap().len())
+        }
+
+        #[every("50ms")]
+        async fn tick(&mut self, room: Room) {
+            self.last = self.inputs.take(&room).last().map_or(self.last, |input| input.value);
+        }
+
+        #[synced]
+        fn last(&self) -> u64 {
+            self.last
+        }
+
+        #[synced]
+        fn inputs(&self, session: &Session) -> Confirmation {
+            self.inputs.confirmation(session)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn inputs_work_at_once_in_a_room_that_went_back_to_a_save() {
+        let (mut cluster, shelf) = (TestCluster::new(), Shelf::default());
+        let arenas = || App::new().rooms::<Arena>().room_store(shelf.clone());
+        let gate = App::new().route("Login.enter", |session: Session, Msg(user): Msg<String>| async move {
+            session.bind(user).await?;
+            Ok::<_, dunlin::Error>(())
+        });
+        cluster.start("host", arenas()).await.unwrap();
+        cluster.start("gate", gate).await.unwrap();
+        let connect = async |cluster: &TestCluster, user: &str| {
+            let client = cluster.connect("gate").await.unwrap();
+            client.request::<()>("Login.enter", user).await.unwrap();
+            client
+        };
+        // Ann returns with her session, Bob with a new one, and Eve never.
+        let mut players = Vec::new();
+        for user in ["ann", "bob", "eve"] {
+            let client = connect(&cluster, user).await;
+            client.request::<()>("Arena.join", "pond").await.unwrap();
+            client.request::<()>("Arena.act", InputBatch::new(1, vec![1_u64; 5])).await.unwrap();
+            players.push(client);
+        }
+        cluster.start("next", arenas()).await.unwrap();
+        pause(11_000).await;
+        players[0].request::<()>("Arena.act", InputBatch::new(6, vec![2_u64; 5])).await.unwrap();
+        pause(500).await;
+        cluster.kill("host");
+        pause(6_000).await;
+
+        let bob = connect(&cluster, "bob").await;
+        for (client, applied, input) in [(&players[0], 5_u64, 3_u64), (&bob, 0, 4)] {
+            let mut arena = client.sync::<Value>("Arena.join", "pond");
+            let value = arena.wait_for(|_| true).await.unwrap();
+            assert_eq!(value["inputs"], json!({ "applied": applied, "period_ms": 50.0 }));
+            let began = tokio::time::Instant::now();
+            // A batch with numbers from before the crash is still on its way.
+            client.request::<()>("Arena.act", InputBatch::new(11, vec![2_u64])).await.unwrap();
+            client.request::<()>("Arena.act", InputBatch::new(applied + 1, vec![input])).await.unwrap();
+            let value = arena.wait_for(|value| value["last"] == input).await.unwrap();
+            assert_eq!(value["inputs"]["applied"], applied + 1);
+            assert!(began.elapsed() < Duration::from_millis(250));
+        }
+        pause(21_000).await;
+        assert_eq!(bob.request::<usize>("Arena.queues", ()).await.unwrap(), 2);
+    }
 }
 
 #[cfg(feature = "cluster")]
