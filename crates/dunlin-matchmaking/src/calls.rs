@@ -9,6 +9,11 @@ pub(crate) fn new_key() -> String {
     format!("{:032x}", fastrand::u128(..))
 }
 
+/// The service of a route.
+pub(crate) fn service_of(route: &str) -> &str {
+    route.rsplit_once('.').map_or(route, |(service, _)| service)
+}
+
 /// Runs a call to a game's room within [`CALL_TIME`].
 pub(crate) async fn in_time<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
     let outcome = tokio::time::timeout(CALL_TIME, call).await;

@@ -20,3 +20,16 @@ pub(crate) const GATHER_TIME: Duration = Duration::from_secs(20);
 pub(crate) const MATCHES_PER_TICK_MAX: usize = 256;
 /// Length of a party's ID in bytes. It may come from a client.
 pub(crate) const PARTY_ID_LEN_MAX: usize = 128;
+/// Length of a room's key in bytes, which `dunlin` enforces.
+pub(crate) const ROOM_KEY_LEN_MAX: usize = 128;
+/// Users whose current match a queue looks up in one tick, all at the same time.
+pub(crate) const LOOKUPS_PER_TICK_MAX: usize = 1_024;
+/// Time after which the record of a user's match first checks whether it can be deleted. Players who queue
+/// again sooner reuse it.
+pub(crate) const CLAIM_CHECK_TIME: Duration = Duration::from_secs(300);
+/// Time for which a party keeps the place of a friend whose session has ended: enough to reload a page.
+pub(crate) const PARTY_RETURN_TIME: Duration = Duration::from_secs(10);
+/// Time in which a search for seats is retried. The rooms of a dead node can open elsewhere by then.
+pub(crate) const RETRY_TIME: Duration = Duration::from_secs(6);
+/// Pause before such a retry.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(500);

@@ -4,8 +4,10 @@
 
 use dunlin::{Error, Result, Room, RoomRef, Rooms, Session};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::calls::reason;
+use crate::current::CurrentMatch;
 use crate::limits::{GATHER_TIME, SEAT_TIME};
 use crate::ticket::Player;
 
@@ -18,6 +20,9 @@ pub struct Lineup<T> {
     queue: String,
     teams: Vec<Vec<Player<T>>>,
     has_started: bool,
+    /// The route that calls `handle`, if [`CurrentMatch`] tracks the players.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tracked_at: Option<String>,
 }
 
 /// A call of a queue to its match, for [`Lineup::handle`].
@@ -31,9 +36,17 @@ pub(crate) enum Step<T> {
         /// The route of this call.
         route: String,
         teams: Vec<Vec<Player<T>>>,
+        /// Whether [`CurrentMatch`] tracks the players.
+        #[serde(default)]
+        is_exclusive: bool,
     },
     /// Cancels a match that has not started and lacks one of these users.
-    Check { due: Vec<String> },
+    Check {
+        due: Vec<String>,
+        /// If this user is in no team, the response is 404. Older nodes ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        player: Option<String>,
+    },
 }
 
 /// The notice of a match to its queue that it has started, for [`Queue::handle`](crate::Queue::handle).
@@ -64,16 +77,21 @@ impl<T> Lineup<T> {
     /// Code 409 if the room is too small for the players; 404 if the match has ended or was lost.
     pub fn handle(&mut self, room: &Room, call: LineupCall<T>) -> Result<LineupState> {
         let progress = match call.0 {
-            Step::Open { queue, route, teams } => {
+            Step::Open { queue, route, teams, is_exclusive } => {
                 (self.queue, self.teams) = (queue, teams);
                 let due: Vec<String> = self.users().map(str::to_owned).collect();
                 room.reserve(&due, SEAT_TIME)?;
-                room.set_timer(TIMER, GATHER_TIME, &route, &LineupCall::<()>(Step::Check { due }))?;
+                let call = LineupCall::<()>(Step::Check { due, player: None });
+                room.set_timer(TIMER, GATHER_TIME, &route, &call)?;
+                self.tracked_at = is_exclusive.then_some(route);
                 Progress::Gathering
             }
             Step::Check { .. } if self.teams.is_empty() => return Err(Error::not_found("no such match")),
+            Step::Check { player: Some(user), .. } if self.team_of(&user).is_none() => {
+                return Err(not_a_player());
+            }
             Step::Check { .. } if self.has_started => Progress::Started,
-            Step::Check { due } => check(room, due),
+            Step::Check { due, .. } => check(room, due),
         };
         Ok(LineupState(progress))
     }
@@ -100,6 +118,62 @@ impl<T> Lineup<T> {
             tokio::spawn(report_start(rooms.room(self.queue.as_str()), route.to_owned(), start));
         }
         Ok(starts)
+    }
+
+    /// Takes a player out of a started match for good, and removes the user's sessions from the room. The
+    /// user can no longer enter, and is free for another match.
+    ///
+    /// # Errors
+    ///
+    /// Code 409 with the reason `not_started` before the start; 404 for a user of no team.
+    pub fn remove(&mut self, room: &Room, user: &str) -> Result<()> {
+        self.check_leaver(user)?;
+        for team in &mut self.teams {
+            team.retain(|player| player.user != user);
+        }
+        dismiss(room, user);
+        Ok(())
+    }
+
+    /// Same as [`remove`](Self::remove), but gives the leaver's place in the team to `player`, who can then
+    /// enter with the match's key. In a match of [`Queue::tick_exclusive`](crate::Queue::tick_exclusive),
+    /// it becomes that user's [`CurrentMatch`].
+    ///
+    /// # Errors
+    ///
+    /// Those of `remove`; code 409 with the reason `in_match` if `player` is in this match or another one;
+    /// otherwise those of [`CurrentMatch::find`]. The teams are unchanged after an error.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped early, the teams are unchanged.
+    pub async fn replace(
+        &mut self,
+        room: &Room,
+        rooms: &Rooms,
+        leaver: &str,
+        player: Player<T>,
+    ) -> Result<()> {
+        self.check_leaver(leaver)?;
+        let mut is_free = self.team_of(&player.user).is_none();
+        if is_free && let Some(route) = &self.tracked_at {
+            is_free = CurrentMatch::claim(rooms, route, room.key(), &player.user).await?;
+        }
+        if !is_free {
+            return Err(conflict("the user is in a match already", "in_match"));
+        }
+        if let Some(place) = self.teams.iter_mut().flatten().find(|other| other.user == leaver) {
+            *place = player;
+        }
+        dismiss(room, leaver);
+        Ok(())
+    }
+
+    fn check_leaver(&self, user: &str) -> Result<()> {
+        if !self.has_started {
+            return Err(conflict("the match has not started", "not_started"));
+        }
+        self.team_of(user).map(drop).ok_or_else(not_a_player)
     }
 
     /// Whether all players have come. It stays `true` when they leave, so they may not be there.
@@ -133,7 +207,7 @@ impl<T> Lineup<T> {
 
 impl<T> Default for Lineup<T> {
     fn default() -> Self {
-        Self { queue: String::new(), teams: Vec::new(), has_started: false }
+        Self { queue: String::new(), teams: Vec::new(), has_started: false, tracked_at: None }
     }
 }
 
@@ -157,6 +231,23 @@ fn check(room: &Room, mut due: Vec<String>) -> Progress {
     Progress::Cancelled { missed_by: due }
 }
 
-fn has_user(members: &[Session], user: &str) -> bool {
+/// Removes the sessions of a former player.
+fn dismiss(room: &Room, user: &str) {
+    for member in room.members().iter().filter(|member| member.uid().as_deref() == Some(user)) {
+        room.remove(member);
+    }
+    // The user may get another match now, so a crash should not bring back the old teams.
+    drop(room.save());
+}
+
+fn not_a_player() -> Error {
+    Error::not_found("the user is in no team of the match")
+}
+
+fn conflict(message: &'static str, reason: &str) -> Error {
+    Error::conflict(message).with_details(json!({ "reason": reason }))
+}
+
+pub(crate) fn has_user(members: &[Session], user: &str) -> bool {
     members.iter().any(|member| member.uid().as_deref() == Some(user))
 }

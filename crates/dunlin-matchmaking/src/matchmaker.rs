@@ -8,10 +8,11 @@ mod vacancies;
 use dunlin::{Error, Msg, Result, Room, Rooms, service};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
 use self::vacancies::{Vacancies, fits};
-use crate::calls::{explain_opening, in_time, is_unknown_route, mistake, new_key};
-use crate::limits::SEAT_TIME;
+use crate::calls::{explain_opening, in_time, is_unknown_route, mistake, new_key, service_of};
+use crate::limits::{RETRY_PAUSE, RETRY_TIME, SEAT_TIME};
 
 /// Finds seats in any fitting room of a service, or opens a new one. Add it with
 /// `App::rooms::<Matchmaker>()`, and call [`find`](Self::find).
@@ -36,7 +37,8 @@ impl Matchmaker {
     /// enough, `open_route` is called with the wish: a `#[request(internal, open)]` of the same service
     /// that sets the information.
     ///
-    /// A repeated call within these 15 seconds gets the same room.
+    /// A repeated call within these 15 seconds gets the same room. After code 503 or 504, as when a node
+    /// has crashed, it retries for up to 6 seconds.
     ///
     /// # Errors
     ///
@@ -52,14 +54,22 @@ impl Matchmaker {
         wish: &(impl Serialize + Sync + ?Sized),
         users: &[U],
     ) -> Result<String> {
-        let service = open_route.rsplit_once('.').map_or(open_route, |(service, _)| service);
         let users = users.iter().map(|user| user.as_ref().to_owned()).collect();
         let request = Request { open_route: open_route.to_owned(), wish, users };
-        match rooms.room(service).call("$matchmaker.seat", &request).await {
-            Err(error) if is_unknown_route(&error) => Err(mistake(format!(
-                "no node has the matchmaker for `{open_route}`: add `.rooms::<Matchmaker>()` to the `App`"
-            ))),
-            outcome => outcome,
+        let (matchmaker, began) = (rooms.room(service_of(open_route)), Instant::now());
+        loop {
+            let error = match matchmaker.call("$matchmaker.seat", &request).await {
+                Ok(key) => return Ok(key),
+                Err(error) => error,
+            };
+            if is_unknown_route(&error) {
+                let remedy = "add `.rooms::<Matchmaker>()` to the `App`";
+                return Err(mistake(format!("no node has the matchmaker for `{open_route}`: {remedy}")));
+            }
+            if !matches!(error.code(), Error::UNAVAILABLE | Error::TIMEOUT) || began.elapsed() >= RETRY_TIME {
+                return Err(error);
+            }
+            sleep(RETRY_PAUSE).await;
         }
     }
 }

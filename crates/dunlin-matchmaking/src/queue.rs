@@ -6,14 +6,15 @@ mod entries;
 
 use std::collections::BTreeSet;
 
-use dunlin::{Error, Result, Room, Rooms, Session};
+use dunlin::{Error, Left, Result, Room, Rooms, Session};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use self::entries::Entries;
 use crate::calls::{explain_opening, in_time, mistake, new_key, reason};
+use crate::current::CurrentMatch;
 use crate::limits::MATCHES_PER_TICK_MAX;
-use crate::lineup::{LineupCall, LineupStart, LineupState, Progress, Step};
+use crate::lineup::{LineupCall, LineupStart, LineupState, Progress, Step, has_user};
 use crate::ticket::{Party, Player, Teams, Ticket};
 
 /// Players who wait for a match: a field of a room, which moves with it. `T` is the application's data about
@@ -24,7 +25,27 @@ use crate::ticket::{Party, Player, Teams, Ticket};
 /// while a session of the user is a member.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Queue<T>(Entries<T>);
+pub struct Queue<T> {
+    entries: Entries<T>,
+    /// The route of the matches, from the last tick on this node.
+    #[serde(skip)]
+    route: Option<String>,
+}
+
+/// How a tick opens matches.
+#[derive(Clone, Copy)]
+struct Opening<'a> {
+    route: &'a str,
+    /// Whether the players are claimed in [`CurrentMatch`].
+    is_exclusive: bool,
+}
+
+/// Why a match was not opened.
+enum NotOpened {
+    Failed(Error),
+    /// This user is in another match, or the claim has failed with this error.
+    Unclaimed(String, Option<Error>),
+}
 
 /// What a player sees of the queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,9 +73,10 @@ pub enum Stage {
     Waiting,
     /// The player has 15 seconds to enter the match.
     Found,
-    /// All players have entered the match. The player is removed from the queue.
+    /// All players have entered the match. The player is removed from the queue. In an exclusive queue, this
+    /// can also be a match that the user has got in another search.
     Started,
-    /// The player has not entered the match in time, and is removed from the queue.
+    /// The player has not entered the match in time or has declined, and is removed from the queue.
     Missed,
 }
 
@@ -67,23 +89,57 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     /// Code 400 for a party without players or with a long ID; 409 with the reason `party_complete` if the
     /// party is complete without the user.
     pub fn add(&mut self, room: &Room, user: &str, data: T, party: Option<Party>) -> Result<()> {
-        let missing =
-            party.as_ref().map(|party| self.0.count_missing(user, party, &users(room.members().iter())));
-        self.0.add(room.age(), user, data, party.zip(missing.transpose()?));
+        let count = |party: &Party| self.entries.count_missing(user, party, &users(room.members().iter()));
+        let missing = party.as_ref().map(count);
+        self.entries.add(room.age(), user, data, party.zip(missing.transpose()?));
         Ok(())
     }
 
     /// Removes the players of a match that has started. The queue needs a `#[request(internal)]` that does
     /// only this, and whose route the match passes to [`Lineup::enter`](crate::Lineup::enter).
     pub fn handle(&mut self, room: &Room, start: &LineupStart) {
-        self.0.handle_progress(&start.key, &Progress::Started);
+        self.entries.handle_progress(&start.key, &Progress::Started);
         self.remove_finished(room);
+    }
+
+    /// Ends a user's search, and removes the user's sessions with the stage `missed`. A later
+    /// [`add`](Self::add) begins a new search.
+    ///
+    /// If a match was found, it is cancelled, and its other players wait again at once. A player who is in
+    /// the match's room has accepted it, so it is cancelled only if that player leaves before the start.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped early, the next tick cancels the match.
+    pub async fn decline(&mut self, room: &Room, rooms: &Rooms, user: &str) {
+        let found = self.entries.decline(user);
+        for member in room.members().iter().filter(|member| member.uid().as_deref() == Some(user)) {
+            room.remove(member);
+        }
+        let (Some(key), Some(route)) = (found, &self.route) else { return };
+        // After a failure, the next tick repeats the check and reports its error.
+        if let Ok(progress) = check(rooms, route, &key, vec![user.to_owned()]).await {
+            self.entries.handle_progress(&key, &progress);
+        }
+    }
+
+    /// Call this in the room's `#[left]`. It [declines](Self::decline) for a user whose last session has
+    /// closed its tied handle, or has entered another queue of the service. A lost connection is no decline.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as `decline`.
+    pub async fn handle_left(&mut self, room: &Room, rooms: &Rooms, session: &Session, why: Left) {
+        let Some(user) = session.uid() else { return };
+        if matches!(why, Left::Released | Left::Changed) && !has_user(&room.members(), &user) {
+            self.decline(room, rooms, &user).await;
+        }
     }
 
     /// The status of a member, for a `#[synced]` method.
     #[must_use]
     pub fn status(&self, session: &Session) -> Status {
-        session.uid().and_then(|user| self.0.status(&user)).unwrap_or_default()
+        session.uid().and_then(|user| self.entries.status(&user)).unwrap_or_default()
     }
 
     /// Follows the matches that have not started, and forms new ones. Call it about once a second.
@@ -108,32 +164,86 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         route: &str,
         rule: impl for<'a> FnMut(&'a [Ticket<T>]) -> Option<Teams<'a, T>>,
     ) -> Result<()> {
-        self.0.handle_members(room.age(), &users(room.members().iter()));
-        let checked = self.check_matches(rooms, route).await;
+        self.run_tick(room, rooms, Opening { route, is_exclusive: false }, rule).await
+    }
+
+    /// Same as [`tick`](Self::tick), but gives no user a second match, in any queue that calls this method.
+    /// The application needs the rooms of [`CurrentMatch`].
+    ///
+    /// A user who is in another match gets no ticket. Once that match has started, the user's search ends
+    /// with the stage `started` and that match's key.
+    ///
+    /// # Errors
+    ///
+    /// Those of `tick` and [`CurrentMatch::find`]. The affected players continue to wait.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as `tick`.
+    pub async fn tick_exclusive(
+        &mut self,
+        room: &Room,
+        rooms: &Rooms,
+        route: &str,
+        rule: impl for<'a> FnMut(&'a [Ticket<T>]) -> Option<Teams<'a, T>>,
+    ) -> Result<()> {
+        self.run_tick(room, rooms, Opening { route, is_exclusive: true }, rule).await
+    }
+
+    async fn run_tick(
+        &mut self,
+        room: &Room,
+        rooms: &Rooms,
+        opening: Opening<'_>,
+        rule: impl for<'a> FnMut(&'a [Ticket<T>]) -> Option<Teams<'a, T>>,
+    ) -> Result<()> {
+        self.route = Some(opening.route.to_owned());
+        self.entries.handle_members(room.age(), &users(room.members().iter()));
+        let mut checked = self.check_matches(rooms, opening.route).await;
+        if opening.is_exclusive {
+            checked = checked.and(self.look_up_users(rooms).await);
+        }
         let members = self.remove_finished(room);
         let connected = users(members.iter().filter(|member| !member.is_detached()));
-        self.0.count_parties(&connected);
-        let matches = form_matches(self.0.tickets(&connected), rule)?;
-        checked.and(self.open_matches(room, rooms, route, matches).await)
+        self.entries.count_parties(&connected);
+        let matches = form_matches(self.entries.tickets(&connected, opening.is_exclusive), rule)?;
+        checked.and(self.open_matches(room, rooms, opening, matches).await)
     }
 
     /// Removes the members that have played or missed their match, and returns the others.
     fn remove_finished(&self, room: &Room) -> Vec<Session> {
         let mut members = room.members();
-        for member in members.extract_if(.., |member| self.0.has_finished(member.uid().as_deref())) {
+        for member in members.extract_if(.., |member| self.entries.has_finished(member.uid().as_deref())) {
             room.remove(&member);
         }
         members
     }
 
     async fn check_matches(&mut self, rooms: &Rooms, route: &str) -> Result<()> {
-        let (keys, due): (Vec<String>, Vec<Vec<String>>) = self.0.checks().into_iter().unzip();
-        let steps = due.into_iter().map(|due| Step::<T>::Check { due }).collect();
-        let (answers, mut outcome) = (call_all(rooms, route, &keys, steps).await, Ok(()));
-        for (key, answer) in keys.iter().zip(answers) {
-            match answer {
-                Ok(progress) => self.0.handle_progress(key, &progress),
-                Err(error) if error.code() == Error::NOT_FOUND => self.0.handle_missing(key),
+        let (checks, mut calls, mut outcome) = (self.entries.checks(), Vec::new(), Ok(()));
+        for (key, due) in &checks {
+            calls.push(check(rooms, route, key, due.clone()));
+        }
+        let responses = join_all(calls).await;
+        for ((key, _), response) in checks.iter().zip(responses) {
+            match response {
+                Ok(progress) => self.entries.handle_progress(key, &progress),
+                Err(error) if error.code() == Error::NOT_FOUND => self.entries.handle_missing(key),
+                Err(error) => outcome = Err(error),
+            }
+        }
+        outcome
+    }
+
+    async fn look_up_users(&mut self, rooms: &Rooms) -> Result<()> {
+        let (users, mut calls, mut outcome) = (self.entries.lookups(), Vec::new(), Ok(()));
+        for user in &users {
+            calls.push(in_time(CurrentMatch::find(rooms, user)));
+        }
+        let responses = join_all(calls).await;
+        for (user, response) in users.iter().zip(responses) {
+            match response {
+                Ok(current) => self.entries.handle_lookup(user, current),
                 Err(error) => outcome = Err(error),
             }
         }
@@ -144,25 +254,21 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         &mut self,
         room: &Room,
         rooms: &Rooms,
-        route: &str,
+        opening: Opening<'_>,
         matches: Vec<Vec<Vec<Player<T>>>>,
     ) -> Result<()> {
-        let (mut keys, mut users, mut steps) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut calls, mut outcome) = (Vec::new(), Ok(()));
         for teams in matches {
-            keys.push(new_key());
-            users.push(teams.iter().flatten().map(|player| player.user.clone()).collect());
-            steps.push(Step::Open { queue: room.key().to_owned(), route: route.to_owned(), teams });
+            calls.push(open_match(rooms, room.key(), opening, teams));
         }
-        let (answers, mut outcome) = (call_all(rooms, route, &keys, steps).await, Ok(()));
-        for ((key, users), answer) in keys.into_iter().zip(users).zip(answers) {
-            match answer {
-                Ok(_) => self.0.handle_opened(room.age(), key, users),
-                Err(error) if reason(&error) == Some("full") => {
-                    let count = Vec::len(&users);
-                    let cause = format!("`{route}` has no room for {count} players: raise its `members_max`");
-                    outcome = Err(mistake(cause));
+        for opened in join_all(calls).await {
+            match opened {
+                Ok((key, users)) => self.entries.handle_opened(room.age(), key, users),
+                Err(NotOpened::Failed(error)) => outcome = Err(error),
+                Err(NotOpened::Unclaimed(user, error)) => {
+                    self.entries.handle_unclaimed(&user);
+                    outcome = error.map_or(outcome, Err);
                 }
-                Err(error) => outcome = Err(explain_opening(route, error)),
             }
         }
         outcome
@@ -171,7 +277,7 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
-        Self(Entries::default())
+        Self { entries: Entries::default(), route: None }
     }
 }
 
@@ -179,19 +285,44 @@ fn users<'a>(members: impl Iterator<Item = &'a Session>) -> BTreeSet<String> {
     members.filter_map(|member| Some(member.uid()?.to_string())).collect()
 }
 
-/// Calls the matches with these keys at the same time, each with its step.
-async fn call_all<T: Serialize>(
+/// Asks a match for its progress. That cancels it if one of the `due` users has not entered.
+async fn check(rooms: &Rooms, route: &str, key: &str, due: Vec<String>) -> Result<Progress> {
+    let (room, call) = (rooms.room(key), LineupCall::<()>(Step::Check { due, player: None }));
+    Ok(in_time(room.call::<LineupState>(route, &call)).await?.0)
+}
+
+/// Returns the key of the new match, and its users.
+async fn open_match<T: Serialize>(
     rooms: &Rooms,
-    route: &str,
-    keys: &[String],
-    steps: Vec<Step<T>>,
-) -> Vec<Result<Progress>> {
-    let mut calls = Vec::new();
-    for (key, step) in keys.iter().zip(steps) {
-        let (room, call) = (rooms.room(key.as_str()), LineupCall(step));
-        calls.push(in_time(async move { Ok(room.call::<LineupState>(route, &call).await?.0) }));
+    queue: &str,
+    Opening { route, is_exclusive }: Opening<'_>,
+    teams: Vec<Vec<Player<T>>>,
+) -> Result<(String, Vec<String>), NotOpened> {
+    let mut users: Vec<String> = teams.iter().flatten().map(|player| player.user.clone()).collect();
+    let step = Step::Open { queue: queue.to_owned(), route: route.to_owned(), teams, is_exclusive };
+    let (room, call) = (rooms.room(new_key()), LineupCall(step));
+    if let Err(error) = in_time(room.call::<LineupState>(route, &call)).await {
+        let count = users.len();
+        return Err(NotOpened::Failed(match reason(&error) {
+            Some("full") => {
+                mistake(format!("`{route}` has no room for {count} players: raise its `members_max`"))
+            }
+            _ => explain_opening(route, error),
+        }));
     }
-    join_all(calls).await
+    if is_exclusive {
+        // All queues claim in this order, so one of two that compete for the same users gets them all.
+        users.sort_unstable();
+        for user in &users {
+            let claimed = CurrentMatch::claim(rooms, route, room.key(), user).await;
+            if !matches!(claimed, Ok(true)) {
+                // Cancelling frees the claimed users. If it fails, the match's own timer does so later.
+                check(rooms, route, room.key(), users.clone()).await.ok();
+                return Err(NotOpened::Unclaimed(user.clone(), claimed.err()));
+            }
+        }
+    }
+    Ok((room.key().to_owned(), users))
 }
 
 /// Applies the rule until it finds no further match.

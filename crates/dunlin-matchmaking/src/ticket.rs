@@ -14,6 +14,13 @@ pub struct Player<T> {
     pub data: T,
 }
 
+impl<T> Player<T> {
+    /// A player for [`Lineup::replace`](crate::Lineup::replace).
+    pub fn new(user: impl Into<String>, data: T) -> Self {
+        Self { user: user.into(), data }
+    }
+}
+
 /// A single player, or a complete party. Its players get into one team.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -49,6 +56,8 @@ impl Party {
 /// Fills `count` teams with exactly `size` players each, and splits no party; `None` if that fails.
 ///
 /// Each team takes the largest parties with which it can be completed, and the earliest tickets of each size.
+/// So it may leave out the first ticket: for ranges and waiting order with parties, use
+/// [`fill_by_rating`](crate::fill_by_rating) or [`fill_around`](crate::fill_around).
 pub fn fill_teams<'a, T>(
     tickets: impl IntoIterator<Item = &'a Ticket<T>>,
     count: usize,

@@ -1,4 +1,6 @@
-//! The rule of the queue, tested with paused time.
+//! The rule of the queue, tested with paused time. `tests/matches.rs` follows matches to their results.
+
+mod matches;
 
 use std::time::Duration;
 
@@ -7,7 +9,14 @@ use dunlin_matchmaking::{Party, Status};
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use super::{Wish, app};
+use crate::game::Results;
+use crate::lobby::{Ratings, Wish};
+
+/// A server on which a user whose name is a number has that rating.
+fn app() -> App {
+    let ratings = (0..1_000_u64).map(|rating| (rating.to_string(), rating)).collect();
+    crate::app(Ratings(ratings), Results::default())
+}
 
 #[derive(Deserialize)]
 struct View {
@@ -19,7 +28,7 @@ async fn wait(app: &App, ranks: &[u32]) -> Vec<(LocalClient, Synced<View>)> {
     for &rank in ranks {
         let client = app.connect().await.unwrap();
         client.request::<()>("Users.log_in", rank.to_string()).await.unwrap();
-        let queue = client.sync("Ranked.wait", Wish { mode: "duel".to_owned(), rank, party: None });
+        let queue = client.sync("Ranked.wait", Wish { mode: "ranked".to_owned(), party: None });
         players.push((client, queue));
     }
     players
@@ -58,7 +67,16 @@ async fn a_party_that_fits_no_team_is_refused() {
     let app = app();
     let players = wait(&app, &[0]).await;
     for (size, fits) in [(2, true), (3, false)] {
-        let wish = Wish { mode: "duel".to_owned(), rank: 0, party: Some(Party::new("ducks", size)) };
+        let wish = Wish { mode: "ranked".to_owned(), party: Some(Party::new("ducks", size)) };
         assert_eq!(players[0].0.request::<()>("Ranked.wait", wish).await.is_ok(), fits);
+    }
+}
+
+#[test]
+fn the_guide_has_the_code_of_this_example() {
+    let guide = include_str!("../../../docs/matchmaking.md");
+    for (name, file) in [("lobby.rs", include_str!("lobby.rs")), ("game.rs", include_str!("game.rs"))] {
+        let (_header, code) = file.split_once("\n\n").unwrap();
+        assert!(guide.contains(&format!("```rust\n{code}```")), "copy {name} into docs/matchmaking.md");
     }
 }

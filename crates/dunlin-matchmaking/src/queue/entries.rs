@@ -1,7 +1,8 @@
 //! The users of a queue and their matches. A state machine; times are those of the room's clock.
 //!
 //! Invariants: a user has one entry and at most one match that has not started; an entry keeps its waiting
-//! time until the user has played, has missed a match, or has been away for [`RETURN_TIME`].
+//! time until the user has played, has missed a match or declined, or has been away for [`RETURN_TIME`]; a
+//! match affects only the searches for which it was found, and no later search of their users.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Stage, Status};
-use crate::limits::{PARTY_ID_LEN_MAX, RETURN_TIME, SEAT_TIME};
+use crate::current::MatchInfo;
+use crate::limits::{LOOKUPS_PER_TICK_MAX, PARTY_ID_LEN_MAX, RETURN_TIME, SEAT_TIME};
 use crate::lineup::Progress;
 use crate::ticket::{Party, Player, Ticket};
 
@@ -34,6 +36,9 @@ struct Entry<T> {
     seen_at: Duration,
     stage: Stage,
     room: Option<String>,
+    /// Whether the last lookup has found no current match. Only for an exclusive queue.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_free: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -58,8 +63,40 @@ impl<T: Clone> Entries<T> {
         let (entered_at, stage, room) =
             earlier.map_or((now, Stage::Waiting, None), |entry| (entry.entered_at, entry.stage, entry.room));
         let (party, party_missing) = party.map_or((None, 0), |(party, missing)| (Some(party), missing));
-        let entry = Entry { data, party, party_missing, entered_at, seen_at: now, stage, room };
+        let is_free = false;
+        let entry = Entry { data, party, party_missing, entered_at, seen_at: now, stage, room, is_free };
         self.by_user.insert(user.to_owned(), entry);
+    }
+
+    /// Ends a user's search. Returns the key of the match that it had found.
+    pub(super) fn decline(&mut self, user: &str) -> Option<String> {
+        let entry = self.by_user.get_mut(user).filter(|entry| !entry.has_finished())?;
+        entry.stage = Stage::Missed;
+        entry.room.take()
+    }
+
+    /// The waiting users whose current match has to be looked up, the longest waiting first.
+    pub(super) fn lookups(&self) -> Vec<String> {
+        let is_due = |entry: &Entry<T>| entry.stage == Stage::Waiting && !entry.is_free;
+        let mut due: Vec<_> = self.by_user.iter().filter(|(_, entry)| is_due(entry)).collect();
+        due.sort_by_key(|(_, entry)| entry.entered_at);
+        due.into_iter().take(LOOKUPS_PER_TICK_MAX).map(|(user, _)| user.clone()).collect()
+    }
+
+    /// A search ends with the user's current match once that has started, and is paused until then.
+    pub(super) fn handle_lookup(&mut self, user: &str, current: Option<MatchInfo>) {
+        let Some(entry) = self.by_user.get_mut(user) else { return };
+        entry.is_free = current.is_none();
+        if let Some(current) = current.filter(|current| current.has_started) {
+            (entry.stage, entry.room) = (Stage::Started, Some(current.key));
+        }
+    }
+
+    /// A user could not be claimed for a match, and gets no ticket until the next successful lookup.
+    pub(super) fn handle_unclaimed(&mut self, user: &str) {
+        if let Some(entry) = self.by_user.get_mut(user) {
+            entry.is_free = false;
+        }
     }
 
     /// The players that a party lacks once this user is in it. Only members keep their places.
@@ -127,25 +164,29 @@ impl<T: Clone> Entries<T> {
     }
 
     /// Each match that has not started, with the users that have to be there by now: all after its time, and
-    /// before that those who have left the queue.
+    /// before that those who have declined or left the queue.
     pub(super) fn checks(&self) -> Vec<(String, Vec<String>)> {
-        let has_left = |user: &String| {
-            self.by_user.get(user).is_none_or(|entry| entry.seen_at + RETURN_TIME <= self.now)
+        let has_left = |user: &String, key: &String| {
+            let entry = self.by_user.get(user).filter(|entry| entry.room.as_ref() == Some(key));
+            entry.is_none_or(|entry| entry.seen_at + RETURN_TIME <= self.now)
         };
         let mut checks = Vec::new();
         for (key, Match { users, due_at, .. }) in &self.matches {
-            let due = users.iter().filter(|user| *due_at <= self.now || has_left(user));
+            let due = users.iter().filter(|user| *due_at <= self.now || has_left(user, key));
             checks.push((key.clone(), due.cloned().collect()));
         }
         checks
     }
 
     /// The tickets of these users, the longest waiting first. A party needs all of its players.
-    pub(super) fn tickets(&self, connected: &BTreeSet<String>) -> Vec<Ticket<T>> {
+    pub(super) fn tickets(&self, connected: &BTreeSet<String>, is_exclusive: bool) -> Vec<Ticket<T>> {
+        // A new search waits until the match that its user has declined is cancelled.
+        let lined_up: BTreeSet<&String> = self.matches.values().flat_map(|found| &found.users).collect();
         let (mut tickets, mut parties) = (Vec::new(), BTreeMap::new());
         let new = || Ticket { players: Vec::new(), waited: Duration::ZERO };
         for (user, entry) in &self.by_user {
-            if entry.stage != Stage::Waiting || !connected.contains(user) {
+            let is_taken = lined_up.contains(user) || (is_exclusive && !entry.is_free);
+            if entry.stage != Stage::Waiting || is_taken || !connected.contains(user) {
                 continue;
             }
             let mut ticket = entry.party.as_ref().and_then(|party| parties.remove(party)).unwrap_or_else(new);
@@ -164,7 +205,9 @@ impl<T: Clone> Entries<T> {
 
     pub(super) fn handle_opened(&mut self, now: Duration, key: String, users: Vec<String>) {
         for user in &users {
-            self.set(user, Stage::Found, Some(&key));
+            if let Some(entry) = self.by_user.get_mut(user) {
+                (entry.stage, entry.room) = (Stage::Found, Some(key.clone()));
+            }
         }
         self.matches.insert(key, Match { users, due_at: now + SEAT_TIME, is_missing: false });
     }
@@ -172,10 +215,12 @@ impl<T: Clone> Entries<T> {
     pub(super) fn handle_progress(&mut self, key: &str, progress: &Progress) {
         match progress {
             Progress::Gathering => {}
-            Progress::Started => self.finish(key, Stage::Started, Some(key)),
+            Progress::Started => self.finish(key, Stage::Started),
             Progress::Cancelled { missed_by } => {
+                for user in missed_by {
+                    self.settle(user, key, Stage::Missed);
+                }
                 self.handle_lost(key);
-                missed_by.iter().for_each(|user| self.set(user, Stage::Missed, None));
             }
         }
     }
@@ -190,18 +235,20 @@ impl<T: Clone> Entries<T> {
 
     /// The players of a match wait again.
     fn handle_lost(&mut self, key: &str) {
-        self.finish(key, Stage::Waiting, None);
+        self.finish(key, Stage::Waiting);
     }
 
-    fn finish(&mut self, key: &str, stage: Stage, room: Option<&str>) {
+    fn finish(&mut self, key: &str, stage: Stage) {
         for user in self.matches.remove(key).into_iter().flat_map(|found| found.users) {
-            self.set(&user, stage, room);
+            self.settle(&user, key, stage);
         }
     }
 
-    fn set(&mut self, user: &str, stage: Stage, room: Option<&str>) {
-        if let Some(entry) = self.by_user.get_mut(user) {
-            (entry.stage, entry.room) = (stage, room.map(str::to_owned));
+    /// Ends the stage `Found` of the user's search, if that has found this match.
+    fn settle(&mut self, user: &str, key: &str, stage: Stage) {
+        if let Some(entry) = self.by_user.get_mut(user).filter(|entry| entry.room.as_deref() == Some(key)) {
+            entry.stage = stage;
+            entry.room.take_if(|_| stage != Stage::Started);
         }
     }
 }

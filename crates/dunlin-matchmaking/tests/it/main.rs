@@ -2,7 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed test panics")]
 
+mod exclusive;
 mod mistakes;
+mod parties;
 mod queue;
 mod seats;
 mod stored;

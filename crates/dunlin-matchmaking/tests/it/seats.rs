@@ -120,6 +120,16 @@ async fn two_hundred_players_fill_fifty_tables_while_the_node_of_the_matchmaker_
 }
 
 #[tokio::test(start_paused = true)]
+async fn every_player_gets_a_seat_right_after_a_crash_of_the_matchmakers_node() {
+    let mut site = Site::new(app).await;
+    play(&site.connect("first").await, 0).await;
+    site.kill(site.host_of("$matchmaker"));
+    let players = crowd(&site, "player", 20).await;
+    let wish = json!({ "mode": 1 });
+    join_all(players.iter().map(|client| seats(client, &wish, &[]))).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_table_that_has_just_begun_or_ended_gets_no_player() {
     let site = Site::new(app).await;
     let players = crowd(&site, "player", 3).await;

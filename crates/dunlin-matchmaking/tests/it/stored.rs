@@ -1,6 +1,6 @@
 //! Queues and lineups as `2d1f146` has saved them within the values of rooms. Never change these texts.
 
-use dunlin_matchmaking::{Lineup, Queue};
+use dunlin_matchmaking::{CurrentMatch, Lineup, PartyRoom, Queue};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -37,4 +37,13 @@ fn a_stored_lineup_keeps_its_teams() {
     let lineup = read::<Lineup<u32>>(LINEUP);
     assert_eq!((lineup.queue(), lineup.has_started()), ("duel", true));
     assert_eq!(["ann", "bob", "eve"].map(|user| lineup.team_of(user)), [Some(0), Some(1), None]);
+}
+
+/// These were first written by the release after 0.1.2.
+#[test]
+fn stored_current_matches_and_parties_are_read() {
+    read::<CurrentMatch>(r#"{"claim":{"user":"ann","route":"Match.line_up","key":"573a"}}"#);
+    let search = r#"{"mode":"duel","party":{"id":"9f","size":1}}"#;
+    read::<PartyRoom>(&format!(r#"{{"size_max":2,"status":{{"users":["ann"],"search":{search}}}}}"#));
+    read::<Lineup<u32>>(r#"{"queue":"duel","teams":[],"has_started":true,"tracked_at":"Match.line_up"}"#);
 }

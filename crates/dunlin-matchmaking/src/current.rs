@@ -1,0 +1,153 @@
+//! [`CurrentMatch`]: one room for each user, which points to the user's match.
+//!
+//! Invariants: the pointer changes only after its match has reported that the user is no longer in it, or is
+//! gone. So a match never has to release its users, and one that is lost locks no user out. With a store, a
+//! claim is confirmed only after it is saved.
+
+use std::time::Duration;
+
+use dunlin::{Deferred, Error, Msg, Result, Room, Rooms, service};
+use serde::{Deserialize, Serialize};
+
+use crate::calls::{in_time, is_unknown_route, mistake, reason, service_of};
+use crate::limits::{CLAIM_CHECK_TIME, ROOM_KEY_LEN_MAX};
+use crate::lineup::{LineupCall, LineupState, Progress, Step};
+
+/// Tracks each user's match across all queues and nodes. Add it with `App::rooms::<CurrentMatch>()`, and
+/// call [`Queue::tick_exclusive`](crate::Queue::tick_exclusive) in your queues.
+///
+/// It survives the stop of a node, and a crash if the application has a store.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct CurrentMatch {
+    claim: Option<Claim>,
+}
+
+/// The match that a user is in.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct MatchInfo {
+    /// Service of the match's room.
+    pub service: String,
+    /// Key of the match's room.
+    pub key: String,
+    /// `false` while the match waits for its players, and may still be cancelled.
+    pub has_started: bool,
+}
+
+/// A user's place in a match.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Claim {
+    user: String,
+    /// The match's route that calls `Lineup::handle`.
+    route: String,
+    key: String,
+}
+
+impl CurrentMatch {
+    /// The match that a user is in; `None` if it has ended, was lost, or has removed the user.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 or 504 while a node or the store is unreachable: retry later. Code 500 with the remedy as
+    /// its cause if no node has this service.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect on the user's match.
+    pub async fn find(rooms: &Rooms, user: &str) -> Result<Option<MatchInfo>> {
+        let record = rooms.room(key_of(user));
+        match record.call("$current_match.look_up", &()).await {
+            Err(error) if reason(&error) == Some("no_room") => Ok(None),
+            outcome => outcome.map_err(explain),
+        }
+    }
+
+    /// Records that a user is in a match. `false`: the user is in another one.
+    ///
+    /// The match must list the user before it handles its next call, or the claim counts as outdated.
+    pub(crate) async fn claim(rooms: &Rooms, route: &str, key: &str, user: &str) -> Result<bool> {
+        let claim = Claim { user: user.to_owned(), route: route.to_owned(), key: key.to_owned() };
+        let record = rooms.room(key_of(user));
+        in_time(record.call("$current_match.take", &claim)).await.map_err(explain)
+    }
+
+    /// Asks the claimed match whether it still has the user.
+    async fn verify(&mut self, rooms: &Rooms) -> Result<Option<MatchInfo>> {
+        let Some(Claim { user, route, key }) = &self.claim else { return Ok(None) };
+        let call = LineupCall::<()>(Step::Check { due: Vec::new(), player: Some(user.clone()) });
+        let room = rooms.room(key.as_str());
+        let response = in_time(room.call::<LineupState>(route, &call)).await;
+        match response {
+            Ok(LineupState(progress)) => Ok(Some(MatchInfo {
+                service: service_of(route).to_owned(),
+                key: key.clone(),
+                has_started: matches!(progress, Progress::Started),
+            })),
+            // The service was removed, or its nodes are down and may return with the stored match.
+            Err(error) if is_unknown_route(&error) => Ok(None),
+            Err(error) if error.code() == Error::NOT_FOUND => {
+                self.claim = None;
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+#[service(room, name = "$current_match", moves, unlisted, saved = "10s", store_optional)]
+impl CurrentMatch {
+    #[request(internal)]
+    async fn look_up(&mut self, rooms: Rooms) -> Result<Option<MatchInfo>> {
+        self.verify(&rooms).await
+    }
+
+    #[request(internal, open, deferred)]
+    async fn take(&mut self, room: Room, rooms: Rooms, Msg(claim): Msg<Claim>) -> Result<Deferred<bool>> {
+        if self.claim.as_ref() != Some(&claim) && self.verify(&rooms).await?.is_some() {
+            return Ok(Deferred::ready(false));
+        }
+        check_after(&room, CLAIM_CHECK_TIME)?;
+        self.claim = Some(claim);
+        let saved = room.save();
+        Ok(Deferred::new(async move {
+            if room.is_saved() && !saved.await {
+                return Err(Error::unavailable("cannot save the user's current match"));
+            }
+            Ok(true)
+        }))
+    }
+
+    /// Deletes the record once its match is gone. The delay doubles, because each check restarts the idle
+    /// time of an abandoned match, and loads a stored one.
+    #[request(internal)]
+    async fn expire(&mut self, room: Room, rooms: Rooms, Msg(delay): Msg<Duration>) -> Result<()> {
+        if self.verify(&rooms).await?.is_some() {
+            return check_after(&room, delay.saturating_mul(2));
+        }
+        room.end();
+        Ok(())
+    }
+}
+
+/// The deadline also keeps the room open on a node without a store.
+fn check_after(room: &Room, delay: Duration) -> Result<()> {
+    room.set_deadline("expire", delay, "$current_match.expire", &delay).map(drop)
+}
+
+/// The key of a user's room. A name that is no valid key is replaced by its FNV-1a hash, which is the same in
+/// every release.
+fn key_of(user: &str) -> String {
+    if (1..=ROOM_KEY_LEN_MAX).contains(&user.len()) {
+        return user.to_owned();
+    }
+    let step = |hash: u128, byte: u8| (hash ^ u128::from(byte)).wrapping_mul((1 << 88) + 0x13b);
+    format!("${:032x}", user.bytes().fold(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d, step))
+}
+
+fn explain(error: Error) -> Error {
+    if is_unknown_route(&error) {
+        return mistake("no node tracks matches: add `.rooms::<CurrentMatch>()` to the `App`".to_owned());
+    }
+    error
+}

@@ -1,0 +1,99 @@
+//! Building blocks for the rule of a queue, which keep rating ranges and waiting order even with parties.
+//!
+//! Invariants: the anchor is in its match; of all sets of tickets that fill the teams, the earliest one is
+//! chosen. `rules/packing.rs` distributes party sizes over teams.
+
+mod packing;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use self::packing::{Packer, Supply};
+use crate::ticket::{Teams, Ticket};
+
+/// Fills `count` teams of `size` players with tickets of similar ratings; `None` if no ticket has a match.
+///
+/// The *anchor* is the first ticket that can get a match among those whose `rating` differs from its own by
+/// at most its `range`. The teams are those of [`fill_around`]. A call takes O(n log n) time for n tickets,
+/// even if none of them match.
+pub fn fill_by_rating<T>(
+    tickets: &[Ticket<T>],
+    count: usize,
+    size: usize,
+    rating: impl Fn(&Ticket<T>) -> u64,
+    range: impl Fn(&Ticket<T>) -> u64,
+) -> Option<Teams<'_, T>> {
+    let rated: Vec<(u64, &Ticket<T>)> = tickets.iter().map(|ticket| (rating(ticket), ticket)).collect();
+    let mut ratings_by_len: BTreeMap<usize, Vec<u64>> = BTreeMap::new();
+    for (rating, ticket) in &rated {
+        ratings_by_len.entry(ticket.players.len()).or_default().push(*rating);
+    }
+    for ratings in ratings_by_len.values_mut() {
+        ratings.sort_unstable();
+    }
+    let mut packer = Packer::new(count, size);
+    rated.iter().find_map(|&(own, anchor)| {
+        let range = range(anchor);
+        let (low, high) = (own.saturating_sub(range), own.saturating_add(range));
+        // Only the number of tickets of each size decides whether there is a match, so none is read yet.
+        let counts = ratings_by_len.iter().map(|(len, ratings)| {
+            let below = ratings.partition_point(|rating| *rating < low);
+            (*len, ratings.partition_point(|rating| *rating <= high) - below)
+        });
+        let mut supply = packer.supply(counts);
+        packer.require(&mut supply, anchor.players.len())?;
+        let in_range = rated.iter().filter(|(rating, _)| (low..=high).contains(rating));
+        fill_around(anchor, in_range.map(|(_, ticket)| *ticket), count, size)
+    })
+}
+
+/// Fills `count` teams of `size` players with `anchor` and some of the `candidates`, and splits no party;
+/// `None` if that is impossible.
+///
+/// A candidate is passed over only if the teams cannot be completed with it and the earlier ones that were
+/// chosen. `candidates` may include the anchor itself.
+pub fn fill_around<'a, T>(
+    anchor: &'a Ticket<T>,
+    candidates: impl IntoIterator<Item = &'a Ticket<T>>,
+    count: usize,
+    size: usize,
+) -> Option<Teams<'a, T>> {
+    let others: Vec<_> = candidates.into_iter().filter(|other| !std::ptr::eq(*other, anchor)).collect();
+    let mut counts = BTreeMap::from([(anchor.players.len(), 1_usize)]);
+    for other in &others {
+        *counts.entry(other.players.len()).or_default() += 1;
+    }
+    let mut packer = Packer::new(count, size);
+    let mut supply: Vec<Supply> = packer.supply(counts);
+    let mut plan = packer.require(&mut supply, anchor.players.len())?;
+    let mut chosen = vec![anchor];
+    for other in others {
+        if let Some(next) = packer.require(&mut supply, other.players.len()) {
+            plan = next;
+            chosen.push(other);
+        }
+    }
+    let mut take = |len: usize| {
+        let index = chosen.iter().position(|ticket| ticket.players.len() == len)?;
+        Some(chosen.remove(index))
+    };
+    plan.into_iter().map(|team| team.into_iter().map(&mut take).collect::<Option<Vec<_>>>()).collect()
+}
+
+/// Gives a closure the signature of a rule, so that it can be stored in a variable. Without this, Rust does
+/// not infer that the teams borrow from the tickets.
+///
+/// ```
+/// use dunlin_matchmaking::{Ticket, as_rule, fill_teams};
+///
+/// let team_size = 3;
+/// let mut rule = as_rule(|tickets: &[Ticket<u64>]| fill_teams(tickets, 2, team_size));
+/// assert!(rule(&[]).is_none());
+/// ```
+pub const fn as_rule<T, F>(rule: F) -> F
+where
+    F: for<'a> FnMut(&'a [Ticket<T>]) -> Option<Teams<'a, T>>,
+{
+    rule
+}

@@ -1,0 +1,120 @@
+//! A match from its lineup to its stored result.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin::{App, Deferred, Error, Msg, Result, Room, Rooms, State, Uid, service};
+use dunlin_matchmaking::{Lineup, LineupCall, LineupState};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+
+const ROUND_TIME: Duration = Duration::from_secs(90);
+const RETRY_TIME: Duration = Duration::from_secs(5);
+
+/// Points by user, because a reload or a crash gives a player a new session.
+pub(crate) type Points = BTreeMap<String, u32>;
+
+/// Stands for a table in your database, with the match's key as its primary key.
+#[derive(Clone, Default)]
+pub(crate) struct Results(Arc<Mutex<BTreeMap<String, Points>>>);
+
+impl Results {
+    /// Idempotent, like `INSERT .. ON CONFLICT DO NOTHING`. Update ratings in the same transaction, and only
+    /// if the row is new.
+    async fn insert(&self, key: &str, points: Points) -> Result<()> {
+        self.0.lock().await.entry(key.to_owned()).or_insert(points);
+        Ok(())
+    }
+
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<Points>> {
+        Ok(self.0.lock().await.get(key).cloned())
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Match {
+    lineup: Lineup<u64>,
+    round: Round,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Round {
+    /// On the room's clock; `None` until all players are there.
+    pub(crate) ends_at: Option<u64>,
+    pub(crate) points: Points,
+    pub(crate) is_over: bool,
+    /// Whether the database has these points as the result.
+    pub(crate) is_confirmed: bool,
+}
+
+#[service(room, moves, unlisted, saved = "1s", store_optional, rejoin = "10s", lingers = "10m")]
+impl Match {
+    /// The queue opens the match with this route, and asks it for its progress.
+    #[request(internal, open)]
+    async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<u64>>) -> Result<LineupState> {
+        self.lineup.handle(&room, call)
+    }
+
+    /// Admits only the players of the lineup. Returns whether this call has started the match.
+    #[request(join)]
+    async fn join(
+        &mut self,
+        room: Room,
+        rooms: Rooms,
+        Uid(user): Uid,
+        Msg(_key): Msg<String>,
+    ) -> Result<bool> {
+        let starts = self.lineup.enter(&room, &rooms, "Ranked.started", &user)?;
+        if starts {
+            let players = self.lineup.teams().iter().flatten();
+            self.round.points = players.map(|player| (player.user.clone(), 0)).collect();
+            // Unlike a timer, a deadline runs even after all players have left.
+            self.round.ends_at = Some(room.set_deadline("round", ROUND_TIME, "Match.finish", &())?);
+        }
+        Ok(starts)
+    }
+
+    /// Stands for your game.
+    #[request]
+    async fn score(&mut self, Uid(user): Uid) -> Result<()> {
+        let is_running = !self.round.is_over;
+        let points = self.round.points.get_mut(&*user).filter(|_| is_running);
+        *points.ok_or_else(|| Error::conflict("the round is not running"))? += 1;
+        Ok(())
+    }
+
+    /// Freezes the points, saves the room, and stores the result. Each step can run again.
+    #[request(internal, deferred)]
+    async fn finish(&mut self, room: Room, rooms: Rooms, State(db): State<Results>) -> Result<Deferred<()>> {
+        self.round.is_over = true;
+        // Until `confirm` has ended the room, any failure or crash leads to another attempt.
+        room.set_deadline("round", RETRY_TIME, "Match.finish", &())?;
+        let (saved, points) = (room.save(), self.round.points.clone());
+        Ok(Deferred::new(async move {
+            if room.is_saved() && !saved.await {
+                return Err(Error::unavailable("cannot save the match"));
+            }
+            db.insert(room.key(), points).await?;
+            let own = rooms.room(room.key());
+            own.call::<()>("Match.confirm", &()).await
+        }))
+    }
+
+    #[request(internal)]
+    async fn confirm(&mut self, room: Room) -> Result<()> {
+        self.round.is_confirmed = true;
+        room.end();
+        Ok(())
+    }
+
+    #[synced]
+    fn round(&self) -> &Round {
+        &self.round
+    }
+}
+
+pub(crate) fn add_game(app: App, results: Results) -> App {
+    let result = |State(db): State<Results>, Msg(key): Msg<String>| async move { db.get(&key).await };
+    app.state(results).rooms::<Match>().route("Lobby.result", result)
+}

@@ -1,0 +1,83 @@
+//! The queue of each mode, the rooms of parties, and the route that finds a user's match.
+
+use std::collections::BTreeMap;
+
+use dunlin::{App, Error, Left, Msg, Result, Room, Rooms, Session, State, Uid, service};
+use dunlin_matchmaking::{
+    CurrentMatch, LineupStart, Party, PartyRoom, Queue, Status, Teams, Ticket, fill_by_rating,
+};
+use serde::{Deserialize, Serialize};
+
+const TEAM_SIZE: u16 = 2;
+
+/// Stands for your database.
+#[derive(Default)]
+pub(crate) struct Ratings(pub(crate) BTreeMap<String, u64>);
+
+/// Two teams. Ratings may differ by 50 from that of a waiting ticket, and by 10 more for each second.
+fn rule(tickets: &[Ticket<u64>]) -> Option<Teams<'_, u64>> {
+    let rating = |ticket: &Ticket<u64>| ticket.players.iter().map(|player| player.data).max().unwrap_or(0);
+    let range = |ticket: &Ticket<u64>| 50 + 10 * ticket.waited.as_secs();
+    fill_by_rating(tickets, 2, TEAM_SIZE.into(), rating, range)
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Wish {
+    pub(crate) mode: String,
+    pub(crate) party: Option<Party>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Ranked(Queue<u64>);
+
+#[service(room, moves, members_max = 10_000)]
+impl Ranked {
+    async fn load_rating(Uid(user): Uid, State(ratings): State<Ratings>) -> Result<u64> {
+        Ok(ratings.0.get(&*user).copied().unwrap_or(1_500))
+    }
+
+    /// Each mode has its own queue.
+    #[request(enter = mode, admit = Self::load_rating)]
+    async fn wait(&mut self, room: Room, Uid(user): Uid, Msg(wish): Msg<Wish>, rating: u64) -> Result<()> {
+        if !["ranked", "casual"].contains(&wish.mode.as_str()) {
+            return Err(Error::bad_request("unknown mode"));
+        }
+        // A larger party fits no team, and would wait forever.
+        if wish.party.as_ref().is_some_and(|party| party.size > TEAM_SIZE) {
+            return Err(Error::bad_request("the party is larger than a team"));
+        }
+        self.0.add(&room, &user, rating, wish.party)
+    }
+
+    /// A player who closes the tied handle stops searching, and declines a match that was found.
+    #[left]
+    async fn left(&mut self, room: Room, rooms: Rooms, session: Session, why: Left) {
+        self.0.handle_left(&room, &rooms, &session, why).await;
+    }
+
+    #[every("1s")]
+    async fn tick(&mut self, room: Room, rooms: Rooms) -> Result<()> {
+        self.0.tick_exclusive(&room, &rooms, "Match.line_up", rule).await
+    }
+
+    /// A match reports its start with this route.
+    #[request(internal)]
+    async fn started(&mut self, room: Room, Msg(start): Msg<LineupStart>) -> Result<()> {
+        self.0.handle(&room, &start);
+        Ok(())
+    }
+
+    #[synced]
+    fn status(&self, session: &Session) -> Status {
+        self.0.status(session)
+    }
+}
+
+pub(crate) fn add_lobby(app: App, ratings: Ratings) -> App {
+    let find = |rooms: Rooms, Uid(user): Uid| async move { CurrentMatch::find(&rooms, &user).await };
+    app.state(ratings)
+        .rooms::<Ranked>()
+        .rooms::<CurrentMatch>()
+        .rooms_with(|| PartyRoom::new(TEAM_SIZE))
+        .route("Lobby.current_match", find)
+}
