@@ -1,4 +1,6 @@
-// A player's connection to dunlin. The room is in bench/src/game/arena.rs.
+// A player's connection to dunlin. The rooms are in bench/src/game/arena.rs.
+import { randomBytes } from "node:crypto";
+
 import { connect } from "../../clients/web/dunlin.js";
 import { sync } from "../../clients/web/sync.js";
 
@@ -13,13 +15,47 @@ export async function join(url, key, player) {
   };
   const arena = sync(client, "Arena.join", key, { entered });
   arena.subscribe((state) => player.handlePatch(state?.players[id]));
-  await new Promise((resolve, reject) => {
-    arena.watchStatus(({ state, reason, error }) => {
+  await untilLive(arena, player);
+  return (input) => client.notify("Arena.steer", input);
+}
+
+/**
+ * Joins a service that keeps its players by user. A new session is fine there, but a lost seat is not.
+ * @param {string} service
+ * @returns {import("./player.mjs").Join}
+ */
+export function joinAsUser(service) {
+  return async (url, key, player) => {
+    const name = randomBytes(8).toString("hex");
+    const client = connect(url, { reconnect: true, resume: true, user: { name } });
+    let hasEntered = false;
+    /** @param {boolean} hadSeat */
+    const entered = (hadSeat) => {
+      player.hasFailed ||= hasEntered && !hadSeat;
+      hasEntered = true;
+    };
+    const arena = sync(client, `${service}.join`, key, { entered });
+    arena.subscribe((state) => player.handlePatch(state?.players[name]));
+    await untilLive(arena, player);
+    return (input) => {
+      if (arena.status.state === "live") client.notify(`${service}.steer`, input);
+    };
+  };
+}
+
+/**
+ * Waits for the first state, and keeps reporting the handle's status to the player.
+ * @param {ReturnType<typeof sync>} arena
+ * @param {import("./player.mjs").Player} player
+ */
+function untilLive(arena, player) {
+  return new Promise((resolve, reject) => {
+    arena.watchStatus(({ state, reason, error, undoneMs = 0 }) => {
+      player.undoneMs = Math.max(player.undoneMs, undoneMs);
       if (state === "live") resolve(undefined);
       if (state !== "ended") return;
       player.hasFailed = true;
       reject(error ?? new Error(`cannot enter the room: ${reason}`));
     });
   });
-  return (input) => client.notify("Arena.steer", input);
 }

@@ -2,11 +2,21 @@
 import { readFileSync, readdirSync } from "node:fs";
 
 /**
+ * A process and its current children.
+ * @param {string} pid
+ */
+function family(pid) {
+  return [pid, ...(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").match(/\d+/g) ?? [])];
+}
+
+/**
  * The counters of all threads of these processes, by the directory of the thread.
  * @param {string[]} pids
+ * @param {string[]} parents Processes with one thread, whose children also have one.
  */
-function sample(pids) {
+function sample(pids, parents) {
   const threads = pids.flatMap((pid) => readdirSync(`/proc/${pid}/task`).map((id) => `/proc/${pid}/task/${id}`));
+  threads.push(...parents.flatMap(family).map((pid) => `/proc/${pid}`));
   /** @type {Map<string, { cpuUs: number, switches: number }>} */
   const counters = new Map();
   for (const thread of threads) {
@@ -25,12 +35,13 @@ function sample(pids) {
  * Returns a function that reads what the processes have used since this call. A thread that ends meanwhile
  * does not count; the servers end only threads that have been idle for longer than a measurement.
  * @param {string[]} pids
+ * @param {string[]} [parents] Processes that count together with their children.
  */
-export function startMeter(pids) {
-  const before = sample(pids);
+export function startMeter(pids, parents = []) {
+  const before = sample(pids, parents);
   return () => {
     const used = { cpuUs: 0, switches: 0 };
-    for (const [thread, now] of sample(pids)) {
+    for (const [thread, now] of sample(pids, parents)) {
       used.cpuUs += now.cpuUs - (before.get(thread)?.cpuUs ?? 0);
       used.switches += now.switches - (before.get(thread)?.switches ?? 0);
     }

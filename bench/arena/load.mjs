@@ -25,6 +25,12 @@ const { values: options } = parseArgs({
     // Addresses of the servers, and the processes whose processor time counts.
     target: { type: "string", multiple: true, default: [] },
     pid: { type: "string", multiple: true, default: [] },
+    // Processes whose children count too, such as a database server.
+    parent: { type: "string", multiple: true, default: [] },
+    // Players log in, and join this service instead of `Arena`.
+    service: { type: "string" },
+    // A node will crash, so rooms may miss inputs.
+    crash: { type: "boolean", default: false },
     // Players take the targets in turn. Without this option, those of a room have the same one.
     "round-robin": { type: "boolean", default: false },
     colyseus: { type: "boolean", default: false },
@@ -37,14 +43,15 @@ const { values: options } = parseArgs({
 async function measureIdle() {
   // Nodes that have just started still connect to each other.
   await sleep(500);
-  const read = startMeter(options.pid);
+  const read = startMeter(options.pid, options.parent);
   await sleep(1000);
   return read().cpuUs;
 }
 
 /** Joins one player after the other, so the ticks of the rooms have different phases. */
 async function joinAll() {
-  const { join } = await (options.colyseus ? import("../peers/colyseus-server/client.mjs") : import("./client.mjs"));
+  const client = await import(options.colyseus ? "../peers/colyseus-server/client.mjs" : "./client.mjs");
+  const join = options.service ? client.joinAsUser(options.service) : client.join;
   const players = [];
   for (let index = 0; index < Number(options.rooms) * ROOM_SIZE; index += 1) {
     const room = Math.floor(index / ROOM_SIZE);
@@ -85,7 +92,7 @@ const total = (count) => players.reduce((sum, player) => sum + count(player), 0)
 
 const timer = play(players);
 await sleep(Number(options["warm-up-ms"]));
-const meters = [startMeter(options.pid), startMeter(["self"])];
+const meters = [startMeter(options.pid, options.parent), startMeter(["self"])];
 const begin = performance.now();
 for (const player of players) player.beginMeasurement();
 console.log("measuring");
@@ -110,8 +117,9 @@ const report = {
   p99_us,
   pause_p50_ms,
   pause_p99_ms,
+  undone_max_ms: Math.max(...players.map((player) => player.undoneMs)),
   lost: total((player) => player.missing),
-  wrong: total((player) => player.gaps),
+  wrong: options.crash ? 0 : total((player) => player.gaps),
   failed: total((player) => Number(player.hasFailed)),
 };
 process.stdout.write(`${JSON.stringify(report)}\n`, () => process.exit());

@@ -14,6 +14,8 @@ export class Player {
   hasFailed = false;
   /** Inputs that the room received out of sequence. */
   gaps = 0;
+  /** The most game time that a crash has undone. */
+  undoneMs = 0;
   /** Patches since the measurement began. */
   patches = 0;
   longestPauseMs = 0;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use dunlin::{Msg, Result, Session, SessionId, service};
+use dunlin::{Left, Msg, Result, Session, SessionId, Uid, service};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Deserialize)]
@@ -25,6 +25,18 @@ struct Player {
     input: u32,
     /// Count of the inputs that did not have the next number.
     gaps: u32,
+}
+
+impl Player {
+    fn steer(&mut self, input: &Input) {
+        self.gaps += u32::from(input.number != self.input + 1);
+        (self.input, self.dx, self.dy) = (input.number, input.dx, input.dy);
+    }
+
+    fn advance(&mut self) {
+        self.x += self.dx;
+        self.y += self.dy;
+    }
 }
 
 /// A room whose ticks move its players.
@@ -49,21 +61,58 @@ impl Arena {
     #[notify]
     async fn steer(&mut self, session: Session, Msg(input): Msg<Input>) {
         if let Some(player) = self.players.get_mut(&session.id()) {
-            player.gaps += u32::from(input.number != player.input + 1);
-            (player.input, player.dx, player.dy) = (input.number, input.dx, input.dy);
+            player.steer(&input);
         }
     }
 
     #[every("50ms")]
     async fn tick(&mut self) {
-        for player in self.players.values_mut() {
-            player.x += player.dx;
-            player.y += player.dy;
-        }
+        self.players.values_mut().for_each(Player::advance);
     }
 
     #[left]
     async fn gone(&mut self, session: Session) {
         self.players.remove(&session.id());
+    }
+}
+
+/// The same game with players kept by user, so that their seats can outlast their sessions.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Ranked {
+    players: BTreeMap<String, Player>,
+}
+
+#[service(room, moves)]
+impl Ranked {
+    #[synced]
+    fn players(&self) -> &BTreeMap<String, Player> {
+        &self.players
+    }
+
+    /// Returns whether the user already had a seat.
+    #[request(enter)]
+    async fn join(&mut self, Uid(user): Uid, Msg(_key): Msg<String>) -> Result<bool> {
+        let had_seat = self.players.contains_key(&*user);
+        self.players.entry(user.to_string()).or_default();
+        Ok(had_seat)
+    }
+
+    #[notify]
+    async fn steer(&mut self, Uid(user): Uid, Msg(input): Msg<Input>) {
+        if let Some(player) = self.players.get_mut(&*user) {
+            player.steer(&input);
+        }
+    }
+
+    #[every("50ms")]
+    async fn tick(&mut self) {
+        self.players.values_mut().for_each(Player::advance);
+    }
+
+    #[left]
+    async fn gone(&mut self, session: Session, why: Left) {
+        if let Some(user) = session.uid().filter(|_| why != Left::Replaced) {
+            self.players.remove(&*user);
+        }
     }
 }

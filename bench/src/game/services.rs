@@ -3,11 +3,11 @@
 use std::hint::black_box;
 use std::time::Duration;
 
-use dunlin::{App, Error, Event, Groups, Msg, Result, Room, Session, service};
+use dunlin::{Admitted, App, Error, Event, Groups, Msg, Result, Room, Session, service};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-use super::arena::Arena;
+use super::arena::{Arena, Ranked};
 use super::payload::Stamp;
 
 /// Processor time of a tick of a busy room.
@@ -148,5 +148,21 @@ fn compute(time: Duration) {
 /// The application. The service `Web` is a web application, which the settings of the node add.
 #[must_use]
 pub fn app() -> App {
-    App::new().service(Plain).service(Hall).rooms::<Table>().rooms::<Match>().rooms::<Busy>().rooms::<Arena>()
+    App::new()
+        .validate(|session, handshake| async move {
+            if let Some(user) = handshake.user.get("name").and_then(serde_json::Value::as_str) {
+                session.bind(user.to_owned()).await?;
+            }
+            Ok(Admitted::default())
+        })
+        .service(Plain)
+        .service(Hall)
+        .rooms::<Table>()
+        .rooms::<Match>()
+        .rooms::<Busy>()
+        .rooms::<Arena>()
+        .rooms::<Ranked>()
+        .rooms_as("SavedRanked", Ranked::default, |room| {
+            room.saved(Duration::from_secs(1)).rejoin(Duration::from_secs(10)).store_optional()
+        })
 }

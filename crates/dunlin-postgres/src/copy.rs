@@ -10,11 +10,16 @@ use tokio_postgres::types::Type;
 use crate::history::Columns;
 use crate::limits::SAVE_TIME;
 use crate::pool::{Parameters, bigint};
+use crate::rooms::unix_ms;
 use crate::store::Postgres;
 
-const ADD_ROOM: &str =
-    "INSERT INTO dunlin.rooms (service, key, token, number, value) VALUES ($1, $2, $3, 0, $4)
-    ON CONFLICT DO NOTHING RETURNING true";
+const ADD_ROOM: &str = "WITH room AS (
+    INSERT INTO dunlin.rooms (service, key, token, number, value) VALUES ($1, $2, $3, 0, $4)
+    ON CONFLICT DO NOTHING RETURNING true
+), wake_time AS (
+    INSERT INTO dunlin.wake_times (service, key, due_ms) SELECT $1, $2, $5 FROM room WHERE $5 IS NOT NULL
+    ON CONFLICT (service, key) DO UPDATE SET due_ms = excluded.due_ms
+) SELECT true FROM room";
 
 /// `$9` has the time of the position before the items, and then theirs. A channel that has never had an item is replaced.
 const ADD_CHANNEL: &str = "WITH channel AS (
@@ -115,12 +120,14 @@ impl Postgres {
         if let Some(namespace) = service.strip_prefix(SERVICE_PREFIX) {
             return self.copy_channel(&format!("{namespace}:{key}"), &value).await;
         }
+        let wake_ms = files.wake_time(service, key).await?.map(unix_ms);
         let (key, token, value) = (key.as_bytes(), token.to_bytes(), &*value);
         let parameters: &Parameters<'_> = &[
             (&service, Type::TEXT),
             (&key, Type::BYTEA),
             (&token.as_slice(), Type::BYTEA),
             (&value, Type::BYTEA),
+            (&wake_ms, Type::INT8),
         ];
         Ok(!self.pool.query(SAVE_TIME, ADD_ROOM, parameters).await?.is_empty())
     }

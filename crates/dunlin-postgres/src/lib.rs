@@ -18,7 +18,7 @@
 //!
 //! - `store.rs`: the value that programs use. `schema.rs` applies `migrations/`, which have the tables and the functions.
 //! - `rooms.rs`, `history.rs`: the two interfaces of a store. `rows.rs`: pages of items. `batches.rs`: items that share a transaction.
-//!   `activity.rs`: when to poll. `copy.rs`: from a directory.
+//!   `saves.rs`: rooms that do. `activity.rs`: when to poll. `copy.rs`: from a directory.
 //! - `registry.rs`: the log of a registry. `neighbors.rs`: other servers on the same database.
 //! - `pool.rs`: connections. `dialer.rs`, `tls.rs`: how they are made. `config.rs`, `url.rs`, `settings.rs`: from what. `limits.rs`, `error.rs`.
 //!
@@ -40,6 +40,7 @@ mod pool;
 mod registry;
 mod rooms;
 mod rows;
+mod saves;
 mod schema;
 mod settings;
 mod store;

@@ -39,6 +39,13 @@ pub(crate) const LOCK_WAITS_MAX: usize = 2;
 /// How long each waits: enough for a queue of short transactions.
 pub(crate) const LOCK_WAIT_MS: i32 = 100;
 
+/// Saves of a batch: as many as a node begins at the same time.
+pub(crate) const SHARED_SAVES_MAX: usize = 64;
+/// Longest value that shares a transaction. A longer one would delay the others, and gain little.
+pub(crate) const SHARED_SAVE_LEN_MAX: usize = 32 << 10;
+/// Time after which a save stops waiting for its batch, whose connection may be dead.
+pub(crate) const SHARED_SAVE_TIME: Duration = Duration::from_millis(500);
+
 /// Changed channels that one poll names.
 pub(crate) const CHANGES_MAX: i64 = 50_000;
 /// Least age at which an item is deleted, so that all nodes have read it.

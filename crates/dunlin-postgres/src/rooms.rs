@@ -1,30 +1,30 @@
-//! [`RoomStore`] on the tables `rooms`, `holds` and `holders`. Each statement checks the ID of a save and makes its change in one step.
+//! [`RoomStore`] on the tables `rooms`, `wake_times`, `holds` and `holders`. Each statement checks the ID
+//! of a save and makes its change in one step.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use dunlin::{Hold, RoomHolder, RoomStore, RoomStoreError, RoomToken, SaveId};
+use dunlin::{Hold, RoomHolder, RoomStore, RoomStoreError, RoomToken, SaveId, TimedSave};
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, Type};
 
 use crate::error::Failure;
-use crate::limits::{CALL_TIME, DELETE_COUNT_MAX, SAVE_TIME, SCAN_TIME};
+use crate::limits::{CALL_TIME, DELETE_COUNT_MAX, SCAN_TIME};
 use crate::pool::{Parameters, bigint};
+use crate::saves::Save;
 use crate::store::Postgres;
 
 const LOAD: &str = "CALL dunlin.load_room($1, $2, $3, NULL, NULL)";
 
-const SAVE: &str =
-    "INSERT INTO dunlin.rooms AS r (service, key, token, number, value) VALUES ($1, $2, $3, $4, $5)
-    ON CONFLICT (service, key) DO UPDATE SET token = $3, number = $4, value = $5, changed = now()
-    WHERE (r.token, r.number) <= ($3, $4) RETURNING true";
+const CLAIM: &str = "CALL dunlin.claim_due_rooms($1, $2, $3, $4, NULL, NULL)";
 
 const STATE: &str = "SELECT value IS NOT NULL, token FROM dunlin.rooms WHERE service = $1 AND key = $2";
 
 /// An expired room is closed, so its ID still refuses late saves.
 const EXPIRE: &str = "WITH expired AS (
     UPDATE dunlin.rooms SET value = NULL, changed = now() WHERE service = $1 AND key = ANY (ARRAY(
-        SELECT key FROM dunlin.rooms WHERE service = $1 AND changed < $2 AND value IS NOT NULL
+        SELECT key FROM dunlin.rooms r WHERE service = $1 AND changed < $2 AND value IS NOT NULL
+        AND NOT EXISTS (SELECT FROM dunlin.wake_times w WHERE w.service = r.service AND w.key = r.key)
         LIMIT $3 FOR UPDATE SKIP LOCKED
     )) RETURNING true
 ) SELECT count(*) FROM expired";
@@ -72,6 +72,10 @@ const ORIGIN: &str = "SELECT concat_ws('/', extract(epoch FROM pg_postmaster_sta
     (SELECT oid FROM pg_database WHERE datname = current_database()), pg_relation_filenode('dunlin.rooms'))";
 
 impl Postgres {
+    async fn save_room(&self, save: Save) -> Result<(), RoomStoreError> {
+        if self.saves.save(save).await? { Ok(()) } else { Err(RoomStoreError::Superseded) }
+    }
+
     async fn room_state(&self, service: &str, key: &str) -> Result<Option<Row>, Failure> {
         Ok(self
             .pool
@@ -105,16 +109,40 @@ impl RoomStore for Postgres {
         id: SaveId,
         value: Option<Bytes>,
     ) -> Result<(), RoomStoreError> {
-        let (key, token, value) = (key.as_bytes(), id.token.to_bytes(), value.as_deref());
+        self.save_room(Save { service: service.into(), key: key.into(), id, value, wake_ms: None }).await
+    }
+
+    fn can_wake(&self) -> bool {
+        true
+    }
+
+    async fn save_with_wake_time(
+        &self,
+        service: &str,
+        key: &str,
+        save: TimedSave,
+    ) -> Result<(), RoomStoreError> {
+        let (id, value, wake_ms) = (save.id, Some(save.value), Some(unix_ms(save.wake_at)));
+        self.save_room(Save { service: service.into(), key: key.into(), id, value, wake_ms }).await
+    }
+
+    async fn claim_due_rooms(
+        &self,
+        services: &[&str],
+        due: SystemTime,
+        retry_at: SystemTime,
+        count_max: usize,
+    ) -> Result<Vec<(String, String)>, RoomStoreError> {
         let parameters: &Parameters<'_> = &[
-            (&service, Type::TEXT),
-            (&key, Type::BYTEA),
-            (&token.as_slice(), Type::BYTEA),
-            (&bigint(id.number), Type::INT8),
-            (&value, Type::BYTEA),
+            (&services, Type::TEXT_ARRAY),
+            (&unix_ms(due), Type::INT8),
+            (&unix_ms(retry_at), Type::INT8),
+            (&bigint(count_max), Type::INT8),
         ];
-        let rows = self.pool.query(SAVE_TIME, SAVE, parameters).await?;
-        if rows.is_empty() { Err(RoomStoreError::Superseded) } else { Ok(()) }
+        let row = self.pool.query_one(CALL_TIME, CLAIM, parameters).await?;
+        let (services, keys): (Vec<String>, Vec<&[u8]>) = (column(&row, 0)?, column(&row, 1)?);
+        let keys = keys.into_iter().map(|key| String::from_utf8_lossy(key).into_owned());
+        Ok(services.into_iter().zip(keys).collect())
     }
 
     async fn contains(&self, service: &str, key: &str) -> Result<bool, RoomStoreError> {
@@ -200,6 +228,10 @@ impl RoomStore for Postgres {
         ];
         Ok(self.pool.query(CALL_TIME, RENEW, parameters).await.map(drop)?)
     }
+}
+
+pub(crate) fn unix_ms(time: SystemTime) -> i64 {
+    bigint(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
 }
 
 fn column<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, Failure> {

@@ -9,12 +9,13 @@ use crate::error::Failure;
 use crate::limits::{CONNECT_TIME, SCAN_TIME};
 use crate::pool::Pool;
 
-const MIGRATIONS: [(i32, &str); 5] = [
+const MIGRATIONS: [(i32, &str); 6] = [
     (1, include_str!("migrations/1.sql")),
     (2, include_str!("migrations/2.sql")),
     (3, include_str!("migrations/3.sql")),
     (4, include_str!("migrations/4.sql")),
     (5, include_str!("migrations/5.sql")),
+    (6, include_str!("migrations/6.sql")),
 ];
 
 /// An administrator may have created the schema for a role that cannot create one; `IF NOT EXISTS` would fail for that role.

@@ -20,6 +20,7 @@ use crate::limits::{
 };
 use crate::pool::Pool;
 use crate::rooms::FORGET_HOLDERS;
+use crate::saves::Saves;
 use crate::schema;
 
 /// A database as [`RoomStore`](dunlin::RoomStore) and [`HistoryStore`](dunlin_channels::HistoryStore).
@@ -28,6 +29,7 @@ use crate::schema;
 pub struct Postgres {
     pub(crate) pool: Arc<Pool>,
     pub(crate) batches: Batches,
+    pub(crate) saves: Saves,
     /// What the last poll has seen. Each clone has its own, so that several nodes of one process get all changes.
     pub(crate) cursor: Mutex<Cursor>,
     pub(crate) activity: Arc<Activity>,
@@ -68,6 +70,7 @@ impl Postgres {
         runtime.spawn(keep_forgetting(pool.clone()));
         Ok(Self {
             batches: Batches::start(&pool),
+            saves: Saves::start(&pool),
             pool,
             cursor: Mutex::default(),
             activity: Arc::default(),
@@ -163,6 +166,7 @@ impl Clone for Postgres {
         Self {
             pool: self.pool.clone(),
             batches: self.batches.clone(),
+            saves: self.saves.clone(),
             cursor: Mutex::default(),
             activity: self.activity.clone(),
             #[cfg(feature = "registry")]

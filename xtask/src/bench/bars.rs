@@ -155,7 +155,8 @@ mod tests {
     fn each_goal_of_the_game_has_a_figure_in_a_trial_with_bun() {
         let trials = Game::trials(false);
         // Bun has no cluster.
-        let is_of_cluster = |name: &str| name.starts_with("game/arena") || name.starts_with("game/restart");
+        let rows = ["game/arena", "game/restart", "game/crash", "game/saved"];
+        let is_of_cluster = |name: &str| rows.iter().any(|row| name.starts_with(row));
         assert!(trials.iter().all(|trial| trial.sides.contains(&Side::Bun) || is_of_cluster(&trial.name)));
         for bar in Game::BARS {
             let mut figures = trials.iter().flat_map(|trial| &trial.figures);

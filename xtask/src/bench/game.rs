@@ -15,9 +15,9 @@ use super::bars::{Bar, Bound, bar};
 use super::channels::KEY;
 use super::programs::{Programs, run_load};
 use super::results::Reading;
-use super::sides::Side::{self, Centrifugo, Colyseus, SocketIo, Unconnected};
+use super::sides::Side::{self, Centrifugo, Colyseus, Plain, SocketIo, Unconnected};
 use super::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
-use super::{Area, haproxy, node_js};
+use super::{Area, haproxy, node_js, postgres};
 
 const COST: Metric = ("server_cpu_us_per_op", "us");
 /// The figures of a row. Ticks have no percentile.
@@ -43,7 +43,7 @@ pub(crate) struct Setting {
 impl Area for Game {
     type Setting = Setting;
     const NAME: &str = "game";
-    const PEERS: &[Side] = &[Side::Bun, Centrifugo, SocketIo, Colyseus, Unconnected];
+    const PEERS: &[Side] = &[Side::Bun, Centrifugo, SocketIo, Colyseus, Unconnected, Plain];
     const BINARIES: &[&str] = &["edge"];
     const BARS: &[Bar] = &[
         bar(("game/request/", ""), COST.0, Bound::Ratio(Side::Bun, 0.95)),
@@ -57,6 +57,8 @@ impl Area for Game {
         bar(("game/arena/3-nodes", ""), COST.0, Bound::Ratio(Colyseus, 1.0)),
         bar(("game/arena/3-nodes", ""), COST.0, Bound::Ratio(Unconnected, 1.3)),
         bar(("game/restart/", ""), PAUSE_P99.0, Bound::Ours(150.0)),
+        bar(("game/crash/", ""), PAUSE_P99.0, Bound::Ours(2_000.0)),
+        bar(("game/saved/", ""), COST.0, Bound::Ratio(Plain, 1.05)),
         bar(("game/", ""), LOST.0, Bound::Ours(0.0)),
     ];
 
@@ -111,8 +113,12 @@ impl Area for Game {
     fn drop_impossible(programs: &mut Programs, trials: &mut Vec<Trial<Setting>>) {
         let has_players = |trial: &Trial<Setting>| trial.setting.arena.is_some();
         programs.require("all trials with the real clients", trials, has_players, node_js::install);
-        let has_restart = |trial: &Trial<Setting>| trial.setting.arena == Some(Layout::Restart);
-        programs.require("the rolling restart", trials, has_restart, |_| haproxy::install());
+        let has_balancer =
+            |trial: &Trial<Setting>| matches!(trial.setting.arena, Some(Layout::Restart | Layout::Crash));
+        programs.require("the rolling restart and the crash", trials, has_balancer, |_| haproxy::install());
+        let has_database =
+            |trial: &Trial<Setting>| matches!(trial.setting.arena, Some(Layout::Saved | Layout::Crash));
+        programs.require("all trials with PostgreSQL", trials, has_database, |_| postgres::check_installed());
     }
 
     fn measure_once(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
+use super::postgres::Postgres;
 use super::programs::{Programs, Server};
 use crate::lab::free_addrs;
 
@@ -69,6 +70,21 @@ pub(super) fn start_cluster(programs: &Programs, mut lists: Vec<Vec<String>>) ->
     }
     for settings in &mut lists {
         settings.extend_from_slice(&voters);
+    }
+    start(programs, lists)
+}
+
+/// The same as one cluster whose registry and store are in this database.
+pub(super) fn start_on_postgres(
+    programs: &Programs,
+    mut lists: Vec<Vec<String>>,
+    database: &Postgres,
+) -> Result<Vec<Node>> {
+    for settings in &mut lists {
+        let [addr] = free_addrs()?;
+        settings.push(format!("cluster.listen={addr}"));
+        settings.push("cluster.registry=postgres".to_owned());
+        settings.push(format!("store.postgres_url={}", database.url()));
     }
     start(programs, lists)
 }

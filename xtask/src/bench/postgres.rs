@@ -41,6 +41,14 @@ impl Postgres {
         format!("postgres://postgres@127.0.0.1:{}/postgres?sslmode=disable", self.instance.port())
     }
 
+    /// The ID of the server's main process, which is the parent of all others.
+    pub(super) fn pid(&self) -> Result<u32> {
+        let path = self.instance.dir().join("data/postmaster.pid");
+        let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let pid = text.lines().next().and_then(|line| line.parse().ok());
+        pid.with_context(|| format!("{} has no process ID", path.display()))
+    }
+
     /// Transactions per second of `pgbench`, whose clients each run a prepared statement again and again.
     pub(super) fn rate(
         &self,

@@ -60,6 +60,11 @@ impl Server {
         self.process.wait_ready("become ready", START_TIME, check).map(drop)
     }
 
+    /// Sends SIGKILL.
+    pub(crate) fn kill(&self) -> Result<()> {
+        self.process.signal(Signal::KILL)
+    }
+
     /// Sends SIGTERM, and waits for a clean exit.
     pub(crate) fn stop(&mut self) -> Result<()> {
         self.process.signal(Signal::TERM)?;

@@ -17,7 +17,8 @@ pub(crate) enum Side {
     Nginx,
     /// `edge`: the same server without calls that hang.
     Calm,
-    /// `edge`: the same server with clients that do not use resume or TLS, or with a serial service instead of a room.
+    /// `edge`: the same server with clients that do not use resume or TLS, or with a serial service
+    /// instead of a room; `game`: the same cluster with rooms that are not saved.
     Plain,
     /// `game`: as many nodes without a cluster; players connect to the node of their room.
     Unconnected,

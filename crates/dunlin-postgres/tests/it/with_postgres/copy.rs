@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use dunlin::{App, ClientConfig, FileStore, RoomStore as _, RoomToken};
+use dunlin::{App, ClientConfig, FileStore, RoomStore as _, RoomToken, SaveId, TimedSave};
 use dunlin_channels::{HistoryStore as _, WithChannels as _};
 
 use super::server::{Server, Way};
@@ -60,4 +60,17 @@ async fn clients_recover_after_a_copy_which_can_be_repeated_and_replaces_nothing
         assert_eq!(recovery(&subscribe(&client, "pond", Some(positions[index])).await.unwrap()), expected);
     }
     assert_eq!(files_of(dir.path()), before);
+}
+
+#[tokio::test]
+#[ignore = "slow: runs in CI"]
+async fn a_copied_room_keeps_its_wake_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let (files, token) = (FileStore::open(dir.path()).unwrap(), RoomToken::new(1, 1));
+    let save = TimedSave { id: SaveId { token, number: 1 }, value: "1".into(), wake_at: UNIX_EPOCH + HOUR };
+    files.save_with_wake_time("Table", "pond", save).await.unwrap();
+    files.save("Table", "lake", token, "1".into()).await.unwrap();
+    let server = Server::new(Way::Direct);
+    server.store().await.copy_from(&files).await.unwrap();
+    assert_eq!(server.sql("SELECT encode(key, 'escape'), due_ms FROM dunlin.wake_times"), "pond|3600000");
 }

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use dunlin::{RoomHolder, RoomStore as _, RoomToken};
 use dunlin_channels::{Erase, HistoryStore as _};
@@ -15,16 +16,17 @@ use super::server::{Server, Way};
 use super::support::{await_rows, eventually, line};
 
 /// The statement at which a node freezes, and a query that is true once that statement has committed.
-const STEPS: [(&str, &str); 11] = [
+const STEPS: [(&str, &str); 12] = [
     ("DO $dunlin$", "to_regclass('dunlin.queue') IS NOT NULL"),
     ("dunlin.poll(", "count(*) = 1 FROM dunlin.items"),
     ("dunlin.append(", "count(*) = 2 FROM dunlin.items"),
     ("dunlin.run_erasure(", "count(*) = 3 FROM dunlin.items"),
     ("dunlin.take_orders(", "due > '-infinity' FROM dunlin.orders"),
     ("dunlin.end_order(", "count(*) = 0 FROM dunlin.orders"),
-    ("INSERT INTO dunlin.rooms", "count(*) = 1 FROM dunlin.rooms"),
+    ("dunlin.save_rooms(", "count(*) = 1 FROM dunlin.rooms"),
     ("dunlin.load_room(", "number = 0 FROM dunlin.rooms"),
     ("INSERT INTO dunlin.holds", "count(*) = 1 FROM dunlin.holds"),
+    ("dunlin.claim_due_rooms(", "due_ms > 0 FROM dunlin.wake_times"),
     ("dunlin.registry_exchange(", "count(*) = 1 FROM dunlin.registry_log"),
     ("dunlin.registry_poll(", "count(*) = 2 FROM dunlin.registry_log"),
 ];
@@ -108,6 +110,7 @@ async fn call(store: &Postgres, step: usize) -> bool {
         6 => store.save("Table", "pond", token, "1".into()).await.is_ok(),
         7 => store.load("Table", "pond", RoomToken::new(2, 1)).await.is_ok(),
         8 => store.hold_room("Table", "pond", token, &holder).await.is_ok(),
+        9 => store.claim_due_rooms(&["Table"], UNIX_EPOCH, SystemTime::now(), 9).await.is_ok(),
         _ => store.registry("dunlin").put("key", "", 0).await.is_ok(),
     }
 }
@@ -120,6 +123,7 @@ async fn freeze_at_each_statement(way: Way) {
             1 => "SELECT dunlin.enqueue('chat:pond', 'onLine', '1'), dunlin.remove('chat:pond', 'ann')",
             // More than the sockets' buffers hold.
             7 => "UPDATE dunlin.rooms SET number = 1, value = convert_to(repeat('x', 16 << 20), 'UTF8')",
+            9 => "INSERT INTO dunlin.wake_times VALUES ('Table', 'pond', 0)",
             _ => "",
         });
         let (proxy, address) = Proxy::start(server.host(), statement);

@@ -2,12 +2,20 @@
 //!
 //! Invariants: saves of a room do not overlap; they begin at most once in an interval, or when the room is idle; while the store works, each change is
 //! saved at most one interval later; a failed save is repeated after a pause.
+//!
+//! Rooms of one [group](SaveGroups) count their intervals from the same time, so their saves fall due
+//! together and a database can commit them in one transaction.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::room::limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
+use crate::service::following;
+
+/// Rooms that are saved together: enough to share the cost of a transaction, and few enough that serializing
+/// them delays no tick for long.
+const GROUP_LEN: usize = 16;
 
 /// Result of a save.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,10 +27,28 @@ pub(in crate::room) enum Saved {
     Refused,
 }
 
+/// Puts the rooms of a node into groups, in the order in which they begin.
+#[derive(Debug, Default)]
+pub(in crate::room) struct SaveGroups {
+    /// When the newest group began, and how many rooms have joined it.
+    newest: Option<(Instant, usize)>,
+}
+
+impl SaveGroups {
+    /// Adds a room. Returns the time from which its group counts intervals.
+    pub(in crate::room) fn join(&mut self, now: Instant) -> Instant {
+        let (origin, len) = self.newest.filter(|(_, len)| *len < GROUP_LEN).unwrap_or((now, 0));
+        self.newest = Some((origin, len + 1));
+        origin
+    }
+}
+
 /// See the module.
 #[derive(Debug)]
 pub(in crate::room) struct Saves {
     interval: Duration,
+    /// When the intervals of its group began. `None`: each interval begins with a save.
+    origin: Option<Instant>,
     /// Whether the store has the current value.
     is_stored: bool,
     /// Whether there are changes since the last save began.
@@ -41,6 +67,7 @@ impl Saves {
     pub(in crate::room) fn new(interval: Duration, is_stored: bool, now: Instant) -> Self {
         Self {
             interval,
+            origin: None,
             is_stored,
             has_changes: false,
             is_saving: false,
@@ -54,6 +81,16 @@ impl Saves {
     pub(in crate::room) fn resume(interval: Duration, wait: Option<Duration>, now: Instant) -> Self {
         let next = now + wait.map_or(interval, |wait| wait.min(interval));
         Self { has_changes: true, next, ..Self::new(interval, false, now) }
+    }
+
+    /// Counts intervals from `origin`. That never delays a save.
+    pub(in crate::room) fn align(&mut self, origin: Instant, now: Instant) {
+        self.origin = Some(origin);
+        self.next = self.next.min(self.end_of_interval(now));
+    }
+
+    fn end_of_interval(&self, now: Instant) -> Instant {
+        following(self.origin.unwrap_or(now), self.interval, now)
     }
 
     /// Time until the next save may begin.
@@ -83,12 +120,12 @@ impl Saves {
     /// A save begins.
     pub(in crate::room) fn begin(&mut self, now: Instant) {
         debug_assert!(!self.is_saving, "two saves of a room at the same time");
-        (self.has_changes, self.is_saving, self.next) = (false, true, now + self.interval);
+        (self.has_changes, self.is_saving, self.next) = (false, true, self.end_of_interval(now));
     }
 
     /// The value cannot be written. The next change is the next reason to try.
     pub(in crate::room) fn skip(&mut self, now: Instant) {
-        (self.has_changes, self.next) = (false, now + self.interval);
+        (self.has_changes, self.next) = (false, self.end_of_interval(now));
     }
 
     /// A save has ended.
@@ -123,6 +160,8 @@ impl Saves {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use fastrand::Rng;
 
     use super::*;
@@ -176,6 +215,44 @@ mod tests {
             let mut saves = Saves::new(INTERVAL, is_stored, start);
             saves.handle_loss(start);
             assert_eq!((saves.due(false, start), saves.is_stored()), (due, false));
+        }
+    }
+
+    #[test]
+    fn rooms_that_begin_at_any_time_are_saved_in_groups_and_never_later_than_alone() {
+        let (start, mut groups) = (Instant::now(), SaveGroups::default());
+        let mut rooms_by_phase = BTreeMap::new();
+        for room in 0..10 * GROUP_LEN {
+            let now = start + Duration::from_millis(room as u64 * 7_919);
+            let mut saves = Saves::new(INTERVAL, false, now);
+            saves.align(groups.join(now), now);
+            saves.handle_change();
+            let due = saves.due(false, now).unwrap();
+            assert!(now < due && due <= now + INTERVAL, "room {room}");
+            *rooms_by_phase.entry((due - start).as_millis() % INTERVAL.as_millis()).or_insert(0) += 1;
+        }
+        assert_eq!(rooms_by_phase.into_values().collect::<Vec<usize>>(), [GROUP_LEN; 10]);
+    }
+
+    #[test]
+    fn a_room_returns_to_its_group_after_late_urgent_and_failed_saves() {
+        let start = Instant::now();
+        for seed in 0..200 {
+            let mut rng = Rng::with_seed(seed);
+            let (mut now, mut saves) = (start, Saves::new(INTERVAL, false, start));
+            saves.align(start, now);
+            saves.handle_change();
+            for _ in 0..100 {
+                now = saves.due(rng.u8(..5) == 0, now).unwrap() + Duration::from_millis(rng.u64(..3_000));
+                let result = if rng.u8(..5) == 0 { Saved::Failed } else { Saved::Ok };
+                saves.begin(now);
+                saves.handle_result(result, now);
+                saves.handle_change();
+                let due = saves.due(false, now).unwrap();
+                assert!(now < due && due <= now + INTERVAL, "seed {seed}");
+                let is_aligned = (due - start).as_millis().is_multiple_of(INTERVAL.as_millis());
+                assert!(is_aligned || result == Saved::Failed, "seed {seed}");
+            }
         }
     }
 
