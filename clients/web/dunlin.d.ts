@@ -154,7 +154,10 @@ export interface ListenOptions {
 export interface StayOptions<Answer = any> {
   /** For a call that must not be repeated, such as one that creates a room: gets each answer, and returns the route and the body for the repetitions. */
   again?: (answer: Answer) => [route: string, body?: unknown];
-  /** Called when the server ends the repetition: the room was `closed`, or the session was `removed`, or `replaced` by a later one of its user. */
+  /**
+   * Called when the server ends the repetition: the room was `closed`, or the session was `removed`, or
+   * `replaced` by a later one of its user. A call that finds its room finished ends with `closed`.
+   */
   ended?: (reason: "closed" | "removed" | "replaced" | (string & {})) => void;
   /** Called when the call is due, and so before each attempt. Until the next answer the session may not be a member. */
   entering?: () => void;

@@ -3,7 +3,7 @@ import type { Api, Client, DunlinError, EnteringRoute, Extras, RoomState, TypeOp
 
 /** Why a handle has ended. */
 export type EndReason =
-  /** The room was closed. */
+  /** The room was closed, or the entering call found it finished. */
   | "closed"
   /** The client is closed permanently; `error` is its reason. */
   | "disconnected"
@@ -26,6 +26,11 @@ export interface SyncStatus {
   readonly reason: EndReason | null;
   /** The error that ended the handle, or one that keeps it from becoming live while it tries again. */
   readonly error: DunlinError | null;
+  /**
+   * How much of the room's time a crash has undone. Present only on the `live` status that follows the crash
+   * of a room with `rejoin`.
+   */
+  readonly undoneMs?: number;
 }
 
 export interface SyncOptions<Answer = any> {
@@ -73,7 +78,10 @@ export type CallbacksFor<C> = unknown extends C
     : EachCallbacks<Required<C>[keyof C], string>;
 
 interface SyncedExtras {
-  /** An estimate of the room's clock at this moment, for a countdown. It is late by the time that a push takes to arrive. */
+  /**
+   * An estimate of the room's clock at this moment, for a countdown. It is late by the time that a push takes
+   * to arrive, and includes a device's sleep.
+   */
   now(): number | undefined;
 }
 
@@ -127,8 +135,11 @@ export function sync<T = any, A extends Api = any, R extends EnteringRoute<A> = 
 
 /** What a module reports about its membership. */
 export interface EntranceHooks {
-  /** The entering call is due. */
-  entering(): void;
+  /**
+   * The entering call is due. With `reportsLoss`, the handle stays live unless a push or a new connection
+   * shows that it may have left its room.
+   */
+  entering(reportsLoss?: boolean): void;
   entered(body: unknown, answer: unknown): void;
   failed(error: DunlinError, isRetried: boolean): void;
   /** A push about the end of a membership, which ends the handle if it names the handle's room. */

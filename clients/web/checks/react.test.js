@@ -130,7 +130,7 @@ for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMo
       assert.deepEqual(await push(room.patch({ ...PARTS, units: { a: { x: 5 }, b: { x: 7 } } })), ["Names"]);
       assert.deepEqual(await push(room.patch({ ...room.parts, board: { round: 2 } })), ["Round"]);
       assert.deepEqual(await push(room.snapshot()), []);
-      assert.deepEqual(await deliver(() => socket.push("$session.gap", {})), ["Status"]);
+      assert.deepEqual(await deliver(() => socket.push("$room.lost", { service: "Table", room: "pond" })), ["Status"]);
       assert.equal(container.textContent, "returning 2 a,b 5");
       await serve();
       assert.deepEqual(await push(room.snapshot()), ["Status"]);

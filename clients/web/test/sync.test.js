@@ -233,13 +233,37 @@ test("a resumed session continues its patches, and a gap or a new session needs 
   assert.deepEqual(await comeBack("resumed"), []);
   await push(room.patch({ n: 2 }));
   assert.deepEqual([table.value, states.splice(0)], [{ n: 2 }, ["joining", "live", "returning", "live"]]);
-  for (const cause of [() => comeBack("gap"), () => comeBack("new"), () => push({}, "$session.gap")]) {
+  for (const cause of [() => comeBack("gap"), () => comeBack("new"), () => push(POND, "$room.lost")]) {
     await cause();
     assert.deepEqual(states.splice(0), ["returning"]);
     await enter({ n: table.value.n + 1 });
     assert.deepEqual(states.splice(0), ["live"]);
   }
   assert.deepEqual(table.value, { n: 5 });
+});
+
+test("a gap between nodes changes no status, and a crash adds `undoneMs` only to the next live one", async () => {
+  const { table, states } = await live();
+  await push({ ...POND, id: "a", time: 0 }, "$room.opened");
+  await push({}, "$session.gap");
+  await enter({ n: 2 });
+  assert.deepEqual([states, table.status], [["joining", "live"], { state: "live", reason: null, error: null }]);
+  await push(POND, "$room.lost");
+  await push({ ...POND, id: "b", time: 30 }, "$room.opened");
+  assert.deepEqual(table.status, { state: "returning", reason: null, error: null });
+  room = new FakeRoom({ stream: 2 });
+  await enter({ n: 1 });
+  assert.deepEqual([table.status, errors], [{ state: "live", reason: null, error: null, undoneMs: 70 }, []]);
+});
+
+test("a finished room is no error, and the handle has its value when it reports the end", async () => {
+  const table = sync(client, "Table.join", "pond");
+  const seen = [];
+  table.watchStatus(({ state }) => seen.push([state, table.value]));
+  await push(room.snapshot({ n: 9 }));
+  await answer("Table.join", { code: 404, details: { reason: "no_room", finished: true, room: "pond" } }, IS_ERROR);
+  assert.deepEqual(seen, [["joining", undefined], ["ended", { n: 9 }]]);
+  assert.deepEqual([table.status, errors, acks], [{ state: "ended", reason: "closed", error: null }, [], []]);
 });
 
 test("a moved room may have other parts, and a lost one another stream and clock", async () => {

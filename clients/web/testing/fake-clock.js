@@ -5,6 +5,8 @@
 export class FakeClock {
   /** Milliseconds since the start. */
   now = 0;
+  /** How far the time of day is ahead of that, as after a device's sleep. */
+  slept = 0;
   /** In the order in which they were set. @type {Set<Timer>} */
   #timers = new Set();
 
@@ -20,6 +22,7 @@ export class FakeClock {
       replace(globalThis, "clearTimeout", clear),
       replace(globalThis, "clearInterval", clear),
       replace(performance, "now", () => this.now),
+      replace(Date, "now", () => this.now + this.slept),
       replace(Math, "random", seeded(seed)),
     ];
     return () => restores.forEach((restore) => restore());

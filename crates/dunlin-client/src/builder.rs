@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use dunlin_net::masked_url;
 use dunlin_wire::api::put_version;
@@ -32,6 +32,7 @@ use crate::push::{PushQueue, Pushes};
 use crate::reconnect::Reconnect;
 use crate::renewal::Renewal;
 use crate::session::Identity;
+use crate::sync::TimeOfDay;
 use crate::tls::TlsSettings;
 use crate::url::Address;
 
@@ -117,6 +118,13 @@ impl ClientBuilder {
     /// The server counts its clients by it, and [`Client::outdated`] reports a server that does not serve it.
     pub fn api(mut self, version: &str) -> Self {
         self.api_version = Some(version.to_owned());
+        self
+    }
+
+    /// The time of day, by which [`Synced::now`](crate::Synced::now) notices that the device has slept. The
+    /// default is the system's, and none on tokio's paused time.
+    pub fn time_of_day(self, read: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
+        self.shared.mirrors.set_time_of_day(TimeOfDay::new(read));
         self
     }
 

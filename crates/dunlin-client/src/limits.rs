@@ -52,6 +52,13 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const STAY_PAUSES: Reconnect =
     Reconnect::full_jitter(Duration::from_millis(500), Duration::from_secs(10));
 
+/// While a cluster replaces a room's node, the pauses of `stay` are short for this long, so that a match
+/// continues as soon as it can.
+pub(crate) const FAILOVER_TIME: Duration = Duration::from_secs(4);
+
+/// Longest pause in that time.
+pub(crate) const FAILOVER_PAUSE_MAX: Duration = Duration::from_millis(400);
+
 /// Temporary errors of `stay` are reported when they last this long, which is more than a cluster needs to replace a node.
 pub(crate) const STAY_REPORT_AFTER: Duration = Duration::from_secs(10);
 
@@ -63,6 +70,15 @@ pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
 /// Minimum time between two entries that refusals of `$sync` cause, so that a wrong route does not cause a stream of calls.
 pub(crate) const SYNC_ENTER_PAUSE: Duration = Duration::from_secs(10);
+
+/// First wait for a snapshot that has to confirm a live value. It doubles with each retry of `$sync`.
+pub(crate) const CONFIRM_WAIT_MIN: Duration = Duration::from_secs(3);
+
+/// Longest such wait.
+pub(crate) const CONFIRM_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// A device has slept if its time of day has gained this much on its monotonic clock.
+pub(crate) const SLEEP_MIN: Duration = Duration::from_millis(500);
 
 /// A login is renewed at most this long before it expires.
 pub(crate) const RENEW_AHEAD: Duration = Duration::from_secs(120);

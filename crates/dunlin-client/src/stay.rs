@@ -22,7 +22,7 @@ pub(crate) use self::places::{Place, Places};
 use crate::channel::Inbox;
 use crate::client::{Client, WeakClient, decode_answer};
 use crate::error::{RequestError, ServerError};
-use crate::limits::{STAY_PAUSES, STAY_REPORT_AFTER};
+use crate::limits::{FAILOVER_PAUSE_MAX, FAILOVER_TIME, STAY_PAUSES, STAY_REPORT_AFTER};
 use crate::refusal::is_temporary;
 use crate::state::{State, StateWatch};
 
@@ -197,13 +197,15 @@ impl Visit {
                 Err(error) if is_repeated(&error, self.place.was_entered()) => {
                     let failures = failures.get_or_insert_with(Failures::new);
                     tracing::debug!(%route, error = ?error, "failed to enter, will retry");
-                    if failures.takes_report(&error) {
+                    let is_reported = failures.takes_report(&error);
+                    let pause = failures.pause_after(&error);
+                    if is_reported {
                         report(&route, Err(error));
                     }
                     tokio::select! {
                         biased;
                         () = self.place.due() => {}
-                        () = sleep(failures.next_pause()) => {}
+                        () = sleep(pause) => {}
                     }
                 }
                 outcome => {
@@ -274,6 +276,16 @@ impl Failures {
         is_due && !std::mem::replace(&mut self.is_reported, true)
     }
 
+    fn pause_after(&mut self, error: &RequestError) -> Duration {
+        let is_failover = error
+            .server()
+            .is_some_and(|error| error.code == 503 && matches!(reason_of(error), Some("lost" | "no_host")));
+        if is_failover && self.since.elapsed() < FAILOVER_TIME {
+            return FAILOVER_PAUSE_MAX.mul_f64(fastrand::f64());
+        }
+        self.next_pause()
+    }
+
     fn next_pause(&mut self) -> Duration {
         let pause = STAY_PAUSES.delay(self.count, fastrand::f64()).unwrap_or_default();
         self.count = self.count.saturating_add(1);
@@ -300,11 +312,21 @@ pub(crate) fn is_repeated(error: &RequestError, was_entered: bool) -> bool {
 /// Whether a call that has succeeded before may only be too early: the previous session still has the seat, the new one has not logged in or entered its
 /// room yet, or the only node with the route restarts.
 pub(crate) fn is_too_early(error: &ServerError) -> bool {
-    let reason = error.details.as_ref().and_then(|details| details.get("reason")?.as_str());
+    let reason = reason_of(error);
     match error.code {
         401 => true,
         404 => reason != Some("no_room"),
         409 => matches!(reason, Some("full" | "not_in_room")),
         _ => false,
     }
+}
+
+/// The details of an error which says that the room of the call has finished.
+pub(crate) fn finished_details(error: &ServerError) -> Option<&Value> {
+    let is_absent = error.code == 404 && reason_of(error) == Some("no_room");
+    error.details.as_ref().filter(|details| is_absent && details.get("finished") == Some(&Value::Bool(true)))
+}
+
+fn reason_of(error: &ServerError) -> Option<&str> {
+    error.details.as_ref()?.get("reason")?.as_str()
 }

@@ -3,6 +3,7 @@
 //! This file has the handle. A `stay` keeps the client in the room. The task of the connection applies patches to a `sync/mirror.rs`, so none waits in a
 //! queue, and the task in `sync/follower.rs` sends `$sync` and `$ack`, whether or not the program reads the value.
 
+mod clock;
 mod follower;
 mod mirror;
 mod tie;
@@ -21,6 +22,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+pub(crate) use self::clock::TimeOfDay;
 use self::follower::Follower;
 pub(crate) use self::mirror::Mirrors;
 use self::mirror::{Mirror, MirrorState};
@@ -254,10 +256,17 @@ impl<T> Synced<T> {
     }
 
     /// An estimate of the room's clock at this moment, for a countdown; `None` before the first snapshot. It is
-    /// late by the time that a push takes to arrive.
+    /// late by the time that a push takes to arrive, and includes a device's sleep.
     #[must_use]
     pub fn now(&self) -> Option<Duration> {
         self.mirror.room_time()
+    }
+
+    /// How much of the room's time a crash has undone, for a room with `rejoin`. It is returned once, when
+    /// the handle is [live](Self::is_live) again.
+    #[must_use]
+    pub fn take_undone(&self) -> Option<Duration> {
+        if self.is_live() { self.mirror.take_undone() } else { None }
     }
 
     /// Ties the membership to this handle: the session leaves the room when the client's last handle for the

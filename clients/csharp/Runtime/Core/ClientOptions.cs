@@ -74,7 +74,13 @@ namespace Dunlin
         public Func<Uri, ISocket>? OpenSocket { get; set; }
 
         /// <summary>A monotonic clock in milliseconds.</summary>
-        public Func<double> Clock { get; set; } = () => Stopwatch.GetTimestamp() * (1000.0 / Stopwatch.Frequency);
+        public Func<double> Clock { get; set; } = SystemClock;
+
+        /// <summary>
+        /// The time of day in milliseconds, by which <see cref="Synced.Now"/> notices that the device has
+        /// slept. The default is the system's, unless <see cref="Clock"/> is set.
+        /// </summary>
+        public Func<double>? TimeOfDay { get; set; }
 
         /// <summary>Random numbers from 0 to 1 for delays, in place of the client's own.</summary>
         public Func<double>? Random { get; set; }
@@ -83,8 +89,11 @@ namespace Dunlin
         {
             var copy = (ClientOptions)MemberwiseClone();
             copy.Reconnect |= Resume;
+            if (Clock == new Func<double>(SystemClock)) copy.TimeOfDay ??= () => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
             copy.SendLimit = Math.Min(SendLimit, Packet.BodyLengthMax);
             return copy;
         }
+
+        private static double SystemClock() => Stopwatch.GetTimestamp() * (1000.0 / Stopwatch.Frequency);
     }
 }

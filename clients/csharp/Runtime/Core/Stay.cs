@@ -19,7 +19,10 @@ namespace Dunlin
         /// <summary>Runs when the request is due, and so before each attempt. Until the next answer the session may not be a member.</summary>
         public Action? Entering { get; set; }
 
-        /// <summary>Runs when the server ends the stay, with the reason <c>closed</c>, <c>removed</c> or <c>replaced</c>.</summary>
+        /// <summary>
+        /// Runs when the server ends the stay, with the reason <c>closed</c>, <c>removed</c> or
+        /// <c>replaced</c>. A finished room is <c>closed</c>.
+        /// </summary>
         public Action<string>? Ended { get; set; }
 
         /// <summary>Gets permanent errors, and temporary ones that last. The second argument is whether the request is retried.</summary>
@@ -31,12 +34,19 @@ namespace Dunlin
         /// <summary>Whether only <see cref="Failed"/> gets the errors, and not <see cref="DunlinClient.Error"/>.</summary>
         public bool IsSilent { get; set; }
 
+        /// <summary>
+        /// Runs before <see cref="Ended"/> if the request finds its room finished, and gets the room's key if
+        /// the server names it.
+        /// </summary>
+        internal Action<string?>? Finished { get; set; }
+
         internal StayOptions<JsonValue> Reading(Func<JsonValue, TAnswer> read) => new()
         {
             Again = Again is { } again ? answer => again(read(answer)) : null,
             Entering = Entering,
             Ended = Ended,
             Failed = Failed,
+            Finished = Finished,
             IgnoresRooms = IgnoresRooms,
             IsSilent = IsSilent,
         };
@@ -48,6 +58,12 @@ namespace Dunlin
         /// <summary>Pauses after temporary errors. In a cluster it takes some seconds until a room of a lost node can be opened again.</summary>
         private const double PauseMinMs = 500;
         private const double PauseMaxMs = 10_000;
+        /// <summary>
+        /// While a cluster replaces a room's node, the pauses are short for this long, so that a match
+        /// continues as soon as it can.
+        /// </summary>
+        private const double FailoverMs = 4_000;
+        private const double FailoverPauseMaxMs = 400;
         /// <summary>Temporary errors are reported when they last this long, which is more than a cluster needs to replace a node.</summary>
         private const double ReportAfterMs = 10_000;
         /// <summary>Length of the key of a created room: 128 random bits in hexadecimal.</summary>
@@ -61,7 +77,7 @@ namespace Dunlin
         /// <summary>The last answer; <c>null</c> before the first.</summary>
         private JsonValue? _answer;
         /// <summary>The current series of temporary errors.</summary>
-        private (int Count, double Since, bool IsReported) _failures;
+        private (int Count, double? Since, bool IsReported) _failures;
         private bool _isCalling;
         private bool _isEnded;
 
@@ -130,7 +146,11 @@ namespace Dunlin
         private void HandleLeft(string reason)
         {
             // Before the first answer, the event is about an earlier visit.
-            if (_answer == null || _isEnded) return;
+            if (_answer != null && !_isEnded) End(reason);
+        }
+
+        private void End(string reason)
+        {
             Dispose();
             _client.Scheduler.Call(_options.Ended, reason);
         }
@@ -162,6 +182,12 @@ namespace Dunlin
 
         private void HandleError(DunlinException error)
         {
+            if ((error.Code, error.Reason) is (404, ErrorReasons.NoRoom) && error.Details["finished"].DeepEquals(true))
+            {
+                _client.Scheduler.Call(_options.Finished, error.Details["room"].Text);
+                End(EndReasons.Closed);
+                return;
+            }
             if (error.Kind == ErrorKind.Dropped || _client.State != ClientState.Connected)
             {
                 // The state of the client reports this.
@@ -178,9 +204,10 @@ namespace Dunlin
                 return;
             }
             double now = _client.Scheduler.Now;
-            if (_failures.Count == 0) _failures.Since = now;
-            _pause.Set(_client.Scheduler.Backoff(_failures.Count++, PauseMinMs, PauseMaxMs));
-            if (_failures.IsReported || (error.Code != 429 && now - _failures.Since < ReportAfterMs)) return;
+            double lasted = now - (_failures.Since ??= now);
+            bool isFailover = (error.Code, error.Reason) is (503, ErrorReasons.Lost or ErrorReasons.NoHost) && lasted < FailoverMs;
+            _pause.Set(isFailover ? _client.Scheduler.RandomUpTo(FailoverPauseMaxMs) : _client.Scheduler.Backoff(_failures.Count++, PauseMinMs, PauseMaxMs));
+            if (_failures.IsReported || (error.Code != 429 && lasted < ReportAfterMs)) return;
             _failures.IsReported = true;
             Report(error, true);
         }

@@ -90,7 +90,7 @@ export class Application {
       case "history":
         return reportPage(handle.history({ after: step.after, limit: 10 }), report);
       case "inspect":
-        return report({ event: "status", live: handle.status.state === "live", position: handle.position, now: handle.now?.() });
+        return report({ event: "status", live: handle.status.state === "live", position: handle.position, now: handle.now?.(), undone: handle.status.undoneMs });
       case "release":
         return handle.close();
       default:

@@ -84,6 +84,8 @@ class Player {
     } else if (step.wait !== undefined) {
       await this.#advance(this.#clock.now + step.wait, () => this.#observations.length > 0);
       this.#expectNothing(null);
+    } else if (step.sleep) {
+      this.#clock.slept += step.sleep;
     } else if (step.mark) {
       this.#marks.set(step.mark, this.#clock.now);
     } else if (step.heartbeats) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_wire::ClientEvent;
+use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{Connection, SentAway, end_of_input};
@@ -15,6 +16,7 @@ use crate::link::LinkEvent;
 use crate::reconnect::away_delay;
 use crate::session::PendingRequest;
 use crate::state::CloseReason;
+use crate::stay::{StayEnd, finished_details};
 
 impl Connection {
     /// Handles the protocol's events, up to a push that has to wait for a full queue.
@@ -53,6 +55,9 @@ impl Connection {
                     Ok(payload) => Ok(Bytes::from(payload)),
                     Err(body) => Err(RequestError::Server(ServerError::parse(body))),
                 };
+                if let Err(RequestError::Server(error)) = &result {
+                    self.end_if_finished(id, error, shared);
+                }
                 self.reply(id, |_| result);
             }
             ClientEvent::TimedOut { id } => {
@@ -65,6 +70,9 @@ impl Connection {
                 shared.mirrors.handle_push(&payload);
             }
             ClientEvent::Push { route, payload } => {
+                if route == "$room.opened" {
+                    shared.mirrors.handle_opened(&payload);
+                }
                 shared.places.handle_push(&route, &payload);
                 shared.channels.handle_push(&route, &payload);
                 if !shared.channels.takes(&route) {
@@ -87,6 +95,15 @@ impl Connection {
             }
             // The other events belong to the handshake, which is over.
             _ => {}
+        }
+    }
+
+    /// Ends the stay whose entering call has found its room finished, after its mirror has the last state.
+    fn end_if_finished(&self, id: u64, error: &ServerError, shared: &ClientShared) {
+        let place = self.pending.get(&id).and_then(|request| request.place.as_ref());
+        if let Some((place, details)) = place.zip(finished_details(error)) {
+            shared.mirrors.handle_finished(place, details.get("room").and_then(Value::as_str));
+            place.finish(StayEnd::Closed);
         }
     }
 

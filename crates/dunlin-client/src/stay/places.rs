@@ -23,7 +23,7 @@ const CREATED_KEY_LEN: usize = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StayEnd {
-    /// The service has closed the room.
+    /// The service has closed the room, or the call has found it finished.
     Closed,
     /// The service has removed the session from the room.
     Removed,
@@ -80,6 +80,8 @@ struct PlaceState {
     key: Option<String>,
     /// Number of successful calls.
     entries: u64,
+    /// Number of events after which the client may have been outside of the room.
+    absences: u64,
     /// The last successful answer.
     answer: Option<Bytes>,
     /// Whether the current call has succeeded before the end.
@@ -126,7 +128,7 @@ impl Places {
     /// Handles a push of any route.
     pub(crate) fn handle_push(&self, route: &str, payload: &[u8]) {
         if route == "$session.gap" {
-            return self.repeat_all();
+            return self.handle_gap();
         }
         let Some(kind) = route.strip_prefix("$room.") else { return };
         let Ok(event) = serde_json::from_slice::<RoomEvent>(payload) else { return };
@@ -150,8 +152,22 @@ impl Places {
             place.state.send_modify(|state| match end {
                 // Before the first answer, the event is about an earlier visit.
                 Some(_) => state.end = end.filter(|_| state.answer.is_some()),
-                None => state.is_due = true,
+                None => {
+                    state.absences += u64::from(state.has_key(&event.room));
+                    state.is_due = true;
+                }
             });
+        }
+    }
+
+    /// Another node has lost pushes. That alone ends no membership: a lost room has a notice of its own.
+    fn handle_gap(&self) {
+        for place in self.open_places() {
+            if place.inbox.is_some() {
+                place.repeat();
+            } else {
+                place.state.send_modify(|state| state.is_due = true);
+            }
         }
     }
 
@@ -234,7 +250,12 @@ impl Place {
 
     /// The client may have left the room, or may have missed pushes.
     pub(crate) fn repeat(&self) {
-        self.state.send_modify(|state| state.is_due = true);
+        self.state.send_modify(|state| (state.is_due, state.absences) = (true, state.absences + 1));
+    }
+
+    /// Changes whenever the client may have left the room.
+    pub(crate) fn absences(&self) -> u64 {
+        self.state.borrow().absences
     }
 
     /// Ends the repetition, unless it has ended.

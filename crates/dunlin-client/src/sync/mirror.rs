@@ -5,21 +5,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use dunlin_wire::member::ReleaseBody;
-use dunlin_wire::sync::{Call, Head, Outcome, PATCH_ROUTE, PushKind, Replica};
+use dunlin_wire::sync::{Call, Head, Outcome, PATCH_ROUTE, PushKind, Replica, SYNC_METHOD, SyncBody};
+use serde::Deserialize;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::SyncError;
+use super::clock::{RoomClock, TimeOfDay};
 use crate::error::RequestError;
+use crate::limits::{CONFIRM_WAIT_MAX, CONFIRM_WAIT_MIN};
 use crate::session::millis_since;
 use crate::stay::{Place, StayEnd};
 
-/// How much each push may set the estimate of the room's clock back, so that it follows a slower clock.
-const CLOCK_DRIFT: Duration = Duration::from_millis(1);
-
-/// The mirrors of a client, oldest first. `None` until the first `sync`.
+/// The mirrors of a client.
 #[derive(Debug, Default)]
-pub(crate) struct Mirrors(Mutex<Option<Vec<Weak<Mirror>>>>);
+pub(crate) struct Mirrors {
+    /// Oldest first. `None` until the first `sync`.
+    all: Mutex<Option<Vec<Weak<Mirror>>>>,
+    time_of_day: Mutex<TimeOfDay>,
+}
 
 /// The copy of one room, shared by its handle, its follower and the connection.
 #[derive(Debug)]
@@ -41,23 +45,61 @@ pub(super) struct MirrorState {
     pub(super) replica: Replica,
     /// The last reported error, until the client has entered.
     pub(super) error: Option<SyncError>,
-    /// The [entry](Place::entry) for which the replica was started.
+    /// The [entry](Place::entry) that the replica follows. `None` while the client enters: the stream still
+    /// applies then, because the room may end before the call runs.
     entry: Option<u64>,
-    /// When the last push arrived, and the estimate of the room's clock at that time.
-    clock: Option<(Instant, Duration)>,
+    /// The [absences](Place::absences) at the last entry.
+    absences: u64,
+    /// Key of the room, from the last snapshot.
+    key: Option<String>,
+    /// The last snapshot of an unknown room during the entering call, with that room's key. It is this
+    /// mirror's if the call finds that room finished.
+    last_state: Option<(String, Vec<u8>)>,
+    /// When `$sync` is due although the replica is live, and the wait for its snapshot.
+    confirmation: Option<(Instant, Duration)>,
+    opened: Option<Opened>,
+    /// What a crash has undone, until the program takes it.
+    undone: Option<Duration>,
+    clock: RoomClock,
+}
+
+/// Body of the push `$room.opened`.
+#[derive(Debug, Clone, Deserialize)]
+struct Opened {
+    service: String,
+    room: String,
+    id: String,
+    time: u64,
 }
 
 impl Mirrors {
+    /// Sets the source of the time of day for later mirrors.
+    pub(crate) fn set_time_of_day(&self, time_of_day: TimeOfDay) {
+        *self.time_of_day.lock().unwrap_or_else(PoisonError::into_inner) = time_of_day;
+    }
+
     /// Adds the mirror of a place. It is removed when it is dropped.
     pub(super) fn add(&self, place: Arc<Place>, room: Option<&str>) -> Arc<Mirror> {
-        let replica = Replica::new(&place.service(), room);
+        let time_of_day = self.time_of_day.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let state = MirrorState {
+            replica: Replica::new(&place.service(), room),
+            error: None,
+            entry: None,
+            absences: 0,
+            key: None,
+            last_state: None,
+            confirmation: None,
+            opened: None,
+            undone: None,
+            clock: RoomClock::new(time_of_day),
+        };
         let mirror = Arc::new(Mirror {
             place,
             rescheduled: Notify::new(),
             room: room.map(str::to_owned),
             is_tied: AtomicBool::new(false),
             epoch: Instant::now(),
-            state: watch::Sender::new(MirrorState { replica, error: None, entry: None, clock: None }),
+            state: watch::Sender::new(state),
         });
         let mut mirrors = self.lock();
         let mirrors = mirrors.get_or_insert_default();
@@ -82,6 +124,30 @@ impl Mirrors {
         }
     }
 
+    /// Handles the push `$room.opened`.
+    pub(crate) fn handle_opened(&self, payload: &[u8]) {
+        let Ok(opened) = serde_json::from_slice::<Opened>(payload) else { return };
+        for mirror in self.open_mirrors() {
+            if mirror.may_concern(&opened.service, &opened.room) {
+                mirror.update(|state| state.handle_opened(&opened));
+                mirror.rescheduled.notify_one();
+            }
+        }
+    }
+
+    /// The entering call of a place has found its room finished. `key` is that room's, if the error names it.
+    pub(crate) fn handle_finished(&self, place: &Arc<Place>, key: Option<&str>) {
+        for mirror in self.open_mirrors().iter().filter(|mirror| Arc::ptr_eq(&mirror.place, place)) {
+            mirror.state.send_if_modified(|state| match state.last_state.take() {
+                Some((room, push)) if key.is_none_or(|key| key == room.as_str()) => {
+                    state.replica.start();
+                    mirror.apply(state, &push)
+                }
+                _ => false,
+            });
+        }
+    }
+
     /// Restarts a mirror whose entry has changed, and ends the earlier mirrors of the rooms that the session
     /// has left by entering its room.
     pub(super) fn follow_entry(&self, entered: &Arc<Mirror>) {
@@ -89,7 +155,7 @@ impl Mirrors {
         entered.update(|state| {
             let entry = entered.place.entry();
             if state.entry != entry {
-                state.restart(entry);
+                state.restart(entry, entered.place.absences());
                 has_entered = entry.is_some();
             }
         });
@@ -121,7 +187,7 @@ impl Mirrors {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Vec<Weak<Mirror>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -145,35 +211,63 @@ impl Mirror {
 
     /// The estimate of the room's clock.
     pub(super) fn room_time(&self) -> Option<Duration> {
-        self.state.borrow().room_time()
+        let mut time = None;
+        self.update(|state| {
+            if state.clock.advance() {
+                state.confirm();
+                self.rescheduled.notify_one();
+            }
+            time = state.clock.time();
+        });
+        time
+    }
+
+    pub(super) fn take_undone(&self) -> Option<Duration> {
+        let mut undone = None;
+        self.update(|state| undone = state.undone.take());
+        undone
     }
 
     pub(super) fn has_value(&self) -> bool {
         self.state.borrow().replica.state().is_some()
     }
 
-    /// Whether the replica has missed nothing since the latest entry.
+    /// Whether the client has been in the room since its last entry, and the replica has missed nothing.
     pub(super) fn is_live(&self) -> bool {
-        let entry = self.place.entry();
+        let (absences, is_open) = (self.place.absences(), self.place.end().is_none());
         let state = self.state.borrow();
-        state.entry == entry && state.replica.is_live()
+        is_open && state.absences == absences && state.replica.is_live()
     }
 
-    /// Asks for a snapshot after an entry, or stops the replica while the client may be outside of the room.
+    /// Asks for a snapshot after an entry, or stops asking while the client enters.
     pub(super) fn restart(&self, entry: Option<u64>) {
-        self.update(|state| state.restart(entry));
+        self.update(|state| state.restart(entry, self.place.absences()));
     }
 
     /// The call that is due, if there is one.
     pub(super) fn poll_call(&self) -> Option<Call> {
         let mut call = None;
-        self.update(|state| call = state.replica.poll_call(millis_since(self.epoch)));
+        self.update(|state| {
+            if let Some((_, wait)) = state.confirmation().filter(|(due, _)| *due <= Instant::now()) {
+                state.confirmation = Some((Instant::now() + wait, CONFIRM_WAIT_MAX.min(wait * 2)));
+                let route = format!("{}.{SYNC_METHOD}", self.place.service());
+                call = Some(Call::Sync { route, body: SyncBody { room: self.room.clone() } });
+            } else if state.may_call() {
+                call = state.replica.poll_call(millis_since(self.epoch));
+            }
+        });
         call
     }
 
     /// Time of the next call.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.state.borrow().replica.deadline().map(|at| self.epoch + Duration::from_millis(at.0))
+        self.deadline_of(&self.state.borrow())
+    }
+
+    fn deadline_of(&self, state: &MirrorState) -> Option<Instant> {
+        let of_replica = state.replica.deadline().filter(|_| state.may_call());
+        let of_replica = of_replica.map(|at| self.epoch + Duration::from_millis(at.0));
+        of_replica.into_iter().chain(state.confirmation().map(|(due, _)| due)).min()
     }
 
     /// Keeps the error of a call for the program. A final one ends the synchronization.
@@ -185,25 +279,49 @@ impl Mirror {
         }
     }
 
+    /// Whether a room can be this mirror's.
+    fn may_concern(&self, service: &str, key: &str) -> bool {
+        self.place.service() == service && self.room.as_deref().is_none_or(|room| room == key)
+    }
+
     fn handle_push(&self, push: &[u8]) {
         self.state.send_if_modified(|state| {
-            let deadline = state.replica.deadline();
-            let outcome = state.replica.handle_push(millis_since(self.epoch), push);
-            if state.replica.deadline() != deadline {
+            if state.entry.is_none()
+                && let Ok((Head { kind: PushKind::Snapshot { service, key }, .. }, _)) = Head::decode(push)
+                && state.key.as_deref() != Some(key)
+            {
+                // Until the call returns, it may be that of another room.
+                if self.may_concern(service, key) {
+                    state.last_state = Some((key.to_owned(), push.to_vec()));
+                }
+                return false;
+            }
+            let deadline = self.deadline_of(state);
+            let is_changed = self.apply(state, push);
+            if self.deadline_of(state) != deadline {
                 self.rescheduled.notify_one();
             }
-            match (outcome, Head::decode(push)) {
-                (Err(error), _) => tracing::warn!(%error, "failed to apply a patch, will ask for a snapshot"),
-                (Ok(Outcome::Changed | Outcome::Unchanged), Ok((head, _))) => {
-                    state.set_clock(&head);
-                    if let PushKind::Snapshot { key, .. } = head.kind {
-                        self.place.set_key(key);
-                    }
-                }
-                (Ok(_), _) => {}
-            }
-            matches!(outcome, Ok(Outcome::Changed))
+            is_changed
         });
+    }
+
+    /// Gives a push to the replica, and returns whether the value has changed.
+    fn apply(&self, state: &mut MirrorState, push: &[u8]) -> bool {
+        let outcome = state.replica.handle_push(millis_since(self.epoch), push);
+        match (&outcome, Head::decode(push)) {
+            (Err(error), _) => tracing::warn!(%error, "failed to apply a patch, will ask for a snapshot"),
+            (Ok(Outcome::Changed | Outcome::Unchanged), Ok((head, _))) => {
+                if state.clock.handle_push(&head) {
+                    state.confirm();
+                }
+                if let PushKind::Snapshot { key, .. } = head.kind {
+                    self.place.set_key(key);
+                    (state.key, state.confirmation) = (Some(key.to_owned()), None);
+                }
+            }
+            (Ok(_), _) => {}
+        }
+        matches!(outcome, Ok(Outcome::Changed))
     }
 
     /// Changes the state without a notification of the handle.
@@ -216,25 +334,46 @@ impl Mirror {
 }
 
 impl MirrorState {
-    fn restart(&mut self, entry: Option<u64>) {
+    fn restart(&mut self, entry: Option<u64>, absences: u64) {
         self.entry = entry;
-        if entry.is_some() {
-            self.error = None;
-            self.replica.start();
-        } else {
-            self.replica.stop();
+        if entry.is_none() {
+            return;
         }
+        if self.replica.is_live() && self.absences == absences {
+            self.confirm();
+        } else {
+            self.replica.start();
+        }
+        (self.absences, self.error, self.last_state) = (absences, None, None);
     }
 
-    fn room_time(&self) -> Option<Duration> {
-        self.clock.map(|(at, time)| time.saturating_add(at.elapsed()))
+    /// Asks for a snapshot while the value stays live: after a gap between nodes, and after sleep, which
+    /// may also be a user who has set the time of day.
+    fn confirm(&mut self) {
+        self.confirmation = Some((Instant::now(), CONFIRM_WAIT_MIN));
     }
 
-    /// The push with the least delay is the best estimate. A snapshot may be that of another clock.
-    fn set_clock(&mut self, head: &Head<'_>) {
-        let before = self.room_time().filter(|_| matches!(head.kind, PushKind::Patch { .. }));
-        let time =
-            Duration::from_millis(head.time).max(before.unwrap_or_default().saturating_sub(CLOCK_DRIFT));
-        self.clock = Some((Instant::now(), time));
+    /// A replica that is not live asks by itself, and so does the next entry.
+    fn confirmation(&self) -> Option<(Instant, Duration)> {
+        self.confirmation.filter(|_| self.entry.is_some() && self.replica.is_live())
+    }
+
+    /// While the client enters, the replica acknowledges pushes but asks for no snapshot.
+    const fn may_call(&self) -> bool {
+        self.entry.is_some() || self.replica.is_live()
+    }
+
+    fn handle_opened(&mut self, opened: &Opened) {
+        let before = self.opened.replace(opened.clone());
+        let is_reopened = before.is_some_and(|before| before.room == opened.room && before.id != opened.id);
+        if !is_reopened || self.key.as_ref() != Some(&opened.room) {
+            return;
+        }
+        let undone = Duration::from_millis(self.replica.time().unwrap_or(0).saturating_sub(opened.time));
+        // After two crashes without a snapshot between them, the earlier save counts.
+        self.undone = self.undone.max(Some(undone));
+        if self.replica.is_live() {
+            self.replica.start();
+        }
     }
 }

@@ -11,6 +11,7 @@ namespace Dunlin
         private readonly List<Alarm> _alarms = new();
         private readonly Queue<Action> _deferred = new();
         private readonly Func<double> _clock;
+        private readonly Func<double>? _timeOfDay;
         private readonly Func<double> _random;
         private long _lastTicket;
 
@@ -18,7 +19,7 @@ namespace Dunlin
         {
             // Mono seeds by the time, which would give equal delays to clients that start together.
             _random = options.Random ?? new Random(Guid.NewGuid().GetHashCode()).NextDouble;
-            (_clock, Report) = (options.Clock, report);
+            (_clock, _timeOfDay, Report) = (options.Clock, options.TimeOfDay, report);
         }
 
         /// <summary>The lock of the client and of all its parts. Each public method takes it.</summary>
@@ -29,6 +30,9 @@ namespace Dunlin
 
         /// <summary>Milliseconds.</summary>
         public double Now => _clock();
+
+        /// <summary>The time of day minus <see cref="Now"/>. It grows while a device sleeps.</summary>
+        public double DayOffset => _timeOfDay == null ? 0 : _timeOfDay() - Now;
 
         public double RandomUpTo(double bound) => _random() * bound;
 

@@ -37,6 +37,15 @@ namespace Dunlin
         /// <summary>Whether the handle has all that the server has sent to this session.</summary>
         private protected bool IsCurrent { get; set; }
 
+        /// <summary>
+        /// Whether the session enters again because it may have left. The handle is not live then, even if it
+        /// is current.
+        /// </summary>
+        private protected virtual bool IsAway => false;
+
+        /// <summary>What a crash has undone, until a status reports it.</summary>
+        private protected TimeSpan? Undone { get; set; }
+
         /// <summary>Whether it has been current before.</summary>
         private protected abstract bool HasBegun { get; }
 
@@ -79,9 +88,11 @@ namespace Dunlin
 
         private protected void UpdateStatus(DunlinException? error)
         {
-            var state = IsCurrent && Client.State == ClientState.Connected ? SyncState.Live : HasBegun ? SyncState.Returning : SyncState.Joining;
+            bool isLive = IsCurrent && !IsAway && Client.State == ClientState.Connected;
+            var state = isLive ? SyncState.Live : HasBegun ? SyncState.Returning : SyncState.Joining;
             if (IsEnded || (state == Status.State && error == Status.Error)) return;
-            Status = new SyncStatus(state, null, error);
+            Status = new SyncStatus(state, null, error, isLive ? Undone : null);
+            if (isLive) Undone = null;
             _statusChanged.Raise(Status);
         }
 

@@ -55,7 +55,8 @@ namespace Dunlin
     /// <summary>The state of a synchronized room or a subscription, with its cause.</summary>
     public readonly struct SyncStatus
     {
-        internal SyncStatus(SyncState state, string? reason, DunlinException? error) => (State, Reason, Error) = (state, reason, error);
+        internal SyncStatus(SyncState state, string? reason, DunlinException? error, TimeSpan? undone = null) =>
+            (State, Reason, Error, Undone) = (state, reason, error, undone);
 
         /// <summary>Whether it follows the server.</summary>
         public SyncState State { get; }
@@ -65,12 +66,18 @@ namespace Dunlin
 
         /// <summary>The error that ended it, or one that keeps it from becoming live while it tries again.</summary>
         public DunlinException? Error { get; }
+
+        /// <summary>
+        /// How much of the room's time a crash has undone. Only on the live status that follows the crash of
+        /// a room with <c>rejoin</c>.
+        /// </summary>
+        public TimeSpan? Undone { get; }
     }
 
     /// <summary>Values of <see cref="SyncStatus.Reason"/>.</summary>
     public static class EndReasons
     {
-        /// <summary>The room was closed.</summary>
+        /// <summary>The room was closed, or the entering request found it finished.</summary>
         public const string Closed = "closed";
         /// <summary>The client is closed.</summary>
         public const string Disconnected = "disconnected";

@@ -23,6 +23,10 @@ namespace Dunlin
         private const int NotInRoomMax = 2;
         /// <summary>How much each push may set the estimate of the room's clock back, so that it follows a slower clock.</summary>
         private const double ClockDriftMs = 1;
+        /// <summary>
+        /// A device has slept if its time of day has gained this much on its monotonic clock.
+        /// </summary>
+        private const double SleepMinMs = 500;
 
         private readonly string _service;
         private readonly SyncOptions<JsonValue> _options;
@@ -37,10 +41,22 @@ namespace Dunlin
         /// <summary>Whether no other handle for this service, or with <c>many</c> for this room, has entered later.</summary>
         private bool _isLastEntered;
         /// <summary>
-        /// Whether the snapshot has replaced a current one of another stream. Either may be a late one of a lost room, and the next one
-        /// decides.
+        /// Whether the session may have left the room since it entered. A gap between nodes alone does not
+        /// mean that.
+        /// </summary>
+        private bool _mayBeOut;
+        /// <summary>
+        /// Whether a snapshot has to confirm a current value: after a gap, after sleep, and after a snapshot
+        /// that may be a late one of a lost room.
         /// </summary>
         private bool _isInDoubt;
+        /// <summary>
+        /// The last snapshot of an unknown room during the entering request. It is this handle's if the
+        /// request finds that room finished.
+        /// </summary>
+        private byte[]? _lastState;
+        /// <summary>From the last <c>$room.opened</c>.</summary>
+        private (string? Room, string? Id) _opened;
         /// <summary>Identifies the <c>$sync</c> in flight.</summary>
         private object? _request;
         private double _requestedAt = double.NegativeInfinity;
@@ -48,6 +64,8 @@ namespace Dunlin
         private (int All, int NotInRoom) _attempts;
         /// <summary>The room's clock minus the client's, by the push with the least delay.</summary>
         private double _clockOffsetMs;
+        /// <summary>The time of day minus the client's clock, when they were last compared.</summary>
+        private double _dayOffsetMs;
 
         /// <summary>Enters a room, and follows its state. Generated classes call this; other code calls <see cref="DunlinClient.Sync"/>.</summary>
         protected internal Synced(DunlinClient client, Request request, SyncOptions<JsonValue>? options) : this(client, request.Service, options ?? new())
@@ -58,15 +76,19 @@ namespace Dunlin
                 // A stay recognizes its room only if the request or the answer contains the key.
                 Owned.Add(client.On("$room.left", HandleLeft));
                 Owned.Add(client.On("$room.ended", push => HandleLeft(push["reason"].IsText(EndReasons.Closed) ? push : JsonValue.Missing)));
+                Owned.Add(client.On("$room.ended", HandleLoss));
+                Owned.Add(client.On("$room.lost", HandleLoss));
+                Owned.Add(client.On("$room.opened", HandleOpened));
                 var hooks = new StayOptions<JsonValue>
                 {
                     Again = _options.Again,
                     Entering = () =>
                     {
-                        HandleEntering();
+                        Reset(null);
                         client.FollowNext();
                     },
                     Failed = HandleFailure,
+                    Finished = HandleFinished,
                     Ended = reason => End(reason),
                 };
                 Owned.Add(client.Stay(request.Route, request.Body, answer => HandleEntered(request.Body, answer), hooks));
@@ -97,20 +119,40 @@ namespace Dunlin
 
         /// <summary>
         /// An estimate of the room's clock at this moment, for a countdown; zero before the first snapshot. It is late by the time that
-        /// a push takes to arrive.
+        /// a push takes to arrive, and includes a device's sleep.
         /// </summary>
-        public TimeSpan Now => TimeSpan.FromTicks(Value.HasValue ? (long)((Client.Scheduler.Now + _clockOffsetMs) * TimeSpan.TicksPerMillisecond) : 0);
+        public TimeSpan Now
+        {
+            get
+            {
+                lock (Client.SyncRoot)
+                {
+                    if (!Value.HasValue) return TimeSpan.Zero;
+                    NoticeSleep();
+                    return TimeSpan.FromTicks((long)((Client.Scheduler.Now + _clockOffsetMs) * TimeSpan.TicksPerMillisecond));
+                }
+            }
+        }
 
         /// <summary>Whether the session leaves the room with the last handle.</summary>
         internal bool IsTied { get; set; }
 
         private protected override bool HasBegun => Value.HasValue;
 
-        internal override void HandleEntering() => Reset(null);
+        private protected override bool IsAway => _mayBeOut && _entry == null;
+
+        /// <summary>The stream still applies, because the room may end before the request runs.</summary>
+        internal override void HandleEntering()
+        {
+            _mayBeOut = true;
+            Reset(null);
+        }
 
         internal void HandleEntered(JsonValue body, JsonValue answer)
         {
             foreach (var room in Client.SyncedRooms.FindAll(HasSameSeat)) room._isLastEntered = room == this;
+            (IsCurrent, _mayBeOut, _isInDoubt, _lastState) = (IsCurrent && !_mayBeOut, false, true, null);
+            if (!IsCurrent) _acks.Stop();
             Reset($"{body}{answer}");
             // The callback runs first, so that it can dispose the handle.
             Client.Scheduler.Call(_options.Entered, answer);
@@ -120,6 +162,8 @@ namespace Dunlin
         private protected override void Release()
         {
             Forget(null);
+            _acks.Stop();
+            _lastState = null;
             Client.SyncedRooms.Remove(this);
             Value.Watchers.Clear();
             _updated.Clear();
@@ -133,18 +177,57 @@ namespace Dunlin
 
         private void HandleLeft(JsonValue push)
         {
-            // While the session enters, the push may be about an earlier visit.
-            if (_entry != null && _key != null && push["service"].IsText(_service) && push["room"].IsText(_key)) End(push["reason"].Text ?? "");
+            if (NamesRoom(push)) End(push["reason"].Text ?? "");
         }
 
-        private void HandlePush(ReadOnlySpan<byte> push)
+        private void HandleLoss(JsonValue push) => _mayBeOut |= NamesRoom(push);
+
+        private bool NamesRoom(JsonValue push) => _key != null && push["service"].IsText(_service) && push["room"].IsText(_key);
+
+        /// <summary>Whether a room can be this handle's.</summary>
+        private bool MayConcern(string? service, string? key) => service == _service && (_options.Room ?? key) == key;
+
+        private void HandleOpened(JsonValue push)
         {
-            // Until the session has entered, pushes may be those of another room.
-            if (_entry == null) return;
+            if (!MayConcern(push["service"].Text, push["room"].Text)) return;
+            var before = _opened;
+            _opened = (push["room"].Text, push["id"].Text);
+            if (!NamesRoom(push) || _opened.Room != before.Room || _opened.Id == before.Id) return;
+            // After two crashes without a snapshot between them, the earlier save counts.
+            Undone = TimeSpan.FromMilliseconds(Math.Max(Undone?.TotalMilliseconds ?? 0, _replica.Time - push["time"].AsDouble()));
+            Resync(null);
+        }
+
+        private void HandleFinished(string? key)
+        {
+            if (_lastState is not { } push) return;
             try
             {
                 var reader = new ByteReader(push);
                 var head = new PushHead(ref reader);
+                if ((key ?? head.Key) != head.Key || !_replica.TryApply(push, out bool isChanged)) return;
+                SetClock(head);
+                if (isChanged) RaiseChanges();
+            }
+            catch (FormatException cause)
+            {
+                End(EndReasons.Closed, DunlinException.Malformed("push of $patch", cause));
+            }
+        }
+
+        private void HandlePush(ReadOnlySpan<byte> push)
+        {
+            if (IsEnded) return;
+            try
+            {
+                var reader = new ByteReader(push);
+                var head = new PushHead(ref reader);
+                if (_entry == null && head.IsSnapshot && head.Key != _key)
+                {
+                    // Until the request returns, it may be that of another room.
+                    if (MayConcern(head.Service, head.Key)) _lastState = push.ToArray();
+                    return;
+                }
                 bool isOwn = head.IsSnapshot ? TakesSnapshot(head) : IsCurrent && head.Stream == _replica.Stream && head.Time > _replica.Time;
                 bool isRival = IsCurrent && head.Stream != _replica.Stream;
                 if (!isOwn) return;
@@ -180,13 +263,37 @@ namespace Dunlin
                 _retry.Clear();
                 if (isRival) PlanRequest();
             }
-            // A snapshot may be that of another clock.
-            _clockOffsetMs = Math.Max(head.Time - Client.Scheduler.Now, head.IsSnapshot ? double.NegativeInfinity : _clockOffsetMs - ClockDriftMs);
+            SetClock(head);
             _acks.HandleApplied(head.Time, length);
             UpdateStatus(null);
-            if (!isChanged) return;
+            if (isChanged) RaiseChanges();
+        }
+
+        private void RaiseChanges()
+        {
             Value.Watchers.Raise();
             _updated.Raise();
+        }
+
+        private void SetClock(PushHead head)
+        {
+            // A snapshot may be that of another clock, so it replaces the estimate.
+            if (head.IsSnapshot) (_clockOffsetMs, _dayOffsetMs) = (double.NegativeInfinity, Client.Scheduler.DayOffset);
+            else NoticeSleep();
+            _clockOffsetMs = Math.Max(head.Time - Client.Scheduler.Now, _clockOffsetMs - ClockDriftMs);
+        }
+
+        /// <summary>
+        /// Many devices stop their monotonic clock in sleep. The user may also have set the time of day,
+        /// so a snapshot has to confirm the correction.
+        /// </summary>
+        private void NoticeSleep()
+        {
+            double before = _dayOffsetMs;
+            _dayOffsetMs = Client.Scheduler.DayOffset;
+            if (_dayOffsetMs - before < SleepMinMs) return;
+            (_clockOffsetMs, _isInDoubt) = (_clockOffsetMs + _dayOffsetMs - before, true);
+            PlanRequest();
         }
 
         /// <summary>A push is missing, or cannot be applied.</summary>
@@ -199,7 +306,7 @@ namespace Dunlin
 
         private void PlanRequest()
         {
-            if (!_retry.IsSet && _request == null) _retry.SetOrFire(_requestedAt + SyncIntervalMs - Client.Scheduler.Now);
+            if (_entry != null && !_retry.IsSet && _request == null) _retry.SetOrFire(_requestedAt + SyncIntervalMs - Client.Scheduler.Now);
         }
 
         /// <summary>Calls <c>$sync</c>, and plans its retry until a snapshot has arrived, which may be before or after the answer.</summary>
@@ -238,12 +345,11 @@ namespace Dunlin
             UpdateStatus(entry == null ? Status.Error : null);
         }
 
-        /// <summary>Forgets the previous membership, except for its value.</summary>
+        /// <summary>Forgets the previous entry and its calls of <c>$sync</c>.</summary>
         private void Forget(string? entry)
         {
-            (_entry, IsCurrent, _request, _attempts) = (entry, false, null, default);
+            (_entry, _request, _attempts) = (entry, null, default);
             _retry.Clear();
-            _acks.Stop();
         }
     }
 }

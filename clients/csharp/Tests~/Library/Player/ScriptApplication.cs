@@ -105,6 +105,14 @@ namespace Dunlin.Tests
             report("ended", new() { ["reason"] = status.Reason, ["code"] = status.Error?.Code ?? JsonValue.Missing });
         };
 
+        private static JsonObject StatusOf(Membership handle) => new()
+        {
+            ["live"] = handle.IsLive,
+            ["position"] = (handle as Channel)?.Position,
+            ["now"] = handle is Synced synced ? (JsonValue)(long)synced.Now.TotalMilliseconds : JsonValue.Null,
+            ["undone"] = handle.Status.Undone is { } undone ? (JsonValue)(long)undone.TotalMilliseconds : JsonValue.Null,
+        };
+
         private IDisposable? Call(JsonValue step, IDisposable? handle, Report report)
         {
             var (route, body, timeout) = (step["route"].AsString(), step["body"].Kind == JsonKind.Missing ? null : step["body"], Duration(step["timeout_ms"]));
@@ -148,7 +156,7 @@ namespace Dunlin.Tests
                     }), report);
                     break;
                 case "check": _ = ReportOutcomeAsync(Client.CheckAsync(timeout), isAlive => report("checked", new() { ["alive"] = isAlive }), report); break;
-                case "inspect": report("status", new() { ["live"] = ((Membership)handle!).IsLive, ["position"] = (handle as Channel)?.Position, ["now"] = handle is Synced synced ? (JsonValue)(long)synced.Now.TotalMilliseconds : JsonValue.Null }); break;
+                case "inspect": report("status", StatusOf((Membership)handle!)); break;
                 case "cancel": ((CancellationTokenSource)handle!).Cancel(); break;
                 case "release": handle!.Dispose(); break;
                 case "close": Client.Dispose(); break;

@@ -17,12 +17,15 @@ namespace Dunlin.Tests
         private readonly List<(double At, JsonValue Seen)> _observations = new();
         private readonly Dictionary<string, double> _marks = new();
         private double _now;
+        private double _slept;
 
         private ScriptPlayer(JsonValue parts, JsonValue options, int seed)
         {
             void Observe(JsonObject seen) => _observations.Add((_now, seen));
             (_parts, _server) = (parts, new ScriptServer(Observe));
-            _application = new(options, new ClientOptions { Clock = () => _now, Random = new Random(seed).NextDouble, OpenSocket = _server.Open }, Observe);
+            var random = new Random(seed);
+            var fakes = new ClientOptions { Clock = () => _now, TimeOfDay = () => _now + _slept, Random = random.NextDouble, OpenSocket = _server.Open };
+            _application = new(options, fakes, Observe);
         }
 
         /// <summary>Throws at the first step that fails.</summary>
@@ -89,6 +92,10 @@ namespace Dunlin.Tests
             {
                 Advance(_now + step["wait"].AsDouble(), () => _observations.Count > 0);
                 ExpectNothing(null);
+            }
+            else if (Has("sleep"))
+            {
+                _slept += step["sleep"].AsDouble();
             }
             else if (Has("mark"))
             {

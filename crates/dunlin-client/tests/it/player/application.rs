@@ -4,7 +4,8 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, SystemTime};
 
 use dunlin_client::{
     Client, ClientBuilder, CloseReason, ConnectError, Reconnect, RenewError, RequestError, ServerError,
@@ -14,6 +15,7 @@ use dunlin_wire::resume::ResumeOutcome;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::server::Server;
 use super::{Log, millis, number, text};
@@ -24,6 +26,8 @@ pub(super) struct Application {
     client: Arc<OnceLock<Client>>,
     /// The tasks of steps with `as`.
     handles: HashMap<String, mpsc::UnboundedSender<Call>>,
+    /// How far the time of day is ahead of the clock.
+    slept: Arc<Mutex<Duration>>,
 }
 
 /// A step of the application.
@@ -43,7 +47,12 @@ pub(super) struct Reporter {
 
 impl Application {
     pub(super) fn connect(options: &Value, server: &Server, log: Arc<Log>) -> Self {
-        let mut builder = server.attach(configure(options));
+        let (began, slept) = (Instant::now(), Arc::new(Mutex::new(Duration::ZERO)));
+        let time_of_day = {
+            let slept = Arc::clone(&slept);
+            move || SystemTime::UNIX_EPOCH + began.elapsed() + *slept.lock().unwrap()
+        };
+        let mut builder = server.attach(configure(options).time_of_day(time_of_day));
         for route in options["pushes"].as_array().unwrap() {
             let (mut pushes, log) = (builder.subscribe(text(route)), Arc::clone(&log));
             tokio::spawn(async move {
@@ -54,7 +63,11 @@ impl Application {
         }
         let client = Arc::default();
         tokio::spawn(report_states(builder, Arc::clone(&client), Arc::clone(&log)));
-        Self { log, client, handles: HashMap::new() }
+        Self { log, client, handles: HashMap::new(), slept }
+    }
+
+    pub(super) fn sleep(&self, time: Duration) {
+        *self.slept.lock().unwrap() += time;
     }
 
     pub(super) fn act(&mut self, step: &Value) {
@@ -209,7 +222,7 @@ impl Call {
                     }
                 },
                 call = self.later.recv() => match call {
-                    Some(call) => call.reporter.report(json!({ "event": "status", "live": synced.is_live(), "now": synced.now().map(|now| now.as_millis()) })),
+                    Some(call) => call.reporter.report(status_of(&synced)),
                     None => return,
                 },
             }
@@ -243,6 +256,11 @@ impl Reporter {
             self.report(json!({ "event": "ended", "reason": reason, "code": code }));
         }
     }
+}
+
+fn status_of<T>(synced: &Synced<T>) -> Value {
+    let [now, undone] = [synced.now(), synced.take_undone()].map(|time| time.map(|time| time.as_millis()));
+    json!({ "event": "status", "live": synced.is_live(), "now": now, "undone": undone })
 }
 
 fn connected(client: &Client) -> Value {

@@ -101,6 +101,8 @@ impl<'a> Player<'a> {
             if let Some((_, seen)) = self.take_until(Instant::now() + millis(time), |_| true).await {
                 return Err(format!("unexpected {seen}"));
             }
+        } else if let Some(time) = step.get("sleep") {
+            self.application.sleep(millis(time));
         } else if let Some(name) = step["mark"].as_str() {
             self.marks.insert(name, Instant::now());
         } else if let Some(bounds) = step.get("heartbeats") {
