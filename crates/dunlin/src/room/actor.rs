@@ -1,7 +1,9 @@
 //! The task that owns one room: opens it, runs its calls and ticks, and ends it. `actor/saving.rs`: the room in a store.
 //! `actor/syncing.rs`: when its rounds run. `actor/idle.rs`: the room while it waits.
+//! `actor/lingering.rs`: the room after its end.
 
 mod idle;
+mod lingering;
 mod saving;
 mod syncing;
 #[cfg(test)]
@@ -17,6 +19,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use self::idle::Cause;
 pub(super) use self::idle::{Borrower, Turn, Turned};
+use self::lingering::linger;
 pub(super) use self::saving::follow_store;
 use self::saving::{NotLoaded, Saver, release};
 use super::handle::Room;
@@ -111,7 +114,10 @@ pub(super) fn run(
     let opening = Box::pin(open(host, parts, room, jobs, moved));
     OWN_ROOM.scope(key.clone(), async move {
         let key = KeyGuard(key);
-        let Some((mut actor, begun)) = opening.await else { return release(&key.0) };
+        let Some((mut actor, begun)) = opening.await else {
+            release(&key.0);
+            return Box::pin(linger(&key.0)).await;
+        };
         match begun {
             Ok(()) => {
                 let exit;
@@ -130,6 +136,7 @@ pub(super) fn run(
         }
         // Dropping the value runs code of the application.
         contain("dropping a room", async { drop(actor) }).await;
+        Box::pin(linger(&key.0)).await;
     })
 }
 
@@ -146,6 +153,7 @@ async fn open(
         None => match host.load(&parts, &room).await {
             Ok(Some(loaded)) => {
                 room.unpack(&loaded);
+                room.handle_loaded(&loaded);
                 (Beginning::Loaded, Some(loaded))
             }
             Ok(None) => (Beginning::New, None),
@@ -158,6 +166,12 @@ async fn open(
             }
         },
     };
+    if room.finished_until().is_some() {
+        room.opened(Ok(()));
+        room.called();
+        return_calls(&mut jobs);
+        return None;
+    }
     let (value, tick_waits, save_wait, sync) = match packed {
         Some(PackedRoom { value, tick_waits, save_wait, sync, .. }) => {
             (Some(value), tick_waits, save_wait, sync)
@@ -268,6 +282,7 @@ impl Actor {
             if self.instance.room.take_resumed() {
                 Box::pin(self.check_store()).await;
             }
+            let overdue = self.instance.room.drop_overdue();
             if !self.may_be_replaced() {
                 self.run_left_hooks().await;
             }
@@ -288,7 +303,7 @@ impl Actor {
                     None => continue,
                 }
             }
-            set_alarm(&mut alarm, due);
+            set_alarm(&mut alarm, due.into_iter().chain(overdue).min());
             let cause;
             (self, cause) = self.idle(&mut alarm).await;
             match cause {
@@ -350,10 +365,8 @@ impl Actor {
         let began = std::time::Instant::now();
         let slowness = self.instance.room.slowness();
         let answered = timeout(SETTLE_TIME * slowness, self.instance.room.members_answered()).await;
-        if let Some(saver) = &mut self.saver {
-            // A late save of this node must not follow a removal by the next one.
-            timeout(SETTLE_TIME * slowness, saver.settle()).await.ok();
-        }
+        // A late save of this node must not follow a removal by the next one.
+        timeout(SETTLE_TIME * slowness, self.settle_saves()).await.ok();
         self.run_left_hooks().await;
         self.with_syncer(Syncer::flush);
         let sync = self.syncer.as_ref().map(|syncer| syncer.pack());
@@ -449,21 +462,26 @@ impl Actor {
         } else if why == EndReason::Superseded && self.instance.room.is_used() {
             self.parts.report_lost_room(&self.instance.room, SUPERSEDED);
         }
-        return_calls(&mut self.jobs);
+        for job in self.jobs.close() {
+            // The client of a member that enters again may wait for a snapshot.
+            job.entering().into_iter().for_each(|session| self.instance.room.handle_return(session));
+            job.refuse(None);
+        }
         self.send_farewells();
         self.with_syncer(Syncer::finish);
+        let finished = self.final_state(why);
         self.instance.room.dismiss(why);
         // The later room of a strict service runs already.
         if why != EndReason::Superseded || !self.may_be_replaced() {
             self.run_left_hooks().await;
-            if !self.is_kept(why).await {
+            if !self.save_last(why).await {
                 let outcome = timeout(SHUTDOWN_TIME, self.enter(Stage::Shutdown)).await;
                 let late = |_| Err(Error::timeout("the hook did not end in time"));
                 self.report_last_hook(why, outcome.unwrap_or_else(late));
             }
         }
         if why == EndReason::Closed {
-            self.remove().await;
+            self.close(finished).await;
         }
         release(&self.instance.room);
         self.host.table.count(|meter: &RoomMeter| meter.ended(why));

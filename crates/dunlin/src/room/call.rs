@@ -137,6 +137,9 @@ pub(super) async fn call_room_with(
             Located::Here(room) => room,
             Located::At(node) => return Ok(Reply::address(node)),
         };
+        if room.is_lingering() {
+            return Err(room.reject_finished(&session, access == Access::Enter));
+        }
         match room_call.make(&room).await? {
             CallOutcome::Done(outcome) => return outcome,
             // The room has ended before the call started.
@@ -318,8 +321,14 @@ impl RoomHost {
             match here {
                 // The call would wait for its own caller.
                 Some(room) if own_room().as_ref() == Some(&room) => return Err(refusal::own_room(&room)),
-                Some(room) if !room.is_ending() => return Ok(Located::Here(room)),
-                Some(room) if mode == FindMode::Look && !room.has_moved() && !self.table.is_saved() => {
+                Some(room) if !room.is_ending() || room.is_lingering() => return Ok(Located::Here(room)),
+                // A member's error must not overtake its last state.
+                Some(room) if room.includes(session) => {
+                    room.handle_return(session);
+                    room.over().await;
+                    continue;
+                }
+                Some(room) if mode == FindMode::Look && !room.has_moved() && !self.table.outlasts_end() => {
                     return Err(refusal::no_room());
                 }
                 Some(ending) => {

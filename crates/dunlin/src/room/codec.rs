@@ -23,6 +23,9 @@ use crate::service::AnyValue;
 /// Stack for one level of a value, enough for large types without optimization. Only the part that is used takes memory.
 const STACK_PER_LEVEL: usize = 32 << 10;
 
+/// The version that a finished room claims, so that releases without `lingers` cannot revive it.
+const FINISHED_VERSION: u32 = u32::MAX;
+
 /// The value of a room that an earlier version of the program has written, for the function of `#[service(room, version = 2, migrate = ..)]`.
 ///
 /// ```
@@ -225,6 +228,9 @@ impl Codec {
         {
             return self.read_within(original, depth_max);
         }
+        if room.finished.is_some() {
+            return Ok((room.with_value(AnyValue::new(())), Unread::default()));
+        }
         let (value, unread) = (document.part(room.value), RefCell::new(Unread::default()));
         let (stored, own) = (room.version.unwrap_or(1), self.newest_version());
         let value = match (stored.cmp(&own), &self.version) {
@@ -241,6 +247,13 @@ impl Codec {
         };
         Ok((room.with_value(value), unread.into_inner()))
     }
+}
+
+/// Writes a finished room, which has no value.
+pub(super) fn write_finished(mut room: PackedRoom<()>) -> CodecResult<Bytes> {
+    room.version = Some(FINISHED_VERSION);
+    let state = exact::write_as(&room, Format::Tagged, DEPTH_MAX)?;
+    if state.len() > STATE_LEN_MAX { Err(CodecError::TooLong(state.len())) } else { Ok(state.into()) }
 }
 
 /// Runs `work` with the greatest depth that it may handle: on this thread, and for a deeper value again on a thread with a larger stack.

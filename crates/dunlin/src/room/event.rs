@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::packed::Opening;
 use super::state::Left;
 use crate::event::Event;
 use crate::serializer::{SerializeError, SerializerKind};
@@ -39,6 +40,37 @@ pub struct RoomLeft {
     pub room: String,
     /// Reason: `removed` by the service, or `replaced` by a later session of the user. Later versions may have others.
     pub reason: String,
+}
+
+/// A session has entered a room with [`rejoin`](crate::service::RoomMount::rejoin). It receives this as
+/// `$room.opened` before its snapshot, in JSON with every serializer.
+///
+/// If `id` differs from that of the client's previous entry, everything after `time` was undone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RoomOpened {
+    /// Name of the service.
+    pub service: String,
+    /// Key of the room.
+    pub room: String,
+    /// Drawn when the room is created or loaded from its store. A move keeps it.
+    pub id: String,
+    /// The [room's clock](crate::Room::time) in the save that was loaded; 0 for a new room.
+    pub time: u64,
+}
+
+impl RoomOpened {
+    pub(super) fn new(service: &str, room: &str, Opening { id, time_ms }: Opening) -> Self {
+        Self { service: service.to_owned(), room: room.to_owned(), id: format!("{id:016x}"), time: time_ms }
+    }
+}
+
+impl Event for RoomOpened {
+    const ROUTE: &'static str = "$room.opened";
+
+    fn encode(&self, _: &SerializerKind, out: &mut Vec<u8>) -> Result<(), SerializeError> {
+        SerializerKind::Json.serialize(self, out)
+    }
 }
 
 impl RoomLeft {

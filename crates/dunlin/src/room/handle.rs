@@ -1,10 +1,13 @@
 //! [`Room`]: the handle to one room, for its handlers and its task. `handle/moving.rs`: a room that moves to another node. `handle/listing.rs`: its entry
 //! in lists. `handle/places.rs`: the places of users. `handle/scheduled.rs`: its scheduled calls. `handle/strict.rs`: when a strict room may run.
 //! `handle/syncing.rs`: what waits for the next round of its synchronized state. `handle/saving.rs`: for a save.
+//! `handle/rejoin.rs`: its members after a crash. `handle/finished.rs`: what remains after its end.
 
+mod finished;
 mod listing;
 mod moving;
 mod places;
+mod rejoin;
 mod saving;
 mod scheduled;
 mod strict;
@@ -19,9 +22,10 @@ use dunlin_directory::{RoomId, RoomKey, RoomToken};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::finished::Remains;
 use self::listing::Listing;
 use self::moving::Moving;
-use self::saving::SaveWaiter;
+use self::saving::SaveWaiters;
 pub(crate) use self::scheduled::DueCall;
 use self::syncing::Inbox;
 pub(super) use self::syncing::{Farewell, SyncRequest};
@@ -30,6 +34,7 @@ use super::event::{RoomEnded, RoomLeft};
 use super::host::OnOpened;
 use super::job::Instance;
 use super::meter::RoomMeter;
+use super::packed::Opening;
 use super::parking::Parking;
 use super::refusal;
 use super::schedule::Schedule;
@@ -80,7 +85,13 @@ struct Locked {
     /// Set while the room moves, or has moved.
     moving: Option<Box<Moving>>,
     listing: Listing,
-    save_waiters: Vec<SaveWaiter>,
+    save_waiters: SaveWaiters,
+    /// Set if the room has `rejoin`.
+    opening: Option<Opening>,
+    /// Set if the room is finished.
+    remains: Option<Box<Remains>>,
+    /// Unset once the room has to free its key on this node, even if it is finished.
+    may_linger: bool,
     /// The running tick, or the last one.
     tick: TickTime,
 }
@@ -109,7 +120,10 @@ impl Room {
                 on_opened,
                 moving: None,
                 listing: Listing::new(options.is_listed),
-                save_waiters: Vec::new(),
+                save_waiters: SaveWaiters::default(),
+                opening: options.rejoin.map(|_| Opening::at(Duration::ZERO)),
+                remains: None,
+                may_linger: true,
                 tick: TickTime::default(),
             }),
             changes: Notify::new(),
@@ -156,7 +170,7 @@ impl Room {
         self.lock().state.count()
     }
 
-    /// The members, ordered by session id.
+    /// The members, ordered by session id. They include the [expected](Self::expected) ones.
     #[must_use]
     pub fn members(&self) -> Vec<Session> {
         self.lock().state.members()
@@ -231,7 +245,8 @@ impl Room {
     }
 
     /// Ends the room after the current call, tick or hook. The members receive [`RoomEnded`]. Waiting calls
-    /// that enter the room go to the next one with this key, others are refused.
+    /// that enter the room go to the next one with this key, others are refused. With
+    /// [`lingers`](crate::service::RoomMount::lingers), the key stays finished for a time instead.
     pub fn end(&self) {
         self.end_because(EndReason::Closed);
     }
@@ -290,6 +305,10 @@ impl Room {
 
     /// Lets the room end, unless it is in use.
     pub(super) fn evict(&self) -> bool {
+        if self.is_lingering() {
+            self.stop_lingering();
+            return true;
+        }
         let is_evicted = self.lock().state.evict();
         if is_evicted {
             self.wake();
@@ -312,7 +331,7 @@ impl Room {
         self.lock().state.includes(session.id().get())
     }
 
-    /// The members and the spectators.
+    /// The members that get pushes, and the spectators.
     pub(super) fn audience(&self) -> Vec<Session> {
         self.lock().state.audience()
     }
@@ -333,14 +352,17 @@ impl Room {
     pub(super) fn accept(&self, session: &Session, role: Role) -> bool {
         // Recorded before the session is a member, so that the room is found when the session ends.
         let previous = record_room(session, self);
+        let mut locked = self.lock();
+        let is_back = locked.state.is_expected(session.id().get());
         let entered = match role {
-            Role::Member => self.lock().state.enter(session.clone()),
-            Role::Spectator => self.lock().state.watch(session.clone()),
+            Role::Member => locked.state.enter(session.clone()),
+            Role::Spectator => locked.state.watch(session.clone()),
         };
+        drop(locked);
         match entered {
             Entered::New if role == Role::Member => self.0.table.count(RoomMeter::entered),
-            Entered::New => {}
-            Entered::AlreadyMember => return false,
+            Entered::AlreadyMember if !is_back => return false,
+            Entered::New | Entered::AlreadyMember => {}
             Entered::HasLeft => {
                 with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
                 return false;
@@ -354,7 +376,7 @@ impl Room {
         if session.is_closed() {
             self.leave(session, Left::Closed);
         }
-        true
+        !is_back
     }
 
     /// Ends an entering call: a session that its handler has removed leaves now.
@@ -367,7 +389,8 @@ impl Room {
 
     /// Removes a member or a spectator, if the session is one.
     pub(super) fn leave(&self, session: &Session, why: Left) -> bool {
-        self.leave_with(session, why, self.0.table.options.parting)
+        (why == Left::Closed && self.handle_cut_off(session))
+            || self.leave_with(session, why, self.0.table.options.parting)
     }
 
     fn leave_with(&self, session: &Session, why: Left, parting: Parting) -> bool {
@@ -407,7 +430,7 @@ impl Room {
             // A member that cannot be notified is disconnected.
             self.broadcast(&event).ok();
         }
-        for session in audience {
+        for session in audience.into_iter().chain(self.expected()) {
             self.leave(&session, Left::Ended);
         }
     }
@@ -430,7 +453,10 @@ impl Room {
     }
 
     pub(super) fn end_because(&self, why: EndReason) {
-        self.lock().state.end(why);
+        let mut locked = self.lock();
+        locked.state.end(why);
+        locked.may_linger &= why == EndReason::Closed;
+        drop(locked);
         self.0.changes.notify_one();
     }
 
@@ -494,14 +520,16 @@ impl Room {
             cluster.handle_ended(&self.id());
         }
         self.lock().is_over = true;
+        self.take_save_waiters().confirm(false);
         self.0.over.notify_waiters();
     }
 
-    /// Waits until the key is free for another room.
+    /// Waits until the key is free for another room, or the room lingers.
     pub(super) async fn over(&self) {
         loop {
             let over = self.0.over.notified();
-            if self.lock().is_over {
+            let is_over = self.lock().is_over;
+            if is_over || self.is_lingering() {
                 return;
             }
             over.await;

@@ -168,7 +168,7 @@ impl HostsRooms for RoomHost {
     }
 
     fn may_move(&self) -> bool {
-        self.table.options.may_move
+        self.table.options.may_move || (self.table.options.is_store_optional && !self.table.is_saved())
     }
 
     fn movable(&self) -> Vec<RoomId> {

@@ -171,6 +171,9 @@ impl Job<Instance> for RoomCall {
             if is_of_other_gate && strand.is_none() && room.includes(session) {
                 session.with_scratch(|| None, |entered| *entered = Some(EnteredRoom(room.clone())));
             }
+            if enters {
+                room.send_opened(session);
+            }
             if enters && call.is_followed {
                 // The service may have no parts, which the client finds out with `$sync`.
                 room.request_snapshot(session, SyncRequest::Entered).ok();

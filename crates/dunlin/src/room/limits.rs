@@ -83,6 +83,12 @@ pub(super) const SYNC_EVERY_DEFAULT: Duration = Duration::from_millis(50);
 pub(super) const WINDOW_LEN: usize = 128 << 10;
 /// Age of an unacknowledged push from which a member is skipped: a client acknowledges after 500 ms, and the rest is for its round trip.
 pub(super) const ACK_WAIT_MS: u64 = 1_500;
+/// Age up to which a push is probably still on its way: one default round. An older one that is not
+/// acknowledged may be lost, and one that is replayed after a resume has an outdated time.
+pub(super) const RECENT_PUSH_MS: u64 = 50;
+/// Bytes of the distinct snapshots that a finished room keeps: one of the longest. As JSON they take up to
+/// half of [`STATE_LEN_MAX`].
+pub(super) const FINAL_STATES_LEN_MAX: usize = 512 << 10;
 /// Time without an acknowledgement after which a member gets a push without parts, which reveals a lost last push or acknowledgement.
 pub(super) const PROBE_WAIT_MS: u64 = 5_000;
 /// Least average time between two snapshots for a member, because each costs the whole state.

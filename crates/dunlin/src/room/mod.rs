@@ -65,7 +65,7 @@ pub(crate) use call::due_call;
 pub use call::{RoomTarget, in_room, room_key};
 pub(crate) use cluster::RoomCluster;
 pub use codec::EarlierRoom;
-pub use event::{RoomEnded, RoomLeft, RoomLost};
+pub use event::{RoomEnded, RoomLeft, RoomLost, RoomOpened};
 #[cfg(feature = "cluster")]
 pub(crate) use followers::{FollowerCounts, Followers};
 pub use handle::Room;

@@ -288,6 +288,31 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// Lets [saved](Self::saved) rooms run in an application without a store, as if they only had
+    /// [`moves`](Self::moves). By default such an application does not start.
+    #[must_use]
+    pub fn store_optional(mut self) -> Self {
+        self.options.is_store_optional = true;
+        self.spec.needs.is_room_store_optional = true;
+        self
+    }
+
+    /// Keeps the seat of a member with a user for this time after a crash of its gate or of the room's node,
+    /// see [`Room::expected`]. Each session that enters gets [`RoomOpened`](crate::RoomOpened).
+    #[must_use]
+    pub fn rejoin(mut self, time: Duration) -> Self {
+        self.options.rejoin = Some(time);
+        self
+    }
+
+    /// Keeps the key finished for this time after [`Room::end`]. Calls fail with 404 `no_room` and the detail
+    /// `"finished": true`, and a former member that enters gets its final state first.
+    #[must_use]
+    pub fn lingers(mut self, time: Duration) -> Self {
+        self.options.lingers = Some(time).filter(|time| !time.is_zero());
+        self
+    }
+
     /// Drops a [saved](Self::saved) room from the store this long after its last save. Each room is saved when it ends; one that stays open
     /// without a change for this duration does not outlive a crash.
     #[must_use]
@@ -406,7 +431,7 @@ impl RoomSpec {
         }
     }
 
-    fn add_to(self, mut mount: Mount<'_>, options: Options) {
+    fn add_to(self, mut mount: Mount<'_>, mut options: Options) {
         let Self {
             value_type,
             make,
@@ -423,7 +448,8 @@ impl RoomSpec {
         if let Some(codec) = &mut codec {
             codec.set_version(version, downgrade);
         }
-        let may_move = options.may_move;
+        options.is_store_optional &= options.saved.is_some();
+        let may_move = options.may_move || options.is_store_optional;
         let table = Arc::new(Table::new(mount.name().clone(), value_type, options));
         let host = Arc::new(RoomHost {
             table,

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::serializer::exact::{downgrade, is_tagged};
+use crate::session::Session;
 
 /// The value of a room, and what the framework knows of it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,6 +34,12 @@ pub(super) struct PackedRoom<V> {
     /// Unset by earlier versions.
     #[serde(default)]
     pub(super) entry: Option<PackedEntry>,
+    /// Set if the room has `rejoin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) opening: Option<Opening>,
+    /// Set if the room is finished. It has no value then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) finished: Option<Finished>,
     /// Time until the next save, for the next node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) save_wait: Option<Duration>,
@@ -70,6 +77,59 @@ pub(super) struct PackedMember {
     pub(super) session: SessionId,
     /// Its user, for the application if the session ends on the way.
     pub(super) uid: Option<String>,
+    /// Set for an expected member, which does not follow: the time that it has left to return.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) wait: Option<Duration>,
+}
+
+impl PackedMember {
+    pub(super) fn of(member: &Session) -> Self {
+        Self { session: member.id(), uid: member.uid().map(|uid| uid.to_string()), wait: None }
+    }
+}
+
+/// The start of a room's timeline: its creation, or its last load from a store.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Opening {
+    pub(super) id: u64,
+    /// The room's clock in the save that was loaded.
+    pub(super) time_ms: u64,
+}
+
+impl Opening {
+    /// A new timeline, which starts at this time of the room's clock.
+    pub(super) fn at(time: Duration) -> Self {
+        Self { id: fastrand::u64(..), time_ms: u64::try_from(time.as_millis()).unwrap_or(u64::MAX) }
+    }
+}
+
+/// What remains of a room with `lingers` after its end.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Finished {
+    /// When it is dropped, in Unix milliseconds.
+    pub(super) until_ms: u64,
+    /// The time that was left when this was written.
+    pub(super) wait: Duration,
+    pub(super) states: Vec<FinalState>,
+}
+
+/// A snapshot of the last round, and the members that share it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct FinalState {
+    pub(super) members: Vec<PackedMember>,
+    pub(super) push: Vec<u8>,
+}
+
+impl Finished {
+    /// The final state of a session that was a member, or else that of its user.
+    pub(super) fn state_of(&self, session: SessionId, user: Option<&str>) -> Option<&[u8]> {
+        let find = |is_meant: &dyn Fn(&PackedMember) -> bool| {
+            let is_own = |member: &PackedMember| member.uid.as_deref() == user && is_meant(member);
+            self.states.iter().find(|state| state.members.iter().any(is_own))
+        };
+        let state = find(&|member| member.session == session).or_else(|| find(&|_| user.is_some()))?;
+        Some(&state.push)
+    }
 }
 
 /// A call that the room has scheduled.
@@ -117,6 +177,8 @@ impl<V> PackedRoom<V> {
             scheduled,
             seats,
             entry,
+            opening,
+            finished,
             save_wait,
             sync,
             exact,
@@ -131,6 +193,8 @@ impl<V> PackedRoom<V> {
             scheduled,
             seats,
             entry,
+            opening,
+            finished,
             save_wait,
             sync,
             exact,

@@ -14,6 +14,11 @@ pub(crate) fn no_room() -> Error {
     refused(Error::NOT_FOUND, "no such room", "no_room")
 }
 
+/// As [`no_room`], for a room that has ended and lingers.
+pub(super) fn finished(key: &str) -> Error {
+    no_room().with_details(json!({ "reason": "no_room", "finished": true, "room": key }))
+}
+
 pub(super) fn not_in_room() -> Error {
     refused(Error::CONFLICT, "enter a room first", "not_in_room")
 }

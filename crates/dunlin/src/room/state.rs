@@ -7,6 +7,8 @@
 //! notified, so the application never has more than `members_max`; a reserved seat is free for its user until it is used or its time is over; the
 //! first reason for an end counts; no session is both a member and a spectator.
 
+mod expected;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +24,7 @@ use crate::capacity::shrink_if_sparse;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Left {
-    /// The session has ended.
+    /// The session has ended. With `rejoin`, an expected member has not returned in time.
     Closed,
     /// The session has entered another room of the service.
     Changed,
@@ -33,7 +35,8 @@ pub enum Left {
     /// The caller stopped waiting for the answer to the call with which the session entered, so the client
     /// does not know that it is a member.
     Unanswered,
-    /// A later session of the same user takes its place. The entering call of that session runs next.
+    /// A later session of the same user takes its place. The entering call of that session runs next; with
+    /// `rejoin` it may have run already.
     Replaced,
     /// The client had tied the membership to a handle. It has closed that handle, or its page was reloaded
     /// and has not opened it again.
@@ -125,6 +128,8 @@ pub(super) struct RoomState<M> {
     members: HashMap<u64, M, foldhash::fast::RandomState>,
     /// Members that have left, of which the application was not notified yet.
     left: VecDeque<(M, Left)>,
+    /// The members that the room waits for after a crash, each with the end of that wait.
+    expected: BTreeMap<u64, Instant>,
     spectators: BTreeMap<u64, M>,
     /// Whether a spectator has left since the last [`next`](Self::next).
     has_spectator_left: bool,
@@ -153,6 +158,7 @@ impl<M: Member> RoomState<M> {
         Self {
             members: HashMap::default(),
             left: VecDeque::new(),
+            expected: BTreeMap::new(),
             spectators: BTreeMap::new(),
             has_spectator_left: false,
             entrant: None,
@@ -211,9 +217,10 @@ impl<M: Member> RoomState<M> {
         self.spectators.values().cloned().collect()
     }
 
-    /// The members, and then the spectators.
+    /// The members that are not expected, and then the spectators.
     pub(super) fn audience(&self) -> Vec<M> {
-        [self.members(), self.spectators()].concat()
+        let present = self.members().into_iter().filter(|member| !self.is_expected(member.id()));
+        present.chain(self.spectators()).collect()
     }
 
     /// Whether a session is a member or a spectator.
@@ -224,7 +231,7 @@ impl<M: Member> RoomState<M> {
     /// The session whose call is about to bring it into the room.
     pub(super) fn newcomer(&self) -> Option<M> {
         let (session, _) = self.entrant.as_ref()?;
-        (!self.includes(session.id())).then(|| session.clone())
+        (!self.includes(session.id()) || self.is_expected(session.id())).then(|| session.clone())
     }
 
     /// Number of places that are not free.
@@ -254,6 +261,8 @@ impl<M: Member> RoomState<M> {
                 self.seats.handle_admitted(&user);
             }
             self.entering = Some(member.clone());
+            self.entrant = Some((member.clone(), None));
+        } else if self.is_expected(member.id()) {
             self.entrant = Some((member.clone(), None));
         }
         Ok(())
@@ -341,6 +350,7 @@ impl<M: Member> RoomState<M> {
             self.seats.handle_entered(&user, id);
         }
         self.spectators.remove(&id);
+        self.expected.remove(&id);
         if self.members.insert(id, member).is_none() { Entered::New } else { Entered::AlreadyMember }
     }
 
@@ -348,6 +358,7 @@ impl<M: Member> RoomState<M> {
     pub(super) fn watch(&mut self, session: M) -> Entered {
         match session.id() {
             id if self.has_just_left(id) => Entered::HasLeft,
+            id if self.is_expected(id) => self.enter(session),
             id if self.includes(id) => Entered::AlreadyMember,
             id => {
                 self.spectators.insert(id, session);
@@ -375,6 +386,7 @@ impl<M: Member> RoomState<M> {
     pub(super) fn leave(&mut self, id: u64, why: Left) -> bool {
         let Some(member) = self.members.remove(&id) else { return false };
         shrink_if_sparse(&mut self.members);
+        self.expected.remove(&id);
         self.left.push_back((member, why));
         true
     }
@@ -383,6 +395,7 @@ impl<M: Member> RoomState<M> {
     pub(super) fn take_members(&mut self) -> Vec<M> {
         let members = self.members();
         self.members.clear();
+        self.expected.clear();
         members
     }
 

@@ -23,6 +23,7 @@ use super::meter::RoomMeter;
 use super::refusal;
 use super::state::{EndReason, Parting};
 use super::store::saves::Saved;
+use super::store::storage::Storage;
 use crate::capacity::shrink_if_sparse;
 use crate::error::Result;
 use crate::serializer::exact::Unread;
@@ -58,6 +59,12 @@ pub(super) struct Options {
     pub(super) may_move: bool,
     /// Time between two saves of a room. `None`: rooms are not saved.
     pub(super) saved: Option<Duration>,
+    /// Whether saved rooms also run without a store.
+    pub(super) is_store_optional: bool,
+    /// Time for which a member keeps its seat after a crash.
+    pub(super) rejoin: Option<Duration>,
+    /// Time for which the key of a closed room stays finished.
+    pub(super) lingers: Option<Duration>,
     /// Time after which the store drops a room that has ended.
     pub(super) expires: Option<Duration>,
     /// Capacity of a room's mailbox.
@@ -88,6 +95,9 @@ impl Options {
         is_light: false,
         may_move: false,
         saved: None,
+        is_store_optional: false,
+        rejoin: None,
+        lingers: None,
         expires: None,
         mailbox: 1024,
         has_parts: false,
@@ -210,8 +220,19 @@ impl Table {
     }
 
     /// Whether rooms are saved, and loaded when they are entered again.
-    pub(super) const fn is_saved(&self) -> bool {
-        self.options.saved.is_some()
+    pub(super) fn is_saved(&self) -> bool {
+        self.storage().is_some()
+    }
+
+    /// The store of the rooms, if they are saved and the service is started.
+    pub(super) fn storage(&self) -> Option<&Arc<Storage>> {
+        self.options.saved?;
+        self.started.get()?.parts.rooms.storage.as_ref()
+    }
+
+    /// Whether a call that opens no room may still find something under the key of a room that is ending.
+    pub(super) fn outlasts_end(&self) -> bool {
+        self.is_saved() || self.options.lingers.is_some()
     }
 
     pub(super) fn started(&self) -> Result<&Started> {

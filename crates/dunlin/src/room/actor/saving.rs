@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::room::handle::Room;
 use crate::room::limits::{LAST_SAVE_PATIENCE, ORIGIN_EVERY};
 use crate::room::mount::RoomHost;
-use crate::room::packed::PackedRoom;
+use crate::room::packed::{Finished, PackedRoom};
 use crate::room::refusal;
 use crate::room::state::EndReason;
 use crate::room::store::RoomStoreError;
@@ -145,11 +145,17 @@ pub(in crate::room) async fn follow_store(service: Weak<RoomHost>, parts: Weak<A
 /// Lets other servers open a saved room that has ended here. A server that stops releases all at once.
 pub(super) fn release(room: &Room) {
     let Ok(started) = room.table().started() else { return };
-    let is_meant = room.table().is_saved() && !started.parts.losses.is_stopping();
+    let is_meant = room.table().is_saved() && !started.parts.losses.is_stopping() && !room.is_lingering();
     if let Some(storage) = started.parts.rooms.storage.clone().filter(|_| is_meant) {
         // The next room with this key need not wait, because it has a greater token.
         tokio::spawn(storage.release(room.clone()));
     }
+}
+
+/// Logs that a crash would revive a room that was closed, or that a finished one has outlived its time.
+pub(super) fn log_still_stored(room: &Room) {
+    let (service, key) = (&**room.service(), room.key());
+    tracing::error!(service, key, "a room that was closed is still in the store");
 }
 
 /// Gives the next room with this key a greater token than the stored one. This room keeps its own, because it may be superseded.
@@ -217,7 +223,8 @@ impl Actor {
         if !self.instance.room.is_used() || self.instance.room.is_ending() {
             return None;
         }
-        let (value, waiters) = (self.pack_for_store(), self.instance.room.take_save_waiters());
+        // A task with a clone of the room may change the schedule and call `save` while the room is packed.
+        let (waiters, value) = (self.instance.room.take_save_waiters(), self.pack_for_store());
         let saver = self.saver.as_mut()?;
         let Some(value) = value else {
             saver.saves.skip(now);
@@ -237,9 +244,7 @@ impl Actor {
             };
             // The room may have ended meanwhile.
             sender.send(saved).ok();
-            for waiter in waiters {
-                waiter.send(saved == Saved::Ok).ok();
-            }
+            waiters.confirm(saved == Saved::Ok);
             room.wake();
         };
         // If the task is refused, the node is stopping, and the room with it.
@@ -247,8 +252,40 @@ impl Actor {
         None
     }
 
+    /// Waits for the running save, and for one that the application has asked for since that began.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped early, the running save goes on.
+    pub(super) async fn settle_saves(&mut self) {
+        if let Some(saver) = &mut self.saver {
+            saver.settle().await;
+        }
+        if self.instance.room.is_save_awaited() {
+            self.save(true);
+        }
+        if let Some(saver) = &mut self.saver {
+            saver.settle().await;
+        }
+    }
+
+    /// Same as [`is_kept`](Self::is_kept), and confirms the saves that the application waits for. Those of a
+    /// room that was closed wait for [`close`](Self::close).
+    pub(super) async fn save_last(&mut self, why: EndReason) -> bool {
+        if why == EndReason::Closed {
+            return false;
+        }
+        if self.instance.room.is_save_awaited() {
+            self.changed();
+        }
+        let waiters = self.instance.room.take_save_waiters();
+        let is_kept = self.is_kept(why).await;
+        waiters.confirm(is_kept);
+        is_kept
+    }
+
     /// Whether the store keeps a room that ends here, so that it goes on when it is entered again. What has changed since the last save is saved, or reported as lost.
-    pub(super) async fn is_kept(&mut self, why: EndReason) -> bool {
+    async fn is_kept(&mut self, why: EndReason) -> bool {
         let Some(saver) = &mut self.saver else { return false };
         if matches!(why, EndReason::Closed | EndReason::Superseded) {
             return false;
@@ -275,14 +312,21 @@ impl Actor {
         false
     }
 
-    /// Removes a room that was closed from the store.
-    pub(super) async fn remove(&mut self) {
-        let Some(saver) = &mut self.saver else { return };
-        saver.settle().await;
+    /// Removes a room that was closed from the store. One that is `finished` stays, and saves itself.
+    pub(super) async fn close(&mut self, finished: Option<Finished>) {
+        if let Some(saver) = &mut self.saver {
+            saver.settle().await;
+        }
         let room = &self.instance.room;
-        if saver.storage.change_last(room, &saver.storage.next_change(None)).await == Saved::Failed {
-            let (service, key) = (&*self.host.table.name, room.key());
-            tracing::error!(service, key, "a room that was closed is still in the store");
+        if let Some(finished) = finished {
+            return room.set_finished(finished);
+        }
+        let Some(storage) = room.table().storage() else { return };
+        let waiters = room.take_save_waiters();
+        let saved = storage.change_last(room, &storage.next_change(None)).await;
+        waiters.confirm(saved == Saved::Ok);
+        if saved == Saved::Failed {
+            log_still_stored(room);
         }
     }
 }

@@ -74,7 +74,7 @@ impl Locked {
     }
 
     /// Ends the membership of a session that does not follow the room. A spectator leaves without a hook.
-    fn add_absent(&mut self, session: Session) {
+    pub(super) fn add_absent(&mut self, session: Session) {
         if !self.moving().expected_spectators.remove(&session.id()) {
             self.state.add_left(session, Left::Closed);
         }
@@ -94,7 +94,9 @@ impl Room {
 
     pub(in crate::room) fn can_move(&self) -> bool {
         let locked = self.lock();
-        locked.state.was_called() && !locked.state.is_ending()
+        // Any node can load a finished room from the store.
+        let is_only_copy = locked.is_lingering() && !self.is_saved();
+        is_only_copy || (locked.state.was_called() && !locked.state.is_ending())
     }
 
     /// Lets the room's task stop it between two calls.
@@ -118,8 +120,8 @@ impl Room {
     pub(in crate::room) fn packed(&self, tick_waits: Vec<Duration>) -> PackedRoom<()> {
         let (locked, now) = (self.lock(), Instant::now());
         let member = |member: Session| PackedMember {
-            session: member.id(),
-            uid: member.uid().map(|uid| uid.to_string()),
+            wait: locked.state.expected_until(member.id().get()).map(|at| at.saturating_duration_since(now)),
+            ..PackedMember::of(&member)
         };
         let call = |(due, call): (Instant, &ScheduledCall)| PackedCall {
             name: call.name.clone(),
@@ -139,6 +141,8 @@ impl Room {
             scheduled: locked.schedule.calls().map(call).collect(),
             seats: locked.state.seats().map(seat).collect(),
             entry: Some(locked.listing.pack()),
+            opening: locked.opening,
+            finished: None,
             save_wait: None,
             sync: None,
             exact: None,
@@ -174,7 +178,9 @@ impl Room {
         // Tasks with a clone of the room may have added them since its last round.
         self.broadcast_all(self.take_sync_events());
         self.send_farewells(self.take_farewells());
-        let (members, spectators, mut absent) = {
+        // The next node waits for them in its turn.
+        let expected = self.expected();
+        let (mut members, spectators, mut absent) = {
             let mut locked = self.lock();
             locked.state.end(EndReason::Superseded);
             locked.moving().has_moved = true;
@@ -190,6 +196,7 @@ impl Room {
             cluster.iter().for_each(|cluster| cluster.excuse_member(session, next));
         }
         members.iter().for_each(|_| self.0.table.count(RoomMeter::left));
+        members.retain(|member| !expected.contains(member));
         for member in members.into_iter().chain(spectators.into_values()) {
             // A member whose session has ended is not in the group, so an error is expected.
             self.0.group.remove(&member).ok();
@@ -219,10 +226,21 @@ impl Room {
         if let Some(entry) = &room.entry {
             locked.listing = Listing::unpack(entry, now);
         }
-        let members = room.members.iter().cloned().map(|PackedMember { session, uid }| (session, uid));
+        locked.opening = locked.opening.map(|new| room.opening.unwrap_or(new));
+        let (missing, present): (Vec<_>, Vec<_>) =
+            room.members.iter().cloned().partition(|member| member.wait.is_some());
+        let members = present.into_iter().map(|PackedMember { session, uid, .. }| (session, uid));
         let moving = locked.moving();
         moving.expected = members.chain(room.spectators.iter().map(|session| (*session, None))).collect();
         moving.expected_spectators.clone_from(&room.spectators);
+        drop(locked);
+        if let Some(finished) = &room.finished {
+            self.set_finished(finished.clone());
+        }
+        let Ok(app) = self.app() else { return };
+        for PackedMember { session, uid, wait } in missing {
+            self.add_missing(Session::ended(session, uid.map(Arc::from), app.clone()), wait);
+        }
     }
 
     /// Counts the members that the room expects, from now on.
@@ -268,14 +286,14 @@ impl Room {
         }
     }
 
-    /// Members that have not followed the room have left it. Returns their number.
+    /// Members that have not followed the room have left it, unless it has `rejoin`. Returns their number.
     pub(in crate::room) fn drop_expected(&self) -> usize {
         let expected = self.lock().moving.as_mut().map(|moving| moving.expel());
         let (Some(expected), Ok(app)) = (expected, self.app()) else { return 0 };
         let count = expected.len();
         for (id, uid) in expected {
             let session = Session::ended(id, uid.map(Arc::from), app.clone());
-            self.lock().add_absent(session);
+            self.add_missing(session, None);
         }
         count
     }

@@ -33,10 +33,16 @@ impl Room {
 
     /// Removes the members whose place a session takes that is about to enter. Their `#[left]` has to run before its call.
     pub(in crate::room) fn make_place(&self, session: &Session) -> Result<()> {
-        let may_replace = self.table().options.replaces_sessions && !session.is_closed();
-        let Some(user) = session.uid().filter(|_| may_replace && !self.contains(session)) else {
+        let Some(user) = session.uid().filter(|_| !session.is_closed() && !self.contains(session)) else {
             return Ok(());
         };
+        if self.replace_expected(&user) {
+            self.lock().state.promise_place(session.id().get());
+            return Ok(());
+        }
+        if !self.table().options.replaces_sessions {
+            return Ok(());
+        }
         let members = session.app().sessions.of_uid(&user).into_iter().filter(|other| self.contains(other));
         let members = members.map(predecessor).collect();
         let is_full = !self.lock().state.has_place(session, Instant::now());

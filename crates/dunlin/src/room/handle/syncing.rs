@@ -1,7 +1,7 @@
 //! What waits for the next round of a room with synchronized state: calls of its members, events, and
 //! members that were removed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use super::Room;
@@ -11,6 +11,8 @@ use crate::group::{BroadcastError, deliver, sort_for_delivery};
 use crate::room::event::RoomLeft;
 use crate::room::limits::SYNC_EVENTS_MAX;
 use crate::room::refusal;
+use crate::room::session_rooms::SessionRooms;
+use crate::room::stay::Stay;
 use crate::session::{Outgoing, PushContent, PushError, Session, SessionId};
 
 /// The calls and events that wait for the next round.
@@ -53,6 +55,8 @@ pub(in crate::room) struct SyncCalls {
     pub(in crate::room) requests: Vec<(Session, SyncRequest)>,
     /// The last acknowledged time of each member.
     pub(in crate::room) acks: BTreeMap<SessionId, u64>,
+    /// Sessions that may have missed pushes, because they have resumed or enter again.
+    pub(in crate::room) returned: BTreeSet<SessionId>,
     /// Whether events were added.
     pub(in crate::room) has_events: bool,
 }
@@ -125,7 +129,7 @@ impl Room {
     }
 
     fn has_next_round(&self) -> bool {
-        self.table().options.has_parts && !self.lock().is_over
+        self.table().options.has_parts && !self.lock().has_ended()
     }
 
     fn content_of<E: Event>(&self, event: &E) -> Result<PushContent<'static>, BroadcastError> {
@@ -185,6 +189,14 @@ impl Room {
         self.wake();
     }
 
+    /// A member has resumed its session, or enters again. It may lack pushes, and its clock may be wrong.
+    pub(in crate::room) fn handle_return(&self, member: &Session) {
+        if let Some(mut inbox) = self.inbox() {
+            inbox.calls.returned.insert(member.id());
+            self.wake();
+        }
+    }
+
     /// Whether a member has ever asked for a snapshot, or an event has waited for a round.
     pub(in crate::room) fn needs_rounds(&self) -> bool {
         self.0.sync.get().is_some()
@@ -235,6 +247,18 @@ impl Room {
         };
         if let Err(error) = sent {
             self.table().log_unsynced(self, None, &dunlin_files::chain(&error));
+        }
+    }
+}
+
+impl Session {
+    /// Notifies the rooms of this node that the client has resumed the session, on any gate.
+    pub(crate) fn report_resume(&self) {
+        let stays = self.read_scratch(|rooms: &SessionRooms<Stay>| rooms.all().cloned().collect::<Vec<_>>());
+        for stay in stays.into_iter().flatten() {
+            if let Stay::Here(room) = stay {
+                room.handle_return(self);
+            }
         }
     }
 }

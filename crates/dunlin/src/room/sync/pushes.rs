@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 const FAILED_PART: &str = "$failed";
 
 /// What the pushes of a room say about it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Stream {
     /// Distinguishes the room from the client's other rooms, and from earlier ones with its key.
     pub(super) id: [u8; 4],

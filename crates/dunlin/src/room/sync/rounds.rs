@@ -16,7 +16,8 @@ use super::part::PartError;
 use super::pushes::{Added, Push, Pushes, Stream};
 use super::window::Window;
 use crate::room::limits::{
-    DETACHED_CHECK_MS, OLD_BASES_LEN_MAX, PART_RETRY_MS, SIZE_CHECK_MS, SNAPSHOT_PAUSE_MS, SNAPSHOTS_AHEAD,
+    DETACHED_CHECK_MS, OLD_BASES_LEN_MAX, PART_RETRY_MS, RECENT_PUSH_MS, SIZE_CHECK_MS, SNAPSHOT_PAUSE_MS,
+    SNAPSHOTS_AHEAD,
 };
 
 /// What a round reads of the room and of its members.
@@ -33,7 +34,8 @@ pub(super) trait Source<M> {
 pub(super) enum Reach {
     /// Those that can take a push.
     Ready,
-    /// All, because the room or their membership ends, and they cannot catch up later.
+    /// All, because the room or their membership ends, and they cannot catch up later. One that may be
+    /// unable to apply a patch gets a snapshot.
     All,
 }
 
@@ -91,6 +93,10 @@ struct Subscriber<M> {
     /// Indexes of the parts that have failed, and the time from which they are tried again.
     failed: Vec<usize>,
     retry_from: u64,
+    /// Whether it has resumed or has begun to enter again, since it last asked for a snapshot.
+    has_returned: bool,
+    /// When it did so, until it has got the room's time.
+    returned_at: Option<u64>,
 }
 
 impl<M> Subscriber<M> {
@@ -131,6 +137,11 @@ impl<M: Clone> Rounds<M> {
     pub(super) const fn all_or_nothing(mut self, is_so: bool) -> Self {
         self.is_all_or_nothing = is_so;
         self
+    }
+
+    /// Rounds without members that continue this stream.
+    pub(super) fn fork(&self) -> Self {
+        Self::new(self.stream.clone(), self.time).all_or_nothing(self.is_all_or_nothing)
     }
 
     pub(super) const fn stream_id(&self) -> [u8; 4] {
@@ -177,7 +188,10 @@ impl<M: Clone> Rounds<M> {
             has_asked: false,
             failed: Vec::new(),
             retry_from: 0,
+            has_returned: false,
+            returned_at: None,
         });
+        subscriber.has_returned = false;
         subscriber.bases.clear();
         subscriber.failed.clear();
         subscriber.window.clear();
@@ -192,6 +206,13 @@ impl<M: Clone> Rounds<M> {
         if subscriber.is_stale {
             self.needed_from = Some(0);
         }
+    }
+
+    /// A member has resumed its session, or has begun to enter again.
+    pub(super) fn handle_return(&mut self, now: u64, id: u64) {
+        let Some(subscriber) = self.members.get_mut(&id) else { return };
+        (subscriber.has_returned, subscriber.returned_at) = (true, Some(now));
+        self.needed_from = Some(0);
     }
 
     pub(super) fn handle_left(&mut self, id: u64) {
@@ -306,7 +327,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
     fn visit(&mut self, subscriber: &mut Subscriber<M>) -> Option<u64> {
         subscriber.is_stale |= subscriber.retry_due().is_some_and(|due| due <= self.time);
         let (is_stale, needs_snapshot) = (subscriber.is_stale, subscriber.bases.is_empty());
-        if !is_stale && subscriber.window.probe_due().is_none() {
+        if !is_stale && subscriber.window.probe_due().is_none() && subscriber.returned_at.is_none() {
             return subscriber.due();
         }
         let may_skip = self.reach == Reach::Ready;
@@ -326,8 +347,12 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
                 }
             }
         }
+        // The clock of a device can stand still while it sleeps. A member that is behind gets a patch soon.
+        let returned_at = if subscriber.is_stale { None } else { subscriber.returned_at.take() };
         let window = &mut subscriber.window;
-        if window.probe_due().is_some_and(|due| due <= self.time) && window.last() < self.time {
+        let needs_time = returned_at.is_some_and(|at| window.last() + RECENT_PUSH_MS <= at);
+        let is_due = window.probe_due().is_some_and(|due| due <= self.time);
+        if (needs_time || is_due) && window.last() < self.time {
             self.pushes.add_probe(&subscriber.member, window.last());
             window.handle_probe(self.time);
         }
@@ -427,9 +452,9 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         if self.values_len() > ENCODED_LEN_MAX {
             return Err(PartError::StateTooLong);
         }
-        let Subscriber { member, bases, window, snapshots_until, .. } = subscriber;
         // A patch cannot add a part either.
-        let may_patch = bases.len() == self.values.len();
+        let may_patch = subscriber.bases.len() == self.values.len() && !self.needs_last_snapshot(subscriber);
+        let Subscriber { member, bases, window, snapshots_until, .. } = subscriber;
         let patch = may_patch.then(|| self.pushes.add(member, window.last(), bases, &self.values));
         let patch = patch.filter(|added| *added != Added::TooLong);
         match patch.unwrap_or_else(|| self.pushes.add(member, window.last(), &[], &self.values)) {
@@ -444,6 +469,14 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
             self.report.snapshots += 1;
         }
         Ok(())
+    }
+
+    /// Whether this is the last push for a member that may lack an earlier one, and a snapshot fits.
+    fn needs_last_snapshot(&mut self, subscriber: &Subscriber<M>) -> bool {
+        let Subscriber { member, window, has_returned, .. } = subscriber;
+        self.reach == Reach::All
+            && (*has_returned || window.may_have_lost(self.time) || self.source.is_detached(member))
+            && self.pushes.snapshot_len(&self.values) <= PUSH_LEN_MAX
     }
 
     fn largest_part(&self) -> usize {

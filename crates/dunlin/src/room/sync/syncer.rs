@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use dunlin_files::chain;
 use dunlin_wire::sync::{Encoded, PATCH_ROUTE};
 use tokio::time::Instant;
@@ -133,6 +134,21 @@ impl Syncer {
         self.run(value, Reach::All);
     }
 
+    /// Snapshots for these sessions that follow the last round, each with those that share it. None is sent.
+    pub(in crate::room) fn snapshots(
+        &mut self,
+        value: &AnyValue,
+        members: Vec<Session>,
+    ) -> Vec<(Bytes, Vec<Session>)> {
+        let (now, mut rounds) = (self.now(), self.rounds.fork());
+        for member in members {
+            rounds.handle_request(now, member.id().get(), member);
+        }
+        let mut source = RoomSource { value, parts: &mut self.parts, changes: self.changes };
+        let (pushes, _) = rounds.run(now, Reach::All, &mut source);
+        pushes.into_iter().map(|Push { body, members }| (body, members)).collect()
+    }
+
     /// Gives sessions that were removed their last state.
     pub(in crate::room) fn finish_for(&mut self, value: &AnyValue, farewells: &[Farewell]) {
         self.take_calls();
@@ -156,6 +172,9 @@ impl Syncer {
             self.rounds.handle_ack(id.get(), time);
         }
         calls.left.iter().for_each(|id| self.rounds.handle_left(id.get()));
+        for id in calls.returned {
+            self.rounds.handle_return(self.now(), id.get());
+        }
         for (member, why) in calls.requests {
             let (now, id) = (self.now(), member.id().get());
             match why {

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use crate::room::limits::{ACK_WAIT_MS, PROBE_WAIT_MS, WINDOW_LEN};
+use crate::room::limits::{ACK_WAIT_MS, PROBE_WAIT_MS, RECENT_PUSH_MS, WINDOW_LEN};
 
 /// The unacknowledged pushes of one member.
 #[derive(Debug, Default)]
@@ -28,6 +28,11 @@ impl Window {
     /// Whether the member has to acknowledge before it gets more parts.
     pub(super) fn is_full(&self, now: u64) -> bool {
         self.len > WINDOW_LEN || self.pushes.front().is_some_and(|(time, _)| time + ACK_WAIT_MS <= now)
+    }
+
+    /// Whether a push that is no longer recent lacks its acknowledgement.
+    pub(super) fn may_have_lost(&self, now: u64) -> bool {
+        self.pushes.front().is_some_and(|(time, _)| time + RECENT_PUSH_MS <= now)
     }
 
     /// When a push without parts is due; `None` if all is acknowledged.

@@ -1,0 +1,101 @@
+//! The task of a finished room (`handle/finished.rs`): it stores the room, lets it move, and drops it when
+//! its time is over. No call waits for this task.
+
+use std::sync::Arc;
+
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::Actor;
+use super::saving::{log_still_stored, release};
+use crate::context::runtime_unix_ms;
+use crate::room::handle::Room;
+use crate::room::host::OnStopped;
+use crate::room::limits::{FINAL_STATES_LEN_MAX, MOVE_TIME, RETRY_PAUSE_MAX};
+use crate::room::packed::{FinalState, Finished, PackedMember};
+use crate::room::state::EndReason;
+use crate::room::stay::RemoteRoom;
+use crate::room::store::saves::Saved;
+use crate::room::store::storage::Storage;
+
+impl Actor {
+    /// What remains of a room that ends, if it lingers. Take it before `#[left]` changes the value.
+    pub(super) fn final_state(&mut self, why: EndReason) -> Option<Finished> {
+        let room = self.instance.room.clone();
+        let wait = self.host.table.options.lingers.filter(|_| why == EndReason::Closed && room.is_used())?;
+        if self.syncer.is_none() {
+            self.syncer = self.host.syncer(&room, None);
+        }
+        let snapshots = self.with_syncer(|syncer, value| syncer.snapshots(value, room.members()));
+        let (mut states, mut len) = (Vec::new(), 0);
+        for (push, members) in snapshots.unwrap_or_default() {
+            len += push.len();
+            if len > FINAL_STATES_LEN_MAX {
+                let cause = format!("the final states of its members exceed {FINAL_STATES_LEN_MAX} bytes");
+                room.table().log_unsynced(&room, None, &cause);
+                break;
+            }
+            let members = members.iter().map(PackedMember::of).collect();
+            states.push(FinalState { members, push: push.to_vec() });
+        }
+        let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+        Some(Finished { until_ms: runtime_unix_ms().saturating_add(wait_ms), wait, states })
+    }
+}
+
+/// Keeps a finished room until its time is over, it moves, or it has to give way. Returns at once for any
+/// other room.
+pub(super) async fn linger(room: &Room) {
+    let Some(until) = room.finished_until() else { return };
+    let storage = room.table().storage();
+    room.set_expendable(true);
+    // The epoch of the storage in which it has the room. A loaded one is saved too, for its wake time.
+    let (mut saved_in, mut is_logged) = (None, false);
+    while Instant::now() < until {
+        let mut wake_at = until;
+        if let Some(storage) = storage.filter(|storage| saved_in != Some(storage.epoch())) {
+            let epoch = storage.epoch();
+            match save(room, storage).await {
+                Saved::Ok => saved_in = Some(epoch),
+                Saved::Refused => return room.stop_lingering(),
+                Saved::Failed => {
+                    if !std::mem::replace(&mut is_logged, true) {
+                        log_still_stored(room);
+                    }
+                    wake_at = until.min(Instant::now() + RETRY_PAUSE_MAX);
+                }
+            }
+        }
+        if !room.is_lingering() {
+            break;
+        }
+        if let Some(on_stopped) = room.take_stop_request()
+            && let Some(next) = stop(room, on_stopped).await
+        {
+            room.hand_over(&next);
+            return room.stop_lingering();
+        }
+        timeout_at(wake_at, room.changed()).await.ok();
+    }
+    if let Some(storage) = storage.filter(|_| Instant::now() >= until)
+        && storage.change_last(room, &storage.next_change(None)).await == Saved::Failed
+    {
+        log_still_stored(room);
+    }
+    release(room);
+}
+
+/// Replaces the room's last save with its remains, so that no crash revives it.
+async fn save(room: &Room, storage: &Arc<Storage>) -> Saved {
+    let waiters = room.take_save_waiters();
+    // A room that cannot be written is removed instead.
+    let saved = storage.change_last(room, &storage.next_change(room.pack_finished())).await;
+    waiters.confirm(saved == Saved::Ok);
+    saved
+}
+
+/// Offers the room to another node. Returns its next place; `None` if it stays here.
+async fn stop(room: &Room, on_stopped: OnStopped) -> Option<RemoteRoom> {
+    let decision = room.decision();
+    on_stopped(room.pack_finished());
+    timeout(MOVE_TIME * room.slowness(), decision).await.ok().and_then(Result::ok).flatten()
+}

@@ -1,0 +1,104 @@
+//! The option `rejoin`: members keep their seats through a crash, and learn how far their room went back.
+//! `state/expected.rs` has the members that a room waits for.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::Room;
+use crate::context::deadline_in;
+use crate::room::event::RoomOpened;
+use crate::room::meter::RoomMeter;
+use crate::room::packed::{Opening, PackedRoom};
+use crate::room::state::{Left, Parting};
+use crate::session::{CloseReason, Session};
+
+impl Room {
+    /// The members that a room with [`rejoin`](crate::service::RoomMount::rejoin) waits for after a crash,
+    /// ordered by session ID. Use it to show players as away.
+    ///
+    /// They are also in [`members`](Self::members). Their sessions are closed, and keep only ID and user.
+    #[must_use]
+    pub fn expected(&self) -> Vec<Session> {
+        self.lock().state.expected()
+    }
+
+    /// Starts a new timeline for a room that was loaded from the store, and waits for its members.
+    pub(in crate::room) fn handle_loaded<V>(&self, loaded: &PackedRoom<V>) {
+        let Some(time) = self.table().options.rejoin else { return };
+        {
+            let mut locked = self.lock();
+            let saved_at = loaded.entry.as_ref().map_or(Duration::ZERO, |entry| entry.age);
+            locked.opening = Some(Opening::at(saved_at));
+            // They could not return while the room was down, so their time starts again.
+            for member in locked.state.expected() {
+                locked.state.expect(&member, deadline_in(time));
+            }
+        }
+        self.drop_expected();
+    }
+
+    /// Adds a member that is not connected to this node, and waits for it: for `wait`, or else for the whole
+    /// time of `rejoin`. Without that option or without a user, it leaves at once.
+    pub(super) fn add_missing(&self, member: Session, wait: Option<Duration>) {
+        let Some(time) = self.table().options.rejoin.filter(|_| member.uid().is_some()) else {
+            return self.lock().add_absent(member);
+        };
+        self.lock().state.expect(&member, deadline_in(wait.unwrap_or(time).min(time)));
+        self.table().count(RoomMeter::entered);
+    }
+
+    /// Handles the end of a member's session, if its user may be back with another one. `false`: it leaves
+    /// as usual.
+    pub(super) fn handle_cut_off(&self, member: &Session) -> bool {
+        let Some(time) = self.table().options.rejoin else { return false };
+        // The user's next login can end the session before this node has noticed the loss of its gate.
+        let may_return = matches!(member.close_reason(), Some(CloseReason::GateLost | CloseReason::Replaced));
+        if !may_return || member.uid().is_none() {
+            return false;
+        }
+        let mut locked = self.lock();
+        if !locked.state.contains(member.id().get()) {
+            return false;
+        }
+        if locked.state.has_successor(member) {
+            drop(locked);
+            return self.leave_with(member, Left::Replaced, Parting::AtOnce);
+        }
+        locked.state.expect(member, deadline_in(time));
+        drop(locked);
+        if let Some(mut inbox) = self.inbox() {
+            inbox.handle_left(member, None);
+        }
+        self.wake();
+        true
+    }
+
+    /// Removes the expected members of a user, because a later session enters. `false`: there were none.
+    pub(super) fn replace_expected(&self, user: &str) -> bool {
+        let mut has_replaced = false;
+        for member in self.expected().iter().filter(|member| member.uid().as_deref() == Some(user)) {
+            has_replaced |= self.leave_with(member, Left::Replaced, Parting::AtOnce);
+        }
+        has_replaced
+    }
+
+    /// Removes the members that have not returned in time. Returns when the next one is due.
+    pub(in crate::room) fn drop_overdue(&self) -> Option<Instant> {
+        self.table().options.rejoin?;
+        let overdue = self.lock().state.overdue(Instant::now());
+        for (member, why) in overdue {
+            self.leave_with(&member, why, Parting::AtOnce);
+        }
+        self.lock().state.next_overdue()
+    }
+
+    /// Sends [`RoomOpened`] to a session that has entered, if the room has `rejoin`.
+    pub(in crate::room) fn send_opened(&self, session: &Session) {
+        let opening = self.lock().opening;
+        if let Some(opening) = opening {
+            // A client that cannot be notified is disconnected.
+            session.push(&RoomOpened::new(self.service(), self.key(), opening)).ok();
+        }
+    }
+}

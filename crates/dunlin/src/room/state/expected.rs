@@ -1,0 +1,54 @@
+//! Expected members: those whose session a crash has cut off from the room, and who may return.
+//!
+//! Invariant: an expected member is still a member. So it keeps its place, keeps the room open, and leaves
+//! once like any other. It only gets no pushes.
+
+use tokio::time::Instant;
+
+use super::{Left, Member, RoomState};
+
+impl<M: Member> RoomState<M> {
+    /// Waits for a member until a time. A session that is not a member yet becomes one.
+    pub(in crate::room) fn expect(&mut self, member: &M, until: Instant) {
+        if !self.contains(member.id()) {
+            self.enter(member.clone());
+        }
+        if self.contains(member.id()) {
+            self.expected.insert(member.id(), until);
+        }
+    }
+
+    /// When the wait for a member ends; `None` if it is not expected.
+    pub(in crate::room) fn expected_until(&self, id: u64) -> Option<Instant> {
+        self.expected.get(&id).copied()
+    }
+
+    pub(in crate::room) fn is_expected(&self, id: u64) -> bool {
+        self.expected.contains_key(&id)
+    }
+
+    /// The expected members, ordered by ID.
+    pub(in crate::room) fn expected(&self) -> Vec<M> {
+        self.expected.keys().filter_map(|id| self.members.get(id)).cloned().collect()
+    }
+
+    /// When the next wait ends.
+    pub(in crate::room) fn next_overdue(&self) -> Option<Instant> {
+        self.expected.values().min().copied()
+    }
+
+    /// The members whose wait has ended, each with its reason for leaving.
+    pub(in crate::room) fn overdue(&self, now: Instant) -> Vec<(M, Left)> {
+        let overdue = self.expected.iter().filter(|(_, until)| **until <= now);
+        let why = |member: &M| if self.has_successor(member) { Left::Replaced } else { Left::Closed };
+        let members = overdue.filter_map(|(id, _)| self.members.get(id));
+        members.map(|member| (member.clone(), why(member))).collect()
+    }
+
+    /// Whether the member's user is present with another session.
+    pub(in crate::room) fn has_successor(&self, member: &M) -> bool {
+        let Some(user) = member.user() else { return false };
+        let is_other = |other: &&M| other.id() != member.id() && !self.is_expected(other.id());
+        self.members.values().filter(is_other).any(|other| other.user().as_ref() == Some(&user))
+    }
+}
