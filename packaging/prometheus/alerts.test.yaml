@@ -229,6 +229,28 @@ tests:
       - { eval_time: 20m, alertname: DunlinStoreDown, exp_alerts: [] }
       - { eval_time: 20m, alertname: DunlinSavesFail, exp_alerts: [] }
 
+  - name: One deadline fails once, and idle rooms drop timers. A stored room cannot be opened for ten minutes.
+    interval: 1m
+    input_series:
+      - series: 'dunlin_room_timers_failed_total{service="Match",kind="deadline",reason="error"}'
+        values: "_x12 1x30"
+      - series: 'dunlin_room_timers_failed_total{service="Chat",kind="timer",reason="dropped"}'
+        values: "1+1x42"
+      - { series: 'dunlin_room_wakeups_failed_total{service="Chess"}', values: "0x5 0+10x10 100x25" }
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: DunlinTimersFail
+        exp_alerts:
+          - exp_labels: { service: Match, severity: ticket }
+            exp_annotations: { summary: "timers or deadlines of Match have failed" }
+      - eval_time: 14m
+        alertname: DunlinDeadlinesLate
+        exp_alerts:
+          - exp_labels: { service: Chess, severity: ticket }
+            exp_annotations: { summary: "stored rooms of Chess cannot be opened for their deadlines" }
+      - { eval_time: 30m, alertname: DunlinTimersFail, exp_alerts: [] }
+      - { eval_time: 30m, alertname: DunlinDeadlinesLate, exp_alerts: [] }
+
   - name: The queue in the database stalls, and one of five voters is gone. Most nodes need a relay to the registry.
     interval: 1m
     input_series:

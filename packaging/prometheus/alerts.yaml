@@ -77,6 +77,19 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "rooms were lost, with any changes that were not saved"
+      - alert: DunlinTimersFail
+        # A counter that first appears with its failure has no increase. Idle rooms drop ordinary timers by design.
+        expr: |
+          sum by (service) (
+            (
+              increase(dunlin_room_timers_failed_total[10m]) > 0
+              or dunlin_room_timers_failed_total unless dunlin_room_timers_failed_total offset 10m
+            )
+            unless dunlin_room_timers_failed_total{kind="timer",reason="dropped"}
+          )
+        labels: { severity: ticket }
+        annotations:
+          summary: "timers or deadlines of {{ $labels.service }} have failed"
       - alert: DunlinSessionsNotMoved
         expr: |
           sum (
@@ -294,6 +307,12 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} cannot save the rooms of {{ $labels.service }}"
+      - alert: DunlinDeadlinesLate
+        expr: sum by (service) (rate(dunlin_room_wakeups_failed_total[2m])) > 0
+        for: 3m
+        labels: { severity: ticket }
+        annotations:
+          summary: "stored rooms of {{ $labels.service }} cannot be opened for their deadlines"
   - name: dunlin-applications
     rules:
       - alert: DunlinApplicationUnreached

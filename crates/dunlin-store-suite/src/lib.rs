@@ -7,6 +7,7 @@
 //! dunlin_store_suite::check_late_saves(&store).await;
 //! dunlin_store_suite::check_expiry(&store).await;
 //! dunlin_store_suite::check_holds(&store).await;
+//! dunlin_store_suite::check_wake_times(&store).await;
 //! # }
 //! ```
 //!
@@ -18,7 +19,7 @@ mod rooms;
 
 pub use self::histories::{check_erasure, check_histories};
 pub use self::holds::check_holds;
-pub use self::rooms::{check_expiry, check_late_saves, check_rooms};
+pub use self::rooms::{check_expiry, check_late_saves, check_rooms, check_wake_times};
 
 /// A name for a service or a namespace that no earlier run has used.
 fn new_name() -> String {

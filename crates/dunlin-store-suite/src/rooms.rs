@@ -1,9 +1,9 @@
 //! The claims about a [`RoomStore`].
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dunlin::bytes::Bytes;
-use dunlin::{RoomStore, RoomStoreError, RoomToken, SaveId};
+use dunlin::{RoomStore, RoomStoreError, RoomToken, SaveId, TimedSave};
 use futures_util::future::join_all;
 
 use crate::new_name;
@@ -67,6 +67,50 @@ pub async fn check_expiry(store: &impl RoomStore) {
     );
     assert!(other.exists().await, "rooms of other services stay");
     assert!(room.save(2, 1, Some("3")).await && room.exists().await, "an expired room can be opened again");
+}
+
+/// Checks a store that implements [`RoomStore::claim_due_rooms`].
+///
+/// # Panics
+///
+/// When a claim is false, or the store fails.
+pub async fn check_wake_times(store: &impl RoomStore) {
+    assert!(store.can_wake(), "the store reports that it can wake rooms");
+    let (service, other) = (new_name(), new_name());
+    let keys = ["late", "a\0b", "early", "plain", "closed"];
+    let [late, middle, early, plain, closed] = keys.map(|key| Room { store, service: &service, key });
+    let other = Room { store, service: &other, key: "early" };
+    for (room, second) in [(&late, 30), (&middle, 20), (&early, 10), (&plain, 1), (&closed, 1), (&other, 1)] {
+        assert!(room.save_until(2, second).await, "a room is saved with a wake time");
+    }
+    assert!(plain.save(2, 2, Some("2")).await && closed.save(2, 2, None).await, "a room is saved again");
+    assert!(!late.save_until(1, 1).await, "a save with a smaller token is rejected");
+    assert_eq!(early.load(3).await.as_deref(), Some("1"), "a room with a wake time has its value");
+
+    let claim = async |due: u64, retry_at: u64, count_max: usize| {
+        let rooms = store.claim_due_rooms(&[service.as_str()], at(due), at(retry_at), count_max).await;
+        let rooms = rooms.expect("a claim succeeds");
+        assert!(rooms.iter().all(|(name, _)| *name == service), "only the named services are claimed");
+        let mut keys: Vec<String> = rooms.into_iter().map(|(_, key)| key).collect();
+        keys.sort_unstable();
+        keys
+    };
+    assert!(claim(9, 40, 9).await.is_empty(), "later saves clear a wake time, and rejected ones set none");
+    assert_eq!(claim(20, 40, 1).await, ["early"], "the earliest room comes first, even after a load");
+    early.load(4).await;
+    assert_eq!(claim(20, 50, 9).await, ["a\0b"], "a claimed room gives way to the others");
+    assert_eq!(claim(40, 60, 9).await, ["early", "late"], "a claimed room is due again at its retry time");
+    assert!(late.save_until(2, 45).await, "a claim does not change the ID of the save");
+    assert_eq!(claim(45, 60, 9).await, ["late"], "a save replaces the retry time");
+    store.expire(&service, SystemTime::now() + HOUR).await.expect("expiry succeeds");
+    assert!(late.exists().await, "a room with a wake time does not expire");
+    let claims = join_all([(); 4].map(|()| claim(60, 70, 9))).await;
+    assert_eq!(claims.concat().len(), 3, "concurrent claims return each room once");
+}
+
+/// A time that is far from the store's own clock, which must not matter.
+fn at(second: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(4_000_000_000 + second)
 }
 
 async fn values(store: &impl RoomStore) {
@@ -153,6 +197,16 @@ impl<S: RoomStore> Room<'_, S> {
         match self.store.save_in_order(self.service, self.key, id, value).await {
             Err(RoomStoreError::Superseded) => false,
             result => result.map(|()| true).expect("a save succeeds or is refused"),
+        }
+    }
+
+    /// Saves with a wake time, and returns whether that was accepted.
+    async fn save_until(&self, counter: u64, second: u64) -> bool {
+        let id = SaveId { token: token(counter), number: 1 };
+        let save = TimedSave { id, value: Bytes::from_static(b"1"), wake_at: at(second) };
+        match self.store.save_with_wake_time(self.service, self.key, save).await {
+            Err(RoomStoreError::Superseded) => false,
+            result => result.map(|()| true).expect("a save succeeds or is rejected"),
         }
     }
 

@@ -1,8 +1,8 @@
 //! A turn-based game: two players in turn take one to three stones from a heap, and the player who takes the
 //! last one wins.
 //!
-//! Each table is a room with synchronized state and a timer for the turn. A move has the number of its turn,
-//! so a late or repeated one is refused instead of being used for the next turn. A page needs no more than:
+//! Each table is a room with synchronized state and a deadline for the turn. A move has its turn's number,
+//! so a late or repeated one is rejected instead of being used for the next turn. A page needs no more than:
 //!
 //! ```js
 //! const table = sync(client, "Table.sit", { table: "pond", name: "ann" }, { tied: true }); // close() resigns
@@ -133,8 +133,8 @@ impl Table {
     fn begin_turn(&mut self, room: &Room) -> Result<()> {
         self.game.turn += 1;
         self.game.player = self.current_player().map(|(_, name)| name.clone()).unwrap_or_default();
-        // It replaces the timer of the previous turn.
-        self.game.turn_ends_at = room.set_timer("turn", TURN_TIME, "Table.time_is_up", &())?;
+        // It replaces the deadline of the previous turn.
+        self.game.turn_ends_at = room.set_deadline("turn", TURN_TIME, "Table.time_is_up", &())?;
         Ok(())
     }
 

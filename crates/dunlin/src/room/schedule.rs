@@ -8,13 +8,18 @@
 //!
 //! Invariant: a call is in the schedule until its handler starts. A room is written only between handlers, so it has either the call or its effect.
 //! A call with a name is a timer. It can be cancelled in each stage, and no other call has its name.
+//!
+//! A deadline is a timer that stays, as `running`, until its handler has succeeded. If it is rejected or its
+//! handler fails, it waits again.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::limits::{SCHEDULED_MAX, SCHEDULED_PAUSE};
+use super::limits::{DEADLINE_RETRY_MAX, DEADLINE_RETRY_MIN, SCHEDULED_MAX, SCHEDULED_PAUSE};
+use super::packed::{PackedCall, PackedDeadline};
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -26,6 +31,7 @@ pub(super) struct Schedule {
     /// No call is sent before this time.
     paused_until: Option<Instant>,
     has_changed: bool,
+    has_new_deadline: bool,
 }
 
 /// The place of a call in its schedule: by due time, and then in the order in which calls were added.
@@ -39,6 +45,24 @@ pub(super) struct ScheduledCall {
     pub(super) name: Option<String>,
     pub(super) route: String,
     pub(super) body: Bytes,
+    /// Set for a deadline: the number of its failed attempts.
+    pub(super) failures: Option<u32>,
+}
+
+impl ScheduledCall {
+    pub(super) const fn is_deadline(&self) -> bool {
+        self.failures.is_some()
+    }
+}
+
+/// What becomes of a call that was sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// The room has not run it, so it stays.
+    NotRun,
+    /// It is a deadline that has failed, and runs again after this time.
+    Retried(Duration),
+    Removed,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +70,8 @@ enum Stage {
     Waiting,
     Sent,
     Queued,
+    /// Only for deadlines.
+    Running,
 }
 
 impl Schedule {
@@ -58,16 +84,21 @@ impl Schedule {
             return false;
         }
         (self.last, self.has_changed) = (self.last + 1, true);
+        self.has_new_deadline |= call.is_deadline();
         self.calls.insert(CallId(due, self.last), (call, Stage::Waiting));
         true
     }
 
     /// Removes a timer. `false`: no timer has this name.
     pub(super) fn cancel(&mut self, name: &str) -> bool {
-        let found = self.calls.iter().find(|(_, (call, _))| call.name.as_deref() == Some(name));
+        self.remove_where(|_, call| call.name.as_deref() == Some(name))
+    }
+
+    fn remove_where(&mut self, is_meant: impl Fn(CallId, &ScheduledCall) -> bool) -> bool {
+        let found = self.calls.iter().find(|(id, (call, _))| is_meant(**id, call));
         let Some((&id, &(_, stage))) = found else { return false };
         self.calls.remove(&id);
-        self.cancelled.extend((stage != Stage::Waiting).then_some(id));
+        self.cancelled.extend(matches!(stage, Stage::Sent | Stage::Queued).then_some(id));
         self.has_changed = true;
         true
     }
@@ -88,6 +119,43 @@ impl Schedule {
         self.calls.iter().map(|(CallId(due, _), (call, _))| (*due, call))
     }
 
+    /// Time of the earliest deadline. One that is running is in the past.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.calls().find(|(_, call)| call.is_deadline()).map(|(due, _)| due)
+    }
+
+    /// The calls for another node or a store. `now_ms` is the time of day.
+    pub(super) fn pack(&self, now: Instant, now_ms: u64) -> Vec<PackedCall> {
+        let pack = |(due, call): (Instant, &ScheduledCall)| PackedCall {
+            name: call.name.clone(),
+            wait: due.saturating_duration_since(now),
+            route: call.route.clone(),
+            body: call.body.to_vec(),
+            deadline: call.failures.map(|failures| PackedDeadline { failures, saved_at_ms: now_ms }),
+        };
+        self.calls().map(pack).collect()
+    }
+
+    /// Adds the calls of a room that has moved here or was loaded.
+    pub(super) fn unpack(&mut self, calls: &[PackedCall], now: Instant) {
+        for PackedCall { name, wait, route, body, deadline } in calls {
+            let (name, route, body) = (name.clone(), route.clone(), body.clone().into());
+            let failures = deadline.as_ref().map(|deadline| deadline.failures);
+            if let Some(due) = now.checked_add(*wait) {
+                self.add(due, ScheduledCall { name, route, body, failures });
+            }
+        }
+        self.has_new_deadline = false;
+    }
+
+    /// Shortens all delays by `time`. Only for a schedule that was just unpacked, whose numbers keep overdue
+    /// calls in order.
+    pub(super) fn advance(&mut self, time: Duration, now: Instant) {
+        let earlier = |due: Instant| now + due.saturating_duration_since(now).saturating_sub(time);
+        let calls = std::mem::take(&mut self.calls).into_iter();
+        self.calls = calls.map(|(CallId(due, number), call)| (CallId(earlier(due), number), call)).collect();
+    }
+
     /// A call that is to be sent now.
     pub(super) fn send(&mut self, now: Instant) -> Option<(CallId, ScheduledCall)> {
         self.due().filter(|due| *due <= now)?;
@@ -106,28 +174,49 @@ impl Schedule {
     /// The handler of a call starts. `false`: it must not, because it has run before or was cancelled.
     pub(super) fn start(&mut self, id: CallId) -> bool {
         self.has_changed = true;
-        self.calls.remove(&id).is_some()
-    }
-
-    /// A call that was sent has an outcome. Returns whether it stays, because the room has not run it.
-    pub(super) fn finish(&mut self, id: CallId, now: Instant) -> bool {
         match self.calls.get_mut(&id) {
-            Some((_, stage @ Stage::Queued)) => {
-                (*stage, self.paused_until) = (Stage::Waiting, Some(now + SCHEDULED_PAUSE));
-                true
+            Some((call, stage)) if call.is_deadline() => {
+                // In other stages its sender has given up, and would not record a failure.
+                let may_start = *stage == Stage::Queued;
+                if may_start {
+                    *stage = Stage::Running;
+                }
+                may_start
             }
-            Some(_) => {
-                self.calls.remove(&id);
-                self.has_changed = true;
-                false
-            }
-            None => false,
+            Some(_) | None => self.calls.remove(&id).is_some(),
         }
     }
 
-    /// Whether a call is in the schedule.
-    pub(super) fn contains(&self, id: CallId) -> bool {
-        self.calls.contains_key(&id)
+    /// The handler of a call has succeeded, which removes a deadline. Its sender may have timed out before,
+    /// and given it a later time.
+    pub(super) fn succeed(&mut self, id: CallId) {
+        self.remove_where(|other, _| other.1 == id.1);
+    }
+
+    /// A call that was sent has an outcome.
+    pub(super) fn finish(&mut self, id: CallId, is_ok: bool, now: Instant) -> Outcome {
+        let Some((mut call, stage)) = self.calls.remove(&id) else { return Outcome::Removed };
+        if stage == Stage::Queued {
+            self.calls.insert(id, (call, Stage::Waiting));
+            self.paused_until = Some(now + SCHEDULED_PAUSE);
+            return Outcome::NotRun;
+        }
+        self.has_changed = true;
+        let Some(failures) = call.failures.filter(|_| !is_ok) else { return Outcome::Removed };
+        let pause = DEADLINE_RETRY_MIN.saturating_mul(2_u32.saturating_pow(failures)).min(DEADLINE_RETRY_MAX);
+        call.failures = Some(failures.saturating_add(1));
+        self.calls.insert(CallId(now + pause, id.1), (call, Stage::Waiting));
+        Outcome::Retried(pause)
+    }
+
+    /// Whether a call is in the schedule, and its handler has not started.
+    pub(super) fn is_pending(&self, id: CallId) -> bool {
+        self.calls.get(&id).is_some_and(|(_, stage)| *stage != Stage::Running)
+    }
+
+    /// Whether a deadline was set since this was called last.
+    pub(super) fn take_new_deadline(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_deadline)
     }
 
     /// Whether calls were added or removed since this was called last.
@@ -135,3 +224,6 @@ impl Schedule {
         std::mem::take(&mut self.has_changed)
     }
 }
+
+#[cfg(test)]
+mod tests;

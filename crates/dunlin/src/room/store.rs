@@ -6,6 +6,7 @@ pub(super) mod files;
 pub(super) mod holds;
 pub(super) mod saves;
 pub(super) mod storage;
+pub(super) mod waking;
 
 use std::error::Error;
 use std::future::Future;
@@ -16,6 +17,7 @@ use dunlin_directory::RoomToken;
 
 use self::holds::{Hold, RoomHolder};
 use super::handle::Room;
+use super::limits::WAKE_BATCH_MAX;
 use crate::service::BoxFuture;
 
 /// Keeps the rooms of services with `#[service(room, saved = "..")]`, see [`App::room_store`](crate::App::room_store).
@@ -32,6 +34,11 @@ use crate::service::BoxFuture;
 /// With [`hold_room`](Self::hold_room), [`release_room`](Self::release_room) and
 /// [`renew_holder`](Self::renew_holder), servers that share a store and are no cluster cannot take open rooms
 /// from each other.
+///
+/// With [`can_wake`](Self::can_wake), [`save_with_wake_time`](Self::save_with_wake_time) and
+/// [`claim_due_rooms`](Self::claim_due_rooms), a stored room is opened for its
+/// [deadlines](crate::Room::set_deadline). Without them it stays open until they have run, and after a
+/// restart they wait for the room's next call.
 pub trait RoomStore: Send + Sync + 'static {
     /// Loads the value that was saved last; `None` if the room is not in the store, or was closed. If the stored token is smaller, the stored ID becomes
     /// `token` with the number 0.
@@ -146,6 +153,7 @@ pub trait RoomStore: Send + Sync + 'static {
 
     /// Drops the rooms of a service that were last saved before this time. Each node calls it every few minutes, for services with
     /// [`expires`](crate::service::RoomMount::expires). Without this method such rooms stay.
+    /// A room with a [wake time](Self::save_with_wake_time) is never dropped.
     ///
     /// # Errors
     ///
@@ -231,6 +239,48 @@ pub trait RoomStore: Send + Sync + 'static {
         std::future::ready(Ok(()))
     }
 
+    /// Whether the store implements [`save_with_wake_time`](Self::save_with_wake_time) and
+    /// [`claim_due_rooms`](Self::claim_due_rooms). Otherwise they are not called.
+    fn can_wake(&self) -> bool {
+        false
+    }
+
+    /// [`save_in_order`](Self::save_in_order) that sets the room's wake time in the same step. Every other
+    /// save, and a removal, clears that time. A load keeps it.
+    ///
+    /// # Errors
+    ///
+    /// As of `save_in_order`.
+    fn save_with_wake_time(
+        &self,
+        service: &str,
+        key: &str,
+        save: TimedSave,
+    ) -> impl Future<Output = Result<(), RoomStoreError>> + Send {
+        self.save_in_order(service, key, save.id, Some(save.value))
+    }
+
+    /// Returns the service and the key of up to `count_max` rooms of these services whose wake time is `due`
+    /// or earlier, starting with the earliest. In the same step their wake time becomes `retry_at`, which is
+    /// later than `due`, so that a room that cannot be opened does not hold up the others. A crash may undo
+    /// that change.
+    ///
+    /// Each node calls this every two seconds, so it must be cheap when no room is due.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`].
+    fn claim_due_rooms(
+        &self,
+        services: &[&str],
+        due: SystemTime,
+        retry_at: SystemTime,
+        count_max: usize,
+    ) -> impl Future<Output = Result<Vec<(String, String)>, RoomStoreError>> + Send {
+        let _ = (services, due, retry_at, count_max);
+        std::future::ready(Ok(Vec::new()))
+    }
+
     /// Whether all nodes of a cluster find the same rooms in the store. A node whose store is not shared joins no cluster.
     fn is_shared(&self) -> bool {
         true
@@ -244,6 +294,17 @@ pub struct SaveId {
     pub token: RoomToken,
     /// Greater than that of each earlier save with this token. It fits into an `i64`.
     pub number: u64,
+}
+
+/// A save of a room that must be opened again, see [`RoomStore::save_with_wake_time`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TimedSave {
+    /// The place of the save among those of the room.
+    pub id: SaveId,
+    /// The room as JSON.
+    pub value: Bytes,
+    /// When the room must be open again, in whole milliseconds.
+    pub wake_at: SystemTime,
 }
 
 /// Why a [`RoomStore`] has refused a call.
@@ -278,6 +339,13 @@ pub(super) trait AnyStore: Send + Sync {
         id: SaveId,
         value: Option<Bytes>,
     ) -> StoreFuture<'a, ()>;
+    fn save_timed<'a>(&'a self, service: &'a str, key: &'a str, save: TimedSave) -> StoreFuture<'a, ()>;
+    fn claim<'a>(
+        &'a self,
+        services: &'a [&'a str],
+        due: SystemTime,
+        retry_at: SystemTime,
+    ) -> StoreFuture<'a, Vec<(String, String)>>;
     fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>>;
     fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool>;
     #[cfg(feature = "cluster")]
@@ -308,6 +376,19 @@ impl<T: RoomStore> AnyStore for T {
         value: Option<Bytes>,
     ) -> StoreFuture<'a, ()> {
         Box::pin(self.save_in_order(service, key, id, value))
+    }
+
+    fn save_timed<'a>(&'a self, service: &'a str, key: &'a str, save: TimedSave) -> StoreFuture<'a, ()> {
+        Box::pin(self.save_with_wake_time(service, key, save))
+    }
+
+    fn claim<'a>(
+        &'a self,
+        services: &'a [&'a str],
+        due: SystemTime,
+        retry_at: SystemTime,
+    ) -> StoreFuture<'a, Vec<(String, String)>> {
+        Box::pin(self.claim_due_rooms(services, due, retry_at, WAKE_BATCH_MAX))
     }
 
     fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>> {

@@ -1,4 +1,5 @@
 //! Calls that a room makes to itself later, and timers, which are such calls with names. `schedule.rs` has their stages.
+//! `handle/deadlines.rs` keeps a room available for its deadlines.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use super::Room;
 use crate::error::{Error, Result};
 use crate::room::call::RoomAddress;
 use crate::room::limits::SCHEDULED_MAX;
-use crate::room::schedule::{CallId, ScheduledCall};
+use crate::room::refusal;
+use crate::room::schedule::{CallId, Outcome, ScheduledCall};
 use crate::serializer::{SerializerKind, exact};
 use crate::service::service_name;
 
@@ -22,16 +24,25 @@ pub(crate) struct DueCall {
     id: CallId,
 }
 
+/// The method with which a call is scheduled.
+#[derive(Clone, Copy)]
+enum Kind<'a> {
+    Later,
+    Timer(&'a str),
+    Deadline(&'a str),
+}
+
 impl Room {
-    /// Calls a route of this room after `delay`, unless the room has ended by then. An error of the handler
-    /// is logged.
+    /// Calls a route of this room after `delay`, unless the room has ended by then. If the handler fails, the
+    /// error is logged and counted, and the call is not retried. For a call that must not be lost, use
+    /// [`set_deadline`](Self::set_deadline).
     ///
     /// # Errors
     ///
     /// [`Error`] with code 500 if the route belongs to another service or the payload cannot be encoded, 529
     /// if the room has scheduled 64 calls and timers already.
     pub fn later(&self, delay: Duration, route: &str, body: &(impl Serialize + ?Sized)) -> Result<()> {
-        self.schedule(None, delay, route, &|serializer| encode(serializer, body)).map(drop)
+        self.schedule(Kind::Later, delay, route, &|serializer| encode(serializer, body)).map(drop)
     }
 
     /// As [`later`](Self::later), but replaces the timer with this name, which then does not run even if it is
@@ -48,11 +59,41 @@ impl Room {
         route: &str,
         body: &(impl Serialize + ?Sized),
     ) -> Result<u64> {
-        self.schedule(Some(name), delay, route, &|serializer| encode(serializer, body))
+        self.schedule(Kind::Timer(name), delay, route, &|serializer| encode(serializer, body))
     }
 
-    /// Cancels a timer, even if it is due already. `false`: no timer has this name, or its handler has
-    /// started.
+    /// Like [`set_timer`](Self::set_timer), for a call that must run even if all members have left. Timers
+    /// and deadlines share their names.
+    ///
+    /// - A room that is not saved stays open until the deadline has run.
+    /// - A saved room is saved at once. It may close, and is opened again at the deadline, even after a crash
+    ///   or a restart of all nodes. Its [clock](Self::time) and its timers keep running meanwhile. If its
+    ///   store [cannot wake rooms](crate::RoomStore::can_wake), it stays open instead.
+    /// - If the handler fails, panics or times out, it is retried with a backoff from one second to five
+    ///   minutes, unless it has replaced or cancelled the deadline, or ended the room. The future of a
+    ///   [deferred](crate::Deferred) response is not part of the handler.
+    ///
+    /// After a crash the handler may run a second time, so make its effects outside of the room idempotent.
+    ///
+    /// # Errors
+    ///
+    /// Same as `set_timer`. Also code 500 if the handler's [`Msg`](crate::Msg) cannot decode the payload, and
+    /// 404 for a clone of a room that has ended or moved.
+    pub fn set_deadline(
+        &self,
+        name: &str,
+        delay: Duration,
+        route: &str,
+        body: &(impl Serialize + ?Sized),
+    ) -> Result<u64> {
+        if self.lock().has_ended() {
+            return Err(refusal::no_room());
+        }
+        self.schedule(Kind::Deadline(name), delay, route, &|serializer| encode(serializer, body))
+    }
+
+    /// Cancels a timer or a deadline, even if it is due already. `false`: none has this name, or it is a
+    /// timer whose handler has started.
     pub fn cancel_timer(&self, name: &str) -> bool {
         let was_set = self.lock().schedule.cancel(name);
         self.wake();
@@ -62,11 +103,16 @@ impl Room {
     /// Adds a call, and returns its time on the room's clock.
     fn schedule(
         &self,
-        name: Option<&str>,
+        kind: Kind<'_>,
         delay: Duration,
         route: &str,
         encode: &dyn Fn(&SerializerKind) -> Result<Bytes>,
     ) -> Result<u64> {
+        let (name, failures) = match kind {
+            Kind::Later => (None, None),
+            Kind::Timer(name) => (Some(name), None),
+            Kind::Deadline(name) => (Some(name), Some(0)),
+        };
         if service_name(route) != &*self.0.table.name {
             return Err(self.foreign_route(route));
         }
@@ -77,14 +123,28 @@ impl Room {
         }
         let entry = entry.flatten();
         let body = encode(entry.as_ref().map_or(&app.serializer, |entry| entry.serializer()))?;
+        if let Some(Err(error)) = entry.map(|entry| entry.check_payload(&body)) {
+            if failures.is_some() {
+                let cause = format!("`{route}` cannot decode the payload of a deadline: {}", chain(&error));
+                return Err(Error::internal("internal error").with_cause(cause));
+            }
+            self.log_undecodable(route, &error);
+        }
         let due =
             Instant::now().checked_add(delay).ok_or_else(|| Error::internal("the delay is too long"))?;
-        let call = ScheduledCall { name: name.map(str::to_owned), route: route.to_owned(), body };
+        let call = ScheduledCall { name: name.map(str::to_owned), route: route.to_owned(), body, failures };
         if !self.lock().schedule.add(due, call) {
             return Err(Error::overloaded(format!("a room may schedule {SCHEDULED_MAX} calls")));
         }
         self.wake();
         Ok(self.time_at(due))
+    }
+
+    fn log_undecodable(&self, route: &str, error: &Error) {
+        if let Some(left_out) = self.0.table.undecodable_timers.admit() {
+            let (key, error) = (self.key(), chain(error));
+            tracing::warn!(route, key, error, left_out, "a timer's handler cannot decode its payload");
+        }
     }
 
     fn foreign_route(&self, route: &str) -> Error {
@@ -130,30 +190,44 @@ impl DueCall {
         self.room.lock().schedule.queue(self.id);
     }
 
-    /// Removes the call from the schedule, on the task of its room. `false`: it has run before, or was cancelled.
+    /// Starts the call, on the task of its room. `false`: it has run before, or was cancelled.
     pub(in crate::room) fn start(&self) -> bool {
         self.room.lock().schedule.start(self.id)
     }
 
-    async fn make(self, ScheduledCall { route, body, .. }: ScheduledCall) {
+    /// The handler has succeeded. This is part of its turn, so no save has both its effect and its deadline.
+    pub(in crate::room) fn succeed(&self) {
+        self.room.lock().schedule.succeed(self.id);
+    }
+
+    async fn make(self, call: ScheduledCall) {
+        let (is_deadline, ScheduledCall { route, body, .. }) = (call.is_deadline(), call);
         let outcome =
             async { self.room.app()?.call_room(RoomAddress::Room(self.clone()), &route, body).await }.await;
-        let stays = {
+        let finished = {
             let mut locked = self.room.lock();
             if locked.schedule.take_cancelled(self.id) {
                 return;
             }
-            if locked.state.is_ending() {
+            if !locked.state.is_ending() {
+                locked.schedule.finish(self.id, outcome.is_ok(), Instant::now())
+            } else if locked.schedule.is_pending(self.id) {
                 // It goes with the room, to the store or to the next node.
-                locked.schedule.contains(self.id)
+                Outcome::NotRun
             } else {
-                locked.schedule.finish(self.id, Instant::now())
+                Outcome::Removed
             }
         };
         self.room.wake();
-        if let (Err(error), false) = (outcome, stays) {
-            let key = self.room.key();
-            tracing::error!(route, key, error = %chain(&error), "a scheduled call of a room failed");
+        let retry_in_s = match finished {
+            Outcome::NotRun => return,
+            Outcome::Retried(pause) => Some(pause.as_secs()),
+            Outcome::Removed => None,
+        };
+        if let Err(error) = outcome {
+            let (key, error) = (self.room.key(), chain(&error));
+            self.room.count_failed_timer(is_deadline, "error");
+            tracing::error!(route, key, %error, retry_in_s, "a scheduled call of a room failed");
         }
     }
 }

@@ -4,12 +4,14 @@
 //!
 //! Invariant: calls for one room have their effects in the order in which they were made, also those whose callers have gone.
 
+mod wake_times;
+
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use dunlin_directory::RoomToken;
@@ -19,8 +21,9 @@ use sha1_smol::Sha1;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
+use self::wake_times::WakeTimes;
 use super::holds::{ADVICE, RoomHolder};
-use super::{RoomStore, RoomStoreError};
+use super::{RoomStore, RoomStoreError, TimedSave};
 
 /// Format of the files. Later versions read all earlier ones.
 const FORMAT: u32 = 1;
@@ -102,6 +105,7 @@ struct Dir {
     path: PathBuf,
     /// Locked while the store exists, and synced when a name has changed.
     handle: File,
+    wake_times: Arc<WakeTimes>,
 }
 
 /// The first line of a file.
@@ -112,6 +116,22 @@ struct Header {
     key: String,
     /// As text, see [`RoomToken`].
     token: String,
+    /// The wake time in Unix milliseconds. Older versions ignore and drop it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    wake_at_ms: Option<u64>,
+}
+
+impl Header {
+    fn wake_at(&self) -> Option<SystemTime> {
+        UNIX_EPOCH.checked_add(Duration::from_millis(self.wake_at_ms?))
+    }
+}
+
+/// A room's file, opened up to its value.
+struct Opened {
+    token: RoomToken,
+    wake_at: Option<SystemTime>,
+    reader: BufReader<File>,
 }
 
 /// The part of [`Header`] that all formats have.
@@ -143,7 +163,8 @@ impl FileStore {
             }
             Err(TryLockError::Error(source)) => return Err(cannot("lock", &path)(source)),
         }
-        Ok(Self { dir: Arc::new(Dir { path, handle }), turns: [(); TURNS].map(|()| Arc::default()) })
+        let dir = Arc::new(Dir { path, handle, wake_times: Arc::default() });
+        Ok(Self { dir, turns: [(); TURNS].map(|()| Arc::default()) })
     }
 
     /// Service and key of each stored room, in no order.
@@ -215,12 +236,16 @@ impl RoomStore for FileStore {
         token: RoomToken,
     ) -> Result<Option<Bytes>, RoomStoreError> {
         self.run(service, key, move |file| {
-            let Some((stored, mut reader)) = file.open(token)? else { return Ok(None) };
+            let Some(Opened { token: stored, wake_at, mut reader }) = file.open(token)? else {
+                return Ok(None);
+            };
+            // A scan of the directory may miss a file that is replaced meanwhile.
+            file.dir.wake_times.discover(file.name(), wake_at);
             let mut value = Vec::new();
             reader.read_to_end(&mut value).map_err(cannot("read", &file.path))?;
             // A full disk must not keep rooms closed. Only this process has the directory, and its earlier room has ended.
             if stored < token
-                && let Err(error) = file.write(token, &value)
+                && let Err(error) = file.write(token, &value, wake_at)
             {
                 tracing::debug!(error = chain(&error), "could not store the token of a loaded room");
             }
@@ -236,17 +261,38 @@ impl RoomStore for FileStore {
         token: RoomToken,
         value: Bytes,
     ) -> Result<(), RoomStoreError> {
-        self.run(service, key, move |file| {
-            file.open(token)?;
-            Ok(file.write(token, &value)?)
-        })
-        .await
+        self.run(service, key, move |file| file.save(token, &value, None)).await
+    }
+
+    fn can_wake(&self) -> bool {
+        true
+    }
+
+    async fn save_with_wake_time(
+        &self,
+        service: &str,
+        key: &str,
+        save: TimedSave,
+    ) -> Result<(), RoomStoreError> {
+        self.run(service, key, move |file| file.save(save.id.token, &save.value, Some(save.wake_at))).await
+    }
+
+    async fn claim_due_rooms(
+        &self,
+        services: &[&str],
+        due: SystemTime,
+        retry_at: SystemTime,
+        count_max: usize,
+    ) -> Result<Vec<(String, String)>, RoomStoreError> {
+        self.dir.wake_times.scan_once(&self.dir.path).await?;
+        Ok(self.dir.wake_times.claim(services, due, retry_at, count_max))
     }
 
     async fn remove(&self, service: &str, key: &str, token: RoomToken) -> Result<(), RoomStoreError> {
         self.run(service, key, move |file| {
             if file.open(token)?.is_some() {
                 fs::remove_file(&file.path).map_err(cannot("remove", &file.path))?;
+                file.dir.wake_times.set(file.name(), None);
                 file.dir.sync()?;
             }
             Ok(())
@@ -261,14 +307,16 @@ impl RoomStore for FileStore {
 
     async fn stored_token(&self, service: &str, key: &str) -> Result<Option<RoomToken>, RoomStoreError> {
         let greatest = RoomToken::from_bytes([u8::MAX; 16]);
-        self.run(service, key, move |file| Ok(file.open(greatest)?.map(|(stored, _)| stored))).await
+        self.run(service, key, move |file| Ok(file.open(greatest)?.map(|opened| opened.token))).await
     }
 
     async fn expire(&self, service: &str, before: SystemTime) -> Result<(), RoomStoreError> {
         for (_, key) in self.list(Some(service), Some(before)).await? {
             self.run(service, &key, move |file| {
                 // It may have been saved since it was listed.
-                if is_older(&file.path, before) {
+                if is_older(&file.path, before)
+                    && open_file(&file.path)?.is_some_and(|(header, _)| header.wake_at_ms.is_none())
+                {
                     fs::remove_file(&file.path).map_err(cannot("remove", &file.path))?;
                 }
                 Ok(())
@@ -357,11 +405,24 @@ impl RoomFile {
         Self { dir: dir.clone(), service, key, path, hash: first }
     }
 
-    /// Opens the file for a room with this token, and returns the token in the file with the value behind it. `None`: there is no file.
-    fn open(&self, token: RoomToken) -> Result<Option<(RoomToken, BufReader<File>)>, RoomStoreError> {
+    /// The service and the key.
+    fn name(&self) -> (String, String) {
+        (self.service.clone(), self.key.clone())
+    }
+
+    /// Opens the file for a room with this token. `None`: there is no file.
+    fn open(&self, token: RoomToken) -> Result<Option<Opened>, RoomStoreError> {
         let Some((header, reader)) = open_file(&self.path)? else { return Ok(None) };
-        let stored = self.token(header)?;
-        if stored > token { Err(RoomStoreError::Superseded) } else { Ok(Some((stored, reader))) }
+        let opened = Opened { wake_at: header.wake_at(), token: self.token(header)?, reader };
+        if opened.token > token { Err(RoomStoreError::Superseded) } else { Ok(Some(opened)) }
+    }
+
+    /// Replaces the value and the wake time, unless the file has a greater token.
+    fn save(&self, token: RoomToken, value: &[u8], wake: Option<SystemTime>) -> Result<(), RoomStoreError> {
+        self.open(token)?;
+        self.write(token, value, wake)?;
+        self.dir.wake_times.set(self.name(), wake);
+        Ok(())
     }
 
     /// The token in the first line of the file.
@@ -377,11 +438,13 @@ impl RoomFile {
     }
 
     /// Replaces the file.
-    fn write(&self, token: RoomToken, value: &[u8]) -> Result<(), FileStoreError> {
+    fn write(&self, token: RoomToken, value: &[u8], wake: Option<SystemTime>) -> Result<(), FileStoreError> {
         // Unlike `dunlin_files::replace_secret`, the store has one writer. So the name is fixed, and crashes leave at most one such file for a room.
         let new = self.path.with_extension(NEW);
-        let (service, key) = (self.service.clone(), self.key.clone());
-        let header = Header { format: FORMAT, service, key, token: token.to_string() };
+        let (service, key) = self.name();
+        let since_epoch = wake.map(|time| time.duration_since(UNIX_EPOCH).unwrap_or_default());
+        let wake_at_ms = since_epoch.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        let header = Header { format: FORMAT, service, key, token: token.to_string(), wake_at_ms };
         let write = || {
             let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
             let mut line = serde_json::to_vec(&header)?;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use dunlin_directory::{RoomKey, RoomToken};
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::holds::RoomHolder;
 use super::saves::Saved;
-use super::{AnyStore, RoomStore, RoomStoreError, SaveId};
+use super::{AnyStore, RoomStore, RoomStoreError, SaveId, TimedSave};
 use crate::room::handle::Room;
 use crate::room::limits::{
     EXPIRE_EVERY, LAST_SAVE_ATTEMPTS_MAX, LAST_SAVE_PATIENCE, LAST_SAVE_TIME, LOAD_TIME, RETRY_PAUSE_MIN,
@@ -28,6 +28,7 @@ pub(crate) struct Storage {
     pub(super) store: Box<dyn AnyStore>,
     pub(super) holder: Mutex<RoomHolder>,
     is_shared: bool,
+    can_wake: bool,
     /// For saves, removals and releases.
     pub(super) turns: Semaphore,
     /// When the store has last worked.
@@ -51,12 +52,15 @@ pub(in crate::room) struct Change {
     number: u64,
     /// `None`: the room was closed.
     value: Option<Bytes>,
+    /// When the room with this value must be opened again.
+    wake_at: Option<SystemTime>,
 }
 
 impl Storage {
     pub(crate) fn new(store: impl RoomStore) -> Self {
         Self {
             is_shared: store.is_shared(),
+            can_wake: store.can_wake(),
             store: Box::new(store),
             holder: Mutex::new(RoomHolder::of_process()),
             turns: Semaphore::new(SAVES_MAX),
@@ -75,6 +79,11 @@ impl Storage {
     #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only a cluster needs a shared store"))]
     pub(in crate::room) const fn is_shared(&self) -> bool {
         self.is_shared
+    }
+
+    /// Whether the store keeps wake times.
+    pub(in crate::room) const fn can_wake(&self) -> bool {
+        self.can_wake
     }
 
     /// Loads a room, unless another server has it open.
@@ -158,8 +167,11 @@ impl Storage {
     }
 
     /// A change that follows all earlier ones, in whichever order they reach the store.
-    pub(in crate::room) fn next_change(&self, value: Option<Bytes>) -> Change {
-        Change { number: self.last.fetch_add(1, Ordering::Relaxed) + 1, value }
+    /// It takes the room's current wake time, so `value` must have been written in the same turn.
+    pub(in crate::room) fn next_change(&self, room: &Room, value: Option<Bytes>) -> Change {
+        let wake_ms = room.wake_time().filter(|_| self.can_wake);
+        let wake_at = wake_ms.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms)));
+        Change { number: self.last.fetch_add(1, Ordering::Relaxed) + 1, value, wake_at }
     }
 
     /// Changes a room, when it is its turn.
@@ -169,7 +181,13 @@ impl Storage {
         let (service, key) = (room.service(), room.key());
         let id = SaveId { token: room.token(), number: change.number };
         let began = Instant::now();
-        let result = self.limited(SAVE_TIME, self.store.save(service, key, id, change.value.clone())).await;
+        let saving = match (change.value.clone(), change.wake_at) {
+            (Some(value), Some(wake_at)) => {
+                self.store.save_timed(service, key, TimedSave { id, value, wake_at })
+            }
+            (value, _) => self.store.save(service, key, id, value),
+        };
+        let result = self.limited(SAVE_TIME, saving).await;
         metrics::histogram!("dunlin_store_seconds", "kind" => "room_store").record(began.elapsed());
         let saved = match &result {
             Ok(()) => Saved::Ok,

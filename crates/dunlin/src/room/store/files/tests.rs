@@ -123,3 +123,22 @@ async fn only_old_rooms_of_the_service_expire() {
     rooms.sort();
     assert_eq!(rooms, [("$a.b".to_owned(), "old".to_owned()), ("$a:b".to_owned(), "new".to_owned())]);
 }
+
+#[tokio::test]
+async fn wake_times_outlast_a_load_and_a_restart_beside_old_and_damaged_files() {
+    let (dir, wake_at) = (tempfile::tempdir().unwrap(), UNIX_EPOCH + Duration::from_millis(1_500));
+    let store = FileStore::open(dir.path()).unwrap();
+    let id = crate::SaveId { token: token(1), number: 1 };
+    let save = TimedSave { id, value: Bytes::from_static(b"1"), wake_at };
+    store.save_with_wake_time("Table", "pond", save).await.unwrap();
+    store.load("Table", "pond", token(2)).await.unwrap();
+    let old = format!("{{\"format\":1,\"service\":\"Table\",\"key\":\"old\",\"token\":\"{}\"}}\n7", token(1));
+    fs::write(file_of(&store, "old"), old).unwrap();
+    fs::write(file_of(&store, "damaged"), "?").unwrap();
+    drop(store);
+    let (store, later) = (FileStore::open(dir.path()).unwrap(), wake_at + Duration::from_secs(5));
+    assert_eq!(store.wake_time("Table", "pond").await.unwrap(), Some(wake_at));
+    let due = store.claim_due_rooms(&["Table"], wake_at, later, 9).await.unwrap();
+    assert_eq!(due, [("Table".to_owned(), "pond".to_owned())]);
+    assert_eq!(store.load("Table", "old", token(1)).await.unwrap().unwrap(), "7");
+}

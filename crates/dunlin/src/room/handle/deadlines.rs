@@ -1,0 +1,81 @@
+//! Keeps a room available for its deadlines: it stays open, or its store gets a wake time. Also reports the
+//! timers that a room drops. `store/waking.rs` opens stored rooms.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::listing::Listing;
+use super::{Locked, Room};
+use crate::context::runtime_unix_ms;
+use crate::room::limits::{DEADLINE_NEAR, IDLE_MAX};
+use crate::room::packed::PackedCall;
+use crate::room::state::EndReason;
+
+impl Room {
+    /// Whether the room must stay open for a deadline. A room whose first call fails keeps none.
+    pub(super) fn awaits_deadline(&self, locked: &Locked) -> bool {
+        let Some(due) = locked.schedule.next_deadline() else { return false };
+        let can_be_woken = self.0.table.storage().is_some_and(|storage| storage.can_wake());
+        locked.state.is_used() && (!can_be_woken || due <= Instant::now() + DEADLINE_NEAR)
+    }
+
+    /// When a stored room must be opened again, in Unix milliseconds.
+    pub(in crate::room) fn wake_time(&self) -> Option<u64> {
+        self.finished_until_ms().or_else(|| {
+            let due = self.lock().schedule.next_deadline()?;
+            // A database may reject a later date. A room that is opened early saves its time again.
+            let wait = due.saturating_duration_since(Instant::now()).min(IDLE_MAX);
+            Some(runtime_unix_ms().saturating_add(u64::try_from(wait.as_millis()).ok()?))
+        })
+    }
+
+    /// Asks for a save at once if a deadline was set, because a crash would lose it.
+    pub(in crate::room) fn save_new_deadline(&self) {
+        let is_new = self.lock().schedule.take_new_deadline();
+        if is_new {
+            drop(self.save());
+        }
+    }
+
+    /// Advances the clock and the timers of a loaded room by the time since its save, if it has a deadline.
+    /// A move does not do this, because the nodes' clocks may differ by more than it takes.
+    pub(in crate::room) fn catch_up(&self, loaded: &[PackedCall]) {
+        let Some(deadline) = loaded.iter().find_map(|call| call.deadline.as_ref()) else { return };
+        let closed = Duration::from_millis(runtime_unix_ms().saturating_sub(deadline.saved_at_ms));
+        let (mut locked, now) = (self.lock(), Instant::now());
+        locked.schedule.advance(closed, now);
+        let mut entry = locked.listing.pack();
+        entry.age = entry.age.saturating_add(closed);
+        locked.listing = Listing::unpack(&entry, now);
+    }
+
+    /// Reports the calls that will never run, because the room has ended and no store keeps it.
+    pub(in crate::room) fn report_dropped_timers(&self, why: EndReason) {
+        // A stop ends ordinary timers by design. An earlier save still has the deadlines of a saved room.
+        let is_lost = |is_deadline: bool| match why {
+            EndReason::Idle => !self.is_built_in(),
+            EndReason::Stopped => is_deadline && !self.0.table.is_saved(),
+            EndReason::Closed | EndReason::Refused | EndReason::Superseded => false,
+        };
+        let mut dropped: Vec<_> = self.lock().schedule.calls().map(|(_, call)| call.clone()).collect();
+        dropped.retain(|call| is_lost(call.is_deadline()));
+        for call in dropped {
+            let (route, key) = (call.route.as_str(), self.key());
+            self.count_failed_timer(call.is_deadline(), "dropped");
+            if call.is_deadline() {
+                tracing::error!(route, key, reason = why.name(), "a room has ended before its deadline");
+            } else if let Some(left_out) = self.0.table.dropped_timers.admit() {
+                let hint = "use `set_deadline` for a call that must run, or cancel the timer";
+                tracing::warn!(route, key, hint, left_out, "an idle room has ended before its timer");
+            }
+        }
+    }
+
+    pub(super) fn count_failed_timer(&self, is_deadline: bool, reason: &'static str) {
+        let kind = if is_deadline { "deadline" } else { "timer" };
+        let labels =
+            [("service", self.service().to_string()), ("kind", kind.into()), ("reason", reason.into())];
+        metrics::counter!("dunlin_room_timers_failed_total", &labels).increment(1);
+    }
+}

@@ -1,0 +1,99 @@
+//! Opens stored rooms at their wake times.
+//!
+//! Each node claims due rooms from the store, and calls their route `$wake`, which loads a room on any node
+//! like another call. The room's own schedule then runs its deadline. Only the room's next save replaces the
+//! wake time, so after any failure or crash the room is claimed again.
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use dunlin_files::chain;
+use dunlin_net::LogLimit;
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
+
+use super::RoomStoreError;
+use super::storage::{Storage, answer};
+use crate::context::{CallOptions, Cluster, runtime_unix_ms};
+use crate::error::Result;
+use crate::room::call::{RoomTarget, call_room, room_key};
+use crate::room::job::Work;
+use crate::room::limits::{LOAD_TIME, WAKE_BATCH_MAX, WAKE_EVERY, WAKE_RETRY};
+use crate::service::{AppParts, Call, Reply, RouteKind, RouteSpec, Router, route_fn};
+
+/// Method that opens a stored room. Its payload is the key.
+const WAKE_METHOD: &str = "$wake";
+
+/// The route of a service with saved rooms. Built-in services set no deadlines.
+pub(in crate::room) fn route(service: &str) -> Option<RouteSpec> {
+    let mut spec = RouteSpec::new(WAKE_METHOD, RouteKind::Request, |_| {}, || route_fn(handle_wake));
+    (spec.is_internal, spec.names_room) = (true, true);
+    (!service.starts_with('$')).then_some(spec)
+}
+
+async fn handle_wake(call: Call) -> Result<Reply> {
+    let key = room_key(std::str::from_utf8(call.body()).unwrap_or_default())?;
+    let work: Work = Box::new(|_, _, _| Box::pin(async { Ok(Reply::empty()) }));
+    call_room(call, RoomTarget::To(key), work).await
+}
+
+/// Starts to wake the saved rooms of a node. It must have joined its cluster, or it would open them alone.
+pub(crate) fn start_waking(parts: &AppParts) {
+    let services = parts.rooms.services(|service| service.is_saved()).into_keys();
+    let services: Vec<Arc<str>> = services.filter(|service| route(service).is_some()).collect();
+    if !services.is_empty() && parts.rooms.storage.as_ref().is_some_and(|storage| storage.can_wake()) {
+        // Not a timer of the application, for which a stop would wait.
+        tokio::spawn(keep_waking(Cluster::new(parts.groups().app()), services));
+    }
+}
+
+/// Wakes due rooms until the node stops.
+async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
+    let services: Vec<&str> = services.iter().map(|service| &**service).collect();
+    let (slots, failures) = (Arc::new(Semaphore::new(WAKE_BATCH_MAX)), Arc::new(<LogLimit>::default()));
+    let mut has_more = false;
+    loop {
+        if !has_more {
+            sleep(WAKE_EVERY).await;
+        }
+        let Ok(app) = cluster.app() else { return };
+        let Ok(parts) = app.own_routes().map(Router::parts) else { return };
+        let is_running = !parts.losses.is_stopping() && !parts.tasks.is_over();
+        let Some(storage) = parts.rooms.storage.as_ref().filter(|_| is_running) else { return };
+        let due = claim(storage, &services).await.unwrap_or_else(|error| {
+            if let Some(left_out) = failures.admit() {
+                tracing::warn!(error = chain(&error), left_out, "cannot search the store for due rooms");
+            }
+            Vec::new()
+        });
+        has_more = due.len() >= WAKE_BATCH_MAX;
+        for (service, key) in due {
+            // A room that is busy takes one slot, and delays no other room.
+            let Ok(slot) = slots.clone().acquire_owned().await else { return };
+            let (cluster, failures) = (cluster.clone(), failures.clone());
+            tokio::spawn(async move {
+                wake(&cluster, &service, &key, &failures).await;
+                drop(slot);
+            });
+        }
+    }
+}
+
+/// Claims the rooms that are due before the next search, so that they are open in time.
+async fn claim(storage: &Storage, services: &[&str]) -> Result<Vec<(String, String)>, RoomStoreError> {
+    let due = UNIX_EPOCH + Duration::from_millis(runtime_unix_ms()) + WAKE_EVERY;
+    answer(LOAD_TIME, storage.store.claim(services, due, due + WAKE_RETRY)).await
+}
+
+async fn wake(cluster: &Cluster, service: &str, key: &str, failures: &LogLimit) {
+    let (route, options) = (format!("{service}.{WAKE_METHOD}"), CallOptions::default().timeout(WAKE_RETRY));
+    let Err(error) = cluster.call_raw(&route, key.to_owned(), &options).await else { return };
+    // The room has finished, or its node runs an older release that cannot wake it.
+    if error.code() == 404 {
+        return;
+    }
+    metrics::counter!("dunlin_room_wakeups_failed_total", "service" => service.to_owned()).increment(1);
+    if let Some(left_out) = failures.admit() {
+        tracing::warn!(service, key, error = chain(&error), left_out, "cannot open a room for its deadline");
+    }
+}
