@@ -4,6 +4,7 @@
 //! has synchronized parts: one for all members, one for each member, and one for each squad.
 
 mod arena;
+pub(crate) mod bout;
 pub(crate) mod chat;
 pub(crate) mod desk;
 mod feed;
@@ -208,7 +209,10 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: 
         app = chat::add_to(desk::add_to(app), plan, store, bans);
     }
     if role.is_backend && plan.has_queue {
-        app = arena::add_to(app);
+        app = arena::add_to(app, plan);
+    }
+    if role.is_backend && plan.has_bouts {
+        app = bout::add_to(app);
     }
     if plan.trouble.is_some() {
         app = if role.is_backend { probed::add_to(app, load) } else { app }.layer(MeterLayer::new(role.name));

@@ -61,6 +61,26 @@ pub enum Bug {
     LogoutSkipped,
     /// A queue loses its players when it moves.
     QueueNotMoved,
+    /// A queue gives a second match to a user who is playing.
+    QueueNotExclusive,
+    /// A queue keeps a match that a player has declined.
+    DeclineIgnored,
+    /// A match confirms a result without waiting for its save.
+    ConfirmedBeforeSave,
+    /// A round ends by `set_timer` instead of `set_deadline`.
+    TimerForDeadline,
+    /// A deadline runs half a second early.
+    DeadlineEarly,
+    /// The store reports no room as due.
+    RoomNotWoken,
+    /// The last change of a match does not reach its players.
+    LastStateNotSent,
+    /// A client does not report that a crash has undone something.
+    UndoneNotReported,
+    /// A seat is freed right after a crash.
+    SeatNotKept,
+    /// A seat is kept long after `rejoin`.
+    SeatNotFreed,
     /// A room loses its numbered inputs when it moves.
     InputsNotMoved,
     /// A short break of a connection ends its link.
@@ -128,6 +148,15 @@ impl Bug {
             Self::ErasureSkipped => "after their erasure",
             Self::LogoutSkipped => "after the logout",
             Self::QueueNotMoved => "has lost its waiting time",
+            Self::QueueNotExclusive => "in two running matches",
+            Self::DeclineIgnored => "for the declined match",
+            Self::ConfirmedBeforeSave => "lacks the confirmed step",
+            Self::TimerForDeadline | Self::RoomNotWoken => "a confirmed deadline has not run",
+            Self::DeadlineEarly => "before its time",
+            Self::LastStateNotSent => "before the last state",
+            Self::UndoneNotReported => "as undone",
+            Self::SeatNotKept => "loses its seat too early",
+            Self::SeatNotFreed => "still has its seat",
             Self::InputsNotMoved => "other inputs than it confirms",
             Self::EchoWaitsForMill => "does not use the broken part",
             Self::SlownessStays => "after the trouble",

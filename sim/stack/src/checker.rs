@@ -19,13 +19,16 @@
 //! publish, loses no item, causes no reset, and has no event of presence for a user who stays.
 //!
 //! `checker/trouble.rs` has the promises for a part that is slow or half broken, `checker/queue.rs` those
-//! of matchmaking, and `checker/track.rs` those of numbered inputs.
+//! of matchmaking, `checker/bout.rs` those of a ranked match, and `checker/track.rs` those of numbered
+//! inputs.
 
+mod bout;
 mod channel;
 mod queue;
 mod room;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod track;
 mod trouble;
 
@@ -36,9 +39,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::bout::BoutHistory;
 use self::channel::ChannelHistory;
 use self::queue::QueueHistory;
 use self::room::{Known, RoomHistory};
+pub use self::totals::MatchTotals;
 use self::track::TrackHistory;
 pub(crate) use self::trouble::RECOVERY;
 use self::trouble::TroubleHistory;
@@ -93,6 +98,8 @@ pub struct Totals {
     pub visits: u64,
     /// Items that the reader of Server-Sent Events has received.
     pub events: u64,
+    /// The checks of ranked matches.
+    pub matches: MatchTotals,
 }
 
 impl AddAssign for Totals {
@@ -112,6 +119,7 @@ impl AddAssign for Totals {
         self.probes += other.probes;
         self.visits += other.visits;
         self.events += other.events;
+        self.matches += other.matches;
     }
 }
 
@@ -160,6 +168,7 @@ pub(crate) struct Checker {
     mails_received: BTreeSet<(usize, u64)>,
     channel: ChannelHistory,
     queue: QueueHistory,
+    bouts: BTreeMap<String, BoutHistory>,
     track: TrackHistory,
     trouble: Option<TroubleHistory>,
     totals: Totals,
@@ -185,6 +194,7 @@ impl Checker {
             mails_received: BTreeSet::new(),
             channel: ChannelHistory::new(plan),
             queue: QueueHistory::new(plan),
+            bouts: BTreeMap::new(),
             track: TrackHistory::new(plan),
             trouble: TroubleHistory::new(plan),
             totals: Totals::default(),
@@ -231,7 +241,12 @@ impl Checker {
             }
             Observation::Kiosk(seen) => self.handle_kiosk(*seen),
             Observation::Contender(user, seen) => {
-                self.queue.handle(self.phase, *user, seen).map_err(|error| format!("user {user}: {error}"))
+                let checked = self.queue.handle(self.phase, *user, seen, &mut self.totals.matches);
+                checked.map_err(|error| format!("user {user}: {error}"))
+            }
+            Observation::Bout(key, seen) => {
+                let bout = self.bouts.entry(key.clone()).or_default();
+                bout.handle(now, *seen, &mut self.totals.matches).map_err(|error| format!("{key}: {error}"))
             }
             Observation::Reader(seen) => {
                 self.totals.events += u64::from(matches!(seen, AtReader::Item { .. }));
@@ -293,6 +308,14 @@ impl Checker {
     pub(crate) fn all_have_played(&self) -> Result<(), String> {
         self.queue.all_have_played()?;
         self.track.has_advanced()
+    }
+
+    /// Whether each bout with a confirmed deadline has ended.
+    pub(crate) fn all_bouts_have_ended(&self) -> Result<(), String> {
+        for (key, bout) in &self.bouts {
+            bout.has_ended().map_err(|error| format!("{key}: {error}"))?;
+        }
+        Ok(())
     }
 
     fn is_deployment(&self) -> bool {

@@ -1,10 +1,11 @@
 //! A user who takes a seat from the matchmaker, waits in the queue, enters the match, and does so again.
+//! In an exclusive queue the user declines some matches, and searches again while the last one still runs.
 
 use std::future::ready;
 use std::time::Duration;
 
-use dunlin_client::{Client, Reconnect, RequestError, StayEnd};
-use dunlin_matchmaking::Status;
+use dunlin_client::{Client, ConnectError, Reconnect, RequestError, StayEnd};
+use dunlin_matchmaking::{Stage, Status};
 use fastrand::Rng;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -27,21 +28,19 @@ struct View {
 }
 
 /// Plays from the arrival of the players until all have recovered.
-pub(crate) async fn run(user: usize, balancer: Balancer, mut rng: Rng, mut phase: watch::Receiver<Phase>) {
+pub(crate) async fn run(
+    user: usize,
+    is_exclusive: bool,
+    balancer: Balancer,
+    mut rng: Rng,
+    mut phase: watch::Receiver<Phase>,
+) {
     phase.wait_for(|phase| *phase != Phase::Away).await.ok();
     let is_over = |phase: &Phase| !matches!(phase, Phase::Arrival | Phase::Faults | Phase::Recovery);
     let current = phase.clone();
     while !is_over(&current.borrow()) {
-        let uplink = Uplink::new(None, balancer.clone());
-        let builder = Client::builder("ws://balancer/")
-            .dial_with(move || ready(uplink.dial()))
-            .user_with(move || ready(Ok(json!({ "token": tokens::issue(user) }))))
-            .connect_timeout(Duration::from_secs(4))
-            .request_timeout(Duration::from_secs(30))
-            .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)))
-            .resume();
-        if let Ok(client) = builder.connect().await {
-            let playing = async { while play(user, &client, &mut rng, &current).await {} };
+        if let Ok(client) = connect(user, &balancer).await {
+            let playing = async { while play(user, is_exclusive, &client, &mut rng, &current).await {} };
             tokio::select! {
                 biased;
                 () = async { drop(phase.wait_for(is_over).await) } => {}
@@ -53,24 +52,51 @@ pub(crate) async fn run(user: usize, balancer: Balancer, mut rng: Rng, mut phase
     }
 }
 
+/// Connects a user with a stable network.
+pub(crate) async fn connect(user: usize, balancer: &Balancer) -> Result<Client, ConnectError> {
+    let uplink = Uplink::new(None, balancer.clone());
+    let builder = Client::builder("ws://balancer/")
+        .dial_with(move || ready(uplink.dial()))
+        .user_with(move || ready(Ok(json!({ "token": tokens::issue(user) }))))
+        .connect_timeout(Duration::from_secs(4))
+        .request_timeout(Duration::from_secs(30))
+        .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)))
+        .resume();
+    builder.connect().await
+}
+
 /// Stays in the queue once. Returns whether the client can continue.
-async fn play(user: usize, client: &Client, rng: &mut Rng, phase: &watch::Receiver<Phase>) -> bool {
+async fn play(
+    user: usize,
+    is_exclusive: bool,
+    client: &Client,
+    rng: &mut Rng,
+    phase: &watch::Receiver<Phase>,
+) -> bool {
     let report = |seen| trace::observe(Observation::Contender(user, seen));
     let seated = sit(client).await;
     report(InQueue::Seated(seated.map_err(|error| format!("{error:?}"))));
     sleep(ms(rng, 0..1_000)).await;
 
     report(InQueue::Entering);
-    let (mut queue, mut room) = (client.sync::<View>("Ranked.wait", "duel"), None);
+    let queue = client.sync::<View>("Ranked.wait", "duel");
+    let (mut queue, mut room, mut has_come) = (if is_exclusive { queue.tied() } else { queue }, None, false);
     while queue.end().is_none() {
         let Ok(View { status }) = queue.changed().await else {
             sleep(Duration::from_millis(100)).await;
             continue;
         };
         let is_new = std::mem::replace(&mut room, status.room.clone()) != status.room;
+        let is_found = is_new && status.stage == Stage::Found;
         report(InQueue::Status(status));
-        let stays_away = *phase.borrow() == Phase::Faults && rng.u8(..8) == 0;
-        if let Some(key) = room.clone().filter(|_| is_new && !stays_away) {
+        let has_faults = *phase.borrow() == Phase::Faults;
+        let stays_away = has_faults && rng.u8(..8) == 0;
+        if let Some(key) = room.clone().filter(|_| is_found && !stays_away) {
+            if is_exclusive && has_faults && rng.u8(..4) == 0 {
+                report(InQueue::Declining(key));
+                return true;
+            }
+            has_come = true;
             report(InQueue::Coming(key.clone()));
             let starts = client.request("Duel.join", &key).await.map_err(|error| format!("{error:?}"));
             report(InQueue::Came { key, starts });
@@ -78,6 +104,10 @@ async fn play(user: usize, client: &Client, rng: &mut Rng, phase: &watch::Receiv
     }
     if let Ok(View { status }) = queue.get() {
         report(InQueue::Status(status));
+    }
+    if is_exclusive && !has_come {
+        // The queue has probably named the running match, and would do so again.
+        sleep(Duration::from_secs(2)).await;
     }
     queue.end() == Some(StayEnd::Removed)
 }

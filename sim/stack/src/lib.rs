@@ -7,6 +7,7 @@
 //! changes and keeps a `diary`, a `visitor` of a room with a timer, a tied handle and a spectator, a `runner`
 //! with numbered inputs, and a `reader` of Server-Sent Events. Others have a few users who are a `contender` in
 //! matchmaking. Some begin with the `death` of a process, or with a `staging` node on a copy of the registry.
+//! In all runs with a crash, and in some others, two users are a `fighter` in ranked matches with deadlines.
 //!
 //! A run with a *trouble* has one part that is slow or half broken, and no other fault. There a `witness` at
 //! each gate measures how long its calls take, and `monitoring` reports what the alerts would.
@@ -25,6 +26,7 @@ mod checker;
 mod contender;
 mod death;
 mod diary;
+mod fighter;
 mod kiosk;
 mod log;
 mod machine;
@@ -49,6 +51,6 @@ mod worker;
 mod world;
 
 pub use bug::Bug;
-pub use checker::Totals;
+pub use checker::{MatchTotals, Totals};
 pub use run::{Job, Report};
 pub use worker::{check_repeatable, run_in_worker, work};

@@ -74,6 +74,7 @@ fn replay(program: &Path, job: Job) -> io::Result<bool> {
     let report = run_in_worker(program, job)?;
     report.trace.iter().try_for_each(|line| writeln!(io::stdout(), "{line}"))?;
     println!("seed {}: {}", job.seed, report.error.as_deref().unwrap_or("no error"));
+    println!("ranked matches: {}", report.totals.matches);
     Ok(report.error.is_none())
 }
 
@@ -136,6 +137,7 @@ fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
          {appends} stored items, {events} events of readers, {resets} resets, {logouts} logouts, {visits} visits and {probes} probes checked",
         begin.elapsed().as_secs_f64()
     );
+    println!("ranked matches: {}", totals.matches);
     errors == 0
 }
 

@@ -1,13 +1,14 @@
-//! What clients, the store and an operator can observe. The checker gets nothing else.
+//! What clients, the store, the application's log and an operator can observe. The checker gets nothing else.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dunlin::Stopped;
+use dunlin::{Left, RoomToken, SessionId, Stopped};
 use dunlin_client::ChannelPosition;
 use dunlin_matchmaking::Status;
 use serde_json::Value;
 
+use crate::application::bout::Progress;
 use crate::application::{Account, Receipt, RoomId, Snapshot};
 
 /// An observation.
@@ -25,6 +26,8 @@ pub(crate) enum Observation {
     Kiosk(AtKiosk),
     /// By the contender with this number as a user.
     Contender(usize, InQueue),
+    /// About the bout with this key.
+    Bout(String, InBout),
     /// By the guests of the parlor.
     Parlor(InParlor),
     /// By the runner.
@@ -132,6 +135,81 @@ pub(crate) enum InQueue {
         key: String,
         starts: Result<bool, String>,
     },
+    /// The user closes the tied handle of the queue instead of entering the match with this key.
+    Declining(String),
+    /// The queue has run `#[left]` for a released handle of the user.
+    Released,
+    /// After a tick without an error, the queue still holds the user for the match with this key.
+    Held(String),
+    /// The match with this key reports its start.
+    Running(String),
+    /// The match with this key reports its end.
+    Over(String),
+}
+
+/// An observation about a bout.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum InBout {
+    /// The room has made a step after another one.
+    Changed { step: u64, after: u64, change: Change },
+    /// The session of a seat has not been a member in this many ticks of one room.
+    Absent { session: SessionId, ticks: u32 },
+    /// The store has returned its value to the room with this token.
+    Loaded { token: RoomToken },
+    /// The store has accepted a value; `None` for a removal.
+    Stored { step: Option<u64> },
+    /// The store has accepted the end of the room with this token.
+    Finished { token: RoomToken },
+    /// A player has the response that this step is saved.
+    Confirmed { step: u64 },
+    /// A player's state comes from another room than before.
+    Reopened(Reopening),
+    /// A player's handle has ended as `closed`, with this step.
+    Closed { user: usize, step: Option<u64> },
+    /// A player's handle has ended with `no_room`, and the room is not finished.
+    Lost,
+}
+
+/// A step of a bout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// The room was created, or it was loaded or moved with the value of `packed_at`.
+    Opened {
+        token: RoomToken,
+        packed_at: Duration,
+    },
+    /// The deadline of the round is set.
+    Begun {
+        length: Duration,
+    },
+    Entered {
+        session: SessionId,
+        user: usize,
+    },
+    /// `#[left]`, for a session that was still a member at `seen_at`.
+    Left {
+        session: SessionId,
+        why: Left,
+        has_lost_gate: bool,
+        seen_at: Duration,
+    },
+    Scored,
+    /// The round has a result.
+    Decided,
+    Ended,
+    ShutDown,
+}
+
+/// A player's states before and after a load or a move.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reopening {
+    pub(crate) before: Progress,
+    /// When `before` arrived.
+    pub(crate) received_at: Duration,
+    /// The step of the new state.
+    pub(crate) step: u64,
+    /// What the client reports as undone.
+    pub(crate) undone: Option<Duration>,
 }
 
 /// An observation of the guests of the parlor.

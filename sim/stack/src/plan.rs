@@ -6,6 +6,7 @@ use dunlin::Timing;
 use fastrand::Rng;
 
 use crate::application::{KINDS, RoomId};
+use crate::system;
 
 /// The kind of a run, which determines how much clients may lose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -169,6 +170,10 @@ pub(crate) struct Plan {
     pub(crate) has_kiosk: bool,
     /// Whether further users play matches from a queue.
     pub(crate) has_queue: bool,
+    /// Whether that queue gives each user one match at a time, and its users sometimes decline.
+    pub(crate) is_exclusive: bool,
+    /// Whether two further users play saved matches with deadlines.
+    pub(crate) has_bouts: bool,
     /// Whether the registry is a log in a database.
     pub(crate) has_log: bool,
     /// Whether the nodes even out their load.
@@ -190,17 +195,7 @@ impl Plan {
             _ => Scenario::Faults,
         };
         let has_equal_nodes = rng.bool();
-        let role = |name, is_gate, is_backend| Role { name, is_gate, is_backend, generation: 0 };
-        let nodes = if has_equal_nodes {
-            ["n1", "n2", "n3"].map(|name| role(name, true, true)).to_vec()
-        } else {
-            vec![
-                role("g1", true, false),
-                role("g2", true, false),
-                role("b1", false, true),
-                role("b2", false, true),
-            ]
-        };
+        let nodes = roles(has_equal_nodes);
         let faults = match scenario {
             Scenario::Deployment | Scenario::Restore => restarts(rng, nodes.len()),
             Scenario::Faults => {
@@ -221,6 +216,8 @@ impl Plan {
             chat: Chat::new(rng, scenario, users.len()),
             has_kiosk: rng.u8(..3) == 0,
             has_queue: false,
+            is_exclusive: false,
+            has_bouts: false,
             has_log: false,
             is_balanced: false,
             trouble: None,
@@ -244,8 +241,18 @@ impl Plan {
         plan.has_queue = plan.trouble.is_none() && rng.u8(..3) == 0;
         if plan.trouble.is_none() {
             plan.vary_liveness(rng);
+            // A generator of its own leaves the users' random numbers as they are.
+            plan.add_ranked_matches(&mut Rng::with_seed(!rng.get_seed()));
         }
         plan
+    }
+
+    /// Bouts make a run slower, so most of them go to the runs with a crash.
+    fn add_ranked_matches(&mut self, rng: &mut Rng) {
+        let has_kill = self.faults.iter().any(|(_, fault)| matches!(fault, Fault::Kill(..)));
+        self.is_exclusive = rng.bool() && self.has_queue;
+        // A stored deadline is a time of day.
+        self.has_bouts = (rng.u8(..5) == 0 || has_kill || self.death.is_some()) && system::HAS_CLOCKS;
     }
 
     /// Adds the cases that decide which nodes count as alive.
@@ -342,6 +349,14 @@ impl Plan {
         let users = self.users.iter().filter(|habits| habits.rooms.contains(&room)).count();
         if self.logins == LoginRule::Any { 2 * users } else { users }
     }
+}
+
+fn roles(has_equal_nodes: bool) -> Vec<Role> {
+    let role = |name, is_gate, is_backend| Role { name, is_gate, is_backend, generation: 0 };
+    if has_equal_nodes {
+        return ["n1", "n2", "n3"].map(|name| role(name, true, true)).to_vec();
+    }
+    vec![role("g1", true, false), role("g2", true, false), role("b1", false, true), role("b2", false, true)]
 }
 
 fn restarts(rng: &mut Rng, node_count: usize) -> Vec<(Duration, Fault)> {

@@ -21,7 +21,7 @@ use crate::checker::{Checker, RECOVERY, Totals};
 use crate::plan::{Fault, Plan, Scenario};
 use crate::player::{Phase, Player};
 use crate::world::World;
-use crate::{contender, death, kiosk, monitoring, reader, runner, staging, trace, visitor, witness};
+use crate::{contender, death, fighter, kiosk, monitoring, reader, runner, staging, trace, visitor, witness};
 
 /// Time limit for each recovery. The longest pause of `stay` is 30 s.
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -124,8 +124,11 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
         world.outside.handle().spawn(reader::run(world.balancer.clone(), phase.subscribe()));
     }
     for user in contender::CONTENDERS.filter(|_| plan.has_queue) {
-        let contender = contender::run(user, world.balancer.clone(), rng.fork(), phase.subscribe());
-        world.outside.handle().spawn(contender);
+        let (balancer, phase) = (world.balancer.clone(), phase.subscribe());
+        world.outside.handle().spawn(contender::run(user, plan.is_exclusive, balancer, rng.fork(), phase));
+    }
+    if plan.has_bouts {
+        world.outside.handle().spawn(fighter::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
     }
     if plan.trouble.is_some() {
         monitoring::begin();
@@ -172,6 +175,7 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     begin(Phase::Away, world);
     world.run_until(PATIENCE, |world| world.serving().try_for_each(|(name, node)| is_empty(name, node)))?;
     await_end_of_rooms(world, plan)?;
+    world.run_until(PATIENCE, |_| check(Checker::all_bouts_have_ended))?;
     begin(Phase::Return, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_entered))
 }

@@ -4,19 +4,20 @@ mod history;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use dunlin::{Hold, RoomHolder, RoomStore, RoomStoreError, RoomToken, SaveId};
+use dunlin::{Hold, RoomHolder, RoomStore, RoomStoreError, RoomToken, SaveId, TimedSave};
 use dunlin_channels::Published;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::history::Histories;
+use crate::application::bout::{self, BOUT};
 use crate::application::{RoomId, life_in};
 use crate::balancer::lock;
 use crate::bug::Bug;
-use crate::observation::Observation;
+use crate::observation::{InBout, Observation};
 use crate::trace;
 
 const DOWN: &str = "the database is down";
@@ -25,6 +26,8 @@ struct Row {
     id: SaveId,
     /// `None` for a room that was closed.
     value: Option<Bytes>,
+    /// When the room has to be opened for a deadline. Only a room with a value has one.
+    wake_at: Option<SystemTime>,
 }
 
 /// What is wrong between a node and the store.
@@ -126,6 +129,32 @@ impl Store {
         });
         executing.await.map_err(RoomStoreError::failed)?
     }
+
+    async fn write(&self, service: &str, key: &str, row: Row) -> Result<(), RoomStoreError> {
+        let checked = RoomId::parse(service, key);
+        let (room, delay) = (name(service, key), std::mem::take(&mut lock(&self.state).next_save_delay));
+        let save = move |State { rows, .. }: &mut State| {
+            if rows.get(&room).is_some_and(|stored| stored.id > row.id) {
+                return Err(RoomStoreError::Superseded);
+            }
+            if Bug::SaveNotWritten.is_planted() && rows.contains_key(&room) {
+                return Ok(());
+            }
+            if room.0 == BOUT {
+                bout::report_save(&room.1, row.id.token, row.value.as_deref());
+            }
+            let value = row.value.clone();
+            let earlier = rows.insert(room, row).and_then(|row| row.value);
+            let Some(room) = checked else { return Ok(()) };
+            match (value, earlier) {
+                (Some(value), _) => trace::observe(Observation::Saved { room, life: life_in(&value) }),
+                (None, Some(value)) => trace::observe(Observation::Removed { room, life: life_in(&value) }),
+                (None, None) => {}
+            }
+            Ok(())
+        };
+        self.execute(delay, save).await
+    }
 }
 
 fn name(service: &str, key: &str) -> (String, String) {
@@ -144,6 +173,9 @@ impl RoomStore for Store {
             Some(row) if row.id.token > token => Err(RoomStoreError::Superseded),
             Some(row) => {
                 row.id = row.id.max(SaveId { token, number: 0 });
+                if room.0 == BOUT {
+                    bout::report(&room.1, InBout::Loaded { token });
+                }
                 Ok(row.value.clone())
             }
             None => Ok(None),
@@ -158,25 +190,45 @@ impl RoomStore for Store {
         id: SaveId,
         value: Option<Bytes>,
     ) -> Result<(), RoomStoreError> {
-        let checked = RoomId::parse(service, key);
-        let (room, delay) = (name(service, key), std::mem::take(&mut lock(&self.state).next_save_delay));
-        let save = move |State { rows, .. }: &mut State| {
-            if rows.get(&room).is_some_and(|row| row.id > id) {
-                return Err(RoomStoreError::Superseded);
+        self.write(service, key, Row { id, value, wake_at: None }).await
+    }
+
+    fn can_wake(&self) -> bool {
+        true
+    }
+
+    async fn save_with_wake_time(
+        &self,
+        service: &str,
+        key: &str,
+        save: TimedSave,
+    ) -> Result<(), RoomStoreError> {
+        let row = Row { id: save.id, value: Some(save.value), wake_at: Some(save.wake_at) };
+        self.write(service, key, row).await
+    }
+
+    async fn claim_due_rooms(
+        &self,
+        services: &[&str],
+        due: SystemTime,
+        retry_at: SystemTime,
+        count_max: usize,
+    ) -> Result<Vec<(String, String)>, RoomStoreError> {
+        let services: Vec<String> = services.iter().map(|service| (*service).to_owned()).collect();
+        let claim = move |State { rows, .. }: &mut State| {
+            let is_due = |row: &Row| row.wake_at.is_some_and(|at| at <= due);
+            let mut found: Vec<_> =
+                rows.iter_mut().filter(|(room, row)| services.contains(&room.0) && is_due(row)).collect();
+            found.sort_by_key(|(_, row)| row.wake_at);
+            found.truncate(if Bug::RoomNotWoken.is_planted() { 0 } else { count_max });
+            let mut claimed = Vec::new();
+            for (room, row) in found {
+                row.wake_at = Some(retry_at);
+                claimed.push(room.clone());
             }
-            if Bug::SaveNotWritten.is_planted() && rows.contains_key(&room) {
-                return Ok(());
-            }
-            let earlier = rows.insert(room, Row { id, value: value.clone() }).and_then(|row| row.value);
-            let Some(room) = checked else { return Ok(()) };
-            match (value, earlier) {
-                (Some(value), _) => trace::observe(Observation::Saved { room, life: life_in(&value) }),
-                (None, Some(value)) => trace::observe(Observation::Removed { room, life: life_in(&value) }),
-                (None, None) => {}
-            }
-            Ok(())
+            Ok(claimed)
         };
-        self.execute(delay, save).await
+        self.execute(Duration::ZERO, claim).await
     }
 
     async fn contains(&self, service: &str, key: &str) -> Result<bool, RoomStoreError> {

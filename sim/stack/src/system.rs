@@ -15,6 +15,10 @@ use std::time::Duration;
 
 pub(crate) use self::native::fix_addresses;
 
+/// Whether the time of day is simulated on this system.
+pub(crate) const HAS_CLOCKS: bool =
+    cfg!(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"));
+
 thread_local! {
     /// Time since the start of the run.
     static NOW: Cell<Option<Duration>> = const { Cell::new(None) };

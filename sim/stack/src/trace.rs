@@ -77,6 +77,11 @@ pub(crate) fn enter(now: Duration, machine: &'static str) {
     with(|trace| (trace.now, trace.machine) = (now, machine));
 }
 
+/// The simulated time since the start of the run.
+pub(crate) fn now() -> Duration {
+    with(|trace| trace.now).unwrap_or_default()
+}
+
 pub(crate) fn note(text: String) {
     with(|trace| trace.entries.push((trace.now, trace.machine, Entry::Text(text))));
 }

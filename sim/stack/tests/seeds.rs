@@ -54,6 +54,10 @@ fn the_listed_seeds_are_clean_and_cover_each_kind_of_event() {
         totals.appends,
         totals.logouts,
         totals.events,
+        totals.matches.confirmations,
+        totals.matches.deadlines,
+        totals.matches.wakes,
+        totals.matches.last_states,
     ];
     assert!(!counts.contains(&0), "a kind of event has never occurred: {totals:?}");
     assert!(totals.probes > 1_000, "{trouble_count} runs with a trouble have too few probes: {totals:?}");

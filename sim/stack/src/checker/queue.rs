@@ -3,19 +3,36 @@
 //! In every run a match starts at most once, with at most two players who have both entered it, and after the
 //! faults each contender plays again. In a deployment, in addition, no call fails, no waiting time is lost,
 //! and only a player who stays away misses a match.
+//!
+//! An exclusive queue starts no match for a user whose previous one still runs. That holds through stops and
+//! crashes. With other faults a match can run on a node that the cluster has given up. In a deployment, a
+//! declined match frees the other player within two ticks; a fault can lose the decline.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use dunlin_matchmaking::{Stage, Status};
 
-use super::ensure;
+use super::{MatchTotals, ensure};
 use crate::contender::CONTENDERS;
 use crate::observation::InQueue;
-use crate::plan::{Plan, Scenario};
+use crate::plan::{Fault, Plan, Scenario};
 use crate::player::Phase;
+
+/// Ticks after a decline that may still hold a player: the queue gives up a match that it has missed twice.
+const HELD_TICKS_MAX: u32 = 2;
 
 pub(super) struct QueueHistory {
     is_deployment: bool,
+    /// Whether each match that runs is known to the cluster.
+    reaches_all_matches: bool,
+    /// The match that each contender has started last, until it ends.
+    running: BTreeMap<usize, String>,
+    /// The match that each contender has declined, until the queue has noticed that.
+    declining: BTreeMap<usize, String>,
+    /// The matches that were declined, each with whether the queue has noticed that.
+    declined: BTreeMap<String, bool>,
+    /// The ticks in which a contender was held for a match after that.
+    held: BTreeMap<(usize, String), u32>,
     /// The last status of each contender in the current stay.
     statuses: BTreeMap<usize, Status>,
     /// The contenders who have tried to enter each match.
@@ -27,8 +44,16 @@ pub(super) struct QueueHistory {
 
 impl QueueHistory {
     pub(super) fn new(plan: &Plan) -> Self {
+        let is_deployment = plan.scenario == Scenario::Deployment;
+        let only_ends_nodes =
+            plan.faults.iter().all(|(_, fault)| matches!(fault, Fault::Stop(..) | Fault::Kill(..)));
         Self {
-            is_deployment: plan.scenario == Scenario::Deployment,
+            is_deployment,
+            reaches_all_matches: is_deployment || only_ends_nodes,
+            running: BTreeMap::new(),
+            declining: BTreeMap::new(),
+            declined: BTreeMap::new(),
+            held: BTreeMap::new(),
             statuses: BTreeMap::new(),
             came: BTreeMap::new(),
             started: BTreeSet::new(),
@@ -36,9 +61,21 @@ impl QueueHistory {
         }
     }
 
-    pub(super) fn handle(&mut self, phase: Phase, user: usize, seen: &InQueue) -> Result<(), String> {
+    pub(super) fn handle(
+        &mut self,
+        phase: Phase,
+        user: usize,
+        seen: &InQueue,
+        totals: &mut MatchTotals,
+    ) -> Result<(), String> {
         match seen {
-            InQueue::Entering => drop(self.statuses.remove(&user)),
+            InQueue::Entering => {
+                self.statuses.remove(&user);
+                let is_playing = self.reaches_all_matches && self.running.contains_key(&user);
+                totals.second_searches += u64::from(is_playing);
+            }
+            // The other player's decline has cancelled the match.
+            InQueue::Came { key, starts: Err(_) } if self.declined.contains_key(key) => {}
             InQueue::Seated(Err(error)) | InQueue::Came { starts: Err(error), .. } => {
                 ensure!(!self.is_deployment, "a call fails in a deployment: {error}");
             }
@@ -47,11 +84,37 @@ impl QueueHistory {
                 ensure!(self.started.insert(key.clone()), "the match {key} has started twice");
             }
             InQueue::Coming(key) => {
+                self.declining.remove(&user);
                 let came = self.came.entry(key.clone()).or_default();
                 came.insert(user);
                 ensure!(came.len() <= 2, "the match {key} was given to {came:?}");
             }
             InQueue::Status(status) => self.handle_status(phase, user, status)?,
+            InQueue::Declining(key) => {
+                self.declining.insert(user, key.clone());
+                self.declined.entry(key.clone()).or_default();
+            }
+            InQueue::Released => {
+                if let Some(key) = self.declining.remove(&user).filter(|_| self.is_deployment) {
+                    totals.declines += 1;
+                    self.declined.insert(key, true);
+                }
+            }
+            InQueue::Held(key) if self.declined.get(key) == Some(&true) => {
+                let ticks = self.held.entry((user, key.clone())).or_default();
+                *ticks += 1;
+                ensure!(*ticks <= HELD_TICKS_MAX, "is still held for the declined match {key}");
+            }
+            InQueue::Held(_) => {}
+            InQueue::Running(key) => {
+                self.running.insert(user, key.clone());
+            }
+            // A match that is lost reports no end, so only its end proves that it ran until now.
+            InQueue::Over(key) => {
+                let latest = self.running.remove(&user);
+                let is_only = latest.as_ref() == Some(key) || !self.reaches_all_matches;
+                ensure!(is_only, "is in two running matches: {key} and {latest:?}");
+            }
         }
         Ok(())
     }
