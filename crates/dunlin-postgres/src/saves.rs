@@ -13,7 +13,9 @@ use tokio::time::timeout;
 use tokio_postgres::types::Type;
 
 use crate::error::Failure;
-use crate::limits::{CALL_TIME, LANE_LEN, SAVE_TIME, SHARED_SAVE_LEN_MAX, SHARED_SAVE_TIME, SHARED_SAVES_MAX};
+use crate::limits::{
+    CALL_TIME, LANE_LEN, SAVE_TIME, SHARED_SAVE_LEN_MAX, SHARED_SAVE_TIME, SHARED_SAVES_MAX,
+};
 use crate::pool::{Parameters, Pool, bigint};
 
 const SAVE: &str = "CALL dunlin.save_rooms($1, $2, $3, $4, $5, $6, $7, NULL)";

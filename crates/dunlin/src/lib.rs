@@ -213,7 +213,7 @@ pub use login::{LoginStats, Logins};
 pub use room::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub use room::{
     Deferred, EarlierRoom, FileStore, FileStoreError, Hold, Left, ListedRoom, Room, RoomEnded, RoomHolder,
-    RoomLeft, RoomList, RoomLost, RoomOpened, RoomRef, RoomStore, RoomStoreError, Rooms, SaveId,
+    RoomLeft, RoomList, RoomLost, RoomOpened, RoomRef, RoomStore, RoomStoreError, Rooms, SaveId, TimedSave,
 };
 pub use serializer::{Id64, Json, Protobuf, Serializer};
 #[cfg(feature = "protobuf")]

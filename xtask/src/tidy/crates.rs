@@ -124,7 +124,7 @@ const ARROWS: [Arrows; 43] = [
             "dunlin-port",
             "dunlin-wire",
         ],
-        &[],
+        &["dunlin-store-suite"],
     ),
     Arrows::of(
         "dunlin-node",

@@ -99,6 +99,8 @@ fn run_child(args: &DevArgs, child: &Child, app: App) -> ExitCode {
     let Some((config, warnings)) = load(&args.config, &app, true, |config| confine(config, &role)) else {
         return ExitCode::from(EXIT_USAGE);
     };
+    // A store in the settings replaces this one when the node starts.
+    let app = if args.options.store { app } else { child.share_store(app) };
     let (reporter, app) = Reporter::attach(app);
     #[cfg(feature = "http-services")]
     let report = reporter.exchanges();

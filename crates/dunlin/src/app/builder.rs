@@ -171,6 +171,13 @@ impl App {
         self.with(|parts| parts.services.room_store(store))
     }
 
+    /// Same as [`room_store`](Self::room_store), unless there is a store already. Only for `dunlin-dev`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn default_room_store(self, store: impl RoomStore) -> Self {
+        self.with(|parts| parts.services.default_room_store(store))
+    }
+
     /// Adds a route whose handler is a closure over extractors.
     #[must_use]
     pub fn route<Args, H: HandlerFn<Args>>(self, name: &str, handler: H) -> Self {

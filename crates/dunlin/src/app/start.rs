@@ -157,6 +157,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
         let (shards, connector) = run_local(handles, &ended_sink);
         ((shards, Shards::default()), Some(connector))
     };
+    crate::room::start_waking(router.parts());
     let routes = router.infos();
     let parts =
         NodeParts { shared, routes, shards, threads, ended, addrs, tls, gate, connector, stop_timeout };

@@ -23,3 +23,11 @@ pub(crate) fn unix_us() -> u64 {
 pub(crate) fn unix_ms() -> u64 {
     unix_us() / 1000
 }
+
+/// Same as [`unix_ms`], but follows the runtime's clock where that is paused or advanced, as in tests. For a
+/// time of day that has to agree with timers.
+pub(crate) fn runtime_unix_ms() -> u64 {
+    let (real, runtime) = (std::time::Instant::now(), Instant::now().into_std());
+    let now = Duration::from_micros(unix_us()) + runtime.saturating_duration_since(real);
+    u64::try_from(now.saturating_sub(real.saturating_duration_since(runtime)).as_millis()).unwrap_or(u64::MAX)
+}

@@ -153,6 +153,7 @@ async fn open(
         None => match host.load(&parts, &room).await {
             Ok(Some(loaded)) => {
                 room.unpack(&loaded);
+                room.catch_up(&loaded.scheduled);
                 room.handle_loaded(&loaded);
                 (Beginning::Loaded, Some(loaded))
             }
@@ -475,6 +476,7 @@ impl Actor {
         if why != EndReason::Superseded || !self.may_be_replaced() {
             self.run_left_hooks().await;
             if !self.save_last(why).await {
+                self.instance.room.report_dropped_timers(why);
                 let outcome = timeout(SHUTDOWN_TIME, self.enter(Stage::Shutdown)).await;
                 let late = |_| Err(Error::timeout("the hook did not end in time"));
                 self.report_last_hook(why, outcome.unwrap_or_else(late));

@@ -200,7 +200,9 @@ impl RoomHost {
         while !self.may_enter(target, session)? {
             tokio::time::sleep(SUBSCRIBING_CHECK).await;
         }
-        if let RoomTarget::To(key) = target
+        // A member that enters again does not wait for the key's owner, which may have crashed.
+        if let RoomTarget::To(key) | RoomTarget::Enter(key) | RoomTarget::Join(key) | RoomTarget::Watch(key) =
+            target
             && let Some(host) = self.host_of_member(key, session)
         {
             return Ok(Located::At(host));

@@ -3,6 +3,7 @@
 //! `handle/syncing.rs`: what waits for the next round of its synchronized state. `handle/saving.rs`: for a save.
 //! `handle/rejoin.rs`: its members after a crash. `handle/finished.rs`: what remains after its end.
 
+mod deadlines;
 mod finished;
 mod listing;
 mod moving;
@@ -176,8 +177,7 @@ impl Room {
         self.lock().state.members()
     }
 
-    /// The member with this ID. Only for `dunlin-channels`.
-    #[doc(hidden)]
+    /// The member with this ID, such as that of an [`Input`](crate::Input).
     #[must_use]
     pub fn member(&self, id: SessionId) -> Option<Session> {
         self.lock().state.member(id.get()).cloned()
@@ -309,7 +309,10 @@ impl Room {
             self.stop_lingering();
             return true;
         }
-        let is_evicted = self.lock().state.evict();
+        let is_evicted = {
+            let mut locked = self.lock();
+            !self.awaits_deadline(&locked) && locked.state.evict()
+        };
         if is_evicted {
             self.wake();
         }
@@ -491,7 +494,8 @@ impl Room {
         let mut locked = self.lock();
         locked.state.set_unsaved(is_unsaved);
         let scheduled = locked.schedule.due().filter(|_| has_begun);
-        let next = locked.state.next(is_called, Instant::now());
+        let is_needed = is_called || (has_begun && self.awaits_deadline(&locked));
+        let next = locked.state.next(is_needed, Instant::now());
         self.update_entry(locked);
         match next {
             Next::Wait(due) => Next::Wait(due.into_iter().chain(scheduled).min()),

@@ -291,7 +291,6 @@ impl RoomHosts {
     }
 
     /// The services for which `is_meant` returns `true`, by name.
-    #[cfg(feature = "cluster")]
     pub(crate) fn services(
         &self,
         is_meant: impl Fn(&dyn HostsRooms) -> bool,

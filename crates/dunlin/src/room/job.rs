@@ -149,12 +149,15 @@ impl Job<Instance> for RoomCall {
     {
         let (access, due, answer) = (self.access, self.due.take(), self.answer.take());
         Box::pin(async move {
-            if due.is_some_and(|due| !due.start()) {
+            if due.as_ref().is_some_and(|due| !due.start()) {
                 return;
             }
             let role = access.role().filter(|_| !is_of_node(self.call.session()));
             let user = role.and_then(|_| self.call.session().uid());
             let (call, outcome) = self.handle(instance, parts).await;
+            if let Some(due) = due.filter(|_| outcome.is_ok()) {
+                due.succeed();
+            }
             let room = &instance.room;
             let session = call.session();
             let enters = role.is_some() && outcome.is_ok();

@@ -48,6 +48,20 @@ pub(super) const OPENS_PERIOD: Duration = Duration::from_secs(60);
 pub(super) const SCHEDULED_MAX: usize = 64;
 /// Pause before a scheduled call is sent again, if the room was paused or its mailbox was full.
 pub(super) const SCHEDULED_PAUSE: Duration = Duration::from_millis(50);
+/// Pause after the first failure of a deadline's handler. It doubles with each further failure.
+pub(super) const DEADLINE_RETRY_MIN: Duration = Duration::from_secs(1);
+/// Longest such pause: a broken handler does not flood the log, and a repaired one runs within minutes.
+pub(super) const DEADLINE_RETRY_MAX: Duration = Duration::from_secs(5 * 60);
+/// A stored room stays open for a deadline within this time. It covers a wake-up that comes early by
+/// [`WAKE_EVERY`], or from a node whose clock is ahead.
+pub(super) const DEADLINE_NEAR: Duration = Duration::from_secs(30);
+/// Time between two searches for due rooms in a store, which is all that an idle node spends on deadlines.
+pub(super) const WAKE_EVERY: Duration = Duration::from_secs(2);
+/// Timeout of a wake-up, and the time until its room is claimed again: about as long as a cluster needs to
+/// replace a dead node.
+pub(super) const WAKE_RETRY: Duration = Duration::from_secs(5);
+/// Rooms that a node claims at once, and wakes at the same time: as many as it saves.
+pub(super) const WAKE_BATCH_MAX: usize = 64;
 /// Time limit on `#[shutdown]` of a room. Clients that enter the next room with the same key wait for it.
 pub(super) const SHUTDOWN_TIME: Duration = Duration::from_secs(5);
 /// Time limit on loading a room. In a cluster another node opens the room after 5 s.

@@ -15,6 +15,7 @@
 //! - `store/checks.rs`: whether the stores answer.
 //! - `store.rs`: the interface of stores. `store/files.rs`: a store in files. `store/storage.rs`: the store as rooms use it, with time limits.
 //!   `store/saves.rs`: the state machine that decides when a room is saved.
+//!   `store/waking.rs`: opens stored rooms for their deadlines.
 //! - `logout.rs`: members whose login changes. `channel_pushes.rs`: what a gate needs of channels for that.
 //! - `sync.rs`: state that members see and keep up to date. `handles.rs`: the calls of clients about their
 //!   handles of that state. `inputs.rs`: the inputs of members that predict it.
@@ -94,7 +95,8 @@ pub(crate) use store::checks::StoreFailure;
 pub use store::files::{FileStore, FileStoreError};
 pub use store::holds::{Hold, RoomHolder};
 pub(crate) use store::storage::Storage;
-pub use store::{RoomStore, RoomStoreError, SaveId};
+pub(crate) use store::waking::start_waking;
+pub use store::{RoomStore, RoomStoreError, SaveId, TimedSave};
 #[cfg(feature = "cluster")]
 pub(crate) use sync::routes::synced_room;
 pub use sync::{EncodeFn, PartKey, PartValue, VersionFn, encode_value, hash_version};

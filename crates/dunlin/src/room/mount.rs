@@ -18,6 +18,7 @@ use super::logout::{OnLogout, OnRenewal};
 use super::packed::PackedRoom;
 use super::state::{Left, Parting};
 use super::store::holds::keep_holding;
+use super::store::waking;
 use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn, routes};
 use super::table::{Options, Table};
 use crate::error::Result;
@@ -315,6 +316,8 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
     /// Drops a [saved](Self::saved) room from the store this long after its last save. Each room is saved when it ends; one that stays open
     /// without a change for this duration does not outlive a crash.
+    ///
+    /// A store that [can wake rooms](crate::RoomStore::can_wake) never drops one with a deadline.
     #[must_use]
     pub fn expires(mut self, time: Duration) -> Self {
         self.options.expires = Some(time);
@@ -462,7 +465,8 @@ impl RoomSpec {
             history_check,
         });
         let sync_routes = options.has_parts.then(|| routes::specs(options.has_many));
-        let built_in = sync_routes.into_iter().flatten().chain([seats::route()]);
+        let wake_route = options.saved.and_then(|_| waking::route(mount.name()));
+        let built_in = sync_routes.into_iter().flatten().chain([seats::route()]).chain(wake_route);
         for (mut spec, serializer) in routes.into_iter().chain(built_in.map(|spec| (spec, None))) {
             spec.may_move = may_move;
             let service = Arc::new(host.clone());

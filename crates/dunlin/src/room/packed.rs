@@ -141,6 +141,17 @@ pub(super) struct PackedCall {
     pub(super) wait: Duration,
     pub(super) route: String,
     pub(super) body: Vec<u8>,
+    /// Set for a deadline. Older versions ignore it, and treat the call as a timer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) deadline: Option<PackedDeadline>,
+}
+
+/// What a deadline adds to a timer.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct PackedDeadline {
+    pub(super) failures: u32,
+    /// The time of day from which `wait` counts, in Unix milliseconds.
+    pub(super) saved_at_ms: u64,
 }
 
 /// Converts a room of format 2 to format 1. `None`: it has format 1, or that cannot hold it.

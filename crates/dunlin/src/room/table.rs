@@ -128,6 +128,9 @@ pub(super) struct Table {
     unread: LogLimit,
     /// Limits the log lines about state that cannot be sent.
     unsynced: LogLimit<1>,
+    /// Limit the log lines about timers that idle rooms drop, and about those with a wrong payload.
+    pub(super) dropped_timers: LogLimit<60>,
+    pub(super) undecodable_timers: LogLimit,
     /// Number of the last room that was opened without a directory.
     last: AtomicU64,
 }
@@ -169,6 +172,8 @@ impl Table {
             unloadable: LogLimit::default(),
             unread: LogLimit::default(),
             unsynced: LogLimit::default(),
+            dropped_timers: LogLimit::default(),
+            undecodable_timers: LogLimit::default(),
             last: AtomicU64::new(0),
         }
     }

@@ -12,6 +12,7 @@ use super::call::{Call, CallFuture};
 use super::meter::{MeterCell, RouteMeter, label};
 use super::pace::Pace;
 use super::parts::AppParts;
+use super::payload::PayloadCheck;
 use super::start::RouteFn;
 use crate::serializer::SerializerKind;
 
@@ -121,6 +122,8 @@ pub(crate) struct RouteEntry {
     /// The service value; `()` for a closure, which is part of its function.
     pub(super) service: Arc<dyn Any + Send + Sync>,
     pub(super) serializer: SerializerKind,
+    /// Set if the handler takes a [`Msg`](super::Msg).
+    pub(super) payload_check: Option<PayloadCheck>,
     pub(super) parts: Arc<AppParts>,
     /// Whether another node answers.
     pub(super) is_forwarded: bool,
@@ -149,6 +152,7 @@ impl RouteEntry {
             index: self.index,
             service: self.service.clone(),
             serializer: self.serializer.clone(),
+            payload_check: self.payload_check,
             parts: self.parts.clone(),
             is_forwarded: self.is_forwarded,
             is_awaited: self.is_awaited,
@@ -167,6 +171,11 @@ impl RouteEntry {
 
     pub(crate) fn info(&self) -> &Arc<RouteInfo> {
         &self.info
+    }
+
+    /// Returns an error if the handler could not decode this payload of a scheduled call.
+    pub(crate) fn check_payload(&self, body: &[u8]) -> crate::error::Result<()> {
+        self.payload_check.map_or(Ok(()), |check| check(&self.serializer, body))
     }
 
     /// Metrics of the route, labelled with the name of the node.
@@ -194,7 +203,7 @@ impl RouteEntry {
     pub(crate) fn skips_layers(&self) -> bool {
         self.is_ack
             || self.is_protocol
-            || (self.info.is_internal && self.info.is_room && self.info.name.starts_with('$'))
+            || (self.info.is_internal && self.info.is_room && is_framework_call(&self.info.name))
     }
 
     /// Whether the route does not exist for clients.
@@ -226,6 +235,11 @@ impl RouteEntry {
         let function = call.entry().function.clone();
         function.call(call)
     }
+}
+
+/// Whether an internal route of a room runs no handler of the application.
+fn is_framework_call(route: &str) -> bool {
+    route.starts_with('$') || route.ends_with(".$wake")
 }
 
 impl fmt::Debug for RouteEntry {

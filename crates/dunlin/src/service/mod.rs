@@ -95,7 +95,7 @@ pub use shared::{SharedHook, SharedMount};
 pub(crate) use start::{Started, Starters, route_fn};
 pub(crate) use strand::{CHANNEL_PREFIX, ChannelCall, ChannelMethod, Strand};
 pub(crate) use tasks::{Tasks, TasksEnded, contain, panic_text};
-pub(crate) use ticks::{EndedTick, TickOwner, Ticks, hand_over_timers};
+pub(crate) use ticks::{EndedTick, TickOwner, Ticks, following, hand_over_timers};
 #[cfg(feature = "cluster")]
 pub(crate) use trace::carried_span;
 pub use trace::{TraceLayer, Traced, traceparent};
@@ -107,8 +107,8 @@ pub(crate) use wait::{MailboxWait, Wait, expired, millis};
 
 pub use crate::room::{
     AdmitFn, Deferred, EarlierRoom, FileStore, FileStoreError, FromLeaver, FromRoom, Leaver, Left, LeftHook,
-    ListedRoom, Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomRef,
-    RoomService, RoomStore, RoomStoreError, Rooms, SaveId,
+    ListedRoom, Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomOpened,
+    RoomRef, RoomService, RoomStore, RoomStoreError, Rooms, SaveId,
 };
 
 /// A boxed future.

@@ -9,6 +9,7 @@ use dunlin_net::LogLimit;
 
 use super::blocking::Threads;
 use super::losses::LossCounter;
+use super::payload::PayloadCheck;
 use super::tasks::Tasks;
 use crate::group::Groups;
 use crate::room::RoomHosts;
@@ -114,9 +115,12 @@ impl States {
 pub struct Needs {
     pub(super) states: Vec<(TypeId, &'static str)>,
     pub(super) payload: Option<ValueType>,
+    pub(super) payload_check: Option<PayloadCheck>,
     pub(super) reply: Option<ValueType>,
     /// Whether the application must have a store for rooms.
     pub(crate) room_store: bool,
+    /// Whether it also starts without one.
+    pub(crate) is_room_store_optional: bool,
     #[cfg(feature = "schema")]
     pub(crate) types: super::Types,
 }

@@ -34,7 +34,20 @@ impl<T: DeserializeOwned + Send> Extract for Msg<T> {
 
     fn needs(needs: &mut Needs) {
         needs.payload::<T>();
+        needs.payload_check = Some(check_scheduled::<T>);
     }
+}
+
+/// Checks that a route can decode the payload of a scheduled call.
+pub(super) type PayloadCheck = fn(&SerializerKind, &[u8]) -> Result<()>;
+
+fn check_scheduled<T: DeserializeOwned>(serializer: &SerializerKind, body: &[u8]) -> Result<()> {
+    if exact::is_tagged(body) {
+        exact::read::<T>(body).map_err(|error| DeserializeError::malformed("json", error))?;
+    } else {
+        serializer.deserialize::<T>(body)?;
+    }
+    Ok(())
 }
 
 impl Extract for Raw {

@@ -173,6 +173,7 @@ impl Router {
             service,
             serializer: self.serializer.clone(),
             parts: self.parts.clone(),
+            payload_check: None,
             is_forwarded: false,
             is_awaited: false,
             is_catch_all: false,

@@ -159,6 +159,13 @@ impl ServiceSet {
         self.storage = Some(Arc::new(Storage::new(store)));
     }
 
+    /// Same as [`room_store`](Self::room_store), unless there is a store already.
+    pub(crate) fn default_room_store(&mut self, store: impl RoomStore) {
+        if self.storage.is_none() {
+            self.room_store(store);
+        }
+    }
+
     /// Adds a route for requests, with a closure or function as its handler.
     pub fn route<Args, H: HandlerFn<Args>>(&mut self, name: impl Into<String>, handler: H) {
         self.routes.push(handler.pending(name.into(), RouteOptions::default()));
@@ -250,11 +257,12 @@ impl ServiceSet {
     pub(crate) fn build(self, groups: Groups) -> Result<Services, BuildError> {
         self.check()?;
         // Not part of `check`: tools list the routes before the settings add a store.
-        let saved = self.components.iter().find(|pending| pending.needs.room_store);
-        if let Some(pending) = saved.filter(|_| self.storage.is_none()) {
+        let mut saved = self.components.iter().filter(|pending| pending.needs.room_store);
+        let saves_rooms = saved.clone().next().is_some();
+        let required = saved.find(|pending| !pending.needs.is_room_store_optional);
+        if let Some(pending) = required.filter(|_| self.storage.is_none()) {
             return Err(BuildError::MissingRoomStore { service: pending.component.name().to_string() });
         }
-        let saves_rooms = saved.is_some();
         let rooms = RoomHosts::new(self.storage.filter(|_| saves_rooms));
         let parts = Arc::new(AppParts::new(self.states, groups, self.call_timeout, rooms));
         let entries = self.routes.into_iter().enumerate();
@@ -366,6 +374,7 @@ fn entry_of(
         service: pending.service,
         serializer: pending.serializer.unwrap_or_else(|| serializer.clone()),
         parts: parts.clone(),
+        payload_check: pending.needs.payload_check,
         is_forwarded: false,
         is_awaited: false,
         is_catch_all: false,

@@ -146,6 +146,11 @@ impl Tasks {
         Ok(())
     }
 
+    /// Whether the application was stopped or aborted.
+    pub(crate) fn is_over(&self) -> bool {
+        self.lock().is_over
+    }
+
     /// Number of tasks that have not ended.
     pub(crate) fn count(&self) -> usize {
         self.lock().running.len()

@@ -159,7 +159,7 @@ pub(crate) fn hand_over_timers() -> impl Future<Output = ()> {
 }
 
 /// The first time after `now` that is a whole number of periods after `due`.
-fn following(due: Instant, period: Duration, now: Instant) -> Instant {
+pub(crate) fn following(due: Instant, period: Duration, now: Instant) -> Instant {
     now + period.saturating_sub(remainder(now.saturating_duration_since(due), period))
 }
 

@@ -280,6 +280,9 @@ impl Session {
         }
         if let (Some(is_detached), Home::Gate(_)) = (change.is_detached, &*self.home()) {
             self.set_detached(is_detached);
+            if !is_detached {
+                self.report_resume();
+            }
         }
         self.take_login(login_of(&change.login_token, &change.login_class, change.login_since_us));
         if change.attributes.is_some() || change.claims.is_some() {

@@ -15,6 +15,7 @@ mod lobby;
 mod logins;
 mod logs;
 mod losses;
+mod matches;
 mod rollback;
 pub(crate) mod room_hosts;
 mod room_moves;

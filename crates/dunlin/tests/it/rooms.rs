@@ -3,6 +3,7 @@
 mod ending;
 mod idle;
 mod lobby;
+pub(crate) mod matches;
 pub(crate) mod order;
 mod outside;
 mod seats;

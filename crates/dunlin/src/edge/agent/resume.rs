@@ -213,9 +213,9 @@ impl Agent {
         let Some(session) = &self.session else { return };
         session.raise_dirty();
         session.repeat_expiry();
-        if back.away_ms.is_some() {
-            session.announce(SessionChange::Detached(false));
-        }
+        // Even if this gate has not noticed the absence, rooms have to send their time again.
+        session.announce(SessionChange::Detached(false));
+        session.report_resume();
         let Returned { lost, replayed, reason, .. } = back.returned;
         ctx.app().stats.sessions_resumed.add(1);
         ctx.app().stats.pushes_lost.add(lost);

@@ -77,7 +77,7 @@ pub(super) async fn linger(room: &Room) {
         timeout_at(wake_at, room.changed()).await.ok();
     }
     if let Some(storage) = storage.filter(|_| Instant::now() >= until)
-        && storage.change_last(room, &storage.next_change(None)).await == Saved::Failed
+        && storage.change_last(room, &storage.next_change(room, None)).await == Saved::Failed
     {
         log_still_stored(room);
     }
@@ -88,7 +88,7 @@ pub(super) async fn linger(room: &Room) {
 async fn save(room: &Room, storage: &Arc<Storage>) -> Saved {
     let waiters = room.take_save_waiters();
     // A room that cannot be written is removed instead.
-    let saved = storage.change_last(room, &storage.next_change(room.pack_finished())).await;
+    let saved = storage.change_last(room, &storage.next_change(room, room.pack_finished())).await;
     waiters.confirm(saved == Saved::Ok);
     saved
 }

@@ -89,10 +89,14 @@ impl RoomHost {
     ) -> Option<Saver> {
         let (storage, interval) = parts.rooms.storage.clone().zip(self.table.options.saved)?;
         let now = Instant::now();
-        let saves = match beginning {
+        let mut saves = match beginning {
             Beginning::New | Beginning::Loaded => Saves::new(interval, beginning == Beginning::Loaded, now),
             Beginning::Moved => Saves::resume(interval, save_wait, now),
         };
+        // In a test without threads for rooms, saves come at the exact times that the test expects.
+        if parts.tasks.room_threads_began().is_some() {
+            saves.align(storage.join_group(now), now);
+        }
         Some(Saver { epoch: storage.epoch(), storage, saves, running: None })
     }
 
@@ -205,6 +209,9 @@ impl Actor {
         let saver = self.saver.as_mut()?;
         saver.take_result();
         saver.follow_epoch();
+        if self.has_begun {
+            self.instance.room.save_new_deadline();
+        }
         let is_awaited = self.instance.room.is_save_awaited();
         // A task with a clone of the room may have scheduled a call.
         if self.has_begun && self.instance.room.take_schedule_change() || is_awaited {
@@ -235,7 +242,7 @@ impl Actor {
         let (mut sender, running) = oneshot::channel();
         saver.running = Some(running);
         let (storage, room) = (saver.storage.clone(), self.instance.room.clone());
-        let change = storage.next_change(Some(value));
+        let change = storage.next_change(&room, Some(value));
         let saving = async move {
             let saved = tokio::select! {
                 biased;
@@ -301,7 +308,8 @@ impl Actor {
         let cause = match self.pack_for_store() {
             None => "its value cannot be written as JSON",
             Some(value) => {
-                match storage.change_last(&self.instance.room, &storage.next_change(Some(value))).await {
+                let room = &self.instance.room;
+                match storage.change_last(room, &storage.next_change(room, Some(value))).await {
                     Saved::Ok => return true,
                     Saved::Failed => "the store fails or does not answer",
                     Saved::Refused => SUPERSEDED,
@@ -323,7 +331,7 @@ impl Actor {
         }
         let Some(storage) = room.table().storage() else { return };
         let waiters = room.take_save_waiters();
-        let saved = storage.change_last(room, &storage.next_change(None)).await;
+        let saved = storage.change_last(room, &storage.next_change(room, None)).await;
         waiters.confirm(saved == Saved::Ok);
         if saved == Saved::Failed {
             log_still_stored(room);

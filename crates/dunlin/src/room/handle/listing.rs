@@ -90,7 +90,8 @@ impl Room {
     }
 
     /// The room's clock: its [age](Self::age) in milliseconds, which clients get with the synchronized state.
-    /// It continues when the room moves, and stands still while the room is only in a store.
+    /// It continues when the room moves, and stands still while the room is only in a store, unless it has a
+    /// [deadline](Self::set_deadline).
     #[must_use]
     pub fn time(&self) -> u64 {
         self.time_at(Instant::now())

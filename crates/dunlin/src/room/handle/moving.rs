@@ -15,13 +15,13 @@ use tokio::time::{Instant, sleep};
 
 use super::listing::Listing;
 use super::{Locked, Room};
+use crate::context::runtime_unix_ms;
 use crate::error::Result;
 use crate::room::followers::Followers;
 use crate::room::host::OnStopped;
 use crate::room::meter::RoomMeter;
-use crate::room::packed::{PackedCall, PackedMember, PackedRoom};
+use crate::room::packed::{PackedMember, PackedRoom};
 use crate::room::refusal;
-use crate::room::schedule::ScheduledCall;
 use crate::room::state::{EndReason, Left, Role};
 use crate::room::stay::RemoteRoom;
 use crate::session::Session;
@@ -123,12 +123,6 @@ impl Room {
             wait: locked.state.expected_until(member.id().get()).map(|at| at.saturating_duration_since(now)),
             ..PackedMember::of(&member)
         };
-        let call = |(due, call): (Instant, &ScheduledCall)| PackedCall {
-            name: call.name.clone(),
-            wait: due.saturating_duration_since(now),
-            route: call.route.clone(),
-            body: call.body.to_vec(),
-        };
         let seat =
             |(user, until): (&Arc<str>, Instant)| (user.to_string(), until.saturating_duration_since(now));
         PackedRoom {
@@ -138,7 +132,7 @@ impl Room {
             spectators: locked.state.spectators().iter().map(Session::id).collect(),
             members_max: locked.state.members_max(),
             tick_waits,
-            scheduled: locked.schedule.calls().map(call).collect(),
+            scheduled: locked.schedule.pack(now, runtime_unix_ms()),
             seats: locked.state.seats().map(seat).collect(),
             entry: Some(locked.listing.pack()),
             opening: locked.opening,
@@ -215,12 +209,7 @@ impl Room {
         locked.state.set_members_max(room.members_max);
         // It was used before.
         locked.state.finish_call(true, now);
-        for PackedCall { name, wait, route, body } in &room.scheduled {
-            let call = ScheduledCall { name: name.clone(), route: route.clone(), body: body.clone().into() };
-            if let Some(due) = now.checked_add(*wait) {
-                locked.schedule.add(due, call);
-            }
-        }
+        locked.schedule.unpack(&room.scheduled, now);
         let seats = room.seats.iter().map(|(user, time)| (user.as_str().into(), now + *time));
         locked.state.add_seats(seats);
         if let Some(entry) = &room.entry {

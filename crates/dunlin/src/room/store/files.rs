@@ -167,6 +167,16 @@ impl FileStore {
         Ok(Self { dir, turns: [(); TURNS].map(|()| Arc::default()) })
     }
 
+    /// The [wake time](RoomStore::save_with_wake_time) with which a room was last saved, if any.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`] if the room's file cannot be read.
+    pub async fn wake_time(&self, service: &str, key: &str) -> Result<Option<SystemTime>, RoomStoreError> {
+        self.run(service, key, |file| Ok(open_file(&file.path)?.and_then(|(header, _)| header.wake_at())))
+            .await
+    }
+
     /// Service and key of each stored room, in no order.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::holds::RoomHolder;
-use super::saves::Saved;
+use super::saves::{SaveGroups, Saved};
 use super::{AnyStore, RoomStore, RoomStoreError, SaveId, TimedSave};
 use crate::room::handle::Room;
 use crate::room::limits::{
@@ -31,6 +31,7 @@ pub(crate) struct Storage {
     can_wake: bool,
     /// For saves, removals and releases.
     pub(super) turns: Semaphore,
+    groups: Mutex<SaveGroups>,
     /// When the store has last worked.
     worked: Mutex<Option<Instant>>,
     /// The room that was last loaded or saved, whose key the store is known to accept.
@@ -64,6 +65,7 @@ impl Storage {
             store: Box::new(store),
             holder: Mutex::new(RoomHolder::of_process()),
             turns: Semaphore::new(SAVES_MAX),
+            groups: Mutex::default(),
             worked: Mutex::default(),
             accepted: Mutex::default(),
             #[cfg(feature = "cluster")]
@@ -84,6 +86,11 @@ impl Storage {
     /// Whether the store keeps wake times.
     pub(in crate::room) const fn can_wake(&self) -> bool {
         self.can_wake
+    }
+
+    /// Adds a room to a group that is saved together. Returns the time from which it counts intervals.
+    pub(in crate::room) fn join_group(&self, now: Instant) -> Instant {
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner).join(now)
     }
 
     /// Loads a room, unless another server has it open.

@@ -1,5 +1,6 @@
 //! Rooms in a store: they are as they were after a stop, and almost so after a crash.
 
+mod deadlines;
 pub(crate) mod fencing;
 mod ledger;
 mod losses;
