@@ -5,8 +5,9 @@ import { connect } from "../../clients/web/dunlin.js";
 import { sync } from "../../clients/web/sync.js";
 
 /** @type {import("./player.mjs").Join} */
-export async function join(url, key, player) {
-  const client = connect(url, { reconnect: true, resume: true });
+export async function join(url, key, player, options) {
+  const client = connect(url, { reconnect: true, resume: true, ...options });
+  player.leave = () => client.close();
   let id = "";
   /** @param {string} session */
   const entered = (session) => {
@@ -25,9 +26,9 @@ export async function join(url, key, player) {
  * @returns {import("./player.mjs").Join}
  */
 export function joinAsUser(service) {
-  return async (url, key, player) => {
+  return async (url, key, player, options) => {
     const name = randomBytes(8).toString("hex");
-    const client = connect(url, { reconnect: true, resume: true, user: { name } });
+    const client = connect(url, { reconnect: true, resume: true, user: { name }, ...options });
     let hasEntered = false;
     /** @param {boolean} hadSeat */
     const entered = (hadSeat) => {

@@ -1,5 +1,6 @@
 // Processor time and context switches of processes, from Linux's /proc.
 import { readFileSync, readdirSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 
 /**
  * A process and its current children.
@@ -47,4 +48,20 @@ export function startMeter(pids, parents = []) {
     }
     return used;
   };
+}
+
+/**
+ * What the processes use in a second, on average over this time.
+ * @param {number} durationMs
+ * @param {string[]} pids
+ * @param {string[]} [parents]
+ */
+export async function measureRates(durationMs, pids, parents) {
+  // Reading the counters of many threads takes a while, so the time runs from one reading's start to the next.
+  const begin = performance.now();
+  const read = startMeter(pids, parents);
+  await sleep(durationMs);
+  const seconds = (performance.now() - begin) / 1000;
+  const { cpuUs, switches } = read();
+  return { cpuUs: cpuUs / seconds, switches: switches / seconds };
 }

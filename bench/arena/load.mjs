@@ -6,19 +6,14 @@ import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
-import { startMeter } from "./kernel.mjs";
-import { Player } from "./player.mjs";
+import { measureRates, startMeter } from "./kernel.mjs";
+import { roundRobin } from "./network.mjs";
+import { INPUT_PERIOD_MS, PATIENCE_MS, Player, ROOM_SIZE, percentiles } from "./player.mjs";
 
-const ROOM_SIZE = 10;
-/**
- * Time between two inputs of a player. It is 1 % less than a tick, so in 5 s the inputs of each player meet
- * every phase of the tick, and the percentiles do not depend on when the rooms opened.
- */
-const INPUT_PERIOD_MS = 49.5;
 /** A prime. Players send in the order of its multiples, so successive inputs are for different rooms. */
 const STRIDE = 7919;
-/** Time after which an input that no patch shows is lost. */
-const PATIENCE_MS = 3000;
+/** The warm-up goes on until at most this share of the players is remote, but for no more than this time. */
+const [REMOTE_SHARE_MAX, GATHERING_MS] = [0.01, 10_000];
 
 const { values: options } = parseArgs({
   options: {
@@ -31,8 +26,12 @@ const { values: options } = parseArgs({
     service: { type: "string" },
     // A node will crash, so rooms may miss inputs.
     crash: { type: "boolean", default: false },
-    // Players take the targets in turn. Without this option, those of a room have the same one.
+    // Connections take the targets in turn. Without this option, the players of a room have the same one.
     "round-robin": { type: "boolean", default: false },
+    // Admin ports of a cluster's nodes, whose metrics show where the players are.
+    admin: { type: "string", multiple: true, default: [] },
+    // Players stay on the nodes that they reach first.
+    "no-gather": { type: "boolean", default: false },
     colyseus: { type: "boolean", default: false },
     rooms: { type: "string", default: "30" },
     "warm-up-ms": { type: "string", default: "3000" },
@@ -41,23 +40,44 @@ const { values: options } = parseArgs({
 
 /** Microseconds of processor time that the servers use in a second without players. */
 async function measureIdle() {
+  if (options.pid.length === 0) return 0;
   // Nodes that have just started still connect to each other.
-  await sleep(500);
-  const read = startMeter(options.pid, options.parent);
-  await sleep(1000);
-  return read().cpuUs;
+  await sleep(1500);
+  return (await measureRates(1000, options.pid, options.parent)).cpuUs;
+}
+
+/** Each node's sum of a metric. @param {string} metric */
+async function readMetric(metric) {
+  const texts = await Promise.all(options.admin.map(async (admin) => (await fetch(`http://${admin}/metrics`)).text()));
+  const samples = texts.map((text) => [...text.matchAll(new RegExp(`^${metric}(?:\\{.*\\})? (\\S+)$`, "gm"))]);
+  if (samples.flat().length === 0) throw new Error(`no node has ${metric}`);
+  return samples.map((all) => all.reduce((sum, [, value]) => sum + Number(value), 0));
+}
+
+/** Waits until the players of a cluster have gathered, and reports where they are. @param {number} count */
+async function awaitGathering(count) {
+  if (options.admin.length === 0) return {};
+  const deadline = performance.now() + (options["no-gather"] ? 0 : GATHERING_MS);
+  for (;;) {
+    const remote_share = (await readMetric("dunlin_room_members_remote")).reduce((sum, one) => sum + one) / count;
+    if (remote_share <= REMOTE_SHARE_MAX || performance.now() >= deadline) {
+      return { remote_share, node_players_max: Math.max(...(await readMetric("dunlin_sessions"))) };
+    }
+    await sleep(500);
+  }
 }
 
 /** Joins one player after the other, so the ticks of the rooms have different phases. */
 async function joinAll() {
   const client = await import(options.colyseus ? "../peers/colyseus-server/client.mjs" : "./client.mjs");
   const join = options.service ? client.joinAsUser(options.service) : client.join;
+  const balancer = options["round-robin"] ? { WebSocket: roundRobin(options.target) } : {};
   const players = [];
   for (let index = 0; index < Number(options.rooms) * ROOM_SIZE; index += 1) {
     const room = Math.floor(index / ROOM_SIZE);
-    const target = options.target[(options["round-robin"] ? index : room) % options.target.length];
+    const target = options.target[room % options.target.length];
     const player = new Player();
-    player.send = await join(`ws://${target}`, String(room), player);
+    player.send = await join(`ws://${target}`, String(room), player, { ...balancer, gather: !options["no-gather"] });
     players.push(player);
   }
   return players;
@@ -76,15 +96,6 @@ function play(players) {
   }, 1);
 }
 
-/**
- * The median and the 99th percentile.
- * @param {number[]} values
- */
-function percentiles(values) {
-  const sorted = Float64Array.from(values).sort();
-  return [0.5, 0.99].map((share) => sorted[Math.ceil(share * sorted.length) - 1]);
-}
-
 const idle_cpu_us_per_s = await measureIdle();
 const players = await joinAll();
 /** @param {(player: Player) => number} count */
@@ -92,6 +103,7 @@ const total = (count) => players.reduce((sum, player) => sum + count(player), 0)
 
 const timer = play(players);
 await sleep(Number(options["warm-up-ms"]));
+const placement = await awaitGathering(players.length);
 const meters = [startMeter(options.pid, options.parent), startMeter(["self"])];
 const begin = performance.now();
 for (const player of players) player.beginMeasurement();
@@ -109,9 +121,12 @@ const [p50_us, p99_us] = percentiles(delays).map((ms) => ms * 1000);
 const [pause_p50_ms, pause_p99_ms] = percentiles(players.map((player) => player.longestPauseMs));
 const report = {
   server_cpu_us_per_op: servers.cpuUs / delays.length,
+  net_cpu_us_per_op: (servers.cpuUs - (idle_cpu_us_per_s * (end - begin)) / 1000) / delays.length,
   client_cpu_us_per_op: load.cpuUs / delays.length,
   idle_cpu_us_per_s,
   switches_per_op: servers.switches / delays.length,
+  players: players.length,
+  ...placement,
   rate: (patches * 1000) / (end - begin),
   p50_us,
   p99_us,

@@ -3,13 +3,33 @@
 /**
  * @typedef {{ number: number, dx: number, dy: number }} Input
  * @typedef {{ input: number, gaps: number }} Entry The player's own entry in the state of its room.
- * @typedef {(url: string, key: string, player: Player) => Promise<(input: Input) => void>} Join
+ * @typedef {(url: string, key: string, player: Player, options?: object) => Promise<(input: Input) => void>} Join
  *   Enters the room with this key, and reports to the player. Returns the function that sends an input.
+ *   The options are those of dunlin's `connect`.
  */
+
+export const ROOM_SIZE = 10;
+/**
+ * Time between two inputs of a player. It is 1 % less than a tick, so in 5 s the inputs of each player meet
+ * every phase of the tick, and the percentiles do not depend on when the rooms opened.
+ */
+export const INPUT_PERIOD_MS = 49.5;
+/** Time after which an input that no patch shows is lost. */
+export const PATIENCE_MS = 3000;
+
+/**
+ * The median and the 99th percentile.
+ * @param {number[]} values
+ */
+export function percentiles(values) {
+  const sorted = Float64Array.from(values).sort();
+  return [0.5, 0.99].map((share) => sorted[Math.ceil(share * sorted.length) - 1]);
+}
 
 export class Player {
   /** @type {(input: Input) => void} */
   send = () => {};
+  leave = () => {};
   /** Whether the player has lost its connection, session or seat. */
   hasFailed = false;
   /** Inputs that the room received out of sequence. */

@@ -32,7 +32,7 @@ use std::io::Write;
 use std::num::NonZeroUsize;
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::{Args, Subcommand};
 
 use bars::Bar;
@@ -82,6 +82,9 @@ struct AreaArguments {
     /// Number of runs. The default depends on the figure.
     #[arg(long)]
     runs: Option<NonZeroUsize>,
+    /// Number of players on all nodes together, in the rows `game/arena`, `game/remote` and `game/saved`.
+    #[arg(long)]
+    players: Option<NonZeroUsize>,
     /// Measure only these peers.
     #[arg(long, value_enum)]
     peer: Vec<Side>,
@@ -105,6 +108,11 @@ trait Area {
 
     /// Everything that is measured.
     fn trials(is_quick: bool) -> Vec<Trial<Self::Setting>>;
+
+    /// Applies `--players`.
+    fn set_players(_trials: &mut [Trial<Self::Setting>], _players: usize) -> Result<()> {
+        bail!("the area {} has no players", Self::NAME)
+    }
 
     /// Builds a side.
     fn prepare(programs: &Programs, side: Side) -> Result<()>;
@@ -141,6 +149,9 @@ fn run_area<A: Area>(arguments: &AreaArguments) -> Result<()> {
         trials.retain(|trial| trial.figures.iter().any(|figure| figure.name.contains(pattern.as_str())));
     }
     ensure!(!trials.is_empty(), "no figure has such a name");
+    if let Some(players) = arguments.players {
+        A::set_players(&mut trials, players.get())?;
+    }
     let peers = if arguments.peer.is_empty() && !arguments.no_peers { A::PEERS } else { &arguments.peer };
     let features = if peers.contains(&Side::Reqwest) { "dunlin-bench/reqwest" } else { "" };
     let mut programs = Programs::build(A::BINARIES, features)?;

@@ -45,7 +45,7 @@ pub(super) struct Arena {
     players: BTreeMap<SessionId, Player>,
 }
 
-#[service(room, moves)]
+#[service(room, moves, gathers)]
 impl Arena {
     #[synced]
     fn players(&self) -> &BTreeMap<SessionId, Player> {
@@ -82,7 +82,7 @@ pub(super) struct Ranked {
     players: BTreeMap<String, Player>,
 }
 
-#[service(room, moves)]
+#[service(room, moves, gathers)]
 impl Ranked {
     #[synced]
     fn players(&self) -> &BTreeMap<String, Player> {

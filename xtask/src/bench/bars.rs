@@ -14,6 +14,8 @@ pub(crate) enum Bound {
     Ratio(Side, f64),
     /// Smallest quotient of dunlin's figure and the peer's.
     RatioAtLeast(Side, f64),
+    /// Largest amount by which dunlin's figure exceeds the peer's.
+    Excess(Side, f64),
     /// Largest value of dunlin's figure.
     Ours(f64),
     /// Smallest value of dunlin's figure.
@@ -58,7 +60,9 @@ impl Bar {
     fn is_about(&self, line: &Line) -> bool {
         let is_named = line.name.starts_with(self.begin) && line.name.ends_with(self.end);
         let is_beside = match self.bound {
-            Bound::Ratio(peer, _) | Bound::RatioAtLeast(peer, _) => line.peer == Some(peer.name()),
+            Bound::Ratio(peer, _) | Bound::RatioAtLeast(peer, _) | Bound::Excess(peer, _) => {
+                line.peer == Some(peer.name())
+            }
             Bound::Ours(_) | Bound::OursAtLeast(_) | Bound::Exactly(_) => true,
         };
         is_named && is_beside && line.metric == self.metric
@@ -66,7 +70,7 @@ impl Bar {
 
     fn is_met(&self, measured: f64) -> bool {
         match self.bound {
-            Bound::Ratio(_, bound) | Bound::Ours(bound) => measured <= bound,
+            Bound::Ratio(_, bound) | Bound::Excess(_, bound) | Bound::Ours(bound) => measured <= bound,
             Bound::RatioAtLeast(_, bound) | Bound::OursAtLeast(bound) => measured >= bound,
             Bound::Exactly(bound) => measured.total_cmp(&bound).is_eq(),
         }
@@ -79,6 +83,10 @@ impl Bar {
             }
             Bound::RatioAtLeast(peer, bound) => {
                 (format!("{} against {}", self.metric, peer.name()), format!(">= {bound}"), line.ratio)
+            }
+            Bound::Excess(peer, bound) => {
+                let excess = line.ours.zip(line.theirs).map(|(ours, theirs)| ours - theirs);
+                (format!("{} above {}", self.metric, peer.name()), format!("<= {bound}"), excess)
             }
             Bound::Ours(bound) => (self.metric.to_owned(), format!("<= {bound}"), line.ours),
             Bound::OursAtLeast(bound) => (self.metric.to_owned(), format!(">= {bound}"), line.ours),
@@ -155,13 +163,31 @@ mod tests {
     fn each_goal_of_the_game_has_a_figure_in_a_trial_with_bun() {
         let trials = Game::trials(false);
         // Bun has no cluster.
-        let rows = ["game/arena", "game/restart", "game/crash", "game/saved"];
-        let is_of_cluster = |name: &str| rows.iter().any(|row| name.starts_with(row));
+        let rows = ["arena", "remote", "switch", "idle", "restart", "crash", "saved"];
+        let is_of_cluster = |name: &str| rows.iter().any(|row| name.starts_with(&format!("game/{row}")));
         assert!(trials.iter().all(|trial| trial.sides.contains(&Side::Bun) || is_of_cluster(&trial.name)));
         for bar in Game::BARS {
             let mut figures = trials.iter().flat_map(|trial| &trial.figures);
             let is_about = |name: &str| name.starts_with(bar.begin) && name.ends_with(bar.end);
             assert!(figures.any(|figure| is_about(&figure.name) && figure.metric == bar.metric), "{bar:?}");
+        }
+    }
+
+    #[test]
+    fn excess_is_the_difference_to_the_peer() {
+        let goal = bar(("", ""), "p99_us", Bound::Excess(Side::Unconnected, 2.0));
+        for (ours, end) in [(49.0, "| -1 | met |"), (52.0, "| 2 | met |"), (53.0, "| 3 | NOT met |")] {
+            let row = goal.row(&Line {
+                name: String::new(),
+                metric: "p99_us",
+                ours: Some(ours),
+                peer: Some(Side::Unconnected.name()),
+                theirs: Some(50.0),
+                ratio: None,
+                runs: 1,
+                unit: "us",
+            });
+            assert!(row.ends_with(end), "{row}");
         }
     }
 

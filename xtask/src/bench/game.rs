@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use self::arena::{Layout, PAUSE_P99};
+use self::arena::{Layout, NET_COST, NODE_COST, PAUSE_P99};
 use self::servers::Setup;
 use super::bars::{Bar, Bound, bar};
 use super::channels::KEY;
@@ -54,8 +54,13 @@ impl Area for Game {
         bar(("game/tls/request/", ""), COST.0, Bound::Ratio(Side::Bun, 0.9)),
         bar(("game/broadcast/", ""), COST.0, Bound::Ratio(Side::Bun, 0.85)),
         bar(("game/busy/", ""), RATE.0, Bound::OursAtLeast(BUSY_TICKS_MIN)),
-        bar(("game/arena/3-nodes", ""), COST.0, Bound::Ratio(Colyseus, 1.0)),
-        bar(("game/arena/3-nodes", ""), COST.0, Bound::Ratio(Unconnected, 1.3)),
+        bar(("game/arena/3-nodes", ""), COST.0, Bound::Ratio(Colyseus, 0.8)),
+        bar(("game/arena/3-nodes", ""), COST.0, Bound::Ratio(Unconnected, 1.15)),
+        bar(("game/arena/6-nodes", ""), NET_COST.0, Bound::Ratio(Unconnected, 1.15)),
+        bar(("game/arena/12-nodes", ""), NET_COST.0, Bound::Ratio(Unconnected, 1.15)),
+        bar(("game/arena/", ""), P99.0, Bound::Excess(Unconnected, 2_000.0)),
+        bar(("game/switch/", ""), PAUSE_P99.0, Bound::Ours(200.0)),
+        bar(("game/idle/", ""), NODE_COST.0, Bound::Excess(Unconnected, 3_750.0)),
         bar(("game/restart/", ""), PAUSE_P99.0, Bound::Ours(150.0)),
         bar(("game/crash/", ""), PAUSE_P99.0, Bound::Ours(2_000.0)),
         bar(("game/saved/", ""), COST.0, Bound::Ratio(Plain, 1.05)),
@@ -104,6 +109,11 @@ impl Area for Game {
             application,
         ];
         plain.into_iter().chain(tls).chain(arena::trials(is_quick)).collect()
+    }
+
+    fn set_players(trials: &mut [Trial<Setting>], players: usize) -> Result<()> {
+        arena::set_players(trials, players);
+        Ok(())
     }
 
     fn prepare(programs: &Programs, side: Side) -> Result<()> {

@@ -33,6 +33,8 @@ impl Reading {
         let shown = [
             "server_cpu_us_per_op",
             "client_cpu_us_per_op",
+            "node_cpu_us_per_s",
+            "remote_share",
             "rate",
             "p50_us",
             "p99_us",

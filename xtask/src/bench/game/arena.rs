@@ -1,7 +1,9 @@
 //! The game with synchronized state and the real clients, on one node and on clusters.
 //!
 //! The load is `bench/arena/load.mjs`. It measures from its first line of output until it reads a line.
+//! Switches and idle nodes have their own scripts beside it.
 
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
@@ -11,13 +13,27 @@ use super::servers::Setup;
 use super::{COST, Setting};
 use crate::bench::nodes::{self, Node};
 use crate::bench::postgres::Postgres;
-use crate::bench::programs::{Programs, Server};
+use crate::bench::programs::{self, Programs, Server};
 use crate::bench::results::Reading;
 use crate::bench::sides::Side::{self, Colyseus, Ours, Plain, Unconnected};
 use crate::bench::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
 use crate::bench::{haproxy, node_js};
 
 const IDLE_COST: Metric = ("idle_cpu_us_per_s", "us");
+/// The cost without what the same servers use while they are idle.
+pub(super) const NET_COST: Metric = ("net_cpu_us_per_op", "us");
+/// What each idle node uses.
+pub(super) const NODE_COST: Metric = ("node_cpu_us_per_s", "us");
+const NODE_SWITCHES: Metric = ("node_switches_per_s", "switches");
+const PLAYERS: Metric = ("players", "players");
+/// Players of the node that has the most.
+const NODE_PLAYERS: Metric = ("node_players_max", "players");
+/// The share of the players that is not on its room's node after the warm-up.
+const REMOTE: Metric = ("remote_share", "share");
+/// Players who have switched to their room's node.
+const SWITCHED: Metric = ("switched", "players");
+const PROBES: Metric = ("probes_per_switch", "probes");
+/// Context switches.
 const SWITCHES: Metric = ("switches_per_op", "switches");
 /// Percentiles, over the players, of the longest pause between two patches.
 const PAUSE_P50: Metric = ("pause_p50_ms", "ms");
@@ -25,6 +41,9 @@ pub(super) const PAUSE_P99: Metric = ("pause_p99_ms", "ms");
 /// The greatest `undoneMs` of any player.
 const UNDONE: Metric = ("undone_max_ms", "ms");
 const LOST_SEATS: Metric = ("failed", "players");
+
+/// Players of a room, as in `bench/arena/player.mjs`.
+const ROOM_SIZE: usize = 10;
 
 /// Time in which the inputs of each player meet every phase of the tick once.
 const DURATION: Duration = Duration::from_secs(5);
@@ -34,8 +53,12 @@ const SAVED_DURATION: Duration = Duration::from_secs(10);
 /// The servers of a trial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
-    /// This many processes. Players take those of a cluster in turn, or else connect to that of their room.
+    /// This many processes. Connections take those of a cluster in turn, or else go to that of their room.
     Steady(usize),
+    /// Three nodes of a cluster, whose players switch to their room's node over a slow network.
+    Switch,
+    /// This many nodes without clients.
+    Idle(usize),
     /// A cluster of three nodes behind HAProxy, which restart one after the other.
     Restart,
     /// Three nodes with PostgreSQL as their registry and store. Players log in, and take the nodes in turn.
@@ -44,43 +67,65 @@ pub(super) enum Layout {
     Crash,
 }
 
-pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 7] {
-    let row = |name: &str, layout, rooms: usize, sides: &[Side]| {
+pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 12] {
+    let row = |name: &str, layout, load: &str, sides: &[Side]| {
         let name = format!("game/{name}");
-        let load = match (is_quick, layout) {
-            (false, _) => format!("--rooms {rooms}"),
+        // The last of two equal options counts.
+        let shorter = match (is_quick, layout) {
+            (false, _) => "",
             // A room outlasts a crash only after its first save.
-            (true, Layout::Crash) => "--rooms 3".to_owned(),
-            (true, _) => "--rooms 3 --warm-up-ms 200".to_owned(),
-        };
-        let (metrics, runs): (&[Metric], _) = match layout {
-            Layout::Steady(_) => {
-                (&[COST, IDLE_COST, SWITCHES, RATE, P50, P99, PAUSE_P50, PAUSE_P99, LOST], 5)
-            }
-            Layout::Restart => (&[PAUSE_P50, PAUSE_P99, LOST], 3),
-            Layout::Saved => (&[COST, IDLE_COST, SWITCHES, P99, PAUSE_P99, LOST], 5),
-            Layout::Crash => (&[PAUSE_P50, PAUSE_P99, UNDONE, LOST_SEATS, LOST], 5),
+            (true, Layout::Crash) => "--rooms 3",
+            (true, Layout::Switch) => "--rooms 3 --waves 1",
+            (true, Layout::Idle(_)) => "--warm-up-ms 1000 --duration-ms 1000",
+            (true, _) => "--rooms 3 --warm-up-ms 200",
         };
         Trial {
             setting: Setting { arena: Some(layout), ..Setting::default() },
             sides: sides.to_vec(),
-            load: words(&load),
-            figures: figures(&name, metrics),
+            load: words(&format!("{load} {shorter}")),
+            figures: figures(&name, &metrics(layout)),
             name,
-            runs,
+            runs: if matches!(layout, Layout::Steady(3) | Layout::Saved | Layout::Crash) { 5 } else { 3 },
             limit: Duration::from_secs(60),
         }
     };
+    let remote = row("remote/3-nodes", Layout::Steady(3), "--rooms 30 --no-gather", &[Ours, Unconnected]);
     // The rooms divide evenly among the nodes, and are few enough for two cores.
     [
-        row("arena/1-node", Layout::Steady(1), 30, &[Ours, Colyseus]),
-        row("arena/3-nodes", Layout::Steady(3), 30, &[Ours, Colyseus, Unconnected]),
-        row("arena/6-nodes", Layout::Steady(6), 24, &[Ours, Unconnected]),
-        row("arena/12-nodes", Layout::Steady(12), 24, &[Ours, Unconnected]),
-        row("restart/3-nodes", Layout::Restart, 10, &[Ours]),
-        row("saved/3-nodes", Layout::Saved, 30, &[Ours, Plain]),
-        row("crash/3-nodes", Layout::Crash, 10, &[Ours]),
+        row("arena/1-node", Layout::Steady(1), "--rooms 30", &[Ours, Colyseus]),
+        row("arena/3-nodes", Layout::Steady(3), "--rooms 30", &[Ours, Colyseus, Unconnected]),
+        row("arena/6-nodes", Layout::Steady(6), "--rooms 24", &[Ours, Unconnected]),
+        row("arena/12-nodes", Layout::Steady(12), "--rooms 24", &[Ours, Unconnected]),
+        Trial { runs: 3, ..remote },
+        row("switch/3-nodes", Layout::Switch, "", &[Ours]),
+        row("idle/3-nodes", Layout::Idle(3), "", &[Ours, Unconnected]),
+        row("idle/12-nodes", Layout::Idle(12), "", &[Ours, Unconnected]),
+        row("idle/48-nodes", Layout::Idle(48), "", &[Ours, Unconnected]),
+        row("restart/3-nodes", Layout::Restart, "--rooms 10", &[Ours]),
+        row("saved/3-nodes", Layout::Saved, "--rooms 30", &[Ours, Plain]),
+        row("crash/3-nodes", Layout::Crash, "--rooms 10", &[Ours]),
     ]
+}
+
+fn metrics(layout: Layout) -> Vec<Metric> {
+    let costs = [COST, NET_COST, IDLE_COST, SWITCHES, PLAYERS, NODE_PLAYERS, REMOTE];
+    match layout {
+        Layout::Steady(_) => costs.into_iter().chain([RATE, P50, P99, PAUSE_P50, PAUSE_P99, LOST]).collect(),
+        Layout::Switch => vec![PAUSE_P50, PAUSE_P99, SWITCHED, PROBES, LOST],
+        Layout::Idle(_) => vec![NODE_COST, NODE_SWITCHES],
+        Layout::Restart => vec![PAUSE_P50, PAUSE_P99, REMOTE, LOST],
+        Layout::Saved => costs.into_iter().chain([P99, PAUSE_P99, LOST]).collect(),
+        Layout::Crash => vec![PAUSE_P50, PAUSE_P99, UNDONE, REMOTE, LOST_SEATS, LOST],
+    }
+}
+
+/// Gives the trials that measure the cost of players this many, in full rooms.
+pub(super) fn set_players(trials: &mut [Trial<Setting>], players: usize) {
+    for trial in trials {
+        if matches!(trial.setting.arena, Some(Layout::Steady(_) | Layout::Saved)) {
+            trial.load.push(format!("--rooms={}", players.div_ceil(ROOM_SIZE)));
+        }
+    }
 }
 
 /// Measures once, with new processes.
@@ -92,6 +137,8 @@ pub(super) fn measure(
 ) -> Result<Reading> {
     match layout {
         Layout::Steady(count) => measure_steady(programs, trial, count, side),
+        Layout::Switch => measure_switch(programs, trial),
+        Layout::Idle(count) => measure_idle(programs, trial, count, side),
         Layout::Restart => measure_restart(programs, trial),
         Layout::Saved => measure_saved(programs, trial, side),
         Layout::Crash => measure_crash(programs, trial),
@@ -100,26 +147,45 @@ pub(super) fn measure(
 
 fn measure_steady(programs: &Programs, trial: &Trial<Setting>, count: usize, side: Side) -> Result<Reading> {
     let is_cluster = side == Ours && count > 1;
+    let mut arguments = Vec::new();
     let servers: Vec<Server> = if side == Colyseus {
+        arguments.push("--colyseus".to_owned());
         let start = |number| Setup::new(programs, trial.setting, side)?.start(&format!("colyseus-{number}"));
         (1..=count).map(start).collect::<Result<_>>()?
     } else {
-        start_nodes(programs, count, is_cluster)?.into_iter().map(|node| node.server).collect()
+        let nodes = start_nodes(programs, count, is_cluster)?;
+        if is_cluster {
+            arguments.push("--round-robin".to_owned());
+            arguments.extend(admin_arguments(&nodes));
+        }
+        nodes.into_iter().map(|node| node.server).collect()
     };
-    let mut arguments: Vec<String> = servers.iter().flat_map(Server::load_arguments).collect();
-    arguments.extend(is_cluster.then(|| "--round-robin".to_owned()));
-    arguments.extend((side == Colyseus).then(|| "--colyseus".to_owned()));
+    arguments.extend(servers.iter().flat_map(Server::load_arguments));
     run_load(programs, trial, &arguments, || {
         thread::sleep(DURATION);
         Ok(())
     })
 }
 
+fn measure_switch(programs: &Programs, trial: &Trial<Setting>) -> Result<Reading> {
+    let nodes = start_nodes(programs, 3, true)?;
+    let arguments: Vec<String> = nodes.iter().map(|node| format!("--target={}", node.server.addr)).collect();
+    parse(&programs::run_load(script(programs, "switches", trial, &arguments), trial.limit)?)
+}
+
+fn measure_idle(programs: &Programs, trial: &Trial<Setting>, count: usize, side: Side) -> Result<Reading> {
+    let nodes = start_nodes(programs, count, side == Ours)?;
+    let arguments: Vec<String> = nodes.iter().map(|node| format!("--pid={}", node.server.pid())).collect();
+    parse(&programs::run_load(script(programs, "idle", trial, &arguments), trial.limit)?)
+}
+
 fn measure_restart(programs: &Programs, trial: &Trial<Setting>) -> Result<Reading> {
     let mut nodes = start_nodes(programs, 3, true)?;
     let balancer = haproxy::start(programs, &nodes)?;
+    let mut arguments = admin_arguments(&nodes);
+    arguments.push(format!("--target={}", balancer.addr));
     let restart = || nodes.iter_mut().try_for_each(|node| node.restart(programs));
-    run_load(programs, trial, &[format!("--target={}", balancer.addr)], restart)
+    run_load(programs, trial, &arguments, restart)
 }
 
 fn measure_saved(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {
@@ -128,6 +194,7 @@ fn measure_saved(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Res
     let service = if side == Ours { "SavedRanked" } else { "Ranked" };
     let mut arguments = words(&format!("--round-robin --service={service} --parent={}", database.pid()?));
     arguments.extend(nodes.iter().flat_map(|node| node.server.load_arguments()));
+    arguments.extend(admin_arguments(&nodes));
     run_load(programs, trial, &arguments, || {
         thread::sleep(SAVED_DURATION);
         Ok(())
@@ -138,7 +205,8 @@ fn measure_crash(programs: &Programs, trial: &Trial<Setting>) -> Result<Reading>
     let database = Postgres::start(programs)?;
     let nodes = nodes::start_on_postgres(programs, settings(3), &database)?;
     let balancer = haproxy::start(programs, &nodes)?;
-    let arguments = words(&format!("--crash --service=SavedRanked --target={}", balancer.addr));
+    let mut arguments = words(&format!("--crash --service=SavedRanked --target={}", balancer.addr));
+    arguments.extend(admin_arguments(&nodes));
     run_load(programs, trial, &arguments, || {
         nodes.first().context("there is no node")?.server.kill()?;
         thread::sleep(SAVED_DURATION);
@@ -155,6 +223,18 @@ fn start_nodes(programs: &Programs, count: usize, is_cluster: bool) -> Result<Ve
     if is_cluster { nodes::start_cluster(programs, settings) } else { nodes::start(programs, settings) }
 }
 
+/// The arguments that make the load wait until its players have gathered on these nodes.
+fn admin_arguments(nodes: &[Node]) -> Vec<String> {
+    nodes.iter().map(|node| format!("--admin={}", node.admin)).collect()
+}
+
+/// The command that runs a script of `bench/arena`.
+fn script(programs: &Programs, name: &str, trial: &Trial<Setting>, arguments: &[String]) -> Command {
+    let mut command = programs.command(&node_js::binary(programs));
+    command.arg(format!("bench/arena/{name}.mjs")).args(arguments).args(&trial.load);
+    command
+}
+
 /// Runs the load, which measures while `meanwhile` runs.
 fn run_load(
     programs: &Programs,
@@ -162,12 +242,29 @@ fn run_load(
     arguments: &[String],
     meanwhile: impl FnOnce() -> Result<()>,
 ) -> Result<Reading> {
-    let mut command = programs.command(&node_js::binary(programs));
-    command.arg("bench/arena/load.mjs").args(arguments).args(&trial.load);
-    let mut load = programs.spawn(command, "arena-load")?;
+    let mut load = programs.spawn(script(programs, "load", trial, arguments), "arena-load")?;
     load.next_line(trial.limit)?.ok_or_else(|| load.error("did not begin to measure"))?;
     meanwhile()?;
     load.write_line("")?;
     let line = load.next_line(trial.limit)?.ok_or_else(|| load.error("did not report"))?;
-    serde_json::from_str(&line).with_context(|| format!("the load printed {line:?}"))
+    parse(&line)
+}
+
+fn parse(line: &str) -> Result<Reading> {
+    serde_json::from_str(line).with_context(|| format!("the load printed {line:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_number_of_players_changes_only_rows_that_report_it() {
+        let mut trials = trials(false);
+        set_players(&mut trials, 595);
+        for Trial { name, load, figures, .. } in trials {
+            let is_changed = load.last().is_some_and(|argument| argument == "--rooms=60");
+            assert_eq!(is_changed, figures.iter().any(|figure| figure.metric == PLAYERS.0), "{name}");
+        }
+    }
 }
