@@ -17,6 +17,7 @@ import { eventually } from "../processes/wait.mjs";
 import { launch } from "./chromium.mjs";
 import { assert, claim, newPage, verdict } from "./claims.mjs";
 import { checkMovement } from "./movement.mjs";
+import { checkProbes } from "./probes.mjs";
 
 /** @import { Page } from "playwright-core" */
 /** @import { Api, Player } from "../../crates/dunlin-cli/templates/game/page/api.js" */
@@ -215,6 +216,8 @@ await claim("after an edit that renames a field, the page reloads by itself and 
   await play(ann, [500, 150]);
   await ann.close();
 });
+
+await checkProbes(browser, `http://${rollout.host}:3251/`);
 
 // Nodes 1 and 2 have the first game, and node 3 gets the edited one. The check chooses the node of each connection and of each download.
 let [gate, loads, downloads] = [1, 0, 0];

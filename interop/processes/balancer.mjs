@@ -14,11 +14,12 @@ import { join } from "node:path";
  * @param {Balancer} balancer
  * @param {string} host
  * @param {string} folder for the copy
+ * @param {(text: string) => string} edit changes the copy
  */
-export function balancerCommand(project, balancer, host, folder) {
+export function balancerCommand(project, balancer, host, folder, edit) {
   const name = { nginx: "nginx.conf", haproxy: "haproxy.cfg" }[balancer];
   const file = join(folder, name);
-  writeFileSync(file, readFileSync(join(project.folder, "cluster", name), "utf8").replaceAll("127.0.0.1", host));
+  writeFileSync(file, edit(readFileSync(join(project.folder, "cluster", name), "utf8")).replaceAll("127.0.0.1", host));
   if (balancer === "haproxy") return ["haproxy", "-f", file];
   // This stands for the main file of a distribution, which includes conf.d.
   const main = join(folder, "main.conf");

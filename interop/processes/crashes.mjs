@@ -16,7 +16,8 @@ import { eventually } from "./wait.mjs";
 /** @typedef {readonly [number, number]} Point */
 /** @typedef {{ time: number, round: number, points: number, nest: Point }} Standing at a time of the pond */
 
-const PONDS = ["meadow", "mill"];
+/** The players of the last pond gather, so a kill takes it together with their sessions. The others have a player on each node. */
+const PONDS = ["meadow", "mill", "moss"];
 /** The node that starts again before the others can have noticed its crash. */
 const RESTARTED_AT_ONCE = 2;
 /** Time on a pond's clock between two kills, so that it is saved with its players. */
@@ -72,7 +73,7 @@ class Player {
   /** @param {string} url @param {string} key of the pond @param {string} name */
   constructor(url, key, name) {
     this.name = name;
-    const client = connect(url, { user: { secret: randomUUID() }, reconnect: { maxDelay: 2000 }, resume: true });
+    const client = connect(url, { user: { secret: randomUUID() }, reconnect: { maxDelay: 2000 }, resume: true, gather: key === PONDS.at(-1) });
     /** @type {Synced<Pond>} */
     const pond = sync(client, "Pond.join", { pond: key, name }, { tied: true, entered: (id) => this.#handleEntered(id) });
     this.client = client;

@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { accepts, balancerCommand } from "./balancer.mjs";
 import { Postgres } from "./postgres.mjs";
-import { Project } from "./project.mjs";
+import { Project, get, sumOf } from "./project.mjs";
 import { throttle } from "./throttle.mjs";
 
 /** @import { Balancer } from "./balancer.mjs" */
@@ -35,7 +35,13 @@ export class Deployment extends Project {
   /** Starts the three nodes and their balancer. @param {Balancer} balancer */
   async startCluster(balancer = "haproxy") {
     await Promise.all([this.startApplication(1), ...NODES.map((number) => this.start(number))]);
-    this.#balancer = balancerCommand(this, balancer, this.host, this.#data);
+    await this.useBalancer(balancer);
+  }
+
+  /** Starts a balancer in place of the current one. @param {Balancer} balancer @param {(text: string) => string} edit changes its file */
+  async useBalancer(balancer, edit = (text) => text) {
+    if (this.#balancer.length > 0) await this.kill("balancer");
+    this.#balancer = balancerCommand(this, balancer, this.host, this.#data, edit);
     await this.#startBalancer();
   }
 
@@ -118,6 +124,13 @@ export class Deployment extends Project {
       for (const release of this.#quota.releases) release();
       this.#quota = null;
     }
+  }
+
+  /** Reads the metrics of the three nodes. Returns a function that has each node's sum of a metric. */
+  async metrics() {
+    const texts = await Promise.all(NODES.map((number) => get(`http://${this.host}:707${number}/metrics`)));
+    /** @param {string} metric */
+    return (metric) => texts.map((text) => sumOf(text, metric));
   }
 
   /** Everything that the processes of a node have logged. @param {number} number */

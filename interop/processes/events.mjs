@@ -19,8 +19,8 @@ import { eventually } from "./wait.mjs";
 const has = (visitor, wanted) => visitor.record.some(({ notice }) => notice === wanted);
 const nothing = async () => {};
 
-/** @param {Deployment} deployment */
-async function restartAll(deployment) {
+/** Restarts the nodes one after another. @param {Deployment} deployment */
+export async function restartAll(deployment) {
   for (const number of NODES) {
     const code = await deployment.end(number, "SIGTERM");
     await deployment.start(number);
@@ -80,10 +80,12 @@ export const EVENTS = [
     claim: "after a kill, clients that missed something get a notice, and all return to their rooms",
     allows: AFTER_KILL,
     async happen(deployment, visitors, workload) {
-      await workload.strand?.(`ws://${deployment.host}:3251/`, visitors);
-      await deployment.end(1, "SIGKILL");
+      // Players that gather may have left a node without clients.
+      const number = NODES[(await deployment.metrics())("dunlin_sessions").findIndex((count) => count > 0)];
+      await workload.strand?.(`ws://${deployment.host}:325${number}/`, visitors);
+      await deployment.end(number, "SIGKILL");
       await recover(visitors);
-      await deployment.start(1);
+      await deployment.start(number);
     },
   },
   { claim: "the cluster is whole again", happen: nothing },

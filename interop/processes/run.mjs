@@ -2,7 +2,7 @@
 //
 // Usage: node --experimental-websocket run.mjs LOGS SCENARIO:WORKLOAD:FOLDER:PROGRAM...
 //        node run.mjs LOGS faults:CASES:PROGRAM[:CLIENTS]    CASES is `all`, or names from faults.mjs separated by commas
-//        node --experimental-websocket run.mjs LOGS crashes:game:FOLDER:PROGRAM
+//        node --experimental-websocket run.mjs LOGS (crashes | gathering):game:FOLDER:PROGRAM
 // The projects run one after another. One line is printed for each claim, and the exit code is 0 if all hold. LOGS gets the logs of the nodes, and after
 // a failure the records of the visitors.
 import assert from "node:assert/strict";
@@ -19,6 +19,7 @@ import { Deployment, NODES } from "./deployment.mjs";
 import { EVENTS } from "./events.mjs";
 import { CASES, runCase } from "./faults.mjs";
 import { game } from "./game.mjs";
+import { runGathering } from "./gathering.mjs";
 import { enterSandbox, sandboxObstacle } from "./network.mjs";
 import { BALANCE_EVENTS, OUTAGES, REPLACEMENTS } from "./platform.mjs";
 import { Visitor } from "./visitor.mjs";
@@ -33,13 +34,14 @@ import { eventually } from "./wait.mjs";
  * @property {(nodes: any) => Promise<unknown>} start
  * @property {Event<any>[]} events
  * @property {number} [roomCount] 4 unless set
+ * @property {boolean} [isSpread] whether every room needs members on all nodes, so that no visitor may gather
  */
 
 /** @type {Record<string, Scenario>} */
 const SCENARIOS = {
   nginx: { Nodes: Deployment, start: (nodes) => nodes.startCluster("nginx"), events: EVENTS },
   haproxy: { Nodes: Deployment, start: (nodes) => nodes.startCluster("haproxy"), events: EVENTS },
-  blocking: { Nodes: Deployment, start: startBlocking, events: BLOCKING_EVENTS },
+  blocking: { Nodes: Deployment, start: startBlocking, events: BLOCKING_EVENTS, isSpread: true },
   replace: { Nodes: Containers, start: (nodes) => nodes.up(1), events: REPLACEMENTS },
   outage: { Nodes: Containers, start: (nodes) => nodes.up(3), events: OUTAGES },
   balance: { Nodes: Containers, start: (nodes) => nodes.up(1), events: BALANCE_EVENTS, roomCount: 24 },
@@ -56,16 +58,19 @@ const CLIENT_COUNT = 200;
 
 /**
  * Fills each room with three visitors. The balancer passes consecutive connections to different nodes.
+ * Only those of the later half of the rooms gather, so the game runs with both local and remote members.
  * @param {string} url
  * @param {Workload} workload
- * @param {number} roomCount
+ * @param {Scenario} scenario
  */
-async function fillRooms(url, workload, roomCount = 4) {
+async function fillRooms(url, workload, { roomCount = 4, isSpread = false }) {
+  /** @type {Visitor[][]} */
   const rooms = [];
   for (const room of Array.from({ length: roomCount }, (_, index) => `pond${index}`)) {
     const members = [];
+    const gather = !isSpread && rooms.length >= roomCount / 2;
     for (const number of NODES) {
-      const visitor = new Visitor(url, workload, room, `${room}-${number}`);
+      const visitor = new Visitor(url, workload, room, `${room}-${number}`, gather);
       await eventually(() => assert.equal(visitor.client.state, "connected", `${visitor.name} cannot connect`));
       members.push(visitor);
     }
@@ -150,6 +155,7 @@ function parse(logs, argument) {
   }
   const [kind, folder, program] = fields;
   if (name === "crashes") return [{ label: `${folder}, crashes`, run: () => runCrashes(logs, folder, program) }];
+  if (name === "gathering") return [{ label: `${folder}, gathering`, run: () => runGathering(logs, folder, program) }];
   const scenario = SCENARIOS[name] ?? assert.fail(`unknown scenario ${name}`);
   const project = { name, scenario, createWorkload: WORKLOADS[kind] ?? assert.fail(`unknown workload ${kind}`), folder, program };
   return [{ label: `${folder}, ${name}`, needsSandbox: scenario.Nodes === Containers, run: () => run(logs, project) }];
@@ -168,7 +174,7 @@ async function run(logs, { name, scenario, createWorkload, folder, program }) {
   let rooms = [];
   try {
     await scenario.start(deployment);
-    rooms = await fillRooms(deployment.url, workload, scenario.roomCount);
+    rooms = await fillRooms(deployment.url, workload, scenario);
     forget(workload, rooms);
     for (const event of scenario.events) {
       claim = event.claim;

@@ -21,13 +21,21 @@ export class Visitor {
   messages = [];
   #url;
   #workload;
+  #gather;
   /** The content of the tab's sessionStorage. */
   #stored = new Map();
   /** Ends the current page without a word to the server, as a reload does. */
   #unload = () => {};
 
-  /** @param {string} url @param {import("./workloads.mjs").Workload} workload @param {string} room @param {string} name */
-  constructor(url, workload, room, name) {
+  /**
+   * @param {string} url
+   * @param {import("./workloads.mjs").Workload} workload
+   * @param {string} room
+   * @param {string} name
+   * @param {boolean} gather whether the page follows an invitation to its room's node
+   */
+  constructor(url, workload, room, name, gather) {
+    this.#gather = gather;
     this.#url = url;
     this.#workload = workload;
     this.room = room;
@@ -74,7 +82,7 @@ export class Visitor {
       }
     }
     const user = { name: this.name, secret: `secret of ${this.name}` };
-    const client = connect(this.#url, { user, reconnect: { maxDelay: 1000 }, resume: true, store, WebSocket: PageSocket });
+    const client = connect(this.#url, { user, reconnect: { maxDelay: 1000 }, resume: true, gather: this.#gather, store, WebSocket: PageSocket });
     this.#unload = () => {
       isLoaded = false;
       this.#stored = new Map(stored);
