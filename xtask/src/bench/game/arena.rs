@@ -77,7 +77,8 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 12] {
             (true, Layout::Crash) => "--rooms 3",
             (true, Layout::Switch) => "--rooms 3 --waves 1",
             (true, Layout::Idle(_)) => "--warm-up-ms 1000 --duration-ms 1000",
-            (true, _) => "--rooms 3 --warm-up-ms 200",
+            // Nodes count their remote members once a second.
+            (true, _) => "--rooms 3 --warm-up-ms 1500",
         };
         Trial {
             setting: Setting { arena: Some(layout), ..Setting::default() },
