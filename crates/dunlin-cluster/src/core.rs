@@ -22,7 +22,7 @@ pub(crate) use self::batching::Batching;
 pub(crate) use self::contacts::{Contacts, Life, Listed, Sign};
 pub use self::dispatch::{Candidate, Policy, choose};
 pub use self::lease::Lease;
-pub(crate) use self::liveness::Liveness;
+pub(crate) use self::liveness::{Liveness, until_fallback_ping, until_next_ping};
 pub(crate) use self::peer_state::{LinkState, PeerState};
 pub(crate) use self::queue::{FrameQueue, QueueError};
 pub(crate) use self::replay::{Backlog, Receipt, Replay};

@@ -398,7 +398,7 @@ pub struct Hello {
     pub url: String,
 }
 
-/// A sign of life, which the receiver answers with [`Pong`].
+/// A sign of life. The receiver responds with [`Pong`], except an opener that got one in the same batch.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Ping {
     /// Time of sending on the sender's clock, in microseconds.

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 
 use dunlin_net::{Listener, accept_connections};
 use dunlin_rafthttp::Transport;
+use dunlin_rafthttp::limits::SOCKET_TIMEOUT;
 use dunlin_registry::grpc::LateFlush;
 use http::{Extensions, Request, Response};
 use hyper::body::Incoming;
@@ -122,7 +123,8 @@ impl Port {
             async move { Ok::<_, Infallible>(port.answer(request).await) }
         });
         let mut builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(HELLO_TIMEOUT);
+        // This is also the idle timeout, which voters expect to last from one of their probes to the next.
+        builder.http1().timer(TokioTimer::new()).header_read_timeout(SOCKET_TIMEOUT);
         builder
             .http2()
             .timer(TokioTimer::new())

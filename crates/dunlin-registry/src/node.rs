@@ -4,7 +4,7 @@
 //! While one of them lags behind, the member accepts no more entries.
 //!
 //! - `node/run.rs`: the task that owns the driver. `node/step.rs`: performs the work that the driver hands out. `node/duties.rs`: the
-//!   periodic tasks of a leader.
+//!   periodic tasks of a leader. `node/ticks.rs`: when the task wakes up for ticks.
 //! - `node/writer.rs`: the thread that writes the log. `node/applier.rs`: the thread that applies entries.
 //! - `node/mirror.rs`: a copy of members and leases that is read without waiting for the store. `node/waiting.rs`: pending requests.
 //! - `node/state.rs`: the state of a member for operators. `node/sink.rs`: receives messages from the transport.
@@ -52,6 +52,7 @@ mod sink;
 mod snapshots;
 mod state;
 mod step;
+mod ticks;
 mod transfer;
 mod waiting;
 mod writer;

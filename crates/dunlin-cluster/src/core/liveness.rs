@@ -1,4 +1,4 @@
-//! How long a link may be silent before it counts as dead.
+//! When a link sends pings, and how long it may be silent before it counts as dead.
 
 use std::time::{Duration, Instant};
 
@@ -26,9 +26,29 @@ impl Liveness {
     }
 }
 
+/// Time until the next multiple of `heartbeat` in a node's uptime, so that one wake-up pings all links.
+pub(crate) fn until_next_ping(uptime: Duration, heartbeat: Duration) -> Duration {
+    let passed = uptime.as_nanos().checked_rem(heartbeat.as_nanos()).unwrap_or_default();
+    heartbeat.saturating_sub(Duration::from_nanos(u64::try_from(passed).unwrap_or_default()))
+}
+
+/// How long the accepting end waits for the opener's next ping before it pings on its own. The margin covers
+/// jitter, and is small compared with the second heartbeat that `silence_max` must allow.
+pub(crate) fn until_fallback_ping(heartbeat: Duration) -> Duration {
+    heartbeat.saturating_add(heartbeat / 5)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_next_ping_is_at_a_multiple_of_the_heartbeat_and_never_now() {
+        let ms = Duration::from_millis;
+        for (uptime, pause) in [(0, 500), (1, 499), (499, 1), (500, 500), (12_345, 155)] {
+            assert_eq!(until_next_ping(ms(uptime), ms(500)), ms(pause));
+        }
+    }
 
     #[test]
     fn each_frame_extends_the_life_of_a_link() {

@@ -197,7 +197,7 @@ impl Links<'_> {
         let own_replay = if replay == Replay::All { Replay::All } else { Replay::None };
         let sequence = Sequence::new(id, own_replay, sender);
         let receipt = Receipt::new(id, replay);
-        self.link = Some(End { node: peer.node_id(), sequence: sequence.clone(), receipt });
+        self.link = Some(End { node: peer.node_id(), sequence: sequence.clone(), receipt, is_opener: true });
         // Before the list of sessions is made: a session that ends from now on is reported on this link, so the other node misses no end.
         peer.begin(sequence);
         send_alive(host, peer);

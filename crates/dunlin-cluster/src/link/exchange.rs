@@ -1,5 +1,9 @@
 //! What both ends of a link do while it is connected: handle and acknowledge frames, send pings, and end a
 //! connection that is silent for too long.
+//!
+//! An idle link costs one round trip per heartbeat. The opener pings all its links at the same moment, the
+//! other end sends its own ping together with the pong, and that ping needs no pong. An end that gets no ping
+//! in time pings on its own, so neither depends on the other's version or settings.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,12 +13,12 @@ use dunlin_ids::NodeId;
 use futures_util::StreamExt as _;
 use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _};
 use futures_util::stream::BoxStream;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::sender::FrameSender;
 use super::sequence::Sequence;
 use crate::bridge::LocalNode;
-use crate::core::{Liveness, Receipt, Replay, Sign};
+use crate::core::{Liveness, Receipt, Replay, Sign, until_fallback_ping, until_next_ping};
 use crate::frame::{Batch, Draining, Frame, Hello, Ping, Pong, Position, Said};
 use crate::host::settled;
 use crate::limits::BATCHES_AHEAD_MAX;
@@ -75,6 +79,17 @@ pub(super) struct End {
     pub(super) node: NodeId,
     pub(super) sequence: Arc<Sequence>,
     pub(super) receipt: Receipt,
+    /// Whether this end has dialed.
+    pub(super) is_opener: bool,
+}
+
+/// What follows from the frames of a batch.
+#[derive(Default)]
+struct Handled {
+    /// A pong is queued, and this end's ping can share its write.
+    is_ping_due: bool,
+    /// The host got a frame.
+    has_work: bool,
 }
 
 /// Reports the end of a connection to the membership, even if its task is cancelled.
@@ -102,28 +117,41 @@ impl End {
         let (membership, node, sender) = (&*local.membership, self.node, self.sequence.sender());
         membership.handle_sign(node, Sign::Connected);
         let mut presence = Presence { membership, node, last_sign: Sign::Abandoned };
-        let mut handle_frame = |frame: Frame| {
-            // If the queue is full, the next frame causes another attempt.
-            if self.receipt.handle_frame(&frame) && sender.send(self.receipt.ack()).is_ok() {
-                self.receipt.handle_acked();
-            }
-            match frame.said {
-                // A full queue proves as much as a pong.
-                Some(Said::Ping(Ping { sent_us })) => drop(sender.send(Pong { sent_us }.into())),
-                Some(Said::Pong(Pong { sent_us })) => {
-                    sender.set_round_trip_us(now_us(local).saturating_sub(sent_us));
+        let mut handle_batch = |frames: Vec<Frame>| {
+            let (mut handled, mut has_pong) = (Handled::default(), false);
+            for frame in frames {
+                // If the queue is full, the next frame causes another attempt.
+                if self.receipt.handle_frame(&frame) && sender.send(self.receipt.ack()).is_ok() {
+                    self.receipt.handle_acked();
                 }
-                Some(Said::Position(position) | Said::Received(position)) => {
-                    self.sequence.handle_ack(position);
+                match frame.said {
+                    // The other end has just received a ping, and only openers report round-trip times.
+                    Some(Said::Ping(_)) if self.is_opener && has_pong => {}
+                    Some(Said::Ping(Ping { sent_us })) => {
+                        // A full queue proves as much as a pong.
+                        sender.send(Pong { sent_us }.into()).ok();
+                        handled.is_ping_due = !self.is_opener;
+                    }
+                    Some(Said::Pong(Pong { sent_us })) => {
+                        sender.set_round_trip_us(now_us(local).saturating_sub(sent_us));
+                        has_pong = true;
+                    }
+                    Some(Said::Position(position) | Said::Received(position)) => {
+                        self.sequence.handle_ack(position);
+                    }
+                    Some(Said::Draining(_)) => membership.handle_sign(node, Sign::Draining),
+                    Some(Said::Parting(_)) => membership.handle_sign(node, Sign::Parted),
+                    Some(_) => {
+                        handled.has_work = true;
+                        handle(frame);
+                    }
+                    None => {}
                 }
-                Some(Said::Draining(_)) => membership.handle_sign(node, Sign::Draining),
-                Some(Said::Parting(_)) => membership.handle_sign(node, Sign::Parted),
-                Some(_) => handle(frame),
-                None => {}
             }
+            handled
         };
-        early.into_iter().for_each(&mut handle_frame);
-        let end = read_frames(local, &sender, stream, handle_frame).await;
+        handle_batch(early);
+        let end = read_frames(local, &sender, stream, handle_batch).await;
         if matches!(end, LinkEnd::Closed | LinkEnd::Failed(_)) {
             presence.last_sign = Sign::Closed;
         }
@@ -135,17 +163,25 @@ fn now_us(local: &LocalNode) -> u64 {
     u64::try_from(local.started_at.elapsed().as_micros()).unwrap_or(u64::MAX)
 }
 
+fn send_ping(node: &LocalNode, sender: &FrameSender) {
+    // A full queue proves as much as a ping.
+    sender.send(Ping { sent_us: now_us(node) }.into()).ok();
+    if node.is_draining.load(Ordering::Relaxed) {
+        sender.send(Draining {}.into()).ok();
+    }
+}
+
 /// Reads frames and sends pings until the connection ends. While the host is behind, it only sends pings.
 async fn read_frames(
     node: &LocalNode,
     sender: &FrameSender,
     mut stream: Batches,
-    mut handle_frame: impl FnMut(Frame),
+    mut handle_batch: impl FnMut(Vec<Frame>) -> Handled,
 ) -> LinkEnd {
     let (timing, started_at) = (&node.config.timing, Instant::now());
     let mut liveness = Liveness::new(started_at.into_std(), timing.silence_max);
-    let mut pings = interval(timing.heartbeat);
-    pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // Timers are postponed with `set`. After a `reset`, tokio would still wake the thread at the old time.
+    let mut ping = pin!(sleep_until(started_at));
     let (mut settling, mut batches) = (pin!(Fuse::terminated()), 0_usize);
     // These outlive the rounds of the loop, each of which would register them again.
     let (mut silence, mut overflowed) = (pin!(sleep_until(started_at)), pin!(sender.overflowed()));
@@ -155,9 +191,15 @@ async fn read_frames(
             batch = stream.next(), if is_reading => match batch {
                 Some(Ok(batch)) => {
                     liveness.handle_received(Instant::now().into_std());
-                    batch.frames.into_iter().for_each(&mut handle_frame);
-                    batches = (batches + 1) % BATCHES_AHEAD_MAX;
-                    if batches == 0 {
+                    let handled = handle_batch(batch.frames);
+                    if handled.is_ping_due {
+                        send_ping(node, sender);
+                        ping.set(sleep(until_fallback_ping(timing.heartbeat)));
+                        silence.set(sleep_until(liveness.expires_at().into()));
+                    }
+                    batches += usize::from(handled.has_work);
+                    if batches == BATCHES_AHEAD_MAX {
+                        batches = 0;
                         settling.set(settled(&*node.host).fuse());
                     }
                 }
@@ -165,12 +207,10 @@ async fn read_frames(
                 None => return LinkEnd::Closed,
             },
             () = &mut settling, if !is_reading => liveness.handle_received(Instant::now().into_std()),
-            _ = pings.tick() => {
-                // A full queue proves as much as a ping.
-                sender.send(Ping { sent_us: now_us(node) }.into()).ok();
-                if node.is_draining.load(Ordering::Relaxed) {
-                    sender.send(Draining {}.into()).ok();
-                }
+            () = &mut ping => {
+                send_ping(node, sender);
+                ping.set(sleep(until_next_ping(node.started_at.elapsed(), timing.heartbeat)));
+                silence.set(sleep_until(liveness.expires_at().into()));
             }
             () = &mut silence, if is_reading => match Instant::from_std(liveness.expires_at()) {
                 later if later > silence.deadline() => silence.as_mut().reset(later),

@@ -218,8 +218,8 @@ impl IncomingLinks {
         let sequence = Sequence::new(id, replay, sender.clone());
         let link = Arc::new(IncomingLink::new(turn.node, introduction.hello.name.clone(), sequence.clone()));
         let receipt = Receipt::new(id, if replay == Replay::All { Replay::All } else { Replay::None });
-        *turn.current =
-            Some(Accepted { link, end: End { node: turn.node, sequence, receipt }, handler: None });
+        let end = End { node: turn.node, sequence, receipt, is_opener: false };
+        *turn.current = Some(Accepted { link, end, handler: None });
     }
 
     /// Ends a link, and with it the sessions of its node.

@@ -1,6 +1,7 @@
 //! Links between nodes.
 
 mod grpc;
+mod idle;
 mod replay;
 
 use std::time::Duration;

@@ -82,7 +82,8 @@ impl Clients {
             pipeline: builder()
                 .max_conns_per_host(at_once)
                 .max_idle_conns_per_host(at_once)
-                .idle_conn_timeout(config.socket_timeout * 4 / 5)
+                // By default that is longer than the probe interval, so probes reuse their connection.
+                .idle_conn_timeout(config.socket_timeout * 9 / 10)
                 .build(),
             // The peer writes the snapshot to disk before it answers.
             snapshots: builder()

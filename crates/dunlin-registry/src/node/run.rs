@@ -16,7 +16,7 @@ use dunlin_rafthttp::raftpb::{ConfChangeV2, EntryType, Message, MessageType};
 use dunlin_rafthttp::{MemberId, Transport};
 use tokio::sync::mpsc;
 use tokio::task::{spawn_blocking, yield_now};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
 use super::applier::{self, Applied, Applier};
@@ -25,6 +25,7 @@ use super::schedule::Schedule;
 use super::snapshots::Snapshots;
 use super::state::{Health, State};
 use super::step::Unwritten;
+use super::ticks::Ticks;
 use super::transfer::Outcomes;
 use super::writer::{Writer, Written};
 use super::{Done, NodeConfig, Shared, outdated};
@@ -93,7 +94,7 @@ pub(super) struct Runner {
     pub(super) snapshots: Snapshots,
     pub(super) outcomes: Outcomes,
     dir: PathBuf,
-    tick: Duration,
+    ticks: Ticks,
     snapshot_tail: u64,
     pub(super) clock: LeaseClock,
     pub(super) to_write: mpsc::Sender<WriteJob>,
@@ -157,7 +158,7 @@ impl Runner {
             snapshots,
             outcomes: Outcomes::default(),
             dir: config.dir.clone(),
-            tick: config.tick,
+            ticks: Ticks::new(Instant::now(), config.tick),
             snapshot_tail: config.snapshot_tail,
             clock: LeaseClock::with_interval(config.tick),
             to_write,
@@ -204,8 +205,7 @@ impl Runner {
 
     async fn work(&mut self, inbox: &mut mpsc::Receiver<Input>) -> End {
         let stop = self.shared.stop.clone();
-        let mut ticks = interval(self.tick);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut tick = pin!(sleep_until(self.ticks.next_timeout()));
         let mut critical = self.transport.critical();
         let mut gather = pin!(sleep(READS_GATHER));
         let mut is_gathering = false;
@@ -220,6 +220,10 @@ impl Runner {
             if is_gathering && !was_gathering {
                 gather.as_mut().reset(Instant::now() + READS_GATHER);
             }
+            if tick.deadline() != self.ticks.next_timeout() {
+                // After a `reset`, tokio would still wake the thread at the old time.
+                tick.set(sleep_until(self.ticks.next_timeout()));
+            }
             let mut is_read = false;
             tokio::select! {
                 // Results of finished work come before new work.
@@ -230,7 +234,7 @@ impl Runner {
                     let why = critical.map_or_else(String::new, |critical| critical.to_string());
                     return End::Failed(why);
                 }
-                _ = ticks.tick() => self.handle_tick(),
+                () = &mut tick => self.run_due_ticks(),
                 Some(written) = self.written.recv() => {
                     if let Err(end) = self.handle_written(written) {
                         return end;
@@ -307,8 +311,14 @@ impl Runner {
     }
 
     fn handle_input(&mut self, input: Input) {
+        self.run_due_ticks();
         match input {
-            Input::Message(message) => self.handle_message(message),
+            Input::Message(message) => {
+                if self.is_idle_heartbeat(&message) {
+                    self.ticks.defer();
+                }
+                self.handle_message(message);
+            }
             Input::Unreachable(id) => self.driver.handle_unreachable(id),
             Input::Propose(request, proposal) => {
                 if self.driver.handle_proposal(request, proposal).is_err() {
@@ -331,6 +341,14 @@ impl Runner {
             }
             Input::Transfer(to) => self.driver.handle_transfer(to),
             Input::HandOver => self.hand_over(),
+        }
+    }
+
+    /// Whether a message restarts the election timeout while no request of this member may need a retry.
+    fn is_idle_heartbeat(&self, message: &Message) -> bool {
+        message.is(MessageType::Heartbeat) && {
+            let status = self.driver.status();
+            (message.from, message.term) == (status.leader, status.term) && self.shared.waiting().is_empty()
         }
     }
 
@@ -368,6 +386,12 @@ impl Runner {
 
     pub(super) fn refuse(&self, request: RequestId, error: RegistryError) {
         self.shared.waiting().complete(request, Done::Refused(error));
+    }
+
+    fn run_due_ticks(&mut self) {
+        for _ in 0..self.ticks.poll_due(Instant::now()) {
+            self.handle_tick();
+        }
     }
 
     fn handle_tick(&mut self) {
@@ -499,9 +523,11 @@ impl Runner {
             received_from: self.transport.received_from().into_iter().map(|id| id.0).collect(),
             snapshot_failure: self.snapshot_failure.clone(),
         };
-        state.measure();
         self.shared.state.send_if_modified(|known| {
             let is_news = *known != state;
+            if is_news {
+                state.measure();
+            }
             *known = state;
             is_news
         });

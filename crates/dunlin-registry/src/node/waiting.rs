@@ -36,6 +36,10 @@ impl Waiting {
         told
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
     /// Removes a request, answered or not, because its caller no longer waits.
     pub(crate) fn forget(&mut self, request: RequestId) {
         self.requests.remove(&request);

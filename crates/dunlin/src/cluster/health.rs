@@ -96,12 +96,23 @@ impl ClusterHost {
 
     /// Waits until the voter of this node has stopped without being asked to, and returns the cause. Without a voter it never returns.
     pub(crate) async fn voter_failed(&self) -> String {
-        let state = self.links().and_then(Links::voter).map(dunlin_registry::Node::state);
-        if let Some(mut state) = state
-            && let Ok(state) = state.wait_for(|state| failure(&state.health).is_some()).await
-            && let Some(cause) = failure(&state.health)
-        {
-            return cause;
+        if let Some(mut state) = self.links().and_then(Links::voter).map(dunlin_registry::Node::state) {
+            // The state changes with each write. Waiting on the voter's own thread saves waking the caller's.
+            let ((mut waiting, ended), mut watched) = (oneshot::channel::<()>(), state.clone());
+            self.spawn_vital(async move {
+                tokio::select! {
+                    biased;
+                    () = waiting.closed() => {}
+                    _ = watched.wait_for(|state| failure(&state.health).is_some()) => {}
+                }
+            });
+            // That task also ends when the node stops.
+            ended.await.ok();
+            if let Ok(state) = state.wait_for(|state| failure(&state.health).is_some()).await
+                && let Some(cause) = failure(&state.health)
+            {
+                return cause;
+            }
         }
         std::future::pending().await
     }

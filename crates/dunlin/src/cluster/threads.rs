@@ -10,6 +10,8 @@
 //! | one check | drives the runtime until the job has ended |
 //! | [`REPLACE_CHECKS`], in a handler or hook | takes over the lane; the blocked thread ends after its job |
 //!
+//! While no lane has jobs, the supervisor is parked, and the next job unparks it.
+//!
 //! Invariants: the jobs of a lane start in order; a job overtakes only one that is in a handler or hook,
 //! where it could wait as well; the threads end with their last task, or with the runtime of the application.
 
@@ -18,9 +20,10 @@ mod lane;
 mod tests;
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Weak};
+use std::thread::{self, Thread};
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -37,6 +40,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Checks after which the later jobs of a lane no longer wait for a handler: half a second, which is far more
 /// than a thread waits for a core.
 const REPLACE_CHECKS: u32 = 10;
+/// How often a parked supervisor checks whether the last task has ended.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The runtimes of a node's links.
 pub(crate) struct LinkThreads {
@@ -54,7 +59,12 @@ struct Supervised {
     queue: Arc<Queue>,
     /// The job that was running at the last check, and the checks since it was found.
     job: Option<(u64, u32)>,
+    /// The number of jobs that had started at the last check.
+    started: u64,
 }
+
+/// Unparks a thread when it is dropped.
+struct Unpark(Thread);
 
 impl LinkThreads {
     /// Starts as many threads as the current runtime has. Handlers use that one for their timers and tasks.
@@ -66,14 +76,12 @@ impl LinkThreads {
         let ((app_alive, app_ended), (alive, ended)) = (mpsc::channel(), oneshot::channel::<()>());
         let starting = Arc::new(());
         let start = Arc::downgrade(&starting);
-        std::thread::Builder::new().name("dunlin-links".to_owned()).spawn(move || {
-            let (mut lanes, _alive) = (lanes, alive);
-            while app_ended.recv_timeout(CHECK_INTERVAL) == Err::<(), _>(RecvTimeoutError::Timeout)
-                && (start.strong_count() > 0 || lanes.iter().any(Supervised::has_tasks))
-            {
-                lanes.iter_mut().for_each(Supervised::check);
-            }
+        let supervisor = thread::Builder::new().name("dunlin-links".to_owned()).spawn(move || {
+            let _alive = alive;
+            supervise(lanes, &app_ended, &start);
         })?;
+        // Dropped in this order, so the supervisor wakes up to a closed channel.
+        let app_alive = (app_alive, Unpark(supervisor.thread().clone()));
         app.spawn(async move {
             let _app_alive = app_alive;
             ended.await.ok();
@@ -111,17 +119,41 @@ impl LinkThreads {
     }
 }
 
+/// Checks the lanes until their last task or the application's runtime has ended.
+fn supervise(mut lanes: Vec<Supervised>, app_ended: &mpsc::Receiver<()>, start: &Weak<()>) {
+    let mut pause = CHECK_INTERVAL;
+    while app_ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
+        && (start.strong_count() > 0 || lanes.iter().any(Supervised::has_tasks))
+    {
+        pause = Duration::ZERO;
+        for lane in &mut lanes {
+            lane.check();
+            if !lane.is_idle() {
+                pause = CHECK_INTERVAL;
+            }
+        }
+        if pause.is_zero() {
+            thread::park_timeout(IDLE_INTERVAL);
+        }
+    }
+}
+
 impl Supervised {
     fn start(app: &Handle) -> io::Result<Self> {
         let runtime =
             Arc::new(Builder::new_current_thread().thread_name("dunlin-disk").enable_all().build()?);
-        let lane = Self { queue: Queue::new(app.clone(), &runtime), runtime, job: None };
+        let lane = Self { queue: Queue::new(app.clone(), &runtime), runtime, job: None, started: 0 };
         lane.queue.start_leader()?;
         Ok(lane)
     }
 
     fn has_tasks(&self) -> bool {
         self.runtime.metrics().num_alive_tasks() > 0
+    }
+
+    /// Whether no job has run since the last call. If so, the next job unparks the current thread.
+    fn is_idle(&mut self) -> bool {
+        self.queue.watch_if_idle(&mut self.started)
     }
 
     fn check(&mut self) {
@@ -145,5 +177,11 @@ impl Supervised {
 impl Drop for Supervised {
     fn drop(&mut self) {
         self.queue.close();
+    }
+}
+
+impl Drop for Unpark {
+    fn drop(&mut self) {
+        self.0.unpark();
     }
 }

@@ -7,6 +7,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Wake, Waker};
+use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::{Handle, Runtime};
@@ -53,6 +54,8 @@ struct State {
     blocked: usize,
     has_driver: bool,
     is_closed: bool,
+    /// The supervisor, while the next job has to unpark it.
+    watcher: Option<Thread>,
 }
 
 enum Job {
@@ -123,6 +126,15 @@ impl Queue {
     pub(super) fn running_job(&self) -> Option<u64> {
         let state = self.lock();
         state.running.as_ref().map(|_| state.taken)
+    }
+
+    /// Returns whether no job is running and only `started` jobs have started, and updates that number. If
+    /// so, the next job unparks the current thread.
+    pub(super) fn watch_if_idle(&self, started: &mut u64) -> bool {
+        let mut state = self.lock();
+        let is_idle = std::mem::replace(started, state.taken) == state.taken && state.running.is_none();
+        state.watcher = is_idle.then(std::thread::current);
+        is_idle
     }
 
     /// Ends the threads. Remaining and later jobs run on the runtime of the application.
@@ -207,7 +219,11 @@ impl Queue {
                 };
                 state.taken += 1;
                 state.running.get_or_insert_with(|| own.clone());
+                let watcher = state.watcher.take();
                 drop(state);
+                if let Some(watcher) = watcher {
+                    watcher.unpark();
+                }
                 // As in a task of the application, with its timers and with a budget that makes a busy call
                 // yield.
                 self.app.block_on(async { job.run() });

@@ -96,3 +96,24 @@ async fn the_threads_end_with_their_last_task() {
     timeout(PATIENCE, ending).await.unwrap();
     assert_ne!(probe(&lane).await.unwrap(), leader, "later jobs run elsewhere");
 }
+
+#[test]
+fn a_lane_needs_checks_only_around_its_jobs_and_the_next_job_unparks_the_supervisor() {
+    let app = Builder::new_current_thread().build().unwrap();
+    let mut supervised = Supervised::start(app.handle()).unwrap();
+    let lane = app.block_on(supervised.runtime.spawn(async { Lane::current() })).unwrap();
+    assert!(supervised.is_idle(), "tasks of the runtime are not jobs");
+    let (end, ended) = mpsc::channel::<()>();
+    let began = std::time::Instant::now();
+    lane.run(Box::new(move || ended.recv().unwrap_or_default()));
+    while supervised.queue.running_job().is_none() {
+        thread::park_timeout(PATIENCE);
+    }
+    assert!(began.elapsed() < PATIENCE);
+    assert!(!supervised.is_idle() && !supervised.is_idle(), "the job is still running");
+    drop(end);
+    while !supervised.is_idle() {
+        assert!(began.elapsed() < PATIENCE);
+        thread::yield_now();
+    }
+}
