@@ -50,6 +50,7 @@ use proc_macro::TokenStream;
 /// | `idle = "5m"` | time after which a room without members and calls ends | `"30s"` |
 /// | `many` | a session may be in several rooms of the service | entering a room leaves the previous one |
 /// | `moves` | a room moves to another node when its node stops; its type has `Serialize` and `Deserialize` of serde | it ends |
+/// | `gathers` | in a cluster, members' clients move to the room's node | they stay on their gates |
 /// | `saved = "10s"` | a room is stored that often, and outlives its node; its type has `Serialize` and `Deserialize` | it ends |
 /// | `store_optional` | with `saved`: the room also runs without a store | the start fails |
 /// | `rejoin = "10s"` | after a crash, a member with a user keeps its seat that long | it leaves at once |

@@ -177,6 +177,13 @@ impl ClientProtocol {
         self.resumption.as_ref().and_then(|resumption| resumption.url())
     }
 
+    /// ID of the gate that has the session, to compare with an [`Invitation`](crate::gather::Invitation).
+    /// `None` outside a cluster, and from older gates.
+    #[must_use]
+    pub fn session_gate(&self) -> Option<&str> {
+        self.resumption.as_ref().and_then(|resumption| resumption.gate())
+    }
+
     /// Ends the connection after its loss. A session that may be resumed waits for [`Self::reconnect`]; otherwise this is like
     /// [`Self::close`].
     pub fn disconnect(&mut self) {
@@ -211,12 +218,18 @@ impl ClientProtocol {
         let body_len_max = self.config.body_len_max;
         while self.state != ClientState::Closed {
             if let Some(resumption) = &mut self.resumption {
-                match resumption.handle_ack(&self.decoder, &mut input) {
+                let taken = if self.state == ClientState::Handshaking && self.decoder.is_idle() {
+                    resumption.skip_gate(&mut input).map_err(|source| ClientError::Gate { source })
+                } else {
+                    let taken = resumption.handle_ack(&self.decoder, &mut input);
+                    taken.map_err(|source| ClientError::Ack { source })
+                };
+                match taken {
                     Ok(false) => {}
                     Ok(true) => continue,
-                    Err(source) => {
+                    Err(error) => {
                         self.end_session();
-                        return Err(ClientError::Ack { source });
+                        return Err(error);
                     }
                 }
             }

@@ -13,6 +13,7 @@
 //! - [`handshake`], [`kick`]: the JSON bodies of the other packets.
 //! - [`server`], [`client`]: both ends of a connection as state machines.
 //! - [`resume`]: counts and buffers for a session that continues over a new connection.
+//! - [`gather`]: invitations and probes, with which a client finds the gate of its room.
 //! - [`sync`]: snapshots and patches of the synchronized state of rooms.
 //! - [`login`]: manual logins, and logins that expire.
 //! - [`api`]: the version of the application's API that a client has, and whether the server serves it.
@@ -33,6 +34,7 @@ pub mod client;
 pub mod compress;
 pub mod dictionary;
 pub mod forwarded;
+pub mod gather;
 pub mod handshake;
 pub mod kick;
 pub mod limits;

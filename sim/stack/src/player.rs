@@ -222,6 +222,10 @@ impl Player {
         if let Ok(Mail { mail }) = push.json() {
             return report(self.user, Seen::Mail(mail));
         }
+        // An invitation names its room too, but is no notice of a loss.
+        if &*push.route == "$session.invited" {
+            return;
+        }
         let Ok(Notice { service, room, reason }) = push.json() else { return };
         let reason = reason.unwrap_or_else(|| "lost".to_owned());
         if &*push.route == "$session.gap" {

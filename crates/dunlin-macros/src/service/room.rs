@@ -15,8 +15,8 @@ use super::options::{ServiceOptions, value};
 use super::stubs::is_named;
 
 /// The options that only rooms have, for the message about an unknown one.
-pub(super) const ROOM_OPTIONS: &str = "`members_max`, `spectators_max`, `idle`, `many`, `moves`, `unlisted`, \
-    `strict`, `saved`, `store_optional`, `rejoin`, `lingers`, `version`, `migrate`, `writes`, \
+pub(super) const ROOM_OPTIONS: &str = "`members_max`, `spectators_max`, `idle`, `many`, `moves`, `gathers`, \
+    `unlisted`, `strict`, `saved`, `store_optional`, `rejoin`, `lingers`, `version`, `migrate`, `writes`, \
     `downgrade`, `sync_every`";
 
 /// Options of `#[service(room, ..)]`.
@@ -33,6 +33,8 @@ pub(super) struct RoomOptions {
     pub(super) has_many: bool,
     /// Whether rooms move to other nodes.
     may_move: bool,
+    /// Whether rooms invite their members to their nodes.
+    gathers: bool,
     /// Whether new rooms are in no list.
     is_unlisted: bool,
     /// Whether two rooms with one key never run at the same time.
@@ -70,6 +72,7 @@ impl RoomOptions {
             "idle" => self.idle = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "many" => self.has_many = true,
             "moves" => self.may_move = true,
+            "gathers" => self.gathers = true,
             "unlisted" => self.is_unlisted = true,
             "strict" => self.is_strict = true,
             "saved" => self.saved = Some(period::parse(&value::<LitStr>(input, option)?)?),
@@ -171,13 +174,14 @@ impl RoomOptions {
         let unlisted = self.is_unlisted.then(|| quote!(.unlisted()));
         let strict = self.is_strict.then(|| quote!(.strict()));
         let moves = self.may_move.then(|| quote!(.moves()));
+        let gathers = self.gathers.then(|| quote!(.gathers()));
         let version = self.version.as_ref().zip(self.migrate.as_ref());
         let version = version.map(|(version, migrate)| quote!(.version(#version, #migrate)));
         let writes = self.writes.as_ref().zip(self.downgrade.as_ref());
         let writes = writes.map(|(version, downgrade)| quote!(.writes(#version, #downgrade)));
         quote! {
             mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #moves #unlisted #strict #saved
-                #store_optional #rejoin #lingers #version #writes #sync_every
+                #gathers #store_optional #rejoin #lingers #version #writes #sync_every
         }
     }
 }

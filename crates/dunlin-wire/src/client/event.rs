@@ -1,6 +1,7 @@
 //! Events and errors of a client connection.
 
 use crate::compress::InflateError;
+use crate::gather::GateError;
 use crate::handshake::{HandshakeError, HandshakeResponse};
 use crate::kick::KickReason;
 use crate::message::{EncodeError, MessageError};
@@ -144,6 +145,13 @@ pub enum ClientError {
     UnknownRouteCode {
         /// The route code.
         code: u16,
+    },
+    /// An invalid packet with the gate's ID.
+    #[error("invalid gate ID from the server")]
+    Gate {
+        /// Error of its decoder.
+        #[source]
+        source: GateError,
     },
 }
 

@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 
 use super::unsent::UnsentPackets;
+use crate::gather::{GateDecoder, GateError};
 use crate::handshake::{ClientSys, HandshakeResponse};
 use crate::limits::PACKET_HEADER_LEN;
 use crate::message::{Message, MessageHead, decode_message};
@@ -31,6 +32,9 @@ pub(super) struct Resumption {
     is_granted: bool,
     /// Address of the gate that has the session.
     url: Option<String>,
+    /// ID of that gate.
+    gate: Option<String>,
+    gate_packets: GateDecoder,
 }
 
 impl Resumption {
@@ -45,12 +49,19 @@ impl Resumption {
             ack_at: None,
             is_granted: false,
             url: None,
+            gate: None,
+            gate_packets: GateDecoder::default(),
         }
     }
 
     /// Address of the gate that has the session, if that gate has an address of its own.
     pub(super) fn url(&self) -> Option<&str> {
         self.url.as_deref().filter(|_| self.has_session())
+    }
+
+    /// ID of the gate that has the session, if that gate is part of a cluster.
+    pub(super) fn gate(&self) -> Option<&str> {
+        self.gate.as_deref().filter(|_| self.has_session())
     }
 
     /// Whether there is a session to resume.
@@ -81,6 +92,7 @@ impl Resumption {
         self.request.received = self.has_session().then_some(self.received.count());
         self.request.put_into(sys);
         self.acks = AckDecoder::default();
+        self.gate_packets = GateDecoder::default();
         self.is_granted = false;
     }
 
@@ -106,7 +118,7 @@ impl Resumption {
         self.is_granted = answer.is_some() && response.is_ok();
         let answer = answer.unwrap_or_default();
         self.ack_ms = answer.ack_ms;
-        self.url = answer.url;
+        (self.url, self.gate) = (answer.url, answer.gate);
         let unsupported = || Returned::without_session(ResumeOutcome::New, ResumeReason::Unsupported);
         let returned = is_return.then(|| answer.returned.unwrap_or_else(unsupported));
         match returned.filter(Returned::continues) {
@@ -159,6 +171,15 @@ impl Resumption {
             self.sent.handle_ack(count)?;
         }
         Ok(true)
+    }
+
+    /// Skips packet 7 at the front of `input`; the handshake response has the same ID. Returns `false` if
+    /// there is none.
+    pub(super) fn skip_gate(&mut self, input: &mut &[u8]) -> Result<bool, GateError> {
+        if !self.gate_packets.is_next(input) {
+            return Ok(false);
+        }
+        self.gate_packets.decode(input).map(|_| true)
     }
 
     /// Counts a data packet whose event is queued, and sends or schedules the acknowledgement.

@@ -43,6 +43,8 @@ pub struct ResumeAnswer {
     /// Address of this gate alone, which a returning client tries first. `None` if it has none; the client then uses the address
     /// that it has.
     pub url: Option<String>,
+    /// Opaque ID of this gate, as in an [`Invitation`](crate::gather::Invitation). `None` outside a cluster.
+    pub gate: Option<String>,
     /// The kick that the client has missed, with the outcome [`ResumeOutcome::Ended`].
     pub kick: Option<KickReason>,
 }
@@ -242,7 +244,9 @@ impl ResumeAnswer {
         let token = word("token").unwrap_or_default().to_owned();
         let url = word("url").map(str::to_owned);
         let kick = kick_of(&fields);
-        Some(Self { token, grace_ms: number("grace_ms"), ack_ms: number("ack_ms"), returned, url, kick })
+        let gate = word("gate").map(str::to_owned);
+        let (grace_ms, ack_ms) = (number("grace_ms"), number("ack_ms"));
+        Some(Self { token, grace_ms, ack_ms, returned, url, gate, kick })
     }
 
     /// Adds the fields to a server's handshake.
@@ -251,6 +255,9 @@ impl ResumeAnswer {
         let mut put = |name: &str, value: Value| drop(fields.insert(name.to_owned(), value));
         if !self.token.is_empty() {
             put("ack_ms", Value::from(self.ack_ms));
+            if let Some(gate) = &self.gate {
+                put("gate", Value::from(gate.as_str()));
+            }
             put("grace_ms", Value::from(self.grace_ms));
             put("token", Value::from(self.token.as_str()));
             if let Some(url) = &self.url {
@@ -317,6 +324,7 @@ impl fmt::Debug for ResumeAnswer {
             .field("ack_ms", &self.ack_ms)
             .field("returned", &self.returned)
             .field("url", &self.url)
+            .field("gate", &self.gate)
             .field("kick", &self.kick)
             .finish_non_exhaustive()
     }

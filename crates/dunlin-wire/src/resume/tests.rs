@@ -159,6 +159,7 @@ fn answer_to_a_return_is_written_as_documented() {
         ack_ms: 5000,
         returned: Some(Returned::with_session(212, replay, None)),
         url: None,
+        gate: None,
         kick: None,
     };
     let mut response =

@@ -14,10 +14,12 @@ mod state;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use dunlin_cluster::frame;
 use dunlin_registry::nodes::{NodeRecord, NodeRole};
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 pub use self::state::LoadShare;
 use self::state::{Kind, State};
@@ -32,6 +34,8 @@ use crate::service::Reply;
 pub(crate) const BALANCE_FEATURE: &str = "balance/1";
 /// Route whose answer is the [`Load`] of a node.
 const LOAD: &str = "$balance.load";
+/// How long the count of sessions without gathered ones is cached. Each node asks for it in each round.
+const COUNT_CACHE_TIME: Duration = Duration::from_millis(500);
 
 /// What the rounds share with the rest of the node.
 #[derive(Default)]
@@ -41,6 +45,8 @@ pub(crate) struct Balance {
     is_requested: AtomicBool,
     /// The outcome of the last round.
     states: Mutex<BTreeMap<Kind, State>>,
+    /// The cached number of sessions that no room gathers, and when it was counted.
+    ungathered: Mutex<Option<(Instant, u32)>>,
 }
 
 /// What a node has. The counts are `u32`, so that no sum of them overflows.
@@ -90,6 +96,22 @@ fn load(host: &ClusterHost) -> Load {
     }
 }
 
+/// The load that nodes compare. It lacks the sessions that rooms gather, which follow those rooms.
+fn compared_load(host: &ClusterHost) -> Load {
+    let mut load = load(host);
+    if host.gathering_services().is_empty() {
+        return load;
+    }
+    let cache = || host.balance.ungathered.lock().unwrap_or_else(PoisonError::into_inner);
+    let cached = cache().filter(|(at, _)| at.elapsed() < COUNT_CACHE_TIME);
+    if let Some((_, sessions)) = cached {
+        return Load { sessions, ..load };
+    }
+    load.sessions = load.sessions.saturating_sub(host.count_gathered().try_into().unwrap_or(u32::MAX));
+    *cache() = Some((Instant::now(), load.sessions));
+    load
+}
+
 /// The kinds of load that this node can have, each with its count.
 fn counts(host: &ClusterHost) -> BTreeMap<Kind, usize> {
     let (load, mut counts) = (load(host), BTreeMap::new());
@@ -101,7 +123,7 @@ fn counts(host: &ClusterHost) -> BTreeMap<Kind, usize> {
     counts
 }
 
-fn is_gate(node: &NodeRecord) -> bool {
+pub(super) fn is_gate(node: &NodeRecord) -> bool {
     node.roles().any(|role| role == NodeRole::Gate)
 }
 
@@ -119,6 +141,6 @@ impl Subsystem for Balance {
         call: &frame::Call,
     ) -> Option<Result<Reply>> {
         // The answer is for nodes only.
-        (call.route == LOAD && call.session == 0).then(|| reply(&load(host)))
+        (call.route == LOAD && call.session == 0).then(|| reply(&compared_load(host)))
     }
 }

@@ -4,6 +4,7 @@
 //! - The rest of the cluster calls `handover/subsystem.rs`. The shards, whose agents freeze and continue
 //!   sessions, call this file and `handover/claims.rs`.
 //! - `offers.rs` moves the sessions of absent clients off a stopping gate.
+//! - `gather.rs` invites the members of rooms to this gate.
 //! - `effects.rs` acts on a gate of the session, and `copies.rs` on a node with a copy.
 //! - `groups.rs` selects the groups that move; `pushes.rs` moves them without a lost or repeated broadcast.
 //!
@@ -13,6 +14,7 @@ mod claims;
 mod copies;
 mod effects;
 mod frames;
+mod gather;
 mod groups;
 mod journal;
 mod offers;
@@ -23,6 +25,7 @@ mod tests;
 mod timers;
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -66,6 +69,8 @@ pub(crate) struct Handovers {
     splits: Splits,
     /// The last nodes that have stopped in order. A session that moves at that moment still names them.
     stopped: Mutex<VecDeque<NodeId>>,
+    /// The digits of the last hint with this gate's ID that has reached it.
+    hint_digits: AtomicU32,
 }
 
 /// A session from its first move to its end: its machine, and what the effects need.
@@ -128,6 +133,7 @@ impl Handovers {
             transits: Transits::default(),
             splits: Splits::default(),
             stopped: Mutex::default(),
+            hint_digits: AtomicU32::new(0),
         }
     }
 
@@ -295,7 +301,8 @@ fn take_copy(
     let began = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
     // The current address and transport follow with the client's connection.
     let remote_addr = state.client.as_ref().and_then(|client| client.remote_addr.parse().ok());
-    let transport = Transport::Tcp;
+    let is_websocket = state.client.as_ref().is_some_and(|client| client.is_websocket);
+    let transport = if is_websocket { Transport::WebSocket } else { Transport::Tcp };
     Session::since(began, SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya: false })
 }
 

@@ -59,6 +59,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Lets a member follow a room of this node to the next one.
     fn send_moved(&self, session: &Session, room: &Room, next: &RemoteRoom);
 
+    /// Invites a member to continue its session on this node.
+    fn invite(&self, room: &Room, member: &Session);
+
     /// Tells the next host of a room that a member has left, and will not follow.
     fn excuse_member(&self, session: SessionId, next: &RemoteRoom);
 

@@ -361,7 +361,15 @@ impl Room {
             Role::Member => locked.state.enter(session.clone()),
             Role::Spectator => locked.state.watch(session.clone()),
         };
+        let is_member = locked.state.contains(session.id().get());
         drop(locked);
+        // A member that enters again may be a reloaded page, which has no invitation.
+        if is_member
+            && self.0.table.options.gathers
+            && let Some(cluster) = session.app().room_cluster.get()
+        {
+            cluster.invite(self, session);
+        }
         match entered {
             Entered::New if role == Role::Member => self.0.table.count(RoomMeter::entered),
             Entered::AlreadyMember if !is_back => return false,

@@ -74,6 +74,9 @@ pub(crate) trait HostsRooms: Send + Sync {
     /// Whether the service lets its rooms move whenever their node stops.
     fn may_move(&self) -> bool;
 
+    /// Whether the rooms invite their members to this node.
+    fn gathers(&self) -> bool;
+
     /// The rooms that are in a state to move.
     fn movable(&self) -> Vec<RoomId>;
 
@@ -169,6 +172,10 @@ impl HostsRooms for RoomHost {
 
     fn may_move(&self) -> bool {
         self.table.options.may_move || (self.table.options.is_store_optional && !self.table.is_saved())
+    }
+
+    fn gathers(&self) -> bool {
+        self.table.options.gathers
     }
 
     fn movable(&self) -> Vec<RoomId> {

@@ -277,6 +277,15 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// Invites each member's client to continue its session on the room's node, so that its calls and pushes
+    /// pass no link between nodes. It affects only clients that [resume](crate::Resume) over WebSocket, and
+    /// only rooms on gates of a cluster. Use it for matches, not for rooms with thousands of members.
+    #[must_use]
+    pub fn gathers(mut self) -> Self {
+        self.options.gathers = true;
+        self
+    }
+
     /// Saves each room in the store of the application: after changes once in this time, and when it ends without being closed.
     #[must_use]
     pub fn saved(mut self, time: Duration) -> Self

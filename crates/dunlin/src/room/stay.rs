@@ -78,6 +78,14 @@ impl Stay {
     }
 }
 
+#[cfg(feature = "cluster")]
+impl Session {
+    /// Whether one of the session's rooms passes the test, which runs under the session's lock.
+    pub(crate) fn has_stay(&self, test: impl Fn(&Stay) -> bool) -> bool {
+        self.read_scratch(|rooms: &SessionRooms<Stay>| rooms.all().any(test)) == Some(true)
+    }
+}
+
 impl SessionRooms<Stay> {
     /// The session's room of a service with this key; without a key, that of [`room_of`](Self::room_of).
     pub(crate) fn find(&self, service: &str, key: Option<&str>) -> Option<&Stay> {

@@ -57,6 +57,8 @@ pub(super) struct Options {
     pub(super) is_light: bool,
     /// Whether a room moves to another node when its node stops.
     pub(super) may_move: bool,
+    /// Whether a room invites its members to its node.
+    pub(super) gathers: bool,
     /// Time between two saves of a room. `None`: rooms are not saved.
     pub(super) saved: Option<Duration>,
     /// Whether saved rooms also run without a store.
@@ -94,6 +96,7 @@ impl Options {
         is_strict: false,
         is_light: false,
         may_move: false,
+        gathers: false,
         saved: None,
         is_store_optional: false,
         rejoin: None,

@@ -16,7 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use super::pool::{Decision, Pool};
 use super::state::{Kind, State};
-use super::{BALANCE_FEATURE, LOAD, Load, counts, is_gate, load};
+use super::{BALANCE_FEATURE, LOAD, Load, compared_load, counts, is_gate, load};
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::own::{self, Sent};
 use crate::edge::ShardMessage;
@@ -176,7 +176,7 @@ fn counts_in(
 
 async fn load_of(host: &ClusterHost, node: NodeId) -> Option<Load> {
     if node == host.id() {
-        return Some(load(host));
+        return Some(compared_load(host));
     }
     let deadline = Instant::now() + INTERVAL * host.waits.slowness;
     let peer = timeout_at(deadline, host.links()?.connect(node)).await.ok()??;

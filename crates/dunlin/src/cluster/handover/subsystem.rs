@@ -11,7 +11,7 @@ use dunlin_ids::NodeId;
 use tokio::time::timeout;
 
 use super::effects::{handle, handle_from};
-use super::{Handovers, copies, groups, offers};
+use super::{Handovers, copies, gather, groups, offers};
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::gate_link::GateLink;
 use crate::cluster::subsystem::{Sender, SessionEvent, Subsystem};
@@ -25,6 +25,9 @@ impl Subsystem for Handovers {
     fn begin(&self, host: &Arc<ClusterHost>) {
         if let Some(links) = host.links() {
             links.spawn(self.timers.clone().run(Arc::downgrade(host)));
+            if !host.gathering_services().is_empty() {
+                links.spawn(gather::run_sweeps(Arc::downgrade(host)));
+            }
         }
     }
 

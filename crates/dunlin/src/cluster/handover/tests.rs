@@ -1,6 +1,7 @@
 //! Clients that return to other gates than before.
 
 mod absent;
+mod gather;
 mod groups;
 mod logins;
 mod player;

@@ -193,6 +193,10 @@ impl RoomCluster for ClusterHost {
         self.rooms.lead_to_next(self, session, room, next);
     }
 
+    fn invite(&self, room: &Room, member: &Session) {
+        self.invite_member(room, member);
+    }
+
     fn excuse_member(&self, session: SessionId, next: &RemoteRoom) {
         send_absent(self, session, next);
     }

@@ -6,6 +6,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+#[cfg(feature = "cluster")]
+use dunlin_wire::gather::MAY_MOVE_ROUTE;
 use dunlin_wire::{EncodeError, Incoming, MessageError, MessageHead, Route, RouteBytes};
 
 use super::super::ShardHandle;
@@ -37,6 +39,10 @@ impl Agent {
         let entry = if let Some(entry) = resolve(route, shard) {
             entry
         } else {
+            #[cfg(feature = "cluster")]
+            if matches!(route, RouteBytes::Name(name) if name == MAY_MOVE_ROUTE.as_bytes()) {
+                return self.handle_may_move(reply_to, payload, ctx);
+            }
             other = match resolve_slowly(route, shard) {
                 Ok(entry) => entry,
                 Err(error) => return self.close(&CloseReason::Protocol { fault: error.to_string() }, ctx),
@@ -287,7 +293,8 @@ impl Agent {
     }
 
     /// Writes the answer of a request. What a notify returns is dropped.
-    fn answer(&mut self, ReplyTo { kind, id }: ReplyTo, reply: &Reply, ctx: &mut AgentContext<'_>) {
+    pub(super) fn answer(&mut self, reply_to: ReplyTo, reply: &Reply, ctx: &mut AgentContext<'_>) {
+        let ReplyTo { kind, id } = reply_to;
         if kind == CallKind::Notify || self.is_closing() {
             return;
         }

@@ -12,6 +12,7 @@
 //! - `resume.rs` keeps the session when the connection is lost, and continues it on the next one; `acks.rs` confirms what
 //!   was received. `returning.rs` is the agent of that next connection, until it has a session.
 //! - `handover.rs` hands the session to another gate, and continues one that comes from there.
+//! - `gather.rs` responds to a client that looks for the gate of its room.
 //! - `close.rs` ends the connection, `drain.rs` does so when the node stops, `replaced.rs` when the user has logged in
 //!   elsewhere. `leaving.rs` handles the last messages of a client that has left.
 //!
@@ -26,6 +27,7 @@ mod dispatch;
 mod drain;
 mod entrance;
 mod flood;
+mod gather;
 #[cfg(feature = "cluster")]
 mod handover;
 mod handshake;

@@ -114,6 +114,7 @@ impl Agent {
         answer.ack_ms = ACK_MS;
         answer.returned = returned;
         answer.url.clone_from(&ctx.app().gate.resume_url);
+        answer.gate = ctx.app().room_cluster.get().map(|cluster| cluster.node().to_string());
         Some(answer)
     }
 

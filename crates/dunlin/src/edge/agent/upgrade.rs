@@ -1,6 +1,7 @@
 //! Detects the transport of a connection by its first byte, and serves HTTP: the upgrade to WebSocket,
 //! pages, health checks, and the choice of an entrance.
 
+use dunlin_wire::gather::hint_in;
 use dunlin_wire::ws::{self, HEAD_LEN_MAX, RequestHead};
 
 use super::drain::DrainPhase;
@@ -106,6 +107,9 @@ impl Agent {
         }
         ws::encode_accept(key, &mut ctx.out.bytes);
         self.state = ConnState::WebSocket;
+        if let Some(hint) = hint_in(request.path) {
+            self.respond_to_probe(hint, ctx);
+        }
     }
 
     /// Responds to a GET with one of the application's pages or the node's health, and closes the connection.

@@ -20,10 +20,15 @@ impl<N: Net> EventLoop<N> {
         }
         let mut keys = fastrand::choose_multiple(self.table.keys(), EXAMINED_MAX);
         fastrand::shuffle(&mut keys);
+        let Some(is_gathered) = self.shard.app.cluster.get().map(|cluster| cluster.gathered()) else {
+            return;
+        };
         let can_leave = |key: &_| {
-            self.table
-                .get_mut(*key)
-                .is_some_and(|slot| slot.unsent.is_none() && slot.agent.can_move_unnoticed())
+            self.table.get_mut(*key).is_some_and(|slot| {
+                slot.unsent.is_none()
+                    && slot.agent.can_move_unnoticed()
+                    && !slot.agent.session().is_some_and(&is_gathered)
+            })
         };
         let keys: Vec<_> = keys.into_iter().filter(can_leave).take(count).collect();
         for key in &keys {

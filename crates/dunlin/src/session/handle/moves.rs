@@ -11,7 +11,7 @@ use dunlin_wire::{ClientAbilities, MessageHead, PACKET_HEADER_LEN};
 
 use super::detached::ReturnedSession;
 use super::output::Hold;
-use super::{Home, Session};
+use super::{Home, Session, Transport};
 use crate::error::Error;
 use crate::group::Group;
 use crate::session::outbox::Outbox;
@@ -45,6 +45,12 @@ impl Session {
     /// Whether the session has had another gate since this node knows it.
     pub(crate) fn has_moved(&self) -> bool {
         self.0.has_moved.load(Ordering::Acquire)
+    }
+
+    /// Whether the client can follow the invitation of a room. Only its gate knows whether it can resume, so
+    /// that checks the invitations of other nodes again.
+    pub(crate) fn can_gather(&self) -> bool {
+        self.transport() == Transport::WebSocket && (self.is_remote() || self.out().resumable.is_some())
     }
 
     /// Whether the session cannot move, because this node has values, timers or callbacks of it, or groups that the next gate does not take. The log says which.

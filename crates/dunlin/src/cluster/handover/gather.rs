@@ -1,0 +1,188 @@
+//! Rooms with `gathers` invite their members to this gate. The client then probes for it and moves its own
+//! session, in an ordinary handover. `edge/agent/gather.rs` handles probes and the veto.
+//!
+//! Invariant: a move between two running gates causes no invitation. The client may be following that of
+//! another room, and the two rooms would pull it back and forth.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
+use dunlin_wire::gather::{INVITED_ROUTE, Invitation, hint};
+use tokio::time::sleep;
+
+use super::OFFERS_FEATURE;
+use crate::cluster::ClusterHost;
+use crate::cluster::balance::is_gate;
+use crate::context::AppContext;
+use crate::event::Event;
+use crate::room::{HostsRooms, Room, Stay};
+use crate::serializer::{SerializeError, SerializerKind};
+use crate::session::{Session, SessionId};
+
+/// Probes that an invitation allows for each gate. Behind a random balancer, 2 % of the searches need more.
+const TRIES_PER_GATE: usize = 4;
+/// Time between two sweeps over the members. It is the longest delay of an invitation that no entry causes.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Kept with a member that this node has invited: its gate at the last sweep.
+#[derive(Default)]
+struct SeenAt(Option<NodeId>);
+
+struct Invited(Invitation);
+
+impl Event for Invited {
+    const ROUTE: &'static str = INVITED_ROUTE;
+
+    fn encode(&self, _: &SerializerKind, out: &mut Vec<u8>) -> Result<(), SerializeError> {
+        SerializerKind::Json.serialize(&self.0, out)
+    }
+}
+
+/// On the node of a room.
+impl ClusterHost {
+    /// Invites a session that has entered a room or followed it. If this node is not ready, a sweep does so
+    /// later.
+    pub(in crate::cluster) fn invite_member(&self, room: &Room, member: &Session) {
+        member.take_scratch::<SeenAt>();
+        self.invite_if_due(self.invitation().as_ref(), room, member);
+    }
+
+    /// Keeps a valid hint with this gate's ID that has reached it. A hashing balancer maps it here again.
+    pub(crate) fn learn_hint(&self, hint: &str) {
+        if let Some(Ok(digits)) = hint.split_once('.').map(|(_, digits)| u32::from_str_radix(digits, 16)) {
+            self.handovers.hint_digits.store(digits, Ordering::Relaxed);
+        }
+    }
+
+    /// The fields that all invitations of this node share; `None` unless it is a ready gate.
+    fn invitation(&self) -> Option<Invitation> {
+        let (app, nodes) = (self.app.upgrade()?, self.nodes());
+        app.check_state().ok()?;
+        nodes.get(self.id()).filter(|own| takes_sessions(own))?;
+        let gates = nodes.iter().filter(|node| is_gate(node)).count();
+        let mut invitation = Invitation::default();
+        invitation.gate = self.id().to_string();
+        invitation.hint = hint(&invitation.gate, self.handovers.hint_digits.load(Ordering::Relaxed));
+        invitation.tries = u32::try_from(gates * TRIES_PER_GATE).unwrap_or(u32::MAX);
+        invitation.dictionary = dictionary_of(&app);
+        invitation.url.clone_from(&app.gate.resume_url);
+        Some(invitation)
+    }
+
+    /// Invites a member that has no invitation from this node, or that has just left a stopping gate. Its
+    /// search may have paused there, after a veto or among the gates of a rollout.
+    fn invite_if_due(&self, invitation: Option<&Invitation>, room: &Room, member: &Session) {
+        let Some(invitation) = invitation.filter(|_| member.can_gather()) else {
+            member.take_scratch::<SeenAt>();
+            return;
+        };
+        let gate = member.gate().unwrap_or_else(|| self.id());
+        let Some(before) = member.with_scratch(SeenAt::default, |seen| seen.0.replace(gate)) else { return };
+        let is_up = |gate: NodeId| self.nodes().get(gate).is_some_and(|node| node.state() == NodeState::Up);
+        if before.is_none_or(|before| before != gate && !is_up(before)) {
+            let mut invitation = invitation.clone();
+            (invitation.service, invitation.room) = (room.service().to_string(), room.key().to_owned());
+            // A member that misses it plays on through its gate, and counts as remote.
+            member.push(&Invited(invitation)).ok();
+        }
+    }
+
+    /// Sends the invitations that are due in the rooms of a service. Returns the number of remote members.
+    fn sweep(&self, service: &dyn HostsRooms) -> u32 {
+        let (invitation, mut rooms, mut remote) = (self.invitation(), service.rooms(), 0);
+        // The order of a table differs from run to run, and a simulation has to repeat.
+        rooms.sort_unstable_by_key(Room::token);
+        for room in &rooms {
+            for member in room.members().iter().filter(|member| !member.is_closed()) {
+                remote += u32::from(member.is_remote());
+                self.invite_if_due(invitation.as_ref(), room, member);
+            }
+        }
+        remote
+    }
+
+    /// The services of this node whose rooms gather their members.
+    pub(in crate::cluster) fn gathering_services(&self) -> BTreeMap<Arc<str>, Arc<dyn HostsRooms>> {
+        self.router.parts().rooms.services(|service| service.gathers())
+    }
+}
+
+/// On the gate of a session.
+impl ClusterHost {
+    /// Whether the invited gate would continue a session of this one without a loss.
+    pub(crate) fn may_move_to(&self, invitation: &Invitation) -> bool {
+        let (Some(app), nodes) = (self.app.upgrade(), self.nodes()) else { return false };
+        let other = u64::from_str_radix(&invitation.gate, 16).ok().and_then(|id| nodes.get(NodeId(id)));
+        let (Some(own), Some(other)) = (nodes.get(self.id()), other) else { return false };
+        let id = other.node_id();
+        // A claim that cannot reach this gate ends the session. Gates without services get links on demand.
+        let is_linked = self.links().and_then(|links| links.peer(id)).is_some_and(|peer| peer.takes_new())
+            && self.gate(id).is_none_or(|link| link.is_connected());
+        // A canary must not attract players, but those of a stopping gate have to leave anyway.
+        let is_stopping = *app.is_stop_asked.borrow();
+        id != self.id()
+            && is_linked
+            && takes_sessions(other)
+            && nodes.unfit_reason(id).is_none()
+            && invitation.dictionary == dictionary_of(&app)
+            && (is_stopping || own.labels.get("version") == other.labels.get("version"))
+    }
+
+    /// Returns a test of whether a room decides on the gate of a session, so that balancing leaves it alone.
+    pub(crate) fn gathered(&self) -> impl Fn(&Session) -> bool + use<> {
+        let (services, nodes, own) = (self.gathering_services(), self.nodes(), self.id());
+        move |session: &Session| {
+            let gathers = |stay: &Stay| {
+                services.contains_key(stay.service()) && is_listed_gate(&nodes, stay.host().unwrap_or(own))
+            };
+            !services.is_empty() && session.has_stay(gathers) && session.can_gather()
+        }
+    }
+
+    /// Number of this gate's sessions that are [`gathered`](Self::gathered). It visits all that have a room.
+    pub(in crate::cluster) fn count_gathered(&self) -> usize {
+        let (is_gathered, mut sessions) = (self.gathered(), Vec::new());
+        for room in self.gathering_services().values().flat_map(|service| service.rooms()) {
+            sessions.extend(room.members().into_iter().chain(room.spectators()));
+        }
+        for node in self.nodes().iter() {
+            let ids: Vec<_> = self.copied.known_to(node.node_id()).into_iter().map(SessionId::of).collect();
+            sessions.extend(self.copied.get_all(&ids));
+        }
+        let gathered = sessions.iter().filter(|session| !session.is_remote() && is_gathered(session));
+        gathered.map(Session::id).collect::<HashSet<_>>().len()
+    }
+}
+
+/// Sweeps the rooms until the node stops. Polling covers moves and changes of readiness without any event.
+pub(super) async fn run_sweeps(host: Weak<ClusterHost>) {
+    let mut counts = BTreeMap::<Arc<str>, u32>::new();
+    loop {
+        sleep(SWEEP_INTERVAL).await;
+        let Some(host) = host.upgrade() else { return };
+        for (name, service) in host.gathering_services() {
+            let gauge = metrics::gauge!("dunlin_room_members_remote", "service" => name.to_string());
+            let remote = host.sweep(&*service);
+            // A difference, because the nodes of one process may share the gauge.
+            gauge.increment(f64::from(remote) - f64::from(counts.insert(name, remote).unwrap_or_default()));
+        }
+    }
+}
+
+/// Whether a node is a running gate whose clients can resume their sessions.
+fn takes_sessions(node: &NodeRecord) -> bool {
+    node.state() == NodeState::Up && is_gate(node) && node.can(OFFERS_FEATURE)
+}
+
+fn is_listed_gate(nodes: &NodeTable, id: NodeId) -> bool {
+    nodes.get(id).is_some_and(is_gate)
+}
+
+/// The fingerprint as text, because JavaScript would round the number.
+fn dictionary_of(app: &AppContext) -> String {
+    format!("{:016x}", app.dictionary_fingerprint())
+}
