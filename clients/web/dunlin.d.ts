@@ -114,6 +114,11 @@ export interface Options {
    */
   resume?: boolean;
   /**
+   * Moves the session to the node of a room that `gathers` its members. The client probes for that node with
+   * a second socket, and switches without an event. Only with `resume`. Default: on.
+   */
+  gather?: boolean;
+  /**
    * Storage for the session's secret, so that the session survives a page reload: `sessionStorage`. The login, groups and pushes continue on the new page,
    * with the outcome `gap` and the reason `reloaded`, if the gate admits the same user. Only with `resume`. Default: none, and closing the page ends the session.
    */

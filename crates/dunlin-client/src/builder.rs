@@ -49,6 +49,7 @@ pub struct ClientBuilder {
     request_timeout: Duration,
     reconnect: Option<Reconnect>,
     is_resumable: bool,
+    gathers: bool,
     tls: TlsSettings,
     dialer: Option<Dialer>,
     headers: Vec<(String, Credential<String>)>,
@@ -78,6 +79,7 @@ impl ClientBuilder {
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
             reconnect: None,
             is_resumable: false,
+            gathers: true,
             tls: TlsSettings::default(),
             dialer: None,
             headers: Vec::new(),
@@ -168,6 +170,14 @@ impl ClientBuilder {
     /// it, and no push is lost unless [`Client::resumed`] reports it. Has an effect only with [`ClientBuilder::reconnect`].
     pub const fn resume(mut self) -> Self {
         self.is_resumable = true;
+        self
+    }
+
+    /// Whether the client moves its session to the node of a room that gathers its members. It probes for
+    /// that node with a second WebSocket, and switches without a change of its state. On by default; it has
+    /// an effect only with [`ClientBuilder::resume`], and not over TCP.
+    pub const fn gather(mut self, is_on: bool) -> Self {
+        self.gathers = is_on;
         self
     }
 
@@ -289,7 +299,7 @@ impl ClientBuilder {
     /// Cancel safe: dropping the future closes the socket.
     pub async fn connect(self) -> Result<Client, ConnectError> {
         let connector = self.connector()?;
-        let connection = connector.connect(&mut None).await?;
+        let connection = connector.connect(&mut None, None).await?;
         Ok(self.start(connector, connection))
     }
 
@@ -324,14 +334,16 @@ impl ClientBuilder {
         if let Some(version) = &self.api_version {
             put_version(&mut protocol.sys, version);
         }
+        let is_resumable = self.is_resumable && self.reconnect.is_some();
         Ok(Connector {
+            gathers: self.gathers && is_resumable && address.is_websocket,
             address,
             tls,
             dialer: self.dialer.clone(),
             headers: self.headers.clone(),
             origin: self.origin.clone(),
             identity: (!self.has_own_protocol).then(Identity::new),
-            is_resumable: self.is_resumable && self.reconnect.is_some(),
+            is_resumable,
             protocol,
             user: self.user.clone(),
             timeout: self.connect_timeout,
@@ -351,7 +363,8 @@ impl ClientBuilder {
         shared.set_user(connector.user.clone());
         Driver::announce(&shared, &connection, 1);
         let queues = CommandQueues { commands, checks };
-        let driver = Driver { connector, reconnect: self.reconnect, queues, shared: Arc::clone(&shared) };
+        let (reconnect, own_commands) = (self.reconnect, command_sender.downgrade());
+        let driver = Driver { connector, reconnect, queues, own_commands, shared: Arc::clone(&shared) };
         let client = Client::new(command_sender, check_sender, Arc::clone(&shared), settings);
         if self.user.is_obtained() {
             let queue = PushQueue { len: PUSH_QUEUE_DEFAULT, has_backpressure: false };

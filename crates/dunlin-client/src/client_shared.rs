@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::channel::Channels;
 use crate::credentials::Credential;
+use crate::gather::Gathering;
 use crate::outdated::Outdated;
 use crate::push::Subscriptions;
 use crate::state::{CloseReason, State};
@@ -26,6 +27,7 @@ pub(crate) struct ClientShared {
     pub(crate) mirrors: Mirrors,
     pub(crate) channels: Channels,
     pub(crate) outdated: Outdated,
+    pub(crate) gathering: Gathering,
     /// Whether the next connection may continue the session, so that notifications wait for it. Set before the state becomes `Reconnecting`.
     pub(crate) has_kept_session: AtomicBool,
     /// Separate from the queue of commands, so that a close takes effect while the server reads nothing.
@@ -49,6 +51,7 @@ impl ClientShared {
             mirrors: Mirrors::default(),
             channels: Channels::default(),
             outdated: Outdated::default(),
+            gathering: Gathering::default(),
             has_kept_session: AtomicBool::new(false),
             close_requested: Notify::new(),
             user: Mutex::new(Credential::Fixed(Value::Null)),

@@ -17,6 +17,7 @@ use crate::credentials::Credential;
 use crate::deadline::{deadline_after, within};
 use crate::dial::dial;
 use crate::error::ConnectError;
+use crate::gather::Found;
 use crate::link::{Io, Link};
 use crate::session::{Identity, Session};
 use crate::tls::{TlsConfig, open_tls};
@@ -40,16 +41,12 @@ pub(crate) struct Connector {
     pub(crate) identity: Option<Identity>,
     /// Whether the client continues its session after the loss of a connection.
     pub(crate) is_resumable: bool,
+    /// Whether the client follows invitations to the gate of a room.
+    pub(crate) gathers: bool,
     pub(crate) user: Credential<Value>,
     pub(crate) timeout: Duration,
     /// Maximum length of one read.
     pub(crate) read_len_max: usize,
-}
-
-/// What one attempt to connect sends to the server.
-struct Greeting<'a> {
-    protocol: ClientConfig,
-    headers: Vec<(&'a str, String)>,
 }
 
 impl fmt::Debug for Connector {
@@ -68,31 +65,35 @@ impl Connector {
     /// # Cancel safety
     ///
     /// Cancel safe: dropping the future closes the socket.
-    pub(crate) fn connect<'a>(&'a self, kept: &'a mut Option<Session>) -> Connecting<'a> {
-        self.within_timeout(async {
+    pub(crate) fn connect<'a>(
+        &'a self,
+        kept: &'a mut Option<Session>,
+        hint: Option<String>,
+    ) -> Connecting<'a> {
+        self.within_timeout(async move {
             // Before the socket opens, because that starts the server's timeout for the handshake.
-            let greeting = self.greeting().await?;
+            let (user, headers) = (self.user.get().await?, self.obtain_headers().await?);
             // The gate that has the session may have an address of its own. Only one attempt uses it, since the gate may be gone.
             let gate = kept.as_mut().and_then(|session| session.take_gate(&self.address));
             let address = gate.as_ref().unwrap_or(&self.address);
-            let Address { host, port, .. } = address;
-            let unreachable = |source| ConnectError::Tcp { host: host.clone(), port: *port, source };
-            let io = if let Some(dialer) = &self.dialer {
-                dialer().await.map_err(unreachable)?
-            } else {
-                let tcp = dial(host, *port).await.map_err(unreachable)?;
-                match &self.tls {
-                    None => Box::new(tcp),
-                    Some(config) => open_tls(tcp, host, config).await?,
-                }
-            };
-            self.open(io, address, greeting, kept).await
+            let hinted = hint.map(|hint| address.with_hint(&hint));
+            let link = self.open_link(hinted.as_ref().unwrap_or(address), &headers).await?;
+            self.shake_hands(link, user, kept).await
         })
     }
 
     /// As [`Connector::connect`], over an open stream, which contains TLS if the caller wants it.
     pub(crate) fn connect_over(&self, io: Box<dyn Io>) -> Connecting<'_> {
-        self.within_timeout(async { self.open(io, &self.address, self.greeting().await?, &mut None).await })
+        self.within_timeout(async move {
+            let (user, headers) = (self.user.get().await?, self.obtain_headers().await?);
+            let link = self.link_over(io, &self.address, &headers).await?;
+            self.shake_hands(link, user, &mut None).await
+        })
+    }
+
+    /// Same as [`Connector::connect`], over the link of a probe.
+    pub(crate) fn switch<'a>(&'a self, found: Found, kept: &'a mut Option<Session>) -> Connecting<'a> {
+        self.within_timeout(self.shake_hands(found.link, found.user, kept))
     }
 
     fn within_timeout<'a>(
@@ -105,28 +106,54 @@ impl Connector {
         })
     }
 
-    async fn greeting(&self) -> Result<Greeting<'_>, ConnectError> {
-        let protocol = ClientConfig { user: self.user.get().await?, ..self.protocol.clone() };
+    pub(crate) async fn obtain_headers(&self) -> Result<Vec<(&str, String)>, ConnectError> {
         let mut headers = Vec::with_capacity(self.headers.len());
         for (name, value) in &self.headers {
             headers.push((name.as_str(), value.get().await?));
         }
-        Ok(Greeting { protocol, headers })
+        Ok(headers)
     }
 
-    async fn open(
+    /// Opens a link that is ready for the protocol's handshake. The caller sets the deadline.
+    pub(crate) async fn open_link(
+        &self,
+        address: &Address,
+        headers: &[(&str, String)],
+    ) -> Result<Link, ConnectError> {
+        let Address { host, port, .. } = address;
+        let unreachable = |source| ConnectError::Tcp { host: host.clone(), port: *port, source };
+        let io = if let Some(dialer) = &self.dialer {
+            dialer().await.map_err(unreachable)?
+        } else {
+            let tcp = dial(host, *port).await.map_err(unreachable)?;
+            match &self.tls {
+                None => Box::new(tcp),
+                Some(config) => open_tls(tcp, host, config).await?,
+            }
+        };
+        self.link_over(io, address, headers).await
+    }
+
+    async fn link_over(
         &self,
         mut io: Box<dyn Io>,
         address: &Address,
-        greeting: Greeting<'_>,
-        kept: &mut Option<Session>,
-    ) -> Result<Connection, ConnectError> {
-        let Greeting { protocol, headers } = greeting;
+        headers: &[(&str, String)],
+    ) -> Result<Link, ConnectError> {
         let mut received = Vec::new();
         if address.is_websocket {
-            received = self.upgrade(&mut io, address, &headers).await?;
+            received = self.upgrade(&mut io, address, headers).await?;
         }
-        let link = Link::new(io, address.is_websocket, &received, self.read_len_max);
+        Ok(Link::new(io, address.is_websocket, &received, self.read_len_max))
+    }
+
+    async fn shake_hands(
+        &self,
+        link: Link,
+        user: Value,
+        kept: &mut Option<Session>,
+    ) -> Result<Connection, ConnectError> {
+        let protocol = ClientConfig { user, ..self.protocol.clone() };
         Session::prepare(kept, protocol, self.identity.as_ref(), self.is_resumable)?;
         Connection::establish(link, kept).await
     }

@@ -16,6 +16,7 @@ mod requests;
 
 use std::collections::HashMap;
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ use crate::client_shared::ClientShared;
 use crate::command::{Check, CommandQueues, FlushReply};
 use crate::deadline::{is_late, passed};
 use crate::error::{ConnectError, ProtocolFault};
+use crate::gather::Found;
 use crate::limits::{CATCH_UP, CHECKS_MAX, CLOSE_TIMEOUT};
 use crate::link::{Interest, Link, LinkEvent, ServerClose, fault_code};
 use crate::push::Push;
@@ -96,6 +98,8 @@ pub(crate) struct End {
     pub(crate) unfinished: Option<Connection>,
     /// The session, if the next connection may continue it.
     pub(crate) session: Option<Session>,
+    /// The link on which the session continues, if the connection has ended for a switch.
+    pub(crate) found: Option<Box<Found>>,
 }
 
 impl Connection {
@@ -188,6 +192,11 @@ impl Connection {
         self.resumed
     }
 
+    /// ID of the gate, if it is part of a cluster and has a session for the client.
+    pub(crate) fn gate(&self) -> Option<&str> {
+        self.protocol.session_gate()
+    }
+
     /// Whether the connection continues a session that has missed nothing.
     pub(crate) fn has_missed_nothing(&self) -> bool {
         self.resumed.is_some_and(|returned| returned.outcome == ResumeOutcome::Resumed)
@@ -201,14 +210,16 @@ impl Connection {
     /// Runs the connection until it is closed. All accepted requests have their outcome then, or get it from [`Self::finish`].
     ///
     /// After the server has sent the client away, commands wait in the queue if there will be another connection (`has_successor`), and are
-    /// refused otherwise.
+    /// refused otherwise. When `finding` has found the gate of a room, the connection ends for the switch.
     pub(crate) async fn run(
         mut self,
         CommandQueues { commands, checks }: &mut CommandQueues,
         shared: &ClientShared,
         has_successor: bool,
+        mut finding: Pin<&mut impl Future<Output = Box<Found>>>,
     ) -> End {
         self.has_successor = has_successor;
+        let mut found = None;
         let reason = loop {
             self.process(shared);
             if let Some(reason) = self.end.take() {
@@ -227,6 +238,11 @@ impl Connection {
                     self.end_with(CloseReason::ByUs);
                 }
                 Some(check) = checks.recv(), if self.checks.len() < CHECKS_MAX => self.handle_check(check),
+                hit = finding.as_mut(), if self.can_switch() => {
+                    found = Some(hit);
+                    let cause = io::Error::other("the client has left for the node of its room");
+                    break CloseReason::Lost(Arc::new(cause));
+                }
                 () = has_room(self.full_queue.as_ref()) => {}
                 () = passed(check_deadline) => {
                     self.catch_up(check_deadline, shared).await;
@@ -244,14 +260,14 @@ impl Connection {
                     let Some(SentAway { within, reconnect_at }) = self.sent_away else { continue };
                     let reason = CloseReason::SentAway { within };
                     let (reconnect_at, unfinished) = (Some(reconnect_at), Some(self));
-                    return End { reason, reconnect_at, is_moving: false, unfinished, session: None };
+                    return End { reason, reconnect_at, is_moving: false, unfinished, session: None, found };
                 }
             }
         };
         // Nothing waits for a full queue any more: pushes that do not fit are dropped and counted.
         self.handle_all_events(shared);
         // The caller of a failed check needs a connection at once, and another server waits for a client that was sent to it.
-        let is_moving = self.leaving.is_some();
+        let is_moving = self.leaving.is_some() || found.is_some();
         let urgent = (self.next_check_deadline().is_some() || is_moving).then(Instant::now);
         let reconnect_at = self.sent_away.map(|away| away.reconnect_at).or(urgent);
         let is_kept = has_successor && reason.is_retryable() && self.sent_away.is_none();
@@ -261,7 +277,15 @@ impl Connection {
             self.close(&reason).await;
             None
         };
-        End { reason, reconnect_at, is_moving, unfinished: None, session }
+        End { reason, reconnect_at, is_moving, unfinished: None, session, found }
+    }
+
+    /// Whether a switch would lose nothing now. Flushes, checks and waiting pushes belong to one connection.
+    fn can_switch(&self) -> bool {
+        self.protocol.has_session()
+            && self.full_queue.is_none()
+            && self.flushes.is_empty()
+            && self.checks.is_empty()
     }
 
     /// Waits for the answers that are still expected after the server has sent the client away, while the next connection is already in use.

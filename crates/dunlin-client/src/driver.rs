@@ -5,8 +5,8 @@
 //!
 //! Invariant: however the task ends, the client's state is [`State::Closed`](crate::State::Closed) afterwards.
 
-use std::mem::take;
-use std::pin::Pin;
+use std::mem::{replace, take};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,14 +14,15 @@ use std::time::Duration;
 use dunlin_wire::KickReason;
 use dunlin_wire::api::outdated_by;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::client_shared::ClientShared;
 use crate::command::{Command, CommandQueues, Request};
 use crate::connect::Connector;
 use crate::connection::{Connection, End};
 use crate::error::{ConnectError, NotifyError, RequestError};
-use crate::limits::{MOVE_DELAY_MAX, MOVE_TIME};
+use crate::gather::{Found, Gatherer};
+use crate::limits::{MOVE_DELAY_MAX, MOVE_TIME, SWITCH_QUIET_TIME};
 use crate::reconnect::Reconnect;
 use crate::session::Session;
 use crate::state::{CloseReason, State};
@@ -32,6 +33,8 @@ pub(crate) struct Driver {
     pub(crate) connector: Connector,
     pub(crate) reconnect: Option<Reconnect>,
     pub(crate) queues: CommandQueues,
+    /// For the requests of the search for a room's gate.
+    pub(crate) own_commands: mpsc::WeakSender<Command>,
     pub(crate) shared: Arc<ClientShared>,
 }
 
@@ -42,6 +45,8 @@ struct Loss {
     reconnect_at: Option<Instant>,
     /// Until then the session is moving to another gate: failed attempts are expected, and do not count.
     moving_until: Option<Instant>,
+    /// The link for the first attempt, if the client switches to the gate of a room.
+    found: Option<Box<Found>>,
 }
 
 impl Driver {
@@ -60,7 +65,12 @@ impl Driver {
         if !connection.has_missed_nothing() {
             shared.places.repeat_all();
         }
-        shared.state.send_replace(State::Connected { connection: number });
+        let is_same_session = connection.resumed().is_some();
+        shared.gathering.search().handle_connected(Instant::now(), connection.gate(), is_same_session);
+        // After an unreported switch the state is still `Connected`, and its watchers must not wake.
+        shared.state.send_if_modified(|state| {
+            !matches!(replace(state, State::Connected { connection: number }), State::Connected { .. })
+        });
     }
 
     /// Runs the client from its first connection, which is already announced, to its end.
@@ -77,8 +87,11 @@ impl Driver {
         let mut attempt = 0;
         loop {
             let began = Instant::now();
-            let End { reason, reconnect_at, is_moving, unfinished, session: mut kept } =
-                connection.run(&mut self.queues, &self.shared, self.reconnect.is_some()).await;
+            let End { reason, reconnect_at, is_moving, unfinished, session: mut kept, found } = {
+                let (connector, shared, commands) = (&self.connector, &*self.shared, &self.own_commands);
+                let finding = pin!(Gatherer { connector, shared, commands }.find());
+                connection.run(&mut self.queues, shared, self.reconnect.is_some(), finding).await
+            };
             let Some(policy) = self.reconnect.filter(|_| self.is_retryable(&reason)) else { return reason };
             if policy.is_success(began.elapsed()) {
                 attempt = 0;
@@ -88,7 +101,7 @@ impl Driver {
                 tokio::spawn(connection.finish(Arc::clone(&self.shared)));
             }
             let moving_until = (is_moving && kept.is_some()).then(|| Instant::now() + MOVE_TIME);
-            let loss = Loss { reason, reconnect_at, moving_until };
+            let loss = Loss { reason, reconnect_at, moving_until, found };
             let next = self.reconnect(policy, loss, &mut attempt, &mut kept).await;
             if let Some(session) = kept {
                 session.abandon();
@@ -123,7 +136,7 @@ impl Driver {
         attempt: &mut u32,
         kept: &mut Option<Session>,
     ) -> Result<Connection, CloseReason> {
-        let Loss { reason: mut lost, mut reconnect_at, moving_until } = loss;
+        let Loss { reason: mut lost, mut reconnect_at, moving_until, mut found } = loss;
         let is_sent_away = matches!(lost, CloseReason::SentAway { .. });
         let keeps_commands = is_sent_away || kept.is_some();
         self.shared.has_kept_session.store(kept.is_some(), Ordering::Relaxed);
@@ -142,18 +155,28 @@ impl Driver {
             let delay =
                 delay + kept.as_mut().map_or(Duration::ZERO, |session| take(&mut session.retry_after));
             let delay = reconnect_at.take().map_or(delay, |at| at.saturating_duration_since(Instant::now()));
-            *attempt = attempt.saturating_add(u32::from(!is_moving || last_error.is_none()));
+            let found = found.take();
+            let counts = found.is_none() && (!is_moving || last_error.is_none());
+            *attempt = attempt.saturating_add(u32::from(counts));
             self.connector.user = self.shared.user();
-            let reason = lost.clone();
-            self.shared.state.send_replace(State::Reconnecting { reason, attempt: *attempt, delay });
-            let (connector, CommandQueues { commands, checks }) = (&self.connector, &mut self.queues);
+            let state = State::Reconnecting { reason: lost.clone(), attempt: (*attempt).max(1), delay };
+            if found.is_none() {
+                self.shared.state.send_replace(state.clone());
+            }
+            let (connector, shared) = (&self.connector, &*self.shared);
+            let CommandQueues { commands, checks } = &mut self.queues;
             // On the heap, so that the task of an open connection is not larger for it.
             let connecting = Box::pin(async {
+                if let Some(found) = found {
+                    return switch_quietly(connector.switch(*found, kept), state, shared).await;
+                }
                 tokio::select! {
                     () = sleep(delay) => {}
                     Some(_) = checks.recv(), if !is_sent_away => {}
                 }
-                connector.connect(kept).await
+                let hint = shared.gathering.search().take_hint();
+                let hint = hint.filter(|_| connector.gathers && kept.is_some());
+                connector.connect(kept, hint).await
             });
             let commands = (!keeps_commands).then_some(commands);
             match refuse_commands_during(connecting, commands, &self.shared).await {
@@ -163,22 +186,28 @@ impl Driver {
                     tracing::debug!(%error, attempt = *attempt, "failed to reconnect");
                     last_error = Some(error);
                 }
-                Some(Err(error)) => {
-                    let Some(kick) = kept.as_mut().and_then(|session| session.missed_kick.take()) else {
-                        return Err(CloseReason::from_connect(error, *attempt));
-                    };
-                    self.shared.set_kick_code(kick.code());
-                    // The requests of this session fail now, because no later connection can answer them.
-                    if let Some(session) = kept.take() {
-                        session.abandon();
-                    }
-                    (lost, last_error) = (CloseReason::Kicked { reason: kick.into_string() }, None);
-                    if !self.is_retryable(&lost) {
-                        return Err(lost);
-                    }
-                }
+                Some(Err(error)) => (lost, last_error) = (self.handle_refusal(error, *attempt, kept)?, None),
             }
         }
+    }
+
+    /// Handles a permanent error of an attempt. `Ok` with a missed kick after which the client tries again.
+    fn handle_refusal(
+        &self,
+        error: ConnectError,
+        attempt: u32,
+        kept: &mut Option<Session>,
+    ) -> Result<CloseReason, CloseReason> {
+        let Some(kick) = kept.as_mut().and_then(|session| session.missed_kick.take()) else {
+            return Err(CloseReason::from_connect(error, attempt));
+        };
+        self.shared.set_kick_code(kick.code());
+        // The requests of this session fail now, because no later connection can answer them.
+        if let Some(session) = kept.take() {
+            session.abandon();
+        }
+        let reason = CloseReason::Kicked { reason: kick.into_string() };
+        if self.is_retryable(&reason) { Ok(reason) } else { Err(reason) }
     }
 }
 
@@ -187,6 +216,26 @@ impl Drop for Driver {
         // Has an effect only if the runtime has dropped the task.
         self.shared.close(CloseReason::RuntimeGone);
     }
+}
+
+/// Waits for a switch. Publishes the state `lost` only if the switch is slow, or the session has missed
+/// something. The caller reports a failure.
+async fn switch_quietly(
+    mut switching: impl Future<Output = Result<Connection, ConnectError>> + Unpin,
+    lost: State,
+    shared: &ClientShared,
+) -> Result<Connection, ConnectError> {
+    let Ok(outcome) = timeout(SWITCH_QUIET_TIME, &mut switching).await else {
+        shared.state.send_replace(lost);
+        return switching.await;
+    };
+    let connection = outcome?;
+    if !connection.has_missed_nothing() {
+        shared.state.send_replace(lost);
+        // Watchers skip a state that is replaced before they run.
+        tokio::task::yield_now().await;
+    }
+    Ok(connection)
 }
 
 /// Waits for `future`, and meanwhile refuses the commands in the queue. `None` if the client was closed first.

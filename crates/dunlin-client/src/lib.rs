@@ -10,6 +10,7 @@
 //!   obtained for each connection) and `refusal.rs` (which refusals are temporary).
 //! - Running: `driver.rs` is the task of a client. It runs one `connection.rs` after another, each over a `link.rs` (the byte stream).
 //!   `session.rs` is the state kept between connections. `command.rs` and `client_shared.rs` connect the task with the handles.
+//! - `gather.rs` finds the gate of a room that gathers its members.
 //! - `renewal.rs` renews logins, `deadline.rs` handles pauses of the program, and `limits.rs` has all bounds.
 
 mod builder;
@@ -24,6 +25,7 @@ mod deadline;
 mod dial;
 mod driver;
 mod error;
+mod gather;
 mod limits;
 mod link;
 mod outdated;

@@ -41,6 +41,33 @@ pub(crate) const MOVE_TIME: Duration = Duration::from_secs(3);
 /// Longest delay before an attempt in that time.
 pub(crate) const MOVE_DELAY_MAX: Duration = Duration::from_millis(200);
 
+/// Longest random delay before a series of probes for a room's gate. It spreads the members of a moved room.
+pub(crate) const SEARCH_START_MAX: Duration = Duration::from_secs(1);
+
+/// Shortest delay between two probes.
+pub(crate) const SEARCH_GAP_MIN: Duration = Duration::from_millis(50);
+
+/// Longest delay between two probes. It varies, so that clients do not fall in step with round robin.
+pub(crate) const SEARCH_GAP_MAX: Duration = Duration::from_millis(150);
+
+/// Timeout of a probe. An old gate never sends its ID.
+pub(crate) const SEARCH_PROBE_TIME: Duration = Duration::from_secs(2);
+
+/// This many probes in a row at one gate indicate a sticky balancer.
+pub(crate) const SEARCH_STREAK_MAX: u32 = 8;
+
+/// First pause after a failed search or switch. With its doubling, a client stays under 50 probes an hour.
+pub(crate) const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(60);
+
+/// First pause after a veto, which costs only a request and is often transient.
+pub(crate) const VETO_PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// The pauses double up to this one.
+pub(crate) const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(64 * 60);
+
+/// A switch to a room's gate is reported as a lost connection when it lasts this long.
+pub(crate) const SWITCH_QUIET_TIME: Duration = Duration::from_secs(1);
+
 /// Checks of a connection that can wait for the server's answer at the same time. Further ones are queued.
 pub(crate) const CHECKS_MAX: usize = 16;
 

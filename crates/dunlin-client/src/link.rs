@@ -8,7 +8,9 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
+use dunlin_wire::gather::GateDecoder;
 use dunlin_wire::ws::{
     CloseState, CloseStep, Role, WsDecoder, WsEvent, WsLimits, code, encode_binary, encode_close, encode_pong,
 };
@@ -141,15 +143,54 @@ impl Link {
         protocol: &mut ClientProtocol,
         now: Millis,
     ) -> Result<Option<ServerClose>, ProtocolFault> {
+        self.feed_to(|bytes| protocol.handle_bytes(now, bytes).map_err(ProtocolFault::from))
+    }
+
+    /// Waits for the packet with the gate's ID. `None` if the link ends, or anything else arrives.
+    ///
+    /// # Cancel safety
+    ///
+    /// The received part of a packet is lost.
+    pub(crate) async fn read_gate(&mut self) -> Option<String> {
+        let mut decoder = GateDecoder::default();
+        let mut decoded = Ok(None);
+        while matches!(decoded, Ok(None)) {
+            if self.next(Interest { input: true, flush: false }).await.ok()? == LinkEvent::Ended {
+                return None;
+            }
+            let fed = self.feed_to(|mut bytes| {
+                if matches!(decoded, Ok(None)) {
+                    decoded = decoder.decode(&mut bytes);
+                }
+                Ok(())
+            });
+            if !matches!(fed, Ok(None)) {
+                return None;
+            }
+        }
+        decoded.ok()?
+    }
+
+    /// Closes the link of a probe, without waiting for the server.
+    pub(crate) async fn dismiss(mut self) {
+        // The timeout polls once, which writes the Close frame. The stream may already be broken.
+        tokio::time::timeout(Duration::ZERO, self.close(code::NORMAL, "")).await.ok();
+    }
+
+    /// Same as [`Self::feed`], with a function that takes the bytes of packets.
+    fn feed_to(
+        &mut self,
+        mut handle: impl FnMut(&[u8]) -> Result<(), ProtocolFault>,
+    ) -> Result<Option<ServerClose>, ProtocolFault> {
         let input_len = std::mem::take(&mut self.input_len);
         let Some(websocket) = &mut self.websocket else {
-            protocol.handle_bytes(now, self.input.split_at(input_len).0)?;
+            handle(self.input.split_at(input_len).0)?;
             return Ok(None);
         };
         let mut input = self.input.split_at_mut(input_len).0;
         while let Some(event) = websocket.decoder.decode(&mut input, Role::Client, &LIMITS)? {
             match event {
-                WsEvent::Data { bytes, .. } => protocol.handle_bytes(now, bytes)?,
+                WsEvent::Data { bytes, .. } => handle(bytes)?,
                 // RFC 6455 allows leaving out Pongs; a server that does not read gets no more of them.
                 WsEvent::Ping(ping) if websocket.close.may_send() && self.output.len() <= OUTPUT_LEN_HIGH => {
                     encode_pong(&mut self.output, &ping, Some(mask_key()));

@@ -73,7 +73,7 @@ impl Session {
 
     /// Takes the address of the gate that has the session. `None` also if its scheme differs from that of the client's own.
     pub(crate) fn take_gate(&mut self, own: &Address) -> Option<Address> {
-        self.gate.take().filter(|gate| gate.is_tls == own.is_tls && gate.is_websocket == own.is_websocket)
+        self.gate.take().filter(|gate| gate.has_scheme_of(own))
     }
 
     /// Prepares the next connection. It continues the session in `kept` if the server may still have it, and begins a new one otherwise.

@@ -1,6 +1,7 @@
 //! Server addresses: `ws://`, `wss://`, `tcp://` and `tls://`.
 
 use dunlin_net::masked_url;
+use dunlin_wire::gather::GATE_PARAMETER;
 
 /// A parsed server address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,6 +70,16 @@ impl Address {
         };
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
         Ok(Self { is_tls, is_websocket, host: host.to_owned(), port, path })
+    }
+
+    pub(crate) const fn has_scheme_of(&self, other: &Self) -> bool {
+        self.is_tls == other.is_tls && self.is_websocket == other.is_websocket
+    }
+
+    /// This WebSocket address with the query parameter that asks for the gate's ID.
+    pub(crate) fn with_hint(&self, hint: &str) -> Self {
+        let separator = if self.path.contains('?') { '&' } else { '?' };
+        Self { path: format!("{}{separator}{GATE_PARAMETER}={hint}", self.path), ..self.clone() }
     }
 
     /// Value of the `Host` header. As in browsers, the default port of the scheme is omitted.

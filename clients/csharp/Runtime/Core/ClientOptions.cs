@@ -31,6 +31,12 @@ namespace Dunlin
         /// </summary>
         public bool Resume { get; set; }
 
+        /// <summary>
+        /// Moves the session to the node of a room that gathers its members. The client probes for that node
+        /// with a second WebSocket, and switches without an event. Only with <see cref="Resume"/>.
+        /// </summary>
+        public bool Gather { get; set; } = true;
+
         /// <summary>Maximum of the first random delay before a reconnect. It doubles with each failure.</summary>
         public TimeSpan ReconnectMinDelay { get; set; } = TimeSpan.FromMilliseconds(500);
 

@@ -21,7 +21,8 @@ namespace Dunlin
         internal event Action? LoginRenewed;
 
         /// <summary>Whether the client has no connection, but a session that may continue on the next one.</summary>
-        private bool IsDetached => State is ClientState.Connecting or ClientState.Dropped && _session.CanResume;
+        private bool IsDetached =>
+            (_isSwitching || State is ClientState.Connecting or ClientState.Dropped) && _session.CanResume;
 
         /// <summary>Servers other than dunlin gates do not respond to heartbeats, and send no capabilities.</summary>
         private bool CanCheck => State == ClientState.Connected && _away == null && Handshake["sys"]["caps"].Count > 0;
@@ -91,7 +92,7 @@ namespace Dunlin
         {
             lock (SyncRoot)
             {
-                if (State == ClientState.Dropped && _away == null) Open();
+                if (State == ClientState.Dropped && _away == null && _link == null) Open();
                 if (!CanCheck) return Task.FromResult(false);
                 var (link, result) = (_link, new TaskCompletionSource<bool>());
                 Scheduler.Alarm? repeat = null;

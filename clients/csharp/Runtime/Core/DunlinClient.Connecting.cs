@@ -42,14 +42,17 @@ namespace Dunlin
         {
             try
             {
-                var address = _session.NextAddress(_address);
-                _link = new Link(_options.OpenSocket?.Invoke(address) ?? OpenDefaultSocket(address), user);
+                string? hint = _session.CanResume ? _gatherer?.TakeHint() : null;
+                _link = new Link(OpenSocket(_session.NextAddress(_address, hint)), user);
             }
             catch (Exception cause)
             {
                 FailAttempt(cause);
             }
         }
+
+        private ISocket OpenSocket(Uri address) =>
+            _options.OpenSocket?.Invoke(address) ?? OpenDefaultSocket(address);
 
         private void FailAttempt(Exception cause) =>
             Disconnect(new DunlinException(ErrorKind.Unreachable, $"failed to connect: {cause.Message}", cause: cause));
@@ -74,6 +77,12 @@ namespace Dunlin
                 return;
             }
             var sys = answer["sys"];
+            if (_isSwitching && !sys["resume"]["outcome"].IsText("resumed")) ReportSwitch();
+            // A listener may have closed the client.
+            if (_link != link) return;
+            if (!_isSwitching) _connectedAt = _heartbeats.ReceivedAt;
+            _isSwitching = false;
+            _slowSwitch.Clear();
             var resume = _session.Begin(sys["resume"], id => _calls.Find(id) != null);
             bool isSame = resume is { Outcome: not ResumeOutcome.New };
             _connectDeadline.Clear();
@@ -83,7 +92,7 @@ namespace Dunlin
             _routes = link.Routes = new RouteDictionary(sys["dict"]);
             link.SendControl(PacketType.HandshakeAck);
             _session.Replay(link.Socket);
-            _connectedAt = _heartbeats.ReceivedAt;
+            _gatherer?.HandleConnected(sys["resume"]["gate"].Text, isSame);
             _heartbeats.Start(sys["heartbeat"].NumberOr(0) * 1000);
             string? current = sys["outdated"]["current"].Text;
             bool wasOutdated = IsApiOutdated;
@@ -144,6 +153,7 @@ namespace Dunlin
             double delay = Scheduler.RandomUpTo(Math.Min(kick["away_ms"].AsDouble(), AwayMaxMs));
             _leaveReason = new DunlinException(ErrorKind.Away, kick["reason"].Text ?? "the server shuts down", kick);
             if (_options.Reconnect) _leave.Set(delay);
+            _gatherer?.HandleAway();
             // If another gate continues the session, the client uses this one until it leaves.
             if (kick["resume"].DeepEquals(true) && _session.CanResume)
             {
@@ -151,6 +161,7 @@ namespace Dunlin
                 return;
             }
             _session.End("stopped");
+            _gatherer?.HandleDisconnected();
             _away = (_leaveReason, _heartbeats.ReceivedAt + delay);
             CloseIfAnswered(link);
         }
@@ -225,10 +236,11 @@ namespace Dunlin
         private void ReleaseLink(DunlinException reason)
         {
             var link = _link;
-            _link = null;
+            (_link, _isSwitching) = (null, false);
+            _gatherer?.HandleDisconnected();
             _login.Stop();
             _heartbeats.Stop();
-            foreach (var alarm in new[] { _retry, _connectDeadline, _leave, _ack }) alarm.Clear();
+            foreach (var alarm in new[] { _retry, _connectDeadline, _leave, _ack, _slowSwitch }) alarm.Clear();
             // TCP has no close code, so there a kick ends the session.
             bool needsKick = reason.Kind == ErrorKind.Closed && _address.Scheme is "tcp" or "tls" && _session.IsGranted;
             if (needsKick && State == ClientState.Connected) link?.SendControl(PacketType.Kick);

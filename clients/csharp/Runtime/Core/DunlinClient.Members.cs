@@ -33,9 +33,13 @@ namespace Dunlin
                 // Another handle for the place takes the tie over.
                 var others = SyncedRooms.FindAll(other => other.HasSeat(service, room));
                 others.ForEach(static other => other.IsTied = true);
-                if (others.Count > 0 || !isSameSession || _link == null || !TakesMemberCalls) continue;
+                if (others.Count > 0) continue;
+                _gatherer?.HandleLeft(service, room);
+                if (!isSameSession || _link == null || !TakesMemberCalls) continue;
                 var body = new JsonObject { ["service"] = service, ["room"] = room ?? JsonValue.Missing };
-                SendData(Encode(0, "$member.release", Serialize(body)), 0);
+                // During a switch the entries are queued too, so the queue keeps the order.
+                if (_isSwitching) _queued.Add(("$member.release", Serialize(body), null));
+                else SendData(Encode(0, "$member.release", Serialize(body)), 0);
             }
         }
     }

@@ -85,7 +85,8 @@ namespace Dunlin
 
         private void HandlePush(string route, ReadOnlySpan<byte> body)
         {
-            bool isOwn = route is "$login.expires" or "$session.gap" or "$room.lost" or "$room.ended" or "$room.left";
+            bool isOwn = route is "$login.expires" or "$session.gap" or "$session.invited"
+                or "$room.lost" or "$room.ended" or "$room.left";
             bool hasListeners = _pushListeners.TryGetValue(route, out var listeners);
             var value = JsonValue.Missing;
             try
@@ -117,8 +118,13 @@ namespace Dunlin
                 _gap.Raise(value["reason"].Text);
                 foreach (var stay in stays) stay.Repeat();
             }
+            else if (route == "$session.invited")
+            {
+                _gatherer?.HandleInvitation(value);
+            }
             else
             {
+                _gatherer?.HandleLeft(value["service"].Text, value["room"].Text);
                 Dunlin.Stay.HandleRoomEvent(stays, route, value);
             }
         }

@@ -65,7 +65,7 @@ namespace Dunlin
 
         private void HandlePacket(Link link, Packet packet)
         {
-            bool isConnected = State == ClientState.Connected;
+            bool isConnected = State == ClientState.Connected && !_isSwitching;
             var body = packet.Body;
             switch (packet.Type)
             {
@@ -87,6 +87,9 @@ namespace Dunlin
                     break;
                 case PacketType.Received when isConnected && _session.IsGranted:
                     _session.Acknowledge(new ByteReader(body).ReadCount());
+                    break;
+                case PacketType.Gate when !isConnected && _gatherer != null:
+                    // The URL had a hint. This connection takes whichever gate it has reached.
                     break;
                 default:
                     throw new FormatException($"unexpected type {(int)packet.Type} in the state {State}");
@@ -130,7 +133,7 @@ namespace Dunlin
 
         private void SendHeartbeat()
         {
-            _link?.SendControl(PacketType.Heartbeat);
+            if (!_isSwitching) _link?.SendControl(PacketType.Heartbeat);
             SendAck();
         }
 

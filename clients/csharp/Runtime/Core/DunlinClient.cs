@@ -1,6 +1,7 @@
 // A client of one gate: its state, its events, and Update, which drives everything else.
 //
-// The other parts of the class are DunlinClient.Calls, .Pushes, .Connecting and .Receiving. The core has no thread, timer or reflection;
+// The other parts of the class are DunlinClient.Calls, .Pushes, .Connecting, .Switching and .Receiving.
+// The core has no thread, timer or reflection;
 // Runtime/Sockets and Runtime/Unity connect it to the platform.
 // Invariants: every wait has a timeout and every queue a limit; a closed client opens no socket; any listener may close the client.
 using System;
@@ -59,6 +60,9 @@ namespace Dunlin
             _calls = new PendingCalls(Scheduler, HandleCallEnded, HandleCancellation);
             (_retry, _connectDeadline) = (new(Scheduler, Open), new(Scheduler, HandleConnectTimeout));
             (_leave, _ack) = (new(Scheduler, LeaveServer), new(Scheduler, SendAck));
+            _slowSwitch = new(Scheduler, ReportSwitch);
+            bool canGather = _options.Resume && _address.Scheme is "ws" or "wss";
+            if (canGather && _options.Gather) _gatherer = new Gatherer(this, _options, _login);
             _retry.Set(0);
             AttachToEngine();
         }
@@ -125,6 +129,7 @@ namespace Dunlin
                     EndCancelled();
                     _login.Poll();
                     Scheduler.RunDeferred();
+                    _gatherer?.Poll();
                     ReadLinks();
                     Scheduler.RunAlarms();
                 }

@@ -1,6 +1,7 @@
 // The part of the client for platforms with threads: its sockets, and a loop for programs without frames.
 #if !UNITY_WEBGL || UNITY_EDITOR
 using System;
+using System.Collections.Generic;
 using System.Threading;
 using System.Threading.Tasks;
 
@@ -12,7 +13,8 @@ namespace Dunlin
         private const int IdleUpdateMs = 20;
 
         private readonly Signal _wake = new();
-        private BackgroundSocket? _lastSocket;
+        /// <summary>Completions of the sockets that may still be open, including probes.</summary>
+        private readonly List<Task> _sockets = new();
 
         /// <summary>
         /// Calls <see cref="Update"/> until the client is closed, and then waits up to a second for the server to learn that. Cancelling the token
@@ -27,15 +29,19 @@ namespace Dunlin
                 await _wake.WaitAsync(IdleUpdateMs, CancellationToken.None);
             }
             Dispose();
-            await (_lastSocket?.Completion ?? Task.CompletedTask);
+            await Task.WhenAll(_sockets);
         }
 
         private BackgroundSocket OpenDefaultSocket(Uri address)
         {
             var validate = _options.ValidateCertificate;
-            _lastSocket = address.Scheme is "tcp" or "tls" ? new TcpConnection(address, validate) : new WebSocketConnection(address, validate);
-            _lastSocket.Start(_wake.Set);
-            return _lastSocket;
+            BackgroundSocket socket = address.Scheme is "tcp" or "tls"
+                ? new TcpConnection(address, validate)
+                : new WebSocketConnection(address, validate);
+            socket.Start(_wake.Set);
+            _sockets.RemoveAll(static completion => completion.IsCompleted);
+            _sockets.Add(socket.Completion);
+            return socket;
         }
     }
 }

@@ -27,6 +27,46 @@ namespace Dunlin.Tests
             Assert.That(client.State == ClientState.Connected && gate.Socket.SentCount > sent + 100, "the updates sent no heartbeats");
         }
 
+        public static void A_switch_waits_for_the_data_of_the_user_on_the_old_connection()
+        {
+            var (gate, user) = (new FakeGate(), new TaskCompletionSource<JsonValue>());
+            gate.Options.User = _ => gate.Sockets.Count == 0 ? Task.FromResult<JsonValue>(1) : user.Task;
+            using var client = Invited(gate, FakeGate.Url);
+            gate.Answer("{'may_move':true}");
+            gate.Send(Wire.Packet(7, Wire.Bytes("{\"gate\":\"B\"}")));
+            gate.Now += 3_000;
+            client.Update();
+            Assert.Equal(1, gate.Received.Count(seen => seen["route"].IsText("$session.may_move")));
+            user.SetResult(2);
+            client.Update();
+            Assert.Equal(SocketState.Open, gate.Sockets[0].State);
+            byte[] permission = Wire.Bytes("{\"may_move\":true}");
+            gate.Sockets[0].Deliver(Wire.Response(gate.LastRequest["id"].AsInt64(), permission, 0));
+            client.Update();
+            Assert.Equal((SocketState.Closed, 2), (gate.Sockets[0].State, gate.Received[^1]["user"].AsInt32()));
+        }
+
+        public static void A_client_over_TCP_never_probes()
+        {
+            var gate = new FakeGate();
+            using var client = Invited(gate, "tcp://gate.test:3250");
+            Assert.That(!gate.Received.Any(seen => seen["client"].IsText("request")), "it asked to move");
+        }
+
+        /// <summary>A client on the gate A, a second after an invitation to B.</summary>
+        private static DunlinClient Invited(FakeGate gate, string url)
+        {
+            const string Admission = "{'code':200,'sys':{'resume':{'token':'T','gate':'A'}}}";
+            var client = gate.Admit(new DunlinClient(url, gate.Options), FakeGate.Quoted(Admission));
+            gate.Push("$session.invited", "{'gate':'B','hint':'B.0000002a','tries':8}");
+            for (int frame = 0; frame < 65; frame++)
+            {
+                gate.Now += 16;
+                client.Update();
+            }
+            return client;
+        }
+
         public static void Events_and_continuations_run_on_the_thread_of_the_update()
         {
             var (gate, threads, user) = (new FakeGate(), new List<int>(), new TaskCompletionSource<JsonValue>());

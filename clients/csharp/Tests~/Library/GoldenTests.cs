@@ -14,6 +14,8 @@ namespace Dunlin.Tests
 
         public static IEnumerable<Case> Level_sessions() => Scripts("sessions");
 
+        public static IEnumerable<Case> Level_sessions_with_gathering() => Scripts("gathering");
+
         public static IEnumerable<Case> Level_state() => Scripts("state");
 
         public static IEnumerable<Case> Level_channels() => Scripts("channels");

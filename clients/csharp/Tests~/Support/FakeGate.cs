@@ -31,12 +31,12 @@ namespace Dunlin.Tests
 
         public DunlinClient Connect() => Admit(new DunlinClient(Url, Options));
 
-        public T Admit<T>(T client) where T : DunlinClient
+        public T Admit<T>(T client, string admission = Admission) where T : DunlinClient
         {
             _client = client;
             client.Update();
             client.Update();
-            Send(Wire.Packet(Wire.Handshake, Wire.Bytes(Admission)));
+            Send(Wire.Packet(Wire.Handshake, Wire.Bytes(admission)));
             Assert.Equal(ClientState.Connected, client.State);
             return client;
         }

@@ -34,6 +34,7 @@ export class Application {
       receiveLimit: options.receive_limit,
       reconnect: reconnect && { minDelay: reconnect.min_ms, maxDelay: reconnect.max_ms, attempts: reconnect.attempts },
       resume: options.resume,
+      gather: options.gather,
       user: users ? () => users[Math.min(calls++, users.length - 1)] : options.user,
     });
     this.#client.on("state", (change) => this.#handleState(change));

@@ -2,7 +2,7 @@
 
 /** @typedef {import("./player.js").Step} Step */
 
-const KIND = { handshake: 1, handshake_ack: 2, heartbeat: 3, data: 4, kick: 5, ack: 6 };
+const KIND = { handshake: 1, handshake_ack: 2, heartbeat: 3, data: 4, kick: 5, ack: 6, gate: 7 };
 const FLAG = { code: 0x01, notify: 0x02, response: 0x04, push: 0x06, compressed: 0x10, error: 0x20 };
 const GOODBYE_CODE = 1000;
 
@@ -17,6 +17,8 @@ export class Server {
   #ids = new Map();
   /** @type {string[]} */
   #identities = [];
+  /** @type {string[]} */
+  #hints = [];
   #heartbeats = 0;
 
   /** @param {(seen: Step) => void} observe */
@@ -28,7 +30,7 @@ export class Server {
       /** @param {string} url */
       constructor(url) {
         this.connection = server.#sockets.push(this);
-        observe({ client: "dial", connection: this.connection, url });
+        observe({ client: "dial", connection: this.connection, url, ...server.#readHint(url) });
       }
 
       /** @param {Uint8Array} bytes */
@@ -49,7 +51,7 @@ export class Server {
   act(step) {
     const socket = this.#sockets[(step.connection ?? this.current) - 1];
     if (step.server === "accept") {
-      socket.onopen({});
+      socket.onopen?.({});
     } else if (step.server === "drop") {
       socket.isEnded = true;
       socket.onclose?.({ code: 1006, reason: "" });
@@ -84,6 +86,7 @@ export class Server {
       case "handshake":
       case "heartbeat":
       case "kick":
+      case "gate":
         return packet(KIND[/** @type {keyof KIND} */ (step.server)], bodyOf(step));
       case "ack":
         return packet(KIND.ack, uint(step.count));
@@ -114,6 +117,14 @@ export class Server {
     if (kind !== KIND.heartbeat || body.length > 0) return { client: "invalid", hex: bytes.toString("hex") };
     this.#heartbeats += 1;
     return null;
+  }
+
+  /** @param {string} url */
+  #readHint(url) {
+    const [hint, gate] = /[?&]dunlin_gate=([^.&]+)\.[0-9a-f]{8}$/.exec(url) ?? [];
+    if (!hint) return {};
+    if (!this.#hints.includes(hint.slice(1))) this.#hints.push(hint.slice(1));
+    return { gate, hint: this.#hints.indexOf(hint.slice(1)) + 1 };
   }
 
   /** @param {Step} handshake */

@@ -73,6 +73,7 @@ impl Connection {
                 if route == "$room.opened" {
                     shared.mirrors.handle_opened(&payload);
                 }
+                shared.gathering.handle_push(&route, &payload);
                 shared.places.handle_push(&route, &payload);
                 shared.channels.handle_push(&route, &payload);
                 if !shared.channels.takes(&route) {
@@ -86,6 +87,7 @@ impl Connection {
             ClientEvent::SentAway { within_ms } => {
                 let within = Duration::from_millis(within_ms);
                 let reconnect_at = Instant::now() + away_delay(within, fastrand::f64());
+                shared.gathering.search().handle_away();
                 let is_leaving = self.protocol.has_session();
                 let away = if is_leaving { &mut self.leaving } else { &mut self.sent_away };
                 *away = Some(SentAway { within, reconnect_at });

@@ -28,8 +28,10 @@ pub(super) fn release(runtime: &Handle, client: WeakClient, mut states: StateWat
         }
         let Some(client) = client.upgrade() else { return };
         if !client.shared().mirrors.pass_tie(&mirror) && takes_member_calls(&client.handshake()) {
+            let seat = mirror.seat();
+            client.shared().gathering.handle_left(&seat);
             // It fails only if the session is about to end.
-            client.notify(RELEASE_ROUTE, &mirror.seat()).await.ok();
+            client.notify(RELEASE_ROUTE, &seat).await.ok();
         }
     });
 }

@@ -36,6 +36,11 @@ fn client_passes_the_level_sessions() {
 }
 
 #[test]
+fn client_passes_the_scripts_of_gathering() {
+    assert_passes("gathering");
+}
+
+#[test]
 fn client_passes_the_level_state() {
     assert_passes("state");
 }

@@ -11,7 +11,7 @@ namespace Dunlin
 
         private readonly ByteQueue _control = new();
 
-        public Link(ISocket socket, JsonValue user) => (Socket, User) = (socket, user);
+        public Link(ISocket socket, JsonValue? user) => (Socket, User) = (socket, user);
 
         public ISocket Socket { get; }
 

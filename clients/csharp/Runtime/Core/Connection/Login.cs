@@ -31,18 +31,24 @@ namespace Dunlin
         public void Fetch(Action<JsonValue> done, Action<Exception> failed)
         {
             int generation = _generation;
-            Task<JsonValue> task;
-            try
-            {
-                task = _options.User?.Invoke(_closing.Token) ?? Task.FromResult(_options.UserData ?? JsonValue.Missing);
-            }
-            catch (Exception error)
-            {
-                task = Task.FromException<JsonValue>(error);
-            }
+            var task = CallSource();
             if (generation != _generation) return;
             _fetch = (task, done, failed);
             Poll();
+        }
+
+        /// <summary>Calls the application's function, or returns the fixed data. It never throws.</summary>
+        public Task<JsonValue> CallSource()
+        {
+            try
+            {
+                return _options.User?.Invoke(_closing.Token)
+                    ?? Task.FromResult(_options.UserData ?? JsonValue.Missing);
+            }
+            catch (Exception error)
+            {
+                return Task.FromException<JsonValue>(error);
+            }
         }
 
         public void Poll()

@@ -41,13 +41,26 @@ namespace Dunlin
         public int KeptLength => _sentBytes.Length;
 
         /// <summary>Address of the next connection: that of the gate which has the session, once, and otherwise the client's.</summary>
-        public Uri NextAddress(Uri usual)
+        public Uri NextAddress(Uri usual, string? hint)
         {
-            var address = Uri.TryCreate(_gate, UriKind.Absolute, out var gate) && gate.Scheme == usual.Scheme ? gate : usual;
+            var address = AddressOf(_gate, usual, hint);
             _gate = null;
-            if (_options.StickyParameter is not string name) return address;
+            return address;
+        }
+
+        /// <summary>The address of a single gate if it is usable, or the client's, with parameters.</summary>
+        public Uri AddressOf(string? url, Uri usual, string? hint)
+        {
+            var address = Uri.TryCreate(url, UriKind.Absolute, out var gate) && gate.Scheme == usual.Scheme ? gate : usual;
+            if (_options.StickyParameter is string name) address = WithParameter(address, name, _clientId);
+            return hint == null ? address : WithParameter(address, "dunlin_gate", hint);
+        }
+
+        private static Uri WithParameter(Uri address, string name, string value)
+        {
             string query = address.Query.Length > 1 ? address.Query.Substring(1) + "&" : "";
-            return new UriBuilder(address) { Query = $"{query}{Uri.EscapeDataString(name)}={_clientId}" }.Uri;
+            query += $"{Uri.EscapeDataString(name)}={Uri.EscapeDataString(value)}";
+            return new UriBuilder(address) { Query = query }.Uri;
         }
 
         /// <summary>The field <c>sys</c> of the next handshake.</summary>

@@ -3,7 +3,7 @@ using System;
 
 namespace Dunlin
 {
-    internal enum PacketType { Handshake = 1, HandshakeAck, Heartbeat, Data, Kick, Received }
+    internal enum PacketType { Handshake = 1, HandshakeAck, Heartbeat, Data, Kick, Received, Gate }
 
     internal readonly ref struct Packet
     {
@@ -50,7 +50,7 @@ namespace Dunlin
             if (bytes.Length < HeaderLength) return false;
             var type = (PacketType)bytes[0];
             int length = BodyLength(bytes);
-            if (type is < PacketType.Handshake or > PacketType.Received) throw new FormatException($"unknown type {bytes[0]}");
+            if (type is < PacketType.Handshake or > PacketType.Gate) throw new FormatException($"unknown type {bytes[0]}");
             if (length > limit) throw new FormatException($"its body of {length} bytes exceeds the limit of {limit}");
             if (bytes.Length < HeaderLength + length) return false;
             packet = new Packet(type, bytes.Slice(HeaderLength, length));

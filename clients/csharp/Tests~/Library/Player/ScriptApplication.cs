@@ -25,6 +25,7 @@ namespace Dunlin.Tests
             if (reconnect["attempts"].HasValue) options.ReconnectAttempts = reconnect["attempts"].AsInt32();
             if (script["receive_limit"].HasValue) options.ReceiveLimit = script["receive_limit"].AsInt32();
             if (users.HasValue) options.User = _ => Task.FromResult(users[Math.Min(calls++, users.Count - 1)]);
+            options.Gather = !script["gather"].DeepEquals(false);
             options.Api = script["api"].Text;
             (_observe, Client) = (observe, new DunlinClient(script["url"].AsString(), options));
             Client.StateChanged += HandleState;

@@ -8,12 +8,14 @@ namespace Dunlin.Tests
     internal sealed class ScriptServer
     {
         private const int GoodbyeCode = 1000;
+        private const int GateKind = 7;
 
         private readonly Action<JsonObject> _observe;
         private readonly List<FakeSocket> _sockets = new();
         /// <summary>IDs of requests by their names in the script.</summary>
         private readonly Dictionary<string, long> _ids = new();
         private readonly List<string> _identities = new();
+        private readonly List<string> _hints = new();
 
         public ScriptServer(Action<JsonObject> observe) => _observe = observe;
 
@@ -30,7 +32,14 @@ namespace Dunlin.Tests
                 Sent = packet => Observe(Wire.Observe(packet), connection),
                 Closed = code => Observe(new() { ["client"] = "close", ["goodbye"] = code == GoodbyeCode }, connection),
             });
-            Observe(new() { ["client"] = "dial", ["url"] = address.AbsoluteUri }, connection);
+            var dial = new JsonObject { ["client"] = "dial", ["url"] = address.AbsoluteUri };
+            if (Regex.Match(address.Query, @"[?&]dunlin_gate=(([^.&]+)\.[0-9a-f]{8})$") is { Success: true } found)
+            {
+                string hint = found.Groups[1].Value;
+                if (!_hints.Contains(hint)) _hints.Add(hint);
+                (dial["gate"], dial["hint"]) = (found.Groups[2].Value, _hints.IndexOf(hint) + 1);
+            }
+            Observe(dial, connection);
             return _sockets[^1];
         }
 
@@ -80,6 +89,7 @@ namespace Dunlin.Tests
                 "handshake" => Wire.Packet(Wire.Handshake, BodyOf(step)),
                 "heartbeat" => Wire.Packet(Wire.Heartbeat, BodyOf(step)),
                 "kick" => Wire.Packet(Wire.Kick, BodyOf(step)),
+                "gate" => Wire.Packet(GateKind, BodyOf(step)),
                 "ack" => Wire.Packet(Wire.Ack, Wire.UInt(step["count"].AsInt64())),
                 "response" => Wire.Response(_ids[step["id"].AsString()], BodyOf(step), flags),
                 "push" when step["code"].AsInt32() is > 0 and int code =>

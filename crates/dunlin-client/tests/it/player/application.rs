@@ -90,6 +90,7 @@ fn configure(options: &Value) -> ClientBuilder {
     let mut builder = Client::builder(text(&options["url"]))
         .connect_timeout(millis(&options["connect_timeout_ms"]))
         .request_timeout(millis(&options["request_timeout_ms"]))
+        .gather(options["gather"] != false)
         .user(options["user"].clone());
     if let Some(users) = options["users"].as_array().cloned() {
         let calls = AtomicUsize::new(0);

@@ -13,6 +13,7 @@ const HEARTBEAT: u8 = 3;
 const DATA: u8 = 4;
 const KICK: u8 = 5;
 const ACK: u8 = 6;
+const GATE: u8 = 7;
 
 /// Flags of a message.
 const CODE: u8 = 0x01;
@@ -39,6 +40,7 @@ pub(super) fn encode(step: &Value, ids: &HashMap<String, u64>) -> Vec<u8> {
         ("handshake", _) => (HANDSHAKE, vec![body(step)]),
         ("heartbeat", _) => (HEARTBEAT, vec![body(step)]),
         ("kick", _) => (KICK, vec![body(step)]),
+        ("gate", _) => (GATE, vec![body(step)]),
         ("ack", _) => (ACK, vec![uint(number(&step["count"]))]),
         ("response", _) => (DATA, vec![vec![RESPONSE | flags], uint(ids[text(&step["id"])]), body(step)]),
         ("push", Some(code)) => {

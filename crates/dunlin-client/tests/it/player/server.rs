@@ -5,6 +5,7 @@ use std::mem::take;
 use std::sync::{Arc, Mutex};
 
 use dunlin_client::ClientBuilder;
+use dunlin_wire::gather::{gate_of_hint, hint_in};
 use dunlin_wire::ws::{
     Role, WsDecoder, WsEvent, WsLimits, code, encode_accept, encode_binary, parse_request,
 };
@@ -33,6 +34,8 @@ struct Connections {
     actions: Vec<mpsc::UnboundedSender<Action>>,
     /// The different values of `sys.client`.
     identities: Vec<String>,
+    /// The different hints of the URLs.
+    hints: Vec<String>,
     heartbeats: u64,
 }
 
@@ -122,7 +125,7 @@ impl Peer {
         let Ok(Some((head, _))) = parse_request(&input) else {
             return self.observe(json!({ "client": "dial", "url": "not a WebSocket" }));
         };
-        self.observe(json!({ "client": "dial", "url": format!("ws://{}{}", head.host.unwrap(), head.path) }));
+        self.handle_dial(head.host.unwrap(), head.path);
         let mut accept = Vec::new();
         encode_accept(head.websocket_key.unwrap(), &mut accept);
         loop {
@@ -141,6 +144,19 @@ impl Peer {
                 },
             }
         }
+    }
+
+    fn handle_dial(&self, host: &str, path: &str) {
+        let mut seen = json!({ "client": "dial", "url": format!("ws://{host}{path}") });
+        if let Some(hint) = hint_in(path) {
+            let hints = &mut self.connections.lock().unwrap().hints;
+            if !hints.iter().any(|known| known == hint) {
+                hints.push(hint.to_owned());
+            }
+            seen["gate"] = json!(gate_of_hint(hint));
+            seen["hint"] = json!(hints.iter().position(|known| known == hint).map(|index| index + 1));
+        }
+        self.observe(seen);
     }
 
     /// Returns whether the connection continues.

@@ -1,0 +1,45 @@
+// The switch to the node of a room: the session resumes on the link of a probe, and the application notices
+// only a failure or a delay. Connection/Gatherer.cs finds the link.
+using System;
+
+namespace Dunlin
+{
+    public partial class DunlinClient
+    {
+        /// <summary>A switch is reported as a lost connection when it lasts this long.</summary>
+        private const double SwitchQuietMs = 1_000;
+
+        private readonly Scheduler.Alarm _slowSwitch;
+        /// <summary><c>null</c> unless the client resumes over WebSocket, and gathers.</summary>
+        private readonly Gatherer? _gatherer;
+        /// <summary>Whether the state is connected although the handshake of a switch is pending.</summary>
+        private bool _isSwitching;
+
+        internal Link OpenProbe(string hint, string? url) =>
+            new(OpenSocket(_session.AddressOf(url, _address, hint)), null);
+
+        internal void SwitchTo(Link link, JsonValue user)
+        {
+            ReleaseLink(new DunlinException(ErrorKind.Away, "the session moves to the node of its room"));
+            (_link, link.User, _isSwitching) = (link, user, true);
+            (_lostAt, _movingUntil) = (Scheduler.Now, Scheduler.Now + MoveMs);
+            _slowSwitch.SetDeadline(SwitchQuietMs);
+            _connectDeadline.SetDeadline(_options.ConnectTimeout.TotalMilliseconds);
+            // This sends the handshake now, and not a frame later.
+            Read(link);
+        }
+
+        /// <summary>Turns a switch into an ordinary reconnect, whose attempt is already running.</summary>
+        private void ReportSwitch()
+        {
+            var link = _link;
+            _slowSwitch.Clear();
+            _isSwitching = false;
+            const string Text = "connection lost during the switch to the room's node";
+            var error = new DunlinException(ErrorKind.Lost, Text);
+            var change = SetState(ClientState.Dropped, error, TimeSpan.Zero);
+            if (_link == link) _dropped.Raise(change);
+            if (_link == link) SetState(ClientState.Connecting);
+        }
+    }
+}

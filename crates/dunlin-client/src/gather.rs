@@ -1,0 +1,196 @@
+//! Finds the gate of a room that gathers its members, while the current connection keeps working.
+//!
+//! `gather/search.rs` decides; this file waits, asks the current gate and opens the probes. `driver.rs` makes
+//! the switch. Invariant: there is at most one probe, and it ends with the connection.
+
+mod search;
+
+use std::future::pending;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use dunlin_wire::gather::{INVITED_ROUTE, MAY_MOVE_ROUTE, MayMove, hint};
+use dunlin_wire::member::ReleaseBody;
+use serde_json::Value;
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use self::search::{Invited, Search};
+use crate::client_shared::ClientShared;
+use crate::command::{Command, Request};
+use crate::connect::Connector;
+use crate::deadline::{deadline_after, within};
+use crate::limits::{SEARCH_GAP_MAX, SEARCH_GAP_MIN, SEARCH_PROBE_TIME};
+use crate::link::Link;
+use crate::url::Address;
+
+/// The search, shared by the connections of a client and its [`Gatherer`].
+#[derive(Debug, Default)]
+pub(crate) struct Gathering {
+    search: Mutex<Search>,
+    /// Signals that the invitation has changed.
+    changed: Notify,
+}
+
+impl Gathering {
+    pub(crate) fn search(&self) -> MutexGuard<'_, Search> {
+        self.search.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Looks at a push, which may begin or end the invitation.
+    pub(crate) fn handle_push(&self, route: &str, payload: &[u8]) {
+        if route == INVITED_ROUTE && self.search().handle_invitation(payload) {
+            self.changed.notify_one();
+        }
+        // These pushes name their room with the fields of a release.
+        if matches!(route, "$room.left" | "$room.ended" | "$room.lost")
+            && let Ok(place) = serde_json::from_slice::<ReleaseBody>(payload)
+        {
+            self.handle_left(&place);
+        }
+    }
+
+    pub(crate) fn handle_left(&self, place: &ReleaseBody) {
+        if self.search().handle_left(&place.service, place.room.as_deref()) {
+            self.changed.notify_one();
+        }
+    }
+}
+
+/// An open link to the invited gate, and the application's data for the handshake on it.
+pub(crate) struct Found {
+    pub(crate) link: Link,
+    pub(crate) user: Value,
+}
+
+impl std::fmt::Debug for Found {
+    // The data may contain secrets.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Found").field("link", &self.link).finish_non_exhaustive()
+    }
+}
+
+/// Runs the search beside one connection.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Gatherer<'a> {
+    pub(crate) connector: &'a Connector,
+    pub(crate) shared: &'a ClientShared,
+    pub(crate) commands: &'a mpsc::WeakSender<Command>,
+}
+
+impl Gatherer<'_> {
+    /// Returns when the client should switch at once, and otherwise never.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: dropping the future closes the probe.
+    pub(crate) async fn find(self) -> Box<Found> {
+        let gathering = &self.shared.gathering;
+        loop {
+            let may_search = self.connector.gathers && gathering.search().is_due();
+            // On the heap, so that the task of a client without an invitation is not larger for it.
+            let round = may_search.then(|| Box::pin(self.run_round()));
+            let found = async move {
+                match round {
+                    Some(round) => round.await,
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = gathering.changed.notified() => {}
+                found = found => {
+                    let Some(found) = found else { continue };
+                    gathering.search().handle_switch();
+                    return found;
+                }
+            }
+        }
+    }
+
+    /// `None` if the round has ended with a pause, or the invitation is gone.
+    async fn run_round(self) -> Option<Box<Found>> {
+        let gathering = &self.shared.gathering;
+        let (start, invited) = gathering.search().plan_round(Instant::now(), fastrand::f64())?;
+        sleep_until(start).await;
+        let preparing = async {
+            self.ask(&invited).await?;
+            self.connector.obtain_headers().await.ok()
+        };
+        let headers = self.unless_vetoed(preparing).await?;
+        let mut link = self.probe_until_hit(&invited, &headers).await?;
+        let confirming = async {
+            // The data comes first, so that the permission is fresh at the switch.
+            let source = self.shared.user();
+            let user = source.get().await.ok()?;
+            self.ask(&invited).await.map(|()| user)
+        };
+        let watching = async {
+            tokio::select! {
+                biased;
+                _ = link.read_gate() => None,
+                user = confirming => user,
+            }
+        };
+        let Some(user) = self.unless_vetoed(watching).await else {
+            link.dismiss().await;
+            return None;
+        };
+        Some(Box::new(Found { link, user }))
+    }
+
+    /// Waits for a step that is not a probe. Its failure or timeout counts as a veto.
+    async fn unless_vetoed<T>(self, step: impl Future<Output = Option<T>>) -> Option<T> {
+        let outcome = timeout(self.connector.timeout, step).await.ok().flatten();
+        if outcome.is_none() {
+            self.shared.gathering.search().handle_veto(Instant::now());
+        }
+        outcome
+    }
+
+    /// Asks the current gate whether the session can move unnoticed. `None` after a veto or any error.
+    async fn ask(self, invited: &Invited) -> Option<()> {
+        let (reply, response) = oneshot::channel();
+        let request = Request {
+            route: MAY_MOVE_ROUTE.to_owned(),
+            payload: invited.payload.clone(),
+            timeout: self.connector.timeout,
+            deadline: deadline_after(self.connector.timeout),
+            reply,
+            place: None,
+        };
+        self.commands.upgrade()?.send(Command::Request(request)).await.ok()?;
+        let payload = response.await.ok()?.ok()?;
+        serde_json::from_slice::<MayMove>(&payload).ok()?.may_move.then_some(())
+    }
+
+    async fn probe_until_hit(self, invited: &Invited, headers: &[(&str, String)]) -> Option<Link> {
+        let (invitation, own) = (&invited.invitation, &self.connector.address);
+        let direct = invitation.url.as_deref().and_then(|url| Address::parse(url).ok());
+        let mut address = direct.as_ref().filter(|direct| direct.has_scheme_of(own)).unwrap_or(own);
+        let mut next_hint = invitation.hint.clone();
+        loop {
+            let hinted = address.with_hint(&next_hint);
+            let probing = Box::pin(async {
+                let mut link = self.connector.open_link(&hinted, headers).await.ok()?;
+                let gate = link.read_gate().await?;
+                Some((link, gate))
+            });
+            let reached = match within(deadline_after(SEARCH_PROBE_TIME), probing).await.flatten() {
+                Some((link, gate)) if gate == invitation.gate => {
+                    self.shared.gathering.search().handle_hit(next_hint);
+                    return Some(link);
+                }
+                Some((link, gate)) => {
+                    link.dismiss().await;
+                    Some(gate)
+                }
+                None => None,
+            };
+            if !self.shared.gathering.search().handle_miss(Instant::now(), reached, invitation.tries) {
+                return None;
+            }
+            sleep(SEARCH_GAP_MIN + (SEARCH_GAP_MAX - SEARCH_GAP_MIN).mul_f64(fastrand::f64())).await;
+            (address, next_hint) = (own, hint(&invitation.gate, fastrand::u32(..)));
+        }
+    }
+}
