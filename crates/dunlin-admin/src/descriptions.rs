@@ -96,6 +96,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_origins_refused_total", "WebSocket upgrades refused because of their `Origin` header."),
     ("dunlin_overloads_total", "Calls refused with code 529 because too many waited."),
     ("dunlin_panics_total", "Handlers, ticks and hooks of rooms that panicked."),
+    ("dunlin_probes_total", "Connections that looked for the gate of a room, by result."),
     ("dunlin_protocol_faults_total", "Connections closed because of a protocol error of the client."),
     ("dunlin_pushes_dropped_total", "Queued pushes dropped for newer ones."),
     ("dunlin_pushes_lost_total", "Pushes that clients missed while they were disconnected."),
@@ -139,6 +140,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_room_losses_total", "Lost rooms, by the source of the report."),
     ("dunlin_room_members", "Members of all rooms."),
     ("dunlin_room_members_expelled_total", "Members that have not followed their room to this node in time."),
+    ("dunlin_room_members_remote", "Members of gathering rooms whose clients are on other gates."),
     ("dunlin_room_move_seconds", "Time for which rooms were stopped to move to another node."),
     ("dunlin_room_moves_total", "Attempts to move a room to another node, by result."),
     (

@@ -2,8 +2,10 @@
 //!
 //! It only observes: after bytes that it cannot decode it reports nothing more, and the connection continues.
 
+use std::mem;
 use std::net::IpAddr;
 
+use dunlin_wire::gather::{GATE_KIND, GateDecoder};
 use dunlin_wire::resume::AckDecoder;
 use dunlin_wire::ws::{
     HEAD_LEN_MAX, Role, WsDecoder, WsEvent, WsLimits, code, parse_request, parse_response,
@@ -34,6 +36,32 @@ pub(crate) struct Packets {
     framing: Framing,
     packets: PacketDecoder,
     acks: AckDecoder,
+    greeting: Greeting,
+}
+
+/// The packet with the gate's ID, which precedes the handshake on a connection that began as a probe.
+#[derive(Debug, Default)]
+struct Greeting {
+    has_begun: bool,
+    /// Present while the packet is incomplete.
+    decoder: Option<GateDecoder>,
+}
+
+impl Greeting {
+    /// Returns the bytes that are not part of the packet, or `None` if it is malformed.
+    fn skip<'a>(&mut self, mut input: &'a [u8]) -> Option<&'a [u8]> {
+        if let Some(&first) = input.first()
+            && !mem::replace(&mut self.has_begun, true)
+        {
+            self.decoder = (first == GATE_KIND).then(GateDecoder::default);
+        }
+        if let Some(decoder) = &mut self.decoder
+            && decoder.decode(&mut input).ok()?.is_some()
+        {
+            self.decoder = None;
+        }
+        Some(input)
+    }
 }
 
 #[derive(Debug)]
@@ -47,8 +75,8 @@ enum Framing {
 
 impl Packets {
     pub(crate) fn new(direction: Direction) -> Self {
-        let framing = Framing::Unknown(Vec::new());
-        Self { direction, framing, packets: PacketDecoder::new(), acks: AckDecoder::default() }
+        let (framing, greeting) = (Framing::Unknown(Vec::new()), Greeting::default());
+        Self { direction, framing, packets: PacketDecoder::new(), acks: AckDecoder::default(), greeting }
     }
 
     /// Takes the next bytes, and returns what they complete.
@@ -61,7 +89,7 @@ impl Packets {
     }
 
     fn decode(&mut self, mut bytes: Vec<u8>, found: &mut Vec<Found>) -> Option<()> {
-        let Self { direction, framing, packets, acks } = self;
+        let Self { direction, framing, packets, acks, greeting } = self;
         match framing {
             Framing::Unknown(head) => {
                 head.append(&mut bytes);
@@ -77,7 +105,7 @@ impl Packets {
                 limits.message_len_max = u64::MAX;
                 while let Some(event) = frames.decode(&mut input, role, &limits).ok()? {
                     match event {
-                        WsEvent::Data { bytes, .. } => split(packets, acks, bytes, found)?,
+                        WsEvent::Data { bytes, .. } => split(packets, acks, greeting.skip(bytes)?, found)?,
                         WsEvent::Close(Some(frame)) if frame.code == code::NORMAL => {
                             found.push(Found::Goodbye);
                         }
@@ -137,6 +165,7 @@ fn split(
 
 #[cfg(test)]
 mod tests {
+    use dunlin_wire::gather::encode_gate;
     use dunlin_wire::ws::encode_binary;
 
     use super::*;
@@ -159,6 +188,21 @@ mod tests {
                 let handshake = Found::Packet(PacketKind::Handshake, b"{}".into());
                 assert_eq!(found, [handshake, Found::Packet(PacketKind::Data, b"x".into())], "{len}");
             }
+        }
+    }
+
+    #[test]
+    fn packets_are_found_on_a_connection_that_began_as_a_probe() {
+        let mut bytes = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n".to_vec();
+        let mut greeting = Vec::new();
+        encode_gate("1f", &mut greeting);
+        encode_binary(&mut bytes, &greeting, None);
+        encode_binary(&mut bytes, STREAM, None);
+        for len in 1..=bytes.len() {
+            let mut packets = Packets::new(Direction::Down);
+            let found: Vec<_> = bytes.chunks(len).flat_map(|chunk| packets.feed(chunk)).collect();
+            let handshake = Found::Packet(PacketKind::Handshake, b"{}".into());
+            assert_eq!(found, [handshake, Found::Packet(PacketKind::Data, b"x".into())], "{len}");
         }
     }
 

@@ -169,7 +169,9 @@ impl GateDecoder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ClientConfig, ClientEvent, ClientProtocol, Millis, PacketDecoder, PacketKind, encode_packet};
+    use crate::{
+        ClientConfig, ClientEvent, ClientProtocol, Millis, PacketDecoder, PacketKind, encode_packet,
+    };
 
     fn packet() -> Vec<u8> {
         let mut packet = Vec::new();

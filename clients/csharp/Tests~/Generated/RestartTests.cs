@@ -14,7 +14,9 @@ namespace Dunlin.Tests
             using var frames = new Frames { Deadline = TimeSpan.FromMinutes(3) };
             string pond = Guid.NewGuid().ToString();
             var players = new[] { "ws", "tcp", "ws" }.Select(scheme => new Observed(frames, scheme, pond)).ToList();
-            frames.Until(() => players.TrueForAll(one => one.Player.Calls.Answered > 0 && one.Ducks.Count == 5), "three players and two bots");
+            var gathering = new Observed(frames, "ws", pond, gather: true);
+            players.Add(gathering);
+            frames.Until(() => players.TrueForAll(one => one.Player.Calls.Answered > 0 && one.Ducks.Count == 6), "four players and two bots");
             var ids = players.ConvertAll(one => one.Player.Id);
             Console.WriteLine("ready");
             frames.Await(Task.Run(Console.ReadLine));
@@ -24,7 +26,8 @@ namespace Dunlin.Tests
             foreach (var (one, id) in players.Zip(ids, ValueTuple.Create))
             {
                 Assert.Logged("", one.Losses);
-                Assert.That(one.Resumes > 0, "a client has not changed its node");
+                // A switch to the pond's node reports no change of state.
+                Assert.That(one == gathering || one.Resumes > 0, "a client has not changed its node");
                 Assert.Equal((id, 0, true), (one.Player.Id, one.Player.Calls.Failed, one.Ducks.SetEquals(one.Player.State.Ducks.Keys)));
             }
             // A new member's snapshot is the reference for the state that the patches have built.
@@ -36,9 +39,9 @@ namespace Dunlin.Tests
         /// <summary>A player, and all that it has lost.</summary>
         private sealed class Observed
         {
-            public Observed(Frames frames, string scheme, string pond)
+            public Observed(Frames frames, string scheme, string pond, bool gather = false)
             {
-                var options = new ClientOptions { Resume = true, Timeout = frames.Deadline };
+                var options = new ClientOptions { Resume = true, Gather = gather, Timeout = frames.Deadline };
                 var client = frames.Add(new PondGameClient($"{scheme}://{Frames.Setting("DUNLIN_CLUSTER")}", options));
                 client.Reconnected += () => Losses.Add("the session");
                 client.Gap += reason => Losses.Add($"pushes: {reason}");

@@ -7,6 +7,7 @@ mod balance;
 mod cluster;
 mod database;
 mod erasure;
+mod gathering;
 mod items;
 mod logins;
 mod order;

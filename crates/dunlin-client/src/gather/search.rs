@@ -10,7 +10,9 @@ use bytes::Bytes;
 use dunlin_wire::gather::{Invitation, gate_of_hint};
 use tokio::time::Instant;
 
-use crate::limits::{SEARCH_PAUSE_MAX, SEARCH_PAUSE_MIN, SEARCH_START_MAX, SEARCH_STREAK_MAX, VETO_PAUSE_MIN};
+use crate::limits::{
+    SEARCH_PAUSE_MAX, SEARCH_PAUSE_MIN, SEARCH_START_MAX, SEARCH_STREAK_MAX, VETO_PAUSE_MIN,
+};
 
 /// The latest invitation.
 #[derive(Debug, Clone)]

@@ -287,6 +287,9 @@ impl ClusterHost {
         let is_dropped = |id| self.subsystems().any(|subsystem| subsystem.drops_pushes(self, id, from));
         sessions.retain(|session| !session.is_remote() || !is_dropped(session.id()));
         self.rooms.leaves.exclude_leavers(push, &mut sessions);
+        if push.route == dunlin_wire::gather::INVITED_ROUTE {
+            sessions.retain(Session::can_gather);
+        }
         // Sessions that have ended in the meantime.
         let missing = ids.len() - sessions.len();
         let mut outgoing = Outgoing::relayed(&app, convert::content(push));

@@ -23,8 +23,8 @@ use crate::room::{HostsRooms, Room, Stay};
 use crate::serializer::{SerializeError, SerializerKind};
 use crate::session::{Session, SessionId};
 
-/// Probes that an invitation allows for each gate. Behind a random balancer, 2 % of the searches need more.
-const TRIES_PER_GATE: usize = 4;
+/// Probes that an invitation allows for each gate. Behind a random balancer, 0.2 % of searches need more.
+const TRIES_PER_GATE: usize = 6;
 /// Time between two sweeps over the members. It is the longest delay of an invitation that no entry causes.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 

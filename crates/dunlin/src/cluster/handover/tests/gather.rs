@@ -261,7 +261,7 @@ async fn a_member_is_invited_at_each_entry_on_any_gate() {
     for gate in [&other, &host] {
         let (mut page, invitation) = Page::invited(gate).await;
         assert_eq!(page.protocol.session_gate(), Some(&*id_of(gate)));
-        assert_eq!((&*invitation.service, &*invitation.room, invitation.tries), ("Pond", "pond", 8));
+        assert_eq!((&*invitation.service, &*invitation.room, invitation.tries), ("Pond", "pond", 12));
         assert_eq!(invitation.gate, id_of(&host));
         assert_eq!(gate_of_hint(&invitation.hint), Some(&*invitation.gate));
         assert!(page.invitations(3 * SECOND).await.is_empty());
