@@ -217,7 +217,7 @@ impl Page {
 }
 
 fn id_of(node: &Node) -> String {
-    node.node_id().unwrap().to_string()
+    node.cluster_id().unwrap().to_string()
 }
 
 fn host() -> App {

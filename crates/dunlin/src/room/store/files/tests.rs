@@ -109,7 +109,7 @@ async fn errors_name_the_file() {
 async fn only_old_rooms_of_the_service_expire() {
     let dir = tempfile::tempdir().unwrap();
     let store = FileStore::open(dir.path()).unwrap();
-    let hour_ago = SystemTime::now() - std::time::Duration::from_secs(3_600);
+    let hour_ago = SystemTime::now() - Duration::from_secs(3_600);
     // Both services have the same letters in the names of their files.
     for (service, key, is_old) in [("$a:b", "old", true), ("$a:b", "new", false), ("$a.b", "old", true)] {
         store.save(service, key, token(1), Bytes::from_static(b"{}")).await.unwrap();
@@ -118,7 +118,7 @@ async fn only_old_rooms_of_the_service_expire() {
             file.unwrap().set_modified(hour_ago).unwrap();
         }
     }
-    store.expire("$a:b", hour_ago + std::time::Duration::from_secs(1)).await.unwrap();
+    store.expire("$a:b", hour_ago + Duration::from_secs(1)).await.unwrap();
     let mut rooms = store.rooms().await.unwrap();
     rooms.sort();
     assert_eq!(rooms, [("$a.b".to_owned(), "old".to_owned()), ("$a:b".to_owned(), "new".to_owned())]);
