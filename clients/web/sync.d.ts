@@ -50,6 +50,12 @@ export interface SyncOptions<Answer = any> {
    * room. If it returns a request that fails, the error is ignored.
    */
   leave?: () => unknown;
+  /**
+   * Large maps or lists to update in place instead of copying them for each push: names of parts, or paths of
+   * fields such as `"world.units"`. Their entries and all other objects stay immutable. The changing
+   * collection is visible in `value`, in `subscribe` and inside selectors; new keys go to its end.
+   */
+  inPlace?: readonly string[];
 }
 
 /** By default, callbacks can have a member `key` for a purpose of their own. */
@@ -83,6 +89,11 @@ interface SyncedExtras {
    * to arrive, and includes a device's sleep.
    */
   now(): number | undefined;
+  /**
+   * Returns a selection of the current value that later pushes do not change. It replaces each collection of
+   * `inPlace` with a copy, also inside lists and plain objects. Without one, it returns its argument.
+   */
+  immutable<S>(selection: S): S;
 }
 
 /**
@@ -92,6 +103,7 @@ interface SyncedExtras {
 export interface Synced<T = any> extends Extras<SyncedExtras> {
   /**
    * `undefined` before the first snapshot. A new value shares unchanged objects with the previous one, so it must not be changed.
+   * Later pushes do not change it either, except for the collections of the option `inPlace`.
    * If the room cannot send a part, the part keeps its last value or is `null`, and the further field `$failed` lists its name.
    */
   readonly value: T | undefined;
@@ -171,6 +183,7 @@ export function readHead(bytes: Uint8Array): Head;
 
 /** The value of one room as its pushes describe it. Its fields are `undefined` before the first snapshot. */
 export class Replica<T = any> {
+  constructor(options?: Pick<SyncOptions, "inPlace">);
   readonly value: T | undefined;
   readonly time: number | undefined;
   readonly stream: number | undefined;
@@ -179,4 +192,6 @@ export class Replica<T = any> {
    * Throws a `DunlinError` with the code "protocol" if the push is malformed or exceeds a limit, and is unchanged then.
    */
   apply(bytes: Uint8Array): boolean;
+  /** Same as `immutable` of a handle. */
+  immutable<S>(selection: S): S;
 }

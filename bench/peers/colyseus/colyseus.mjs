@@ -82,6 +82,8 @@ console.log(
     bytes: patchesLength / scene.ticks.length / Math.max(views.length, 1),
     snapshot_bytes: snapshot.length,
     server_cpu_us_per_op: serverUs,
+    // Colyseus always updates in place, so both of dunlin's modes are compared with this time.
     client_cpu_us_per_op: clientUs,
+    client_in_place_cpu_us_per_op: clientUs,
   }),
 );

@@ -15,20 +15,30 @@ function read(file) {
   return JSON.parse(readFileSync(file, "utf8"), (_, value) => (typeof value?.$float === "string" ? Number(value.$float) : value));
 }
 
-async function check({ service, key }, { name, steps }) {
+/** Plays a vector with immutable values, with its parts updated in place, and with their fields so. */
+async function check(file, vector) {
+  const parts = vector.steps.flatMap((step) => Object.entries(step.value ?? {}));
+  const fields = parts.flatMap(([name, part]) => Object.keys(Object(part)).slice(0, 8).map((key) => `${name}.${key}`));
+  for (const paths of [[], parts.map(([name]) => name), fields]) await play(file, vector, Array.from(new Set(paths)));
+}
+
+async function play({ service, key }, { name, steps }, inPlace) {
   const WebSocket = fakeWebSocket();
   const client = connect("ws://gate.test/", { WebSocket });
   WebSocket.last.welcome({});
-  const table = sync(client, `${service}.join`, key, { room: key });
+  const table = sync(client, `${service}.join`, key, { room: key, inPlace });
   WebSocket.last.answer(WebSocket.last.takeMessages()[0].id, {});
   await new Promise((resolve) => setImmediate(resolve));
   try {
     for (const [index, step] of steps.entries()) {
-      const [before, { status, time }] = [frozen(table.value), table];
+      const [before, { status, time }] = [table.value, table];
+      // Without `inPlace`, this is the value itself.
+      const content = frozen(table.immutable(before));
       const where = `${name}, step ${index}`;
       WebSocket.last.push("$patch", Buffer.from(step.push, "hex"));
       if (step.outcome === "applied") assert.deepEqual([table.value, table.isLive], [step.value, true], where);
       else assert.ok(table.value === before && table.time === time, where);
+      if (step.outcome !== "applied") assert.deepEqual(table.value, content, where);
       if (step.outcome === "ignored") assert.equal(table.status, status, where);
       if (step.outcome === "missing") assert.deepEqual([table.isLive, table.status.error], [false, null], where);
       if (step.outcome === "refused") assert.ok(!table.isLive && table.status !== status && table.status.error?.code === "protocol", where);

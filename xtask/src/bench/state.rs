@@ -23,8 +23,10 @@ const BYTES: Metric = ("bytes", "bytes");
 const SNAPSHOT: Metric = ("snapshot_bytes", "bytes");
 /// For one tick: moving the entities, and the patches of all members.
 const SERVER: Metric = ("server_cpu_us_per_op", "us");
-/// For one patch, in JavaScript.
+/// For one patch, in JavaScript, with immutable values: the default.
 const CLIENT: Metric = ("client_cpu_us_per_op", "us");
+/// The same with the option `inPlace` for the entities. Colyseus has one mode, which is reported as both.
+const CLIENT_IN_PLACE: Metric = ("client_in_place_cpu_us_per_op", "us");
 
 /// Entities that each member sees, in scenes with views.
 const VIEW_LEN: usize = 100;
@@ -91,11 +93,11 @@ impl Area for State {
         against_colyseus(("", "/tenth"), SERVER, 1.0),
         against_colyseus(("state/10000/version", ""), SERVER, 2.0),
         against_colyseus(("state/10000/one-part", ""), SERVER, 10.5),
-        // The client copies each object that has changed, so it is slower when few children change.
-        against_colyseus(("state/100/tenth", ""), CLIENT, 3.17),
-        against_colyseus(("state/100/all", ""), CLIENT, 0.95),
-        against_colyseus(("state/1000/tenth", ""), CLIENT, 2.62),
-        against_colyseus(("state/1000/all", ""), CLIENT, 0.88),
+        against_colyseus(("", ""), CLIENT_IN_PLACE, 2.0),
+        against_colyseus(("", "/tenth"), CLIENT, 2.0),
+        against_colyseus(("", "/all"), CLIENT, 0.88),
+        against_colyseus(("state/10000/version", ""), CLIENT, 2.0),
+        // By default the client copies the whole map for each patch.
         against_colyseus(("state/10000/one-part", ""), CLIENT, 17.2),
     ];
 
@@ -122,7 +124,7 @@ impl Area for State {
             setting,
             sides: vec![Side::Ours, Side::Colyseus],
             load: Vec::new(),
-            figures: figures(&format!("state/{name}"), &[BYTES, SNAPSHOT, SERVER, CLIENT]),
+            figures: figures(&format!("state/{name}"), &[BYTES, SNAPSHOT, SERVER, CLIENT, CLIENT_IN_PLACE]),
             runs: 5,
             limit: Duration::from_secs(120),
         };
@@ -138,14 +140,16 @@ impl Area for State {
         let scene = serde_json::to_vec(&scene(trial.setting, programs.file("state-pushes.json")))?;
         fs::write(&path, scene).with_context(|| format!("cannot write {}", path.display()))?;
         let commands = match side {
-            Side::Ours => {
-                vec![programs.command(programs.binary("state-rounds")), node(programs, "dunlin.mjs")]
-            }
-            _ => vec![node(programs, "colyseus.mjs")],
+            Side::Ours => vec![
+                (programs.command(programs.binary("state-rounds")), None),
+                (node(programs, "dunlin.mjs"), None),
+                (node(programs, "dunlin.mjs"), Some("in-place")),
+            ],
+            _ => vec![(node(programs, "colyseus.mjs"), None)],
         };
         let mut report = Map::new();
-        for mut command in commands {
-            command.arg(&path);
+        for (mut command, mode) in commands {
+            command.arg(&path).args(mode);
             let line = run_load(command, trial.limit)?;
             let fields: Map<_, _> =
                 serde_json::from_str(&line).with_context(|| format!("the program printed {line:?}"))?;
