@@ -34,6 +34,23 @@ afterEach(async () => {
   assert.deepEqual(warnings.calls.map((call) => call.arguments), []);
 });
 
+test("a component that selects a collection of `inPlace` renders its changes", async () => {
+  function Units() {
+    const table = useSync(client, "Table.join", "pond", { inPlace: ["units"] });
+    handle = table;
+    return JSON.stringify([useSynced(table, (s) => s.units), useSynced(table, ({ units }) => ({ units }))]);
+  }
+  let handle;
+  const room = new FakeRoom();
+  await act(async () => root.render(h(Units)));
+  await act(async () => socket.answer(socket.takeMessages()[0].id, {}));
+  await act(async () => socket.push("$patch", room.snapshot({ units: { a: 1 } })));
+  const { units } = handle.value;
+  await act(async () => socket.push("$patch", room.patch({ units: { a: 2 } })));
+  assert.equal(container.textContent, '[{"a":2},{"units":{"a":2}}]');
+  assert.equal(handle.value.units, units);
+});
+
 function Round({ table }) {
   rendered.add("Round");
   return useSynced(table, (s) => s.board)?.round ?? "-";

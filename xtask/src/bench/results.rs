@@ -33,6 +33,7 @@ impl Reading {
         let shown = [
             "server_cpu_us_per_op",
             "client_cpu_us_per_op",
+            "client_in_place_cpu_us_per_op",
             "node_cpu_us_per_s",
             "remote_share",
             "rate",

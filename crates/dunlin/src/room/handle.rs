@@ -500,6 +500,8 @@ impl Room {
     /// What the room's task does next. Scheduled calls wake it as well, once the room was called: `has_begun`.
     pub(super) fn next(&self, is_called: bool, has_begun: bool, is_unsaved: bool) -> Next {
         let mut locked = self.lock();
+        // A room without a successful call is never saved, so it must not wait for a save.
+        let is_unsaved = is_unsaved && locked.state.is_used();
         locked.state.set_unsaved(is_unsaved);
         let scheduled = locked.schedule.due().filter(|_| has_begun);
         let is_needed = is_called || (has_begun && self.awaits_deadline(&locked));

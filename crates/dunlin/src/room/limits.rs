@@ -60,6 +60,9 @@ pub(super) const WAKE_EVERY: Duration = Duration::from_secs(2);
 /// Timeout of a wake-up, and the time until its room is claimed again: about as long as a cluster needs to
 /// replace a dead node.
 pub(super) const WAKE_RETRY: Duration = Duration::from_secs(5);
+/// Wake times are rounded down to this step. Otherwise that of one deadline would vary by a millisecond from
+/// save to save, and a database would rewrite its row and indexes.
+pub(super) const WAKE_STEP_MS: u64 = 100;
 /// Rooms that a node claims at once, and wakes at the same time: as many as it saves.
 pub(super) const WAKE_BATCH_MAX: usize = 64;
 /// Time limit on `#[shutdown]` of a room. Clients that enter the next room with the same key wait for it.

@@ -31,7 +31,7 @@ pub(super) struct Schedule {
     /// No call is sent before this time.
     paused_until: Option<Instant>,
     has_changed: bool,
-    has_new_deadline: bool,
+    has_deadline_change: bool,
 }
 
 /// The place of a call in its schedule: by due time, and then in the order in which calls were added.
@@ -84,7 +84,7 @@ impl Schedule {
             return false;
         }
         (self.last, self.has_changed) = (self.last + 1, true);
-        self.has_new_deadline |= call.is_deadline();
+        self.has_deadline_change |= call.is_deadline();
         self.calls.insert(CallId(due, self.last), (call, Stage::Waiting));
         true
     }
@@ -97,7 +97,7 @@ impl Schedule {
     fn remove_where(&mut self, is_meant: impl Fn(CallId, &ScheduledCall) -> bool) -> bool {
         let found = self.calls.iter().find(|(id, (call, _))| is_meant(**id, call));
         let Some((&id, &(_, stage))) = found else { return false };
-        self.calls.remove(&id);
+        self.has_deadline_change |= self.calls.remove(&id).is_some_and(|(call, _)| call.is_deadline());
         self.cancelled.extend(matches!(stage, Stage::Sent | Stage::Queued).then_some(id));
         self.has_changed = true;
         true
@@ -145,7 +145,7 @@ impl Schedule {
                 self.add(due, ScheduledCall { name, route, body, failures });
             }
         }
-        self.has_new_deadline = false;
+        self.has_deadline_change = false;
     }
 
     /// Shortens all delays by `time`. Only for a schedule that was just unpacked, whose numbers keep overdue
@@ -202,6 +202,7 @@ impl Schedule {
             return Outcome::NotRun;
         }
         self.has_changed = true;
+        self.has_deadline_change |= call.is_deadline();
         let Some(failures) = call.failures.filter(|_| !is_ok) else { return Outcome::Removed };
         let pause = DEADLINE_RETRY_MIN.saturating_mul(2_u32.saturating_pow(failures)).min(DEADLINE_RETRY_MAX);
         call.failures = Some(failures.saturating_add(1));
@@ -214,9 +215,9 @@ impl Schedule {
         self.calls.get(&id).is_some_and(|(_, stage)| *stage != Stage::Running)
     }
 
-    /// Whether a deadline was set since this was called last.
-    pub(super) fn take_new_deadline(&mut self) -> bool {
-        std::mem::take(&mut self.has_new_deadline)
+    /// Whether a deadline was set, postponed or removed since this was called last.
+    pub(super) fn take_deadline_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_deadline_change)
     }
 
     /// Whether calls were added or removed since this was called last.

@@ -5,7 +5,8 @@
 //!
 //! Invariants: each member leaves once; a member that has left keeps its place until the application was
 //! notified, so the application never has more than `members_max`; a reserved seat is free for its user until it is used or its time is over; the
-//! first reason for an end counts; no session is both a member and a spectator.
+//! first reason for an end counts, unless a stop meets a call that closes the room; no session is both a
+//! member and a spectator.
 
 mod expected;
 
@@ -151,6 +152,8 @@ pub(super) struct RoomState<M> {
     /// Whether the room has changes that have to be saved before it ends for being unused.
     is_unsaved: bool,
     end: Option<EndReason>,
+    /// Whether the application has closed the room, even if it was ending already.
+    is_closed: bool,
 }
 
 impl<M: Member> RoomState<M> {
@@ -172,6 +175,7 @@ impl<M: Member> RoomState<M> {
             is_evicted: false,
             is_unsaved: false,
             end: None,
+            is_closed: false,
         }
     }
 
@@ -421,6 +425,10 @@ impl<M: Member> RoomState<M> {
     pub(super) fn finish_call(&mut self, is_ok: bool, now: Instant) {
         (self.entering, self.is_evicted) = (None, false);
         self.is_used = Some(is_ok || self.is_used == Some(true));
+        // The stop began during this call. It would save the room, and so undo the end.
+        if self.is_closed && self.end == Some(EndReason::Stopped) {
+            self.end = Some(EndReason::Closed);
+        }
         self.idle_since = now;
     }
 
@@ -436,6 +444,7 @@ impl<M: Member> RoomState<M> {
 
     /// Ends the room after its current work.
     pub(super) fn end(&mut self, why: EndReason) {
+        self.is_closed |= why == EndReason::Closed;
         self.end.get_or_insert(why);
     }
 

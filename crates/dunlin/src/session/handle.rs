@@ -4,12 +4,14 @@
 //! resume it. `handle/login.rs` binds a session to its user. `handle/moves.rs` moves a session to another gate.
 //! `handle/expiry.rs` ends it with its login. `handle/trial.rs` holds back the changes of validators that decide on an existing session.
 //! `handle/subscribing.rs` holds back the pushes of channels to which it subscribes.
+//! `handle/later_homes.rs` stores where it is after a move.
 //!
 //! Invariants: a session ends once, and its methods return typed errors afterwards; a push never waits; no lock is held while code of the
 //! application runs.
 
 mod detached;
 mod expiry;
+mod later_homes;
 mod login;
 #[cfg(feature = "cluster")]
 mod moves;
@@ -22,7 +24,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +34,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::detached::Endpoint;
 use self::expiry::Expiry;
+use self::later_homes::LaterHomes;
 pub use self::login::BindError;
 pub(crate) use self::login::{ClientId, SessionLogin};
 use self::output::Out;
@@ -89,8 +92,7 @@ struct Inner {
     /// Where the session began on this node.
     home: Home,
     /// Where it is since it has moved between gates.
-    later_home: Mutex<Option<Arc<Home>>>,
-    has_moved: AtomicBool,
+    later_homes: OnceLock<Box<LaterHomes>>,
     connected_at: Instant,
     remote_addr: Option<SocketAddr>,
     transport: Transport,
@@ -154,8 +156,7 @@ impl Session {
         Self(Arc::new(Inner {
             id: seed.id,
             home: seed.home,
-            later_home: Mutex::new(None),
-            has_moved: AtomicBool::new(false),
+            later_homes: OnceLock::new(),
             connected_at,
             remote_addr: seed.remote_addr,
             transport: seed.transport,
@@ -429,17 +430,7 @@ impl Session {
     /// Where the client is connected. Callers ask again for each use.
     #[inline]
     pub(crate) fn home(&self) -> HomeRef<'_> {
-        if self.0.has_moved.load(Ordering::Acquire) {
-            self.later_home()
-        } else {
-            HomeRef::First(&self.0.home)
-        }
-    }
-
-    #[cold]
-    fn later_home(&self) -> HomeRef<'_> {
-        let later = self.0.later_home.lock().unwrap_or_else(PoisonError::into_inner);
-        later.as_ref().map_or(HomeRef::First(&self.0.home), |home| HomeRef::Later(home.clone()))
+        self.0.later_homes.get().and_then(|homes| homes.current()).unwrap_or(HomeRef::Kept(&self.0.home))
     }
 
     pub(crate) fn app(&self) -> &Arc<AppContext> {

@@ -31,9 +31,9 @@ pub(crate) enum Home {
 
 /// The current home of a session. A session can move to another gate while this is used.
 pub(crate) enum HomeRef<'a> {
-    /// Where the session began on this node.
-    First(&'a Home),
-    /// Where it is since a move.
+    /// Where the session began on this node, or where one of its first moves has taken it.
+    Kept(&'a Home),
+    /// Where it is after many moves.
     Later(Arc<Home>),
 }
 
@@ -43,7 +43,7 @@ impl Deref for HomeRef<'_> {
     #[inline]
     fn deref(&self) -> &Home {
         match self {
-            Self::First(home) => home,
+            Self::Kept(home) => home,
             Self::Later(home) => home,
         }
     }

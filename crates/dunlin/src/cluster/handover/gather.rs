@@ -113,8 +113,8 @@ impl ClusterHost {
 
 /// On the gate of a session.
 impl ClusterHost {
-    /// Whether the invited gate would continue a session of this one without a loss.
-    pub(crate) fn may_move_to(&self, invitation: &Invitation) -> bool {
+    /// Whether the invited gate hosts the session's room, and would continue the session without a loss.
+    pub(crate) fn may_move_to(&self, session: &Session, invitation: &Invitation) -> bool {
         let (Some(app), nodes) = (self.app.upgrade(), self.nodes()) else { return false };
         let other = u64::from_str_radix(&invitation.gate, 16).ok().and_then(|id| nodes.get(NodeId(id)));
         let (Some(own), Some(other)) = (nodes.get(self.id()), other) else { return false };
@@ -124,7 +124,15 @@ impl ClusterHost {
             && self.gate(id).is_none_or(|link| link.is_connected());
         // A canary must not attract players, but those of a stopping gate have to leave anyway.
         let is_stopping = *app.is_stop_asked.borrow();
-        id != self.id()
+        // No push reports a change of rooms, so the invitation may be stale. Following it would undo
+        // each move that balancing makes.
+        let is_inviting = |stay: &Stay| match stay {
+            Stay::Away(room) => {
+                room.host == id && *room.service == *invitation.service && *room.key == *invitation.room
+            }
+            Stay::Here(_) => false,
+        };
+        session.has_stay(is_inviting)
             && is_linked
             && takes_sessions(other)
             && nodes.unfit_reason(id).is_none()

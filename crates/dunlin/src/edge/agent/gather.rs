@@ -43,7 +43,9 @@ impl Agent {
             }
         };
         let may_move = self.can_move_unnoticed()
-            && ctx.app().cluster.get().is_some_and(|cluster| cluster.may_move_to(&invitation));
+            && ctx.app().cluster.get().is_some_and(|cluster| {
+                self.session().is_some_and(|session| cluster.may_move_to(session, &invitation))
+            });
         let body = serde_json::to_vec(&MayMove::new(may_move)).expect("a flag can be serialized");
         self.answer(reply_to, &Reply::text(body), ctx);
     }

@@ -210,7 +210,7 @@ impl Actor {
         saver.take_result();
         saver.follow_epoch();
         if self.has_begun {
-            self.instance.room.save_new_deadline();
+            self.instance.room.save_deadline_change();
         }
         let is_awaited = self.instance.room.is_save_awaited();
         // A task with a clone of the room may have scheduled a call.

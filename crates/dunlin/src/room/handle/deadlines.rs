@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::listing::Listing;
 use super::{Locked, Room};
 use crate::context::runtime_unix_ms;
-use crate::room::limits::{DEADLINE_NEAR, IDLE_MAX};
+use crate::room::limits::{DEADLINE_NEAR, IDLE_MAX, WAKE_STEP_MS};
 use crate::room::packed::PackedCall;
 use crate::room::state::EndReason;
 
@@ -26,14 +26,16 @@ impl Room {
             let due = self.lock().schedule.next_deadline()?;
             // A database may reject a later date. A room that is opened early saves its time again.
             let wait = due.saturating_duration_since(Instant::now()).min(IDLE_MAX);
-            Some(runtime_unix_ms().saturating_add(u64::try_from(wait.as_millis()).ok()?))
+            let wake_ms = runtime_unix_ms().saturating_add(u64::try_from(wait.as_millis()).ok()?);
+            Some(wake_ms - wake_ms % WAKE_STEP_MS)
         })
     }
 
-    /// Asks for a save at once if a deadline was set, because a crash would lose it.
-    pub(in crate::room) fn save_new_deadline(&self) {
-        let is_new = self.lock().schedule.take_new_deadline();
-        if is_new {
+    /// Asks for a save at once if a deadline has changed. A crash would lose a new one, and an outdated wake
+    /// time would wake the room every few seconds until its next save.
+    pub(in crate::room) fn save_deadline_change(&self) {
+        let has_changed = self.lock().schedule.take_deadline_change();
+        if has_changed {
             drop(self.save());
         }
     }

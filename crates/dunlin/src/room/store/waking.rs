@@ -19,16 +19,16 @@ use crate::error::Result;
 use crate::room::call::{RoomTarget, call_room, room_key};
 use crate::room::job::Work;
 use crate::room::limits::{LOAD_TIME, WAKE_BATCH_MAX, WAKE_EVERY, WAKE_RETRY};
-use crate::service::{AppParts, Call, Reply, RouteKind, RouteSpec, Router, route_fn};
+use crate::service::{AppParts, CHANNEL_PREFIX, Call, Reply, RouteKind, RouteSpec, Router, route_fn};
 
 /// Method that opens a stored room. Its payload is the key.
 const WAKE_METHOD: &str = "$wake";
 
-/// The route of a service with saved rooms. Built-in services set no deadlines.
+/// The route of a service with saved rooms. Channels set no deadlines.
 pub(in crate::room) fn route(service: &str) -> Option<RouteSpec> {
     let mut spec = RouteSpec::new(WAKE_METHOD, RouteKind::Request, |_| {}, || route_fn(handle_wake));
     (spec.is_internal, spec.names_room) = (true, true);
-    (!service.starts_with('$')).then_some(spec)
+    (!service.starts_with(CHANNEL_PREFIX)).then_some(spec)
 }
 
 async fn handle_wake(call: Call) -> Result<Reply> {

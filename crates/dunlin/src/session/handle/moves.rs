@@ -3,8 +3,8 @@
 //! Invariant: the home changes under the lock of the send queue, so no packet stays behind.
 
 use std::any::type_name;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
 use dunlin_wire::{ClientAbilities, MessageHead, PACKET_HEADER_LEN};
@@ -44,7 +44,7 @@ impl Session {
 
     /// Whether the session has had another gate since this node knows it.
     pub(crate) fn has_moved(&self) -> bool {
-        self.0.has_moved.load(Ordering::Acquire)
+        self.0.later_homes.get().is_some()
     }
 
     /// Whether the client can follow the invitation of a room. Only its gate knows whether it can resume, so
@@ -106,9 +106,7 @@ impl Session {
     }
 
     fn set_home(&self, home: Home) {
-        let mut later = self.0.later_home.lock().unwrap_or_else(PoisonError::into_inner);
-        *later = Some(Arc::new(home));
-        self.0.has_moved.store(true, Ordering::Release);
+        self.0.later_homes.get_or_init(Box::default).push(home);
     }
 
     /// Moves the session to another gate, which gets all packets that are queued here. Pushes that wait for the answer of a running call follow with it.

@@ -408,6 +408,8 @@ async fn the_gate_vetoes_a_gate_that_it_cannot_reach_or_that_has_stopped() {
     assert!(!page.may_move(&invitation).await);
     cluster.heal();
     page.listen(20 * SECOND).await;
+    // The partition may have ended the membership.
+    page.request("Pond.join", br#""pond""#).await.unwrap();
     assert!(page.may_move(&invitation).await);
     cluster.stop("host").await;
     page.listen(SECOND).await;
@@ -500,5 +502,32 @@ async fn no_switch_loses_repeats_or_reorders_a_call_or_a_push() {
         let received: Vec<_> = page.take("onNumber").into_iter().map(|(payload, _)| payload).collect();
         assert_eq!(received, sent, "seed {seed}");
         assert!(page.pushes.is_empty(), "seed {seed}: {:?}", page.pushes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_gate_vetoes_the_invitation_of_a_room_that_the_session_has_left_for_another() {
+    let (_cluster, host, other) = two_gates().await;
+    let mut player = Page::connect(&host).await;
+    player.request("Pond.join", br#""lake""#).await.unwrap();
+    let (mut page, invitation) = Page::invited(&other).await;
+    assert!(page.may_move(&invitation).await);
+    page.request("Pond.watch", br#""lake""#).await.unwrap();
+    assert!(!page.may_move(&invitation).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_room_reaches_a_member_after_any_number_of_moves() {
+    let (_cluster, host, other) = two_gates().await;
+    let (mut page, _) = Page::invited(&other).await;
+    for _ in 0..4 {
+        for (gate, is_remote) in [(&host, false), (&other, true)] {
+            page.switch(gate).await;
+            page.listen(SECOND).await;
+            assert_eq!(host.open_rooms()[0].members()[0].is_remote(), is_remote);
+            page.request("Pond.splash", b"1").await.unwrap();
+            page.listen(SECOND).await;
+            assert_eq!(page.take("onNumber").len(), 1);
+        }
     }
 }

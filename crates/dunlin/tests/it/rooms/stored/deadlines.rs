@@ -346,3 +346,57 @@ async fn unreadable_rooms_delay_no_other_and_a_stale_wake_time_is_cleared() {
     wait(400).await;
     assert_eq!((record.clocks(), calendar.waiting()), (vec![320], broken.len()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_is_running_when_its_node_stops_still_ends_the_room() {
+    let (calendar, record) = (Calendar::default(), Record::new());
+    let app = saved(calendar.clone(), &record);
+    abandon(&app, "pond", "Duel.deadline", 20, &[Act::Slow]).await;
+    wait(22).await;
+    stop(app).await;
+    assert_eq!(record.times(), [20]);
+    assert!(!calendar.contains("Duel", "pond").await.unwrap(), "it is stored without its deadline");
+}
+
+/// Has a reserved name, like `$current_match`.
+#[derive(Default, Serialize, Deserialize)]
+struct Reminder {
+    delay: u64,
+}
+
+#[service(room, name = "$reminder", saved = "10s")]
+impl Reminder {
+    #[request(internal, open)]
+    async fn set(&mut self, room: Room, Msg(delay): Msg<u64>) -> Result<u64> {
+        self.delay = delay;
+        room.set_deadline("ring", Duration::from_secs(delay), "$reminder.ring", &())
+    }
+
+    #[request(internal)]
+    async fn ring(&mut self, room: Room, State(record): State<Record>) -> Result<()> {
+        record.attempts.lock().unwrap().push((record.now(), self.delay));
+        room.end();
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_room_of_a_built_in_service_is_opened_for_its_deadline() {
+    let (dir, record) = (tempfile::tempdir().unwrap(), Record::new());
+    let app = App::new().rooms::<Reminder>().state(record.clone());
+    let app = app.room_store(FileStore::open(dir.path()).unwrap());
+    let rooms = app.local().await.unwrap().rooms();
+    rooms.room("ann").call::<u64>("$reminder.set", &300).await.unwrap();
+    wait(600).await;
+    assert_eq!(record.times(), [300]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deadline_that_has_run_clears_its_wake_time_without_waiting_for_the_save_interval() {
+    let (calendar, record) = (Calendar::default(), Record::new());
+    let app = App::new().rooms_as("Duel", Duel::default, |rooms| rooms.saved(Duration::from_secs(HOUR)));
+    let app = app.state(record.clone()).room_store(calendar.clone());
+    abandon(&app, "pond", "Duel.deadline", 20, &[Act::Succeed]).await;
+    wait(21).await;
+    assert_eq!((record.times(), calendar.waiting()), (vec![20], 0));
+}
