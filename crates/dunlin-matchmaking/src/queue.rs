@@ -43,8 +43,8 @@ struct Opening<'a> {
 /// Why a match was not opened.
 enum NotOpened {
     Failed(Error),
-    /// This user is in another match, or the claim has failed with this error.
-    Unclaimed(String, Option<Error>),
+    /// One of these users is in another match, or a claim has failed with this error.
+    Unclaimed(Vec<String>, Option<Error>),
 }
 
 /// What a player sees of the queue.
@@ -265,8 +265,9 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
             match opened {
                 Ok((key, users)) => self.entries.handle_opened(room.age(), key, users),
                 Err(NotOpened::Failed(error)) => outcome = Err(error),
-                Err(NotOpened::Unclaimed(user, error)) => {
-                    self.entries.handle_unclaimed(&user);
+                Err(NotOpened::Unclaimed(users, error)) => {
+                    // The others may be in the same match as the user whose claim has failed.
+                    users.iter().for_each(|user| self.entries.handle_unclaimed(user));
                     outcome = error.map_or(outcome, Err);
                 }
             }
@@ -318,7 +319,7 @@ async fn open_match<T: Serialize>(
             if !matches!(claimed, Ok(true)) {
                 // Cancelling frees the claimed users. If it fails, the match's own timer does so later.
                 check(rooms, route, room.key(), users.clone()).await.ok();
-                return Err(NotOpened::Unclaimed(user.clone(), claimed.err()));
+                return Err(NotOpened::Unclaimed(users.clone(), claimed.err()));
             }
         }
     }

@@ -51,7 +51,7 @@ pub fn fill_by_rating<T>(
 /// Fills `count` teams of `size` players with `anchor` and some of the `candidates`, and splits no party;
 /// `None` if that is impossible.
 ///
-/// A candidate is passed over only if the teams cannot be completed with it and the earlier ones that were
+/// A candidate is skipped only if the teams cannot be completed with it and the earlier ones that were
 /// chosen. `candidates` may include the anchor itself.
 pub fn fill_around<'a, T>(
     anchor: &'a Ticket<T>,

@@ -129,7 +129,7 @@ fn a_new_game_names_its_page_and_has_the_client() {
             );
         }
     }
-    assert!(fs::read_to_string(game.join("Cargo.toml")).unwrap().contains("\nfastrand = \"2\"\nschemars = "));
+    assert!(fs::read_to_string(game.join("Cargo.toml")).unwrap().contains("\nfastrand = \"2\"\nsha2 = "));
 }
 
 #[test]

@@ -287,7 +287,9 @@ impl Actor {
             if !self.may_be_replaced() {
                 self.run_left_hooks().await;
             }
-            let sync_due = self.with_syncer(Syncer::poll).flatten();
+            // A room that ends has its last round next, which reaches all members before the waiting events.
+            let is_ending = self.instance.room.is_ending();
+            let sync_due = if is_ending { None } else { self.with_syncer(Syncer::poll).flatten() };
             let save_due = self.save(false);
             let is_unsaved = self.saver.as_ref().is_some_and(|saver| saver.saves.is_unsaved());
             let due = match self.instance.room.next(!self.jobs.is_empty(), self.has_begun, is_unsaved) {
