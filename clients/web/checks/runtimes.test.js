@@ -19,7 +19,10 @@ const LOOSE = ["@babel/preset-env", { loose: true, modules: false, targets: "ie 
 const METRO = ["module:@react-native/babel-preset", { disableImportExportTransform: true, enableBabelRuntime: false }];
 
 // Tests that do not apply in some runtimes, and so fail there.
-const NEEDS_PAGE = "runs when the network returns or the page becomes visible, until the client is closed";
+const NEED_PAGE = [
+  "runs when the network returns or the page becomes visible, until the client is closed",
+  "a hidden page does not probe, and searches when it is shown",
+];
 const NEEDS_SOURCE = "the module has the size that its README names";
 const NEEDS_NO_SOCKET = "must be absolute without a page, and a WebSocket class is required";
 /** These use fields of their fake socket that the platform hides: `bufferedAmount`, `terminate`, the handlers, and a `close` after the end. */
@@ -31,9 +34,9 @@ const NEED_DIRECT_SOCKET = [
 ];
 
 const CASES = [
-  { title: "with only ECMAScript, timers and wx", runtime: "wechat", failing: [NEEDS_PAGE, NEEDS_NO_SOCKET, ...NEED_DIRECT_SOCKET] },
-  { title: "in a mini game of Cocos", runtime: "cocos-wechat", preset: LOOSE, failing: [NEEDS_PAGE, NEEDS_SOURCE, NEEDS_NO_SOCKET, ...NEED_DIRECT_SOCKET] },
-  { title: "in React Native", runtime: "react-native", preset: METRO, failing: [NEEDS_PAGE, NEEDS_SOURCE] },
+  { title: "with only ECMAScript, timers and wx", runtime: "wechat", failing: [...NEED_PAGE, NEEDS_NO_SOCKET, ...NEED_DIRECT_SOCKET] },
+  { title: "in a mini game of Cocos", runtime: "cocos-wechat", preset: LOOSE, failing: [...NEED_PAGE, NEEDS_SOURCE, NEEDS_NO_SOCKET, ...NEED_DIRECT_SOCKET] },
+  { title: "in React Native", runtime: "react-native", preset: METRO, failing: [...NEED_PAGE, NEEDS_SOURCE] },
   { title: "in a page of Cocos", preset: LOOSE, tests: ["test/lifecycle.test.js", "test/page.test.js"], failing: [] },
 ];
 

@@ -43,11 +43,17 @@ async function allow(socket) {
   await pass(0);
 }
 
+/** Lets the last probe reach a gate. */
+function reach(gate) {
+  WebSocket.last.onopen?.({});
+  WebSocket.last.packet(7, { gate });
+}
+
 /** Leads a client to the switch, and returns the new socket. */
 async function switched(old) {
   await pass(1000);
   await allow(old);
-  WebSocket.last.packet(7, { gate: "B" });
+  reach("B");
   await pass(0);
   await allow(old);
   return WebSocket.last;
@@ -65,7 +71,7 @@ test("a hidden page does not probe, and searches when it is shown", async () => 
   await pass(1000);
   await allow(old);
   show("hidden");
-  WebSocket.last.packet(7, { gate: "A" });
+  reach("A");
   await pass(60_000);
   assert.equal(WebSocket.sockets.length, 2);
 });
@@ -93,7 +99,7 @@ test("the old socket stays open until an asynchronous function has supplied the 
   const { old } = await invited({ user });
   await pass(1000);
   await allow(old);
-  WebSocket.last.packet(7, { gate: "B" });
+  reach("B");
   await pass(3000);
   assert.deepEqual([old.takeMessages(), old.closed], [[], null]);
   supply("second");
