@@ -226,6 +226,26 @@ mod tests {
     }
 
     #[test]
+    fn stored_deadlines_expected_members_and_final_states_are_read() {
+        let running = r#"{"value":7,"members_max":2,"tick_waits":[],"opening":{"id":9,"time_ms":1500},
+            "members":[{"session":"41","uid":"ann","wait":{"secs":3,"nanos":0}}],
+            "scheduled":[{"name":"round","wait":{"secs":5,"nanos":0},"route":"Match.finish","body":[50],
+            "deadline":{"failures":2,"saved_at_ms":1800000000000}}]}"#;
+        let room: PackedRoom<u8> = serde_json::from_str(running).unwrap();
+        let deadline = room.scheduled[0].deadline.as_ref().unwrap();
+        assert_eq!((deadline.failures, deadline.saved_at_ms), (2, 1_800_000_000_000));
+        assert_eq!(room.members[0].wait, Some(Duration::from_secs(3)));
+        assert_eq!(room.opening.map(|opening| (opening.id, opening.time_ms)), Some((9, 1_500)));
+
+        let finished = r#"{"value":null,"version":4294967295,"members":[],"members_max":2,"tick_waits":[],
+            "scheduled":[],"finished":{"until_ms":1800000600000,"wait":{"secs":600,"nanos":0},
+            "states":[{"members":[{"session":"41","uid":"ann"}],"push":[1,2]}]}}"#;
+        let finished = serde_json::from_str::<PackedRoom<()>>(finished).unwrap().finished.unwrap();
+        assert_eq!(finished.until_ms, 1_800_000_600_000);
+        assert_eq!(finished.state_of(SessionId::NONE, Some("ann")), Some(&[1, 2][..]));
+    }
+
+    #[test]
     fn a_stored_timer_keeps_its_name_and_is_a_scheduled_call_for_earlier_versions() {
         let stored = r#"{"value":7,"members":[],"members_max":2,"tick_waits":[],"scheduled":[
             {"wait":{"secs":1,"nanos":0},"route":"Table.end","body":[49]},

@@ -135,6 +135,8 @@ async fn wake_times_outlast_a_load_and_a_restart_beside_old_and_damaged_files() 
     let old = format!("{{\"format\":1,\"service\":\"Table\",\"key\":\"old\",\"token\":\"{}\"}}\n7", token(1));
     fs::write(file_of(&store, "old"), old).unwrap();
     fs::write(file_of(&store, "damaged"), "?").unwrap();
+    let stored = fs::read_to_string(file_of(&store, "pond")).unwrap();
+    assert!(stored.ends_with(",\"wake_at_ms\":1500}\n1"), "the format has changed: {stored}");
     drop(store);
     let (store, later) = (FileStore::open(dir.path()).unwrap(), wake_at + Duration::from_secs(5));
     assert_eq!(store.wake_time("Table", "pond").await.unwrap(), Some(wake_at));
