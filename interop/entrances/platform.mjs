@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { randomBytes, randomInt } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -131,7 +132,8 @@ export class Platform extends Project {
 
   async close() {
     await this.#database.stop().finally(() => super.close());
-    for (const folder of [this.#databaseFolder, join(this.folder, "..")]) rmSync(folder, { recursive: true });
+    // Deleting a database can take seconds, during which the clients of other tests have to keep running.
+    for (const folder of [this.#databaseFolder, join(this.folder, "..")]) await rm(folder, { recursive: true });
   }
 }
 

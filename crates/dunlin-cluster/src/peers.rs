@@ -71,7 +71,7 @@ impl SharedPeers {
     pub(crate) fn is_lost(&self, id: NodeId) -> bool {
         let peers = self.read();
         let stopping = peers.leaving.get(&id).filter(|peer| peer.record().state() != NodeState::Up);
-        peers.by_id.get(&id).or(stopping).is_none_or(|peer| peer.is_lost())
+        peers.by_id.get(&id).or(stopping).is_none_or(|peer| peer.is_known_lost())
     }
 
     /// The peer of a node, which is dialed from now on until it leaves the registry. `None` if the node stops.

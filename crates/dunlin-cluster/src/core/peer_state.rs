@@ -21,6 +21,8 @@ pub(crate) struct PeerState {
     pub(crate) link: LinkState,
     /// The node has left the registry.
     pub(crate) is_gone: bool,
+    /// The node has stopped in order, and the host has yet to learn that.
+    pub(crate) is_stop_unreported: bool,
     /// Its record has the state `Up`.
     pub(crate) is_serving: bool,
     /// Connections so far.

@@ -15,6 +15,7 @@ use super::exchange::{Batches, Cause, End, Introduction, LinkEnd};
 use super::framed::{self, FRAMED_FEATURE};
 use super::generated::link_client::LinkClient;
 use super::group::KnownGroup;
+use super::incoming::OTHER_NODE;
 use super::peer::Peer;
 use super::sender::{BatchStream, FrameSender};
 use super::sequence::Sequence;
@@ -146,10 +147,13 @@ impl Links<'_> {
     async fn give_up(&mut self, loss: Loss) {
         self.end_link();
         self.lost_at = None;
+        // The host runs deferred work later, and its other threads look at the peer in the meantime.
+        self.peer.set_stop_unreported(loss == Loss::Stopped);
         self.peer.set_lost();
         let (host, peer) = (self.dialer.node.host.clone(), self.peer.clone());
         self.dialer.node.host.defer(Box::new(move || host.lost(&peer, loss)));
         settled(&*self.dialer.node.host).await;
+        self.peer.set_stop_unreported(false);
     }
 
     /// Handles the frames of a connection until it ends.
@@ -246,8 +250,10 @@ async fn open(
         }
         Err(cause) => return Err(LinkError::Refused(cause)),
     };
-    if let Some(reason) = framed::refusal(&first) {
-        return Err(LinkError::Refused(reason.into()));
+    match framed::refusal(&first) {
+        Some(OTHER_NODE) => return Err(LinkError::OtherNode),
+        Some(reason) => return Err(LinkError::Refused(reason.into())),
+        None => {}
     }
     let introduction = Introduction::of(first).ok_or(LinkError::NoHello)?;
     let hello = &introduction.hello;

@@ -120,6 +120,9 @@ impl IncomingLink {
     }
 }
 
+/// The reason for rejecting a link that is meant for an earlier process at this address.
+pub(super) const OTHER_NODE: &str = "the link is for another node";
+
 /// All links that other nodes have dialed.
 pub(crate) struct IncomingLinks {
     me: Hello,
@@ -286,7 +289,7 @@ impl IncomingLinks {
             return Err(Status::permission_denied(why));
         }
         if hello.to != 0 && hello.to != self.me.node {
-            return Err(Status::failed_precondition("the link is for another node"));
+            return Err(Status::failed_precondition(OTHER_NODE));
         }
         if !self.is_member(NodeId(hello.node)).await {
             if self.strangers.admit().is_some() {

@@ -150,6 +150,16 @@ impl Peer {
         self.state().link == LinkState::Lost
     }
 
+    /// Like [`is_lost`](Self::is_lost), but `false` while the host could mistake an orderly stop for a loss.
+    pub(crate) fn is_known_lost(&self) -> bool {
+        let state = self.state();
+        state.link == LinkState::Lost && !state.is_stop_unreported
+    }
+
+    pub(super) fn set_stop_unreported(&self, is_unreported: bool) {
+        self.state.send_modify(|state| state.is_stop_unreported = is_unreported);
+    }
+
     pub(crate) fn is_gone(&self) -> bool {
         self.state().is_gone
     }

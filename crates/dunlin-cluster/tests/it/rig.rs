@@ -1,5 +1,6 @@
 //! Nodes for tests: they answer calls with their payload, and note what they receive.
 
+use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -31,6 +32,17 @@ pub(crate) struct Notes {
     pub(crate) losses: Mutex<Vec<(Loss, usize)>>,
     /// The last link that another node has opened.
     pub(crate) link: Mutex<Option<Arc<IncomingLink>>>,
+    /// While this is set, deferred work waits here.
+    pub(crate) deferred: Mutex<Option<Deferred>>,
+}
+
+#[derive(Default)]
+pub(crate) struct Deferred(pub(crate) Vec<Box<dyn FnOnce() + Send>>);
+
+impl fmt::Debug for Deferred {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} deferred jobs", self.0.len())
+    }
 }
 
 struct EchoHost(Arc<Notes>);
@@ -67,6 +79,13 @@ impl Host for EchoHost {
 
     fn handle_peer_frame(&self, _peer: &Arc<Peer>, frame: Frame) {
         self.0.frames.lock().unwrap().extend(frame.said);
+    }
+
+    fn defer(&self, work: Box<dyn FnOnce() + Send>) {
+        if let Some(deferred) = &mut *self.0.deferred.lock().unwrap() {
+            return deferred.0.push(work);
+        }
+        work();
     }
 }
 

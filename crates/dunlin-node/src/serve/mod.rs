@@ -181,7 +181,7 @@ pub(crate) async fn serve(
         app = app.cluster(cluster);
     }
     let node = tokio::select! {
-        started = app.start() => Arc::new(started.map_err(not_started)?),
+        started = app.defer_readiness().start() => Arc::new(started.map_err(not_started)?),
         () = signals.first() => {
             tracing::info!("stopped by a signal while starting");
             return Ok(());
@@ -197,6 +197,8 @@ pub(crate) async fn serve(
     let api_url = api.as_ref().map(Api::url);
     #[cfg(not(feature = "api"))]
     let api_url: Option<String> = None;
+    // Only now, because a platform sends requests to the server API as soon as `/readyz` succeeds.
+    node.mark_ready();
     started(&node, [admin.as_ref().map(Admin::url), api_url.clone()])?;
     report_started(&name, &node, admin.as_ref(), api_url.as_deref());
     let reload = Reload::new(args, config, log.clone(), limit);

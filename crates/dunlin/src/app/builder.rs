@@ -56,6 +56,7 @@ pub(crate) struct Parts {
     pub(crate) hooks: Hooks,
     pub(crate) api_versions: ApiVersions,
     pub(super) on_started: Vec<OnStarted>,
+    pub(super) defers_readiness: bool,
     pub(super) pages: Pages,
     pub(super) entrances: Vec<EntrancePath>,
     pub(super) dictionary: Vec<(String, u16)>,
@@ -85,6 +86,7 @@ impl App {
             hooks: Hooks::default(),
             api_versions: ApiVersions::new(),
             on_started: Vec::new(),
+            defers_readiness: false,
             pages: Pages::default(),
             entrances: Vec::new(),
             dictionary: Vec::new(),
@@ -330,6 +332,13 @@ impl App {
     #[must_use]
     pub fn on_started(self, hook: impl Fn(&Node) + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.on_started.push(Box::new(hook)))
+    }
+
+    /// Makes `/readyz` fail until you call [`Node::mark_ready`]. Use it if your program opens other ports after
+    /// [`start`](Self::start), so that a load balancer sends no request to a port that is still closed.
+    #[must_use]
+    pub fn defer_readiness(self) -> Self {
+        self.with(|parts| parts.defers_readiness = true)
     }
 
     /// Runs `hook` for each session that has completed its handshake, on the session's shard: do not block there.

@@ -1,5 +1,6 @@
 //! Whether a running node can serve clients, for health checks of load balancers and orchestrators.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -39,6 +40,11 @@ impl Node {
             self.shared().inboxes.iter().map(|inbox| inbox.ask().answered()).collect();
         let has_answer = timeout(time.min(ECHO_TIME_MAX), echoes.any(std::future::ready)).await;
         if has_answer == Ok(true) { Ok(()) } else { Err(NotReady::Deaf { shard: 0 }) }
+    }
+
+    /// Ends the wait of [`App::defer_readiness`](crate::App::defer_readiness). The other checks still apply.
+    pub fn mark_ready(&self) {
+        self.shared().is_readiness_deferred.store(false, Ordering::Release);
     }
 
     /// The part of [`ready`](Self::ready) that needs no answer from the shards.

@@ -259,6 +259,7 @@ fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartErro
             cluster: OnceLock::new(),
             room_cluster: OnceLock::new(),
             is_stop_asked: watch::Sender::new(false),
+            is_readiness_deferred: parts.defers_readiness.into(),
             stats: Stats::default(),
             call_log: CallLog::default(),
             client_log: ClientLog::default(),

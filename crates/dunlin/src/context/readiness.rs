@@ -1,6 +1,8 @@
 //! Whether a node should get clients, as far as its state shows. Both the admin port and the clients' port
 //! report it.
 
+use std::sync::atomic::Ordering;
+
 use super::AppContext;
 
 /// Why a node is not ready for clients.
@@ -28,12 +30,18 @@ pub enum NotReady {
     /// The node lacks links or a store that the other nodes have. `Node::unfit_reason` returns the cause.
     #[error("the node is unfit")]
     Unfit,
+    /// The program has [deferred the node's readiness](crate::App::defer_readiness), and is still starting.
+    #[error("the node is still starting")]
+    Starting,
 }
 
 impl AppContext {
     /// Checks everything but the shards.
     pub(crate) fn check_state(&self) -> Result<(), NotReady> {
         self.check_running()?;
+        if self.is_readiness_deferred.load(Ordering::Acquire) {
+            return Err(NotReady::Starting);
+        }
         #[cfg(feature = "cluster")]
         if let Some(cluster) = self.cluster.get() {
             if !cluster.has_reached_all() {

@@ -1,6 +1,7 @@
 //! [`AppContext`]: the settings and tables of a running application, which all its parts use. They are fixed when it starts.
 
 use std::borrow::Cow;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -53,6 +54,8 @@ pub(crate) struct AppContext {
     pub(crate) room_cluster: OnceLock<Arc<dyn RoomCluster>>,
     /// Whether the node is stopping, or code of this process has asked it to.
     pub(crate) is_stop_asked: watch::Sender<bool>,
+    /// Set by [`App::defer_readiness`](crate::App::defer_readiness).
+    pub(crate) is_readiness_deferred: AtomicBool,
     pub(crate) stats: Stats,
     pub(crate) call_log: CallLog,
     pub(crate) client_log: ClientLog,

@@ -77,3 +77,12 @@ async fn a_node_serves_new_clients_during_its_stop_delay_although_it_is_not_read
     let client = dunlin_client::Client::builder(&format!("ws://{addr}/")).connect().await;
     assert!(client.is_ok(), "{:?}", client.err());
 }
+
+#[tokio::test]
+async fn a_program_can_defer_readiness_until_its_other_ports_are_open() {
+    let (node, addr) = serve(echo().defer_readiness()).await;
+    assert_eq!(status_of(addr, "/readyz").await, "503 not ready");
+    assert_eq!(node.ready(ECHO_TIME).await, Err(NotReady::Starting));
+    node.mark_ready();
+    assert_eq!(status_of(addr, "/readyz").await, "200 ready");
+}

@@ -7,7 +7,7 @@ use dunlin_cluster::frame::{Push, Said};
 use dunlin_cluster::{IncomingLink, Loss, SendError};
 use tokio::time::sleep;
 
-use crate::rig::{Node, Rig, until};
+use crate::rig::{Deferred, Node, Rig, until};
 
 fn push(session: u64, len: usize) -> Push {
     Push { sessions: vec![session], body: vec![0; len].into(), ..Push::default() }
@@ -99,4 +99,23 @@ async fn a_node_that_parts_has_delivered_all_frames() {
     backend.cluster.stop().await;
     sleep(Duration::from_secs(10)).await;
     assert_eq!(*gate.notes.losses.lock().unwrap(), [(Loss::Stopped, 5)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_stopped_is_not_lost_before_a_busy_host_knows_why() {
+    let (_rig, backend, gate) = linked().await;
+    let id = backend.cluster.node_id();
+    backend.cluster.drain().await.unwrap();
+    link(&backend).part().await;
+    *gate.notes.deferred.lock().unwrap() = Some(Deferred::default());
+    backend.cluster.stop().await;
+    while gate.notes.losses.lock().unwrap().is_empty() {
+        sleep(Duration::from_millis(10)).await;
+        assert!(!gate.cluster.is_lost(id));
+        let jobs = gate.notes.deferred.lock().unwrap().replace(Deferred::default()).unwrap();
+        jobs.0.into_iter().for_each(|job| job());
+    }
+    sleep(Duration::from_millis(10)).await;
+    assert_eq!(*gate.notes.losses.lock().unwrap(), [(Loss::Stopped, 0)]);
+    assert!(gate.cluster.is_lost(id));
 }

@@ -26,14 +26,18 @@ impl Room {
     /// Starts a new timeline for a room that was loaded from the store, and waits for its members.
     pub(in crate::room) fn handle_loaded<V>(&self, loaded: &PackedRoom<V>) {
         let Some(time) = self.table().options.rejoin else { return };
-        {
+        let members = {
             let mut locked = self.lock();
             let saved_at = loaded.entry.as_ref().map_or(Duration::ZERO, |entry| entry.age);
             locked.opening = Some(Opening::at(saved_at));
             // They could not return while the room was down, so their time starts again.
-            for member in locked.state.expected() {
-                locked.state.expect(&member, deadline_in(time));
-            }
+            let expected = locked.state.expected();
+            expected.iter().for_each(|member| locked.state.expect(member, deadline_in(time)));
+            expected.len()
+        };
+        if members > 0 {
+            let (service, key) = (&**self.service(), self.key());
+            tracing::info!(service, key, members, "restored a room from its last save; waiting for its members");
         }
         self.drop_expected();
     }
