@@ -14,6 +14,7 @@ import { NODES } from "../processes/deployment.mjs";
 import { Postgres } from "../processes/postgres.mjs";
 import { eventually } from "../processes/wait.mjs";
 import { Cluster, assertNumbers, blocksOf, range, serve } from "./cluster.mjs";
+import { RECIPES, buildGoReader, pythonReader, startReader } from "./sse-recipes.mjs";
 
 const SETTINGS = `${blocksOf("sse.md", "toml").join("\n")}
 [channels.news]
@@ -34,11 +35,16 @@ headers = ["cookie"]
 postgres_url = "postgres://dunlin:hunter2@127.0.0.1/dunlin?sslmode=disable"
 `;
 
-const cluster = new Cluster("sse", SETTINGS, blocksOf("sse.md", "nginx")[0]);
+// The recipes have relative URLs, so nginx also serves the application.
+const APPLICATION = "location ~ ^/(recipes|orders|node_modules)/ { proxy_pass http://$server_addr:8000; }\n";
+const cluster = new Cluster("sse", SETTINGS, blocksOf("sse.md", "nginx")[0] + APPLICATION);
 const urlOf = (channel) => `${cluster.gate}/events?channel=${channel}`;
+const strictUrlOf = (channel) => `${urlOf(channel)}&since=start&strict=true`;
 const databaseFolder = mkdtempSync(join(tmpdir(), "dunlin-postgres-"));
 const database = new Postgres(cluster, { folder: databaseFolder, host: cluster.host, user: "dunlin", password: "hunter2" });
-let browser, key;
+let browser, key, goReader;
+/** Returns the `{ count, position }` with which the application renders a recipe. */
+let orderFor;
 let isLoginDown = false;
 
 /** Each page has `isOpen`, and in `got` the numbers of its items. Those of htmx and Turbo are what they have inserted. */
@@ -62,7 +68,14 @@ const PAGES = {
     <script>turbo.streamSource.addEventListener("$open", () => (isOpen = true));</script>`,
 };
 
-function answer({ url }, body) {
+function answer({ url, headers }, body) {
+  if (url.startsWith("/recipes/") || url === "/orders/7") {
+    const name = (url === "/orders/7" ? headers.referer : url).split("/").pop();
+    const { count, position } = orderFor(name);
+    const fragment = RECIPES[name].html.replace("POSITION", position).replace("ITEMS", range(count).map((number) => `<li>${number}</li>`).join(""));
+    return url === "/orders/7" ? fragment : `<!doctype html>${RECIPES[name].scripts}${fragment}`;
+  }
+  if (url.endsWith("/chat/completions")) return [303, { location: strictUrlOf(url.split("/")[1]) }];
   if (url === "/login") return isLoginDown ? [503] : body.includes("user=ann") ? { uid: "ann" } : {};
   if (url.startsWith("/chat")) return [303, { location: `${urlOf("answers:1")}&since=start` }];
   return url in PAGES ? `<!doctype html><script>var got = [], isOpen = false; document.cookie = "user=ann";</script>${PAGES[url]}` : [404];
@@ -87,15 +100,18 @@ async function read(channel, options) {
   return { got, pauses, source };
 }
 
-/** Publishes through any node until all items are acknowledged. */
+/** Publishes through any node until all items are acknowledged, and returns the position of the last one. */
 async function publish(channel, items, firstId = 0) {
   const commands = items.map((item, index) => ({ publish: { channel, event: "message", id: `${firstId + index}`, ...item } }));
+  let results;
   await eventually(async () => {
     const url = `http://${cluster.host}:708${NODES[Math.floor(Math.random() * 3)]}/v1/batch`;
     const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
     const answer = await (await fetch(url, { method: "POST", headers, body: JSON.stringify({ commands }) })).json();
     assert(answer.results?.every((result) => !result.error), JSON.stringify(answer));
+    ({ results } = answer);
   });
+  return results.at(-1).position;
 }
 
 /** Publishes `count` items, of which the last tenth waits until something has happened. */
@@ -109,7 +125,7 @@ async function publishDuring(happening, channel, count, bodyOf) {
 before(async () => {
   key = execFileSync(cluster.program, ["key", "test", "--may", "publish", "--file", "api-keys.toml"], { cwd: cluster.folder, encoding: "utf8" }).trim();
   await Promise.all([serve(cluster.host, answer), database.start()]);
-  [browser] = await Promise.all([launch(), cluster.startCluster("nginx")]);
+  [browser, goReader] = await Promise.all([launch(), buildGoReader(cluster.folder), cluster.startCluster("nginx")]);
 });
 
 after(async () => {
@@ -131,6 +147,64 @@ test("a reader that has had no item gets those of its absence", async (t) => {
   await eventually(() => assert(idle.every(({ got, pauses }) => got.length === 0 && pauses.length > 0)));
   const pauses = idle.flatMap(({ pauses }) => pauses).sort((a, b) => a - b);
   t.diagnostic(`${pauses.length} pauses of other readers: median ${pauses[pauses.length >> 1].toFixed()} ms, p99 ${pauses[Math.floor(pauses.length * 0.99)].toFixed()} ms`);
+});
+
+test("the guide's recipes for htmx and Turbo reload after a reset or an oversized item, and stop at the end", async (t) => {
+  const order = { count: 0, position: "" };
+  const send = async (...items) => (order.position = await publish("orders:7", items.map((item) => ({ id: undefined, ...item }))));
+  // The pages share the guide's channel. htmx puts the first element of an item into its list, and Turbo the second.
+  const bodyOf = (number) => `<li>${number}</li><turbo-stream action="append" target="items"><template><li>${number}</li></template></turbo-stream>`;
+  const add = (count) => send(...range(count).map(() => ({ body: bodyOf(order.count++) })));
+  await add(1);
+  // Each first page is older than the channel's history.
+  const stale = Object.fromEntries(Object.keys(RECIPES).map((name) => [name, [{ ...order }]]));
+  await add(101);
+  orderFor = (name) => stale[name].pop() ?? order;
+  const tabs = await Promise.all(Object.keys(RECIPES).map(async (name) => {
+    const tab = { name, page: await browser.newPage(), streams: 0 };
+    t.after(() => tab.page.close());
+    tab.page.on("request", (request) => (tab.streams += request.url().includes("/events?")));
+    await tab.page.goto(`${cluster.gate}/recipes/${name}`, { waitUntil: "commit" });
+    return tab;
+  }));
+  const assertShown = (requests) => eventually(async () => {
+    for (const { name, page, streams } of tabs) {
+      assertNumbers((await page.locator("ul > li").allTextContents()).map(Number), order.count, name);
+      assert.equal(streams, requests, `streams of ${name}`);
+    }
+  });
+  await assertShown(2);
+  await add(2);
+  await assertShown(2);
+  order.count++;
+  await send({ event: "$too_large", body: {} });
+  await assertShown(3);
+  await add(2);
+  await send({ event: "$end", body: null });
+  await assertShown(3);
+  // A page that has not closed its stream reconnects within this time.
+  await sleep(2000);
+  await assertShown(3);
+});
+
+test("readers in Python and Go never take a deployment or a reset for the end of an answer", async (t) => {
+  const chunks = range(4).map((number) => ({ body: { choices: [{ delta: { content: `${number}` } }] } }));
+  const start = (channel) => [
+    startReader(t, pythonReader("openai"), `${cluster.site}/${channel}`),
+    startReader(t, pythonReader("connect_sse"), strictUrlOf(channel)),
+    startReader(t, [goReader], strictUrlOf(channel)),
+  ];
+  // This namespace keeps 100 items.
+  await publish("orders:long", range(101).map(() => chunks[0]));
+  const [reset, [openai, ...resuming]] = ["orders:long", "answers:2"].map(start);
+  for (const { got, failure } of reset) assert.deepEqual([/are missing/.test(await failure), got], [true, []]);
+  await publish("answers:2", chunks.slice(0, 2));
+  for (const { got } of [openai, ...resuming]) await eventually(() => assertNumbers(got, 2, "a reader"));
+  await cluster.deploy(() => {});
+  await publish("answers:2", [...chunks.slice(2), { event: "$end", body: null }], 2);
+  const late = startReader(t, pythonReader("openai"), `${cluster.site}/answers:2`);
+  assert.match(await openai.failure, /APIConnectionError/);
+  for (const { got, failure } of [...resuming, late]) assert.deepEqual([await failure, got], [null, range(4)]);
 });
 
 test("while all nodes are replaced", { concurrency: true }, async (t) => {

@@ -56,6 +56,15 @@ pub(super) fn write_comment(text: &str, out: &mut Vec<u8>) {
     write_lines(": ", text.split(['\r', '\n']), out);
 }
 
+/// Turns the bytes from `start` on into a chunk of HTTP/1.1. An empty chunk completes the body.
+pub(super) fn frame_chunk(start: usize, out: &mut Vec<u8>) {
+    let data = out.split_off(start);
+    // Writing to a vector cannot fail.
+    write!(out, "{:x}\r\n", data.len()).ok();
+    out.extend_from_slice(&data);
+    out.extend_from_slice(b"\r\n");
+}
+
 fn write_lines<'a>(start: &str, lines: impl Iterator<Item = &'a str>, out: &mut Vec<u8>) {
     for part in lines.flat_map(|line| [start, line, "\n"]) {
         out.extend_from_slice(part.as_bytes());

@@ -31,6 +31,8 @@ pub(super) struct Options {
     pub(super) data: Option<Box<Value>>,
     pub(super) is_from_start: bool,
     pub(super) has_envelopes: bool,
+    /// Whether the body is chunked, only `$end` completes it, and every event has data.
+    pub(super) is_strict: bool,
 }
 
 impl Query {
@@ -46,6 +48,9 @@ impl Query {
                     options.has_envelopes =
                         value.parse().map_err(|_| invalid("envelope", "true or false"))?;
                 }
+                "strict" => {
+                    options.is_strict = value.parse().map_err(|_| invalid("strict", "true or false"))?;
+                }
                 "data" => {
                     options.data = Some(serde_json::from_str(&value).map_err(|_| invalid("data", "JSON"))?);
                 }
@@ -55,6 +60,9 @@ impl Query {
         }
         if names.is_empty() {
             return Err(Error::bad_request("name a channel in the URL, such as ?channel=orders:7"));
+        }
+        if options.is_strict && !request.head.is_http_1_1 {
+            return Err(Error::bad_request("strict=true needs HTTP/1.1: set proxy_http_version in nginx"));
         }
         options.is_from_start = since.take_if(|since| since == "start").is_some();
         if options.is_from_start && names.len() > 1 {

@@ -3,6 +3,10 @@
 //! The response begins when all channels have permitted it. A browser gives up after any status but 200, so a
 //! failure that may pass is a stream that ends at once.
 //!
+//! Other readers take a closed connection for the end of the data, and any blank line for an event. So the
+//! body of a strict stream is chunked, only `$end` completes it, and blank lines only follow data. That is an
+//! option because browsers need neither, and `sse.js` relies on the IDs of heartbeats.
+//!
 //! Invariant: after any whole event, a request with its ID gets exactly the later ones, or `$reset`.
 
 use std::io::Write as _;
@@ -13,7 +17,7 @@ use dunlin::{ChannelPosition, CloseReason, Error, Result, SessionId};
 use dunlin_wire::Millis;
 use serde_json::{Value, json};
 
-use super::event::{END, encode, write_comment, write_event, write_id};
+use super::event::{END, encode, frame_chunk, write_comment, write_event, write_id};
 use super::query::{END_SUFFIX, Options, Query, UNKNOWN};
 use crate::feed::{Feed, is_temporary};
 use crate::http::{check_refusal, headers, write_head, write_json};
@@ -79,6 +83,9 @@ impl Stream {
             let credentials = "\r\naccess-control-allow-credentials: true\r\n";
             opening.headers.extend(["access-control-allow-origin: ", origin, credentials]);
         }
+        // A rate limit ends the stream at once, which a strict reader must not take for its end either.
+        let query = Query::read(request);
+        self.options.is_strict = query.as_ref().is_ok_and(|query| query.options.is_strict);
         check_refusal(request)?;
         if request.head.method == "OPTIONS" {
             let [asked] = headers(request, ["access-control-request-headers"]);
@@ -91,7 +98,7 @@ impl Stream {
             opening.headers.push_str("allow: GET, OPTIONS\r\n");
             return Err(Error::new(405, "a stream of events is a GET without an upgrade"));
         }
-        let Query { channels, options, token, is_complete } = Query::read(request)?;
+        let Query { channels, options, token, is_complete } = query?;
         if is_complete {
             write_head(204, &[&opening.headers], effects.out);
             self.end(effects);
@@ -113,14 +120,17 @@ impl Stream {
         Ok(())
     }
 
-    /// Writes the head of a stream, unless that was done.
+    /// Writes the head of a stream and the field `retry`. Browsers apply that field at once, so it needs no
+    /// block of its own, which some readers would report as an empty message.
     fn open(&mut self, retry_ms: u64, effects: &mut Effects<'_>) {
-        if let Phase::Opening(opening) = &self.phase {
-            write_head(200, &[STREAM_HEADERS, &opening.headers], effects.out);
-            self.phase = Phase::Open;
-        }
-        // Writing to a vector cannot fail.
-        write!(effects.out, "retry: {retry_ms}\n\n").ok();
+        let Phase::Opening(opening) = &self.phase else { return };
+        let encoding = if self.options.is_strict { "transfer-encoding: chunked\r\n" } else { "" };
+        write_head(200, &[STREAM_HEADERS, encoding, &opening.headers], effects.out);
+        self.phase = Phase::Open;
+        self.write(effects, |out| {
+            // Writing to a vector cannot fail.
+            writeln!(out, "retry: {retry_ms}").ok();
+        });
         self.written_at = effects.now;
         effects.wake_by(effects.now.plus(SILENCE_MS));
     }
@@ -137,7 +147,7 @@ impl Stream {
         if is_temporary(&error) || matches!(error.code(), 408 | Error::CONFLICT) {
             let retry_ms = self.random.u64(RETRY_MS);
             self.open(retry_ms, effects);
-            write_comment(&format!("{} {}", error.code(), error.message()), effects.out);
+            self.write(effects, |out| write_comment(&format!("{} {}", error.code(), error.message()), out));
         } else {
             let body =
                 json!({ "code": error.code(), "message": error.message(), "details": error.details() });
@@ -191,7 +201,13 @@ impl Stream {
         if is_reset {
             // The position before the `last` items is not known.
             self.readers[index].shown = if page.items.is_empty() { page.position } else { UNKNOWN };
-            self.write_own("$reset", &json!({ "channel": channel }).to_string(), effects);
+            let data = if self.options.is_strict {
+                // OpenAI's libraries ignore the name of an event, but raise an exception for this field.
+                json!({ "channel": channel, "error": { "message": "items of the channel are missing" } })
+            } else {
+                json!({ "channel": channel })
+            };
+            self.write_own("$reset", &data.to_string(), effects);
         }
         for item in &page.items {
             self.write_item(index, item, &encode(&channel, item, false, self.options.has_envelopes), effects);
@@ -200,14 +216,26 @@ impl Stream {
         self.readers[index].feed.handle_page(page);
     }
 
-    fn write_id(&mut self, suffix: &str, effects: &mut Effects<'_>) {
-        write_id(self.readers.iter().map(|reader| reader.shown), suffix, effects.out);
+    /// Appends a part of the body. An empty part completes a strict stream.
+    fn write(&self, effects: &mut Effects<'_>, part: impl FnOnce(&mut Vec<u8>)) {
+        let start = effects.out.len();
+        part(effects.out);
+        if self.options.is_strict {
+            frame_chunk(start, effects.out);
+        }
+    }
+
+    /// Appends the current ID, and the `rest` of its block.
+    fn write_block(&mut self, suffix: &str, effects: &mut Effects<'_>, rest: impl FnOnce(&mut Vec<u8>)) {
+        self.write(effects, |out| {
+            write_id(self.readers.iter().map(|reader| reader.shown), suffix, out);
+            rest(out);
+        });
         self.written_at = effects.now;
     }
 
     fn write_own(&mut self, event: &str, data: &str, effects: &mut Effects<'_>) {
-        self.write_id("", effects);
-        write_event(event, data, effects.out);
+        self.write_block("", effects, |out| write_event(event, data, out));
     }
 
     fn write_item(&mut self, index: usize, item: &Item, encoded: &[u8], effects: &mut Effects<'_>) {
@@ -216,11 +244,10 @@ impl Stream {
         }
         self.readers[index].shown = item.position;
         if !encoded.is_empty() {
-            self.write_id("", effects);
-            effects.out.extend_from_slice(encoded);
+            self.write_block("", effects, |out| out.extend_from_slice(encoded));
         } else if item.event.as_deref() == Some(END) && item.from.is_none() && self.readers.len() == 1 {
-            self.write_id(END_SUFFIX, effects);
-            write_event(END, "[DONE]", effects.out);
+            self.write_block(END_SUFFIX, effects, |out| write_event(END, "[DONE]", out));
+            self.write(effects, |_| {});
             self.end(effects);
         }
     }
@@ -289,9 +316,13 @@ impl Entrance for Stream {
             return;
         }
         if effects.now.since(self.written_at) >= SILENCE_MS {
-            // The ID passes the items that the stream has skipped.
-            self.write_id("", effects);
-            effects.out.extend_from_slice(b":\n\n");
+            if self.options.is_strict {
+                self.write(effects, |out| out.extend_from_slice(b":\n"));
+                self.written_at = effects.now;
+            } else {
+                // The ID passes the items that the stream has skipped.
+                self.write_block("", effects, |out| out.extend_from_slice(b":\n\n"));
+            }
         }
         effects.wake_by(self.written_at.plus(SILENCE_MS));
         self.subscribe_due(effects);
@@ -305,11 +336,13 @@ impl Entrance for Stream {
         let retry_ms =
             if *reason == CloseReason::Shutdown { STOP_RETRY_MS } else { self.random.u64(RETRY_MS) };
         match self.phase {
-            Phase::Ended => return None,
-            Phase::Open => self.write_id("", effects),
-            Phase::Opening(_) => {}
+            Phase::Opening(_) => self.open(retry_ms, effects),
+            Phase::Open if !self.options.is_strict => self.write_block("", effects, |out| {
+                // Writing to a vector cannot fail.
+                write!(out, "retry: {retry_ms}\n\n").ok();
+            }),
+            Phase::Open | Phase::Ended => {}
         }
-        self.open(retry_ms, effects);
         None
     }
 }

@@ -328,3 +328,80 @@ async fn a_reader_that_does_not_read_is_disconnected_and_continues_at_its_id() {
     source.take(&source.connect(&node, "channel=news:a").await.unwrap().text().await);
     assert!(source.events.iter().filter_map(|(name, _)| name.parse::<u8>().ok()).eq(0..40));
 }
+
+/// The body of a chunked response, and whether its last chunk has arrived.
+fn unchunk(response: &str) -> (String, bool) {
+    let (head, mut rest) = response.split_once("\r\n\r\n").unwrap();
+    assert!(head.starts_with("HTTP/1.1 200") && head.contains("transfer-encoding: chunked"), "{head}");
+    let mut body = String::new();
+    while let Some((len, tail)) = rest.split_once("\r\n") {
+        let (chunk, tail) = tail.split_at(usize::from_str_radix(len, 16).unwrap());
+        rest = tail.strip_prefix("\r\n").unwrap();
+        if chunk.is_empty() {
+            assert_eq!(rest, "");
+            return (body, true);
+        }
+        body += chunk;
+    }
+    assert_eq!(rest, "");
+    (body, false)
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_never_has_a_block_of_its_own() {
+    let app = app();
+    let node = app.local().await.unwrap();
+    publish(&node, "news:a", "message", 1).await;
+    for parameter in ["last=0", "since=start", "token=503"] {
+        let text = get(&node, &format!("channel=news:a&{parameter}")).await.text().await;
+        let (_, body) = text.split_once("\r\n\r\n").unwrap();
+        assert!(body.starts_with("retry: "), "{text}");
+        assert!(body.split_once("\n\n").is_none_or(|(first, _)| first.contains("\ndata: ")), "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_strict_stream_has_heartbeats_but_no_block_without_data() {
+    let app = app();
+    let node = app.local().await.unwrap();
+    let mut wire = get(&node, "channel=news:a&since=start&strict=true").await;
+    for event in ["message", "$skipped", "$end"] {
+        pause(16.0).await;
+        publish(&node, "news:a", event, "é\r\nb").await;
+    }
+    let (body, is_complete) = unchunk(&wire.text().await);
+    assert!(is_complete && wire.is_closed && body.matches(":\n").count() == 3, "{body}");
+    assert!(body.split_terminator("\n\n").all(|block| block.contains("\ndata: ")), "{body}");
+    assert_eq!(Source::of(&format!("\r\n\r\n{body}")).shown(), ["message=é\nb", "$end=[DONE]"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_strict_stream_is_incomplete_after_a_transient_failure_a_removal_and_a_stop() {
+    let app = app().channels("staff", ChannelRules::users());
+    let node = app.local().await.unwrap();
+    let mut wires = Vec::new();
+    for query in ["channel=news:a&token=503", "channel=staff:a&token=ann", "channel=news:a"] {
+        wires.push(get(&node, &format!("{query}&strict=true")).await);
+    }
+    pause(1.0).await;
+    assert_eq!(channels(&node).remove("staff:a", "ann").await.unwrap(), 1);
+    pause(1.0).await;
+    let _report = node.stop().await;
+    for mut wire in wires {
+        let (body, is_complete) = unchunk(&wire.text().await);
+        assert!(wire.is_closed && !is_complete, "{body}");
+        assert_eq!(body.matches("\n\n").count(), body.matches("data: ").count(), "{body}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_strict_stream_reports_a_reset_as_an_error_and_rejects_http_1_0() {
+    let app = app();
+    let node = app.local().await.unwrap();
+    let (body, _) = unchunk(&get(&node, "channel=news:a&since=nonsense&strict=true").await.text().await);
+    assert!(body.contains("event: $reset") && body.contains(r#""error":{"message":"#), "{body}");
+    let mut wire = Wire::open(&node).unwrap();
+    wire.send("GET /events?channel=news:a&strict=true HTTP/1.0\r\nHost: a\r\n\r\n").await;
+    let text = wire.text().await;
+    assert!(text.starts_with("HTTP/1.1 400") && text.contains("proxy_http_version"), "{text}");
+}
