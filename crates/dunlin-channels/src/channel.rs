@@ -360,7 +360,7 @@ impl Channel {
     async fn alarm(&mut self, room: Room) -> Result<()> {
         let now = Instant::now();
         self.alarm_at.take_if(|at| *at <= now);
-        self.expire_bookmarks(Some(now));
+        self.expire_bookmarks(&room, Some(now));
         self.members.handle_time(Some(now));
         if self.position_due.take_if(|due| *due <= now).is_some() {
             let json = format!("{{\"position\":\"{}\"}}", lock(&self.history).last());
@@ -372,11 +372,10 @@ impl Channel {
 
     #[left]
     async fn left(&mut self, room: Room, session: Session, why: Left) -> Result<()> {
-        match &mut self.bookmarks {
-            Some(bookmarks) if bookmarks.is_parked(session.id()) => return Ok(()),
-            Some(bookmarks) => bookmarks.remove(session.id()),
-            None => {}
+        if self.bookmarks.as_ref().is_some_and(|bookmarks| bookmarks.is_parked(session.id())) {
+            return Ok(());
         }
+        self.trace(&room, &session, why);
         let leaves_at = Instant::now() + self.place()?.namespace.rules.linger;
         let lingers = self.members.subscription(session.id()).is_some_and(|of| of.lingers);
         self.members.handle_left(session.id(), (lingers || may_return(&session, why)).then_some(leaves_at));
@@ -402,7 +401,7 @@ impl Channel {
     /// A channel that is saved has no `shutdown`.
     #[before_shutdown]
     async fn stop(&mut self, room: Room) -> Result<()> {
-        self.expire_bookmarks(None);
+        self.expire_bookmarks(&room, None);
         self.members.handle_time(None);
         self.report_changes(&room).map(drop)
     }

@@ -65,6 +65,7 @@ mod setup;
 mod stalls;
 mod store;
 mod stored;
+mod traces;
 
 pub use self::channels::{Channels, HistoryPage, MembersPage};
 pub use self::erasure::Erase;

@@ -48,7 +48,7 @@ pub(crate) struct Page {
     pub(crate) cut: bool,
     /// The connection whose bookmark the subscription has taken.
     pub(crate) earlier_socket: Option<Box<str>>,
-    /// Whether that bookmark may be at another position than the client was.
+    /// Whether the client may have been at another position than the response begins at.
     #[serde(default)]
     pub(crate) ambiguous: bool,
     pub(crate) members: Option<Box<RawValue>>,

@@ -40,7 +40,8 @@ pub trait Entrance: Send {
     /// Called at the time of [`Effects::wake_by`], and at others. Each call has to request the next one.
     fn handle_tick(&mut self, _effects: &mut Effects<'_>) {}
 
-    /// The node stops. A session that the entrance does not close ends within the linger time.
+    /// The node stops. A session that the entrance does not close ends within the linger time. From now
+    /// on, a WebSocket's calls wait while it accepts no output.
     fn handle_stop(&mut self, effects: &mut Effects<'_>);
 
     /// The connection has broken without a Close frame. Calls still run, but get no response.

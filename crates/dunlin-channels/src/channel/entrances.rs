@@ -2,19 +2,19 @@
 //! it keeps their bookmarks, and sends them its users as a list and as pushes.
 //!
 //! A parked subscription stays among the members, so it counts for presence and occupancy until it is taken
-//! or expires. Its session is no longer in the room.
+//! or expires. Its session is no longer in the room. A trace counts for neither.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use dunlin::service::Reply;
-use dunlin::{Error, Result, Room, Session, SessionId};
+use dunlin::{CloseReason, Error, Left, Result, Room, RoomLost, Session, SessionId};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use super::{Channel, Place};
-use crate::bookmarks::{Bookmark, Client};
+use crate::bookmarks::{Arrival, Client, Ending};
 use crate::limits::{BOOKMARK_TIME, LISTED_USERS_MAX, RECONNECT_TIME};
 use crate::members::{Change, Subscription};
 use crate::open::{Occupied, lock};
@@ -28,8 +28,11 @@ use crate::rules::Basis;
 struct Extension<'a> {
     /// The connection whose bookmark the subscription has taken.
     earlier_socket: Option<&'a str>,
-    /// Whether that bookmark may be at another position than the client was.
+    /// Whether the client may have been at another position than the response begins at.
     ambiguous: bool,
+    /// `false` if it is ambiguous and has no `since`: older gates send a reset only if this field is present.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recovered: Option<bool>,
     members: Option<BTreeMap<&'a str, &'a RawValue>>,
 }
 
@@ -49,19 +52,27 @@ impl Channel {
         Ok(())
     }
 
-    /// Records the client of a new subscription, and adds to its answer what the entrance needs.
+    /// Records the client of a subscription, and adds to its response what the entrance needs. Also returns
+    /// whether that includes a reset. `has_since`: the response begins at a position.
     pub(super) fn welcome(
         &mut self,
         session: SessionId,
-        (client, taken): (Option<Client>, Option<Bookmark>),
+        (client, arrival): (Option<Client>, Arrival),
         answer: &Reply,
-    ) -> Result<Reply> {
+        has_since: bool,
+    ) -> Result<(Reply, bool)> {
         // After the new subscription, so that neither the user leaves nor the channel becomes empty.
-        taken.iter().for_each(|bookmark| self.members.handle_left(bookmark.session, None));
+        arrival.taken.iter().for_each(|bookmark| self.members.handle_left(bookmark.session, None));
+        let earlier_socket = arrival.taken.as_ref().map(|bookmark| bookmark.socket.clone());
+        let now_s = now_s(self.place.as_ref());
+        let is_reset = client.is_some_and(|client| {
+            self.bookmarks.get_or_insert_default().handle_subscribe(session, client, arrival, now_s)
+        });
         let users = self.members.users_after(None).map(|(uid, info)| (uid, info.json()));
         let extension = Extension {
-            earlier_socket: taken.as_ref().map(|bookmark| &*bookmark.socket),
-            ambiguous: taken.as_ref().is_some_and(|bookmark| bookmark.is_ambiguous),
+            earlier_socket: earlier_socket.as_deref().filter(|socket| !socket.is_empty()),
+            ambiguous: is_reset,
+            recovered: (is_reset && !has_since).then_some(false),
             members: self.has_presence().then(|| users.collect()),
         };
         // Two objects become one.
@@ -69,10 +80,23 @@ impl Channel {
         json.pop();
         json.push(b',');
         json.extend_from_slice(answer.body().get(1..).unwrap_or_default());
-        if let Some(client) = client {
-            self.bookmarks.get_or_insert_default().handle_subscribe(session, client, taken);
+        Ok((Reply::text(json), is_reset))
+    }
+
+    /// Records the end of a subscription without a bookmark, so that a client that returns gets a reset.
+    pub(super) fn trace(&mut self, room: &Room, session: &Session, why: Left) {
+        let Some(bookmarks) = self.bookmarks.as_mut() else { return };
+        let ending = match (why, session.close_reason()) {
+            (Left::Removed | Left::Ended, _) | (_, Some(CloseReason::Kicked { .. })) => Ending::Intended,
+            _ if session.has_client_left() => Ending::Intended,
+            (_, Some(CloseReason::ByClient)) => Ending::Broken,
+            _ => Ending::Dropped,
+        };
+        let successor = bookmarks.handle_left(session.id(), ending, now_s(self.place.as_ref()));
+        if let Some(member) = successor.and_then(|id| room.member(id)) {
+            // Its gate subscribes again after this push, and also after the notice that it has missed one.
+            member.push(&RoomLost::new(room.service(), room.key())).ok();
         }
-        Ok(Reply::text(json))
     }
 
     /// Parks the subscriptions that have the gate and the mark of this session.
@@ -103,9 +127,14 @@ impl Channel {
     }
 
     /// Ends the subscriptions whose bookmarks have expired; without a time, all that are parked.
-    pub(super) fn expire_bookmarks(&mut self, now: Option<Instant>) {
-        while let Some(session) = self.bookmarks.as_mut().and_then(|bookmarks| bookmarks.next_expired(now)) {
+    pub(super) fn expire_bookmarks(&mut self, room: &Room, now: Option<Instant>) {
+        let Some(bookmarks) = self.bookmarks.as_mut() else { return };
+        let (now_s, had_members) = (now_s(self.place.as_ref()), self.members.session_count() > 0);
+        while let Some(session) = bookmarks.next_expired(now, now_s) {
             self.members.handle_left(session, None);
+        }
+        if had_members && self.members.session_count() == 0 {
+            self.keep_position(room);
         }
     }
 
@@ -131,4 +160,10 @@ impl Channel {
         namespace.host.open.set_occupied(channel, &self.history, occupied);
         Ok(())
     }
+}
+
+/// Unix time in seconds.
+fn now_s(place: Option<&Place>) -> u32 {
+    let now_us = place.map_or(0, |place| place.namespace.host.now_us());
+    u32::try_from(now_us / 1_000_000).unwrap_or(u32::MAX)
 }

@@ -13,7 +13,7 @@ use super::{Channel, Place};
 use crate::entry::Entry;
 use crate::history::History;
 use crate::item::{Body, ERASED, Item, Published, TOO_LARGE};
-use crate::limits::{KEEP_AGE, PAGE_COUNT_MAX, POSITION_DELAY, STORE_PAUSE};
+use crate::limits::{KEEP_AGE, PAGE_COUNT_MAX, POSITION_DELAY, STORE_PAUSE, TRACE_TIME};
 use crate::open::lock;
 use crate::payloads::{At, Push, ReadHistory, SendItem};
 use crate::position::Position;
@@ -31,11 +31,17 @@ impl Channel {
     }
 
     /// Lets a channel without members stay for the age of its history, unless a store has that. Clients can
-    /// open many empty channels, so their number is limited, and they give way to new ones.
+    /// open many empty channels, so their number is limited, and they give way to new ones. Any channel stays
+    /// for as long as its traces last.
     pub(super) fn keep_position(&mut self, room: &Room) {
         let Some(Place { namespace, .. }) = &self.place else { return };
         let rules = &namespace.rules;
+        let has_traces = self.bookmarks.as_ref().is_some_and(|bookmarks| bookmarks.has_traces());
+        let idle = if has_traces { namespace.idle() + TRACE_TIME } else { namespace.idle() };
         if rules.is_stored || rules.history_count == 0 || !(rules.stays_for_history)(room.key()) {
+            if self.bookmarks.is_some() {
+                room.set_idle(idle);
+            }
             return;
         }
         let (is_empty, place) = (lock(&self.history).is_empty(), self.quiet.take());
@@ -48,11 +54,7 @@ impl Channel {
             room.set_expendable(self.quiet.is_some());
         }
         let stays = !is_empty || self.quiet.is_some();
-        room.set_idle(if stays {
-            namespace.idle().max(namespace.rules.history_age)
-        } else {
-            namespace.idle()
-        });
+        room.set_idle(if stays { idle.max(rules.history_age) } else { idle });
     }
 
     /// What a member sends. `is_open`: it needs no permission for that.

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Channel;
 use super::renewals::Rounds;
+use crate::bookmarks::Bookmarks;
 use crate::history::History;
 use crate::limits::{PACKED_LEN_MAX, PAGE_LEN_MAX};
 use crate::members::Members;
@@ -30,7 +31,7 @@ struct Packed<H, M, B> {
     /// Time until the permissions of the members of a channel that moves are checked in any case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     round_wait: Option<Duration>,
-    /// Only of a channel for an entrance that moves.
+    /// Only of a channel for an entrance. One that is saved keeps only the traces.
     #[serde(skip_serializing_if = "Option::is_none")]
     bookmarks: Option<B>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,12 +46,12 @@ impl Serialize for Channel {
         let is_in_doubt = !is_saved && self.is_in_doubt();
         let was_stalled = self.was_stalled || self.is_stalled();
         let round_wait = self.rounds.wait().filter(|_| !is_saved);
+        let saved = self.bookmarks.as_deref().filter(|_| is_saved).and_then(Bookmarks::to_saved);
+        let bookmarks = if is_saved { saved.as_ref() } else { self.bookmarks.as_deref() };
         // A long history gives way to the members, so that the channel can move at all.
-        let len_max =
-            PACKED_LEN_MAX.saturating_sub(members.map_or(0, Members::packed_len)).max(2 * PAGE_LEN_MAX);
-        let history = lock(&self.history);
-        let (bookmarks, alias) =
-            (self.bookmarks.as_ref().filter(|_| !is_saved), self.alias.as_deref().map(String::from));
+        let members_len = members.map_or(0, Members::packed_len) + bookmarks.map_or(0, Bookmarks::packed_len);
+        let len_max = PACKED_LEN_MAX.saturating_sub(members_len).max(2 * PAGE_LEN_MAX);
+        let (history, alias) = (lock(&self.history), self.alias.as_deref().map(String::from));
         Packed {
             history: history.packed(len_max),
             members,

@@ -2,11 +2,12 @@
 //! the check of the permission, and the read of items that only the store has.
 
 use dunlin::service::Reply;
-use dunlin::{Claims, Error, Result, Room, Session};
+use dunlin::{Claims, Error, Result, Room, Session, SessionId};
 use dunlin_files::chain;
 use tokio::time::Instant;
 
 use super::{Channel, Place, report_renewal};
+use crate::bookmarks::{Arrival, Client};
 use crate::history::History;
 use crate::host::Namespace;
 use crate::info::Info;
@@ -110,14 +111,8 @@ impl Channel {
     ) -> Result<Reply> {
         self.load().await?;
         let client = permit.entrant.as_mut().and_then(|entrant| entrant.client.take());
-        let marked = client.as_ref().zip(self.bookmarks.as_ref()).filter(|_| ask.since.is_none());
-        let bookmark = marked.and_then(|(client, bookmarks)| bookmarks.find(session.id(), client.mark));
-        if let Some(bookmark) = &bookmark {
-            (ask.since, permit.window) = (Some(bookmark.position), None);
-        }
-        if let Some(since) = ask.since {
-            self.reach(room, since, CATCH_UP_PAGES_MAX).await?;
-        }
+        let arrival = self.find_start(room, session.id(), client.as_ref(), &mut ask).await?;
+        permit.window.take_if(|_| arrival.taken.is_some());
         let namespace = self.place()?.namespace.clone();
         let window =
             match (self.current(|history| older(&namespace, history, &mut ask))?, permit.window.take()) {
@@ -135,7 +130,6 @@ impl Channel {
         if permit.entrant.is_some() {
             self.check_list(&permit.subscription)?;
         }
-        result.into_iter().for_each(|result| namespace.count_subscription(result));
         self.checked_at = match self.members.session_count() {
             0 => Some(permit.began),
             _ => self.checked_at.min(Some(permit.began)),
@@ -151,13 +145,39 @@ impl Channel {
         if self.quiet.take().is_some() {
             room.set_expendable(false);
         }
-        let answer = match permit.entrant {
+        let (answer, is_reset) = match permit.entrant {
             Some(entrant) => {
                 self.alias = entrant.alias.map(|key| namespace.channel(&key).into());
-                self.welcome(session.id(), (client, bookmark), &answer)?
+                self.welcome(session.id(), (client, arrival), &answer, ask.since.is_some())?
             }
-            None => answer,
+            None => (answer, false),
         };
+        is_reset.then_some("reset").or(result).into_iter().for_each(|of| namespace.count_subscription(of));
         self.settle(room).map(|()| answer)
+    }
+
+    /// Sets `since` to the client's bookmark if it has one, and reads the store up to that position.
+    async fn find_start(
+        &mut self,
+        room: &Room,
+        session: SessionId,
+        client: Option<&Client>,
+        ask: &mut Subscribe,
+    ) -> Result<Arrival> {
+        let is_new = ask.since.is_none();
+        let marked = client.zip(self.bookmarks.as_ref()).filter(|_| is_new);
+        let taken = marked.and_then(|(client, bookmarks)| bookmarks.find(session, client.mark));
+        if let Some(bookmark) = &taken {
+            ask.since = Some(bookmark.position);
+        }
+        if let Some(since) = ask.since {
+            self.reach(room, since, CATCH_UP_PAGES_MAX).await?;
+        }
+        let last = lock(&self.history).last();
+        // A new page can take a bookmark too, and needs the `last` items if the bookmark yields none.
+        if is_new && ask.last.is_some() && ask.since == Some(last) {
+            ask.since = None;
+        }
+        Ok(Arrival { is_new, taken, last: last.number })
     }
 }

@@ -73,22 +73,33 @@ impl Subscription {
         message::write("dunlin:reset", Some(self.name()), &json!({}), out);
     }
 
+    /// The gate stops, and gives up on a bookmark. The channel may be gone, and then keeps no trace either.
+    fn abandon(&self, out: &mut Vec<u8>) {
+        if self.feed.position.is_some() {
+            self.write_reset(out);
+        }
+    }
+
     fn handle_page(&mut self, mut page: Page, socket: &str, out: &mut Vec<u8>) {
         let was_confirmed = std::mem::replace(&mut self.is_confirmed, true);
-        self.earlier_socket = self.earlier_socket.take().or(page.earlier_socket.take());
+        let earlier_socket = page.earlier_socket.take().filter(|_| !name::is_cache(self.name()));
+        self.earlier_socket = self.earlier_socket.take().or(earlier_socket);
         let name = self.name();
         // Joins and leaves were not sent while the call ran, so the client gets the whole list again.
         if !was_confirmed || (page.members.is_some() && !page.more) {
             message::write_succeeded(name, page.members.as_deref(), out);
         }
-        match page.recovered {
-            Some(recovered) if !recovered || page.ambiguous => self.write_reset(out),
-            None if page.items.is_empty() && name::is_cache(name) => {
-                message::write("pusher:cache_miss", Some(name), &json!({}), out);
-            }
-            _ => {}
+        if page.recovered == Some(false) || page.ambiguous {
+            self.write_reset(out);
         }
-        let is_own = |sender: &str| sender == socket || Some(sender) == self.earlier_socket.as_deref();
+        let needs_cache = self.feed.position.is_none() && name::is_cache(name);
+        if needs_cache && page.items.is_empty() && page.recovered != Some(true) {
+            message::write("pusher:cache_miss", Some(name), &json!({}), out);
+        }
+        // The cached event is for every new subscription, even that of its sender.
+        let is_own = |sender: &str| {
+            !needs_cache && (sender == socket || Some(sender) == self.earlier_socket.as_deref())
+        };
         for item in page.items.iter().filter(|item| !sender_of(item).0.is_some_and(is_own)) {
             out.extend_from_slice(&encode_item(name, item));
         }
@@ -214,7 +225,9 @@ impl Subscriptions {
                     subscription.feed.handle_failure(effects.now, &mut self.random);
                 }
                 Err(error) => {
-                    if !is_temporary(&error) {
+                    if is_temporary(&error) {
+                        subscription.abandon(effects.out);
+                    } else {
                         message::write_subscription_error(subscription.name(), &error, effects.out);
                     }
                     self.list.remove(index);
@@ -273,6 +286,13 @@ impl Subscriptions {
             self.advance_all(effects);
         }
         self.close_if_parked(effects);
+    }
+
+    /// The stop closes the connection. A subscription whose bookmark was confirmed has left the list.
+    pub(super) fn handle_shutdown(&self, out: &mut Vec<u8>) {
+        if self.client.account.has_bookmarks {
+            self.list.iter().for_each(|subscription| subscription.abandon(out));
+        }
     }
 
     /// Leaves a bookmark at the last position that each subscription has written. The channel may be further.

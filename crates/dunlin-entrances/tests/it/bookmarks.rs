@@ -186,7 +186,8 @@ async fn a_bookmark_that_is_not_taken_ends_its_subscription_after_half_a_minute(
     pause(10.0).await;
     assert_eq!(hooks.lock().unwrap().len(), 3, "{hooks:?}");
     assert_eq!(query(&nodes.node("b"), "/channels", "").await, json!({"channels": {}}));
-    assert_eq!(Socket::connect(&nodes.node("b")).await.subscribe("private-a", None).await, [""; 0]);
+    let mut socket = Socket::connect(&nodes.node("b")).await;
+    assert_eq!(socket.subscribe("private-a", None).await, ["dunlin:reset={}"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -132,6 +132,14 @@ impl Agent {
         let Some(entered) = self.entered.as_mut().filter(|entered| !entered.actions.is_empty()) else {
             return false;
         };
+        // In a stop, a call can record that the client has received everything, so it waits for the socket.
+        if ctx.is_blocked
+            && self.state == ConnState::WebSocket
+            && self.drain_phase != DrainPhase::Inactive
+            && entered.actions.iter().all(|action| matches!(action, Action::Call { .. }))
+        {
+            return false;
+        }
         for action in std::mem::take(&mut entered.actions) {
             match action {
                 _ if self.is_closing() || self.is_leaving() => break,

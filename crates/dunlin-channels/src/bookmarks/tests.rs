@@ -1,0 +1,62 @@
+//! The serialized form of bookmarks, and the size of a subscription's record.
+
+use serde_json::json;
+
+use super::*;
+
+const NOW_S: u32 = 1_800_000_000;
+const MARK: u64 = u64::MAX - 1;
+const POSITION: Position = Position { number: 3, time_us: 9 };
+
+/// The form that earlier releases read and write.
+#[derive(Serialize, Deserialize)]
+struct Older {
+    sessions: HashMap<SessionId, OlderMarked>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct OlderMarked {
+    client: Client,
+    taken: Option<Box<Bookmark>>,
+    parked_at: Option<Position>,
+}
+
+/// Returns the position of the bookmark that it takes, and whether it is reset.
+fn subscribe(bookmarks: &mut Bookmarks, session: u64) -> (Option<Position>, bool) {
+    let (session, client) = (SessionId::of(session), Client { mark: MARK, socket: "1.1".into() });
+    let taken = bookmarks.find(session, MARK);
+    let position = taken.as_ref().map(|bookmark| bookmark.position);
+    (position, bookmarks.handle_subscribe(session, client, Arrival { is_new: true, taken, last: 5 }, NOW_S))
+}
+
+#[test]
+fn bookmarks_survive_a_move_through_a_node_of_an_earlier_release() {
+    let mut bookmarks = Bookmarks::default();
+    subscribe(&mut bookmarks, 1);
+    subscribe(&mut bookmarks, 2);
+    bookmarks.park(SessionId::of(1), POSITION, Instant::now());
+    let older: Older = serde_json::from_str(&json!(bookmarks).to_string()).unwrap();
+    let mut bookmarks: Bookmarks = serde_json::from_str(&json!(older).to_string()).unwrap();
+    bookmarks.resume(Instant::now());
+    assert_eq!(subscribe(&mut bookmarks, 3), (Some(POSITION), false));
+    // That node has not recorded where the other subscription began.
+    bookmarks.handle_left(SessionId::of(2), Ending::Dropped, NOW_S);
+    assert_eq!(subscribe(&mut bookmarks, 4), (None, true));
+}
+
+#[test]
+fn a_saved_trace_resets_one_subscription_and_again_if_its_gate_retries() {
+    let mut bookmarks = Bookmarks::default();
+    subscribe(&mut bookmarks, 1);
+    bookmarks.park(SessionId::of(1), POSITION, Instant::now());
+    assert!(bookmarks.to_saved().is_none());
+    assert_eq!(bookmarks.next_expired(None, NOW_S), Some(SessionId::of(1)));
+    let mut saved: Bookmarks = serde_json::from_str(&json!(bookmarks.to_saved()).to_string()).unwrap();
+    assert_eq!([2, 2, 3].map(|session| subscribe(&mut saved, session).1), [true, true, false]);
+}
+
+#[test]
+fn a_subscription_takes_no_more_memory_than_without_traces() {
+    assert!(size_of::<Marked>() <= size_of::<OlderMarked>());
+    assert!(size_of::<Rank>() <= size_of::<Option<u64>>());
+}
