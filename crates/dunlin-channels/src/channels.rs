@@ -16,7 +16,7 @@ use crate::erasure::{self, Erase};
 use crate::failures::ChannelFailure;
 use crate::host::{Namespace, Namespaces, call, call_if_open};
 use crate::item::{Item, Published};
-use crate::limits::PUBLISHES_MAX;
+use crate::limits::{PUBLISHES_MAX, Sizes};
 use crate::name::split_name;
 use crate::payloads::{At, Key, Publish, ReadHistory, ReadMembers};
 use crate::position::Position;
@@ -123,14 +123,13 @@ impl Channels {
 
     async fn publish_by(&self, method: &str, channel: &str, item: Item) -> Result<Position> {
         let (namespace, key) = split_name(channel)?;
-        item.check()?;
+        let own = self.own(namespace);
+        item.check(sizes_of(own))?;
         if let Some((namespace, store)) = self.stored(namespace) {
             return Box::pin(namespace.append(store, &self.cluster, key, item)).await;
         }
         let publish = |channel: &mut Channel, room: &Room| channel.publish_here(room, item.clone());
-        if let Some(result) =
-            self.own(namespace).and_then(|namespace| namespace.host.try_with(channel, publish))
-        {
+        if let Some(result) = own.and_then(|namespace| namespace.host.try_with(channel, publish)) {
             return result;
         }
         let publish = Publish { key: key.to_owned(), item: &item };
@@ -162,7 +161,7 @@ impl Channels {
     /// As of [`pass`](Self::pass).
     pub async fn pass_item(&self, channel: &str, item: Item) -> Result<()> {
         let (namespace, key) = split_name(channel)?;
-        item.check()?;
+        item.check(sizes_of(self.own(namespace)))?;
         let pass = Publish { key: key.to_owned(), item };
         Box::pin(call_if_open::<IgnoredAny>(&self.cluster, namespace, "pass_on", &pass)).await.map(drop)
     }
@@ -323,6 +322,10 @@ impl Channels {
     ) -> Result<T> {
         call(&self.cluster, namespace, method, payload, &CallOptions::default()).await
     }
+}
+
+fn sizes_of(namespace: Option<&Namespace>) -> Sizes {
+    namespace.map_or(Sizes::DEFAULT, |namespace| namespace.rules.sizes)
 }
 
 impl Extract for Channels {

@@ -18,9 +18,13 @@ impl Info {
     }
 
     pub(crate) fn new(value: &Value) -> Result<Self> {
+        Self::within(value, INFO_LEN_MAX)
+    }
+
+    pub(crate) fn within(value: &Value, len_max: usize) -> Result<Self> {
         let text = value.to_string();
-        if text.len() > INFO_LEN_MAX {
-            return Err(refusal::too_large("info", text.len(), INFO_LEN_MAX));
+        if text.len() > len_max {
+            return Err(refusal::too_large("info", text.len(), len_max));
         }
         if depth(value) > INFO_DEPTH_MAX {
             return Err(Error::bad_request(format!("the info may have {INFO_DEPTH_MAX} levels")));

@@ -11,7 +11,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use crate::limits::{AUTHOR_LEN_MAX, ITEM_LEN_MAX, LABEL_LEN_MAX};
+use crate::limits::{AUTHOR_LEN_MAX, LABEL_LEN_MAX, Sizes};
 use crate::name::check_label;
 use crate::position::Position;
 use crate::refusal;
@@ -92,15 +92,15 @@ impl Item {
         self
     }
 
-    pub(crate) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self, sizes: Sizes) -> Result<()> {
         self.author.iter().try_for_each(|uid| check_label("author of an item", uid, AUTHOR_LEN_MAX))?;
-        check_label("event of an item", &self.event, LABEL_LEN_MAX)?;
+        check_label("event of an item", &self.event, sizes.event)?;
         if self.event == ERASED && self.from.is_none() {
             return Err(Error::bad_request("the event `$erased` is reserved for the notices of erasures"));
         }
         self.id.iter().try_for_each(|id| check_label("ID of an item", id, LABEL_LEN_MAX))?;
         match self.body.as_bytes().len() {
-            len if len > ITEM_LEN_MAX => Err(refusal::too_large("body of the item", len, ITEM_LEN_MAX)),
+            len if len > sizes.body => Err(refusal::too_large("body of the item", len, sizes.body)),
             _ => Ok(()),
         }
     }

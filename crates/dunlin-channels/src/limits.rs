@@ -15,6 +15,24 @@ pub const PAGE_LEN_MAX: usize = 256 << 10;
 /// Time limit on a call of the store, so that callers get their 503 within 3 s.
 pub const STORE_TIMEOUT: Duration = Duration::from_millis(2_500);
 
+/// The limits that the namespace of an entrance can change.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Sizes {
+    /// Length of an item's event.
+    pub(crate) event: usize,
+    /// Length of an item's body.
+    pub(crate) body: usize,
+    /// Length of a granted info.
+    pub(crate) info: usize,
+    /// Users in a channel for an entrance.
+    pub(crate) users: usize,
+}
+
+impl Sizes {
+    pub(crate) const DEFAULT: Self =
+        Self { event: LABEL_LEN_MAX, body: ITEM_LEN_MAX, info: INFO_LEN_MAX, users: LISTED_USERS_MAX };
+}
+
 /// Length of the items of a channel without a database, as JSON. With their escapes they fit in a packed room.
 pub(crate) const HISTORY_LEN_MAX: usize = 5 << 19;
 /// Length of a channel that moves or is saved: that of all rooms, less a reserve for the room's own fields.

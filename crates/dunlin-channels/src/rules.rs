@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::bookmarks::Client;
 use crate::limits::{
-    CHANNELS_MAX_DEFAULT, HISTORY_AGE_DEFAULT, LINGER_DEFAULT, LINGER_MAX, MEMBERS_MAX_DEFAULT,
-    SUBSCRIPTIONS_MAX_DEFAULT,
+    CHANNELS_MAX_DEFAULT, HISTORY_AGE_DEFAULT, LINGER_DEFAULT, LINGER_MAX, MEMBERS_MAX_DEFAULT, PAGE_LEN_MAX,
+    SUBSCRIPTIONS_MAX_DEFAULT, Sizes,
 };
 use crate::patterns::{PatternError, Patterns};
 use crate::refusal;
@@ -56,6 +56,7 @@ pub struct ChannelRules {
     pub(crate) members_max: usize,
     pub(crate) channels_max: usize,
     pub(crate) subscriptions_max: usize,
+    pub(crate) sizes: Sizes,
     #[cfg(feature = "schema")]
     pub(crate) types: dunlin::service::Types,
 }
@@ -124,6 +125,7 @@ impl ChannelRules {
             members_max: MEMBERS_MAX_DEFAULT,
             channels_max: CHANNELS_MAX_DEFAULT,
             subscriptions_max: SUBSCRIPTIONS_MAX_DEFAULT,
+            sizes: Sizes::DEFAULT,
             #[cfg(feature = "schema")]
             types: dunlin::service::Types::default(),
         }
@@ -178,6 +180,14 @@ impl ChannelRules {
     #[doc(hidden)]
     pub fn for_entrance(self, stays: fn(&str) -> bool) -> Self {
         Self { basis: Basis::Entrance, stays_for_history: stays, ..self }
+    }
+
+    /// Sets the maximum length of an item's event and of a user's info, and the maximum number of users. The
+    /// entrance limits the bodies of items, which may fill a page. Only for `dunlin-entrances`.
+    #[doc(hidden)]
+    pub const fn entrance_limits(mut self, event: usize, info: usize, users: usize) -> Self {
+        self.sizes = Sizes { event, body: PAGE_LEN_MAX, info, users };
+        self
     }
 
     /// A value of the login matches nothing if it contains a character that follows it in any pattern of

@@ -36,6 +36,6 @@ mod sse;
 pub use dunlin_bridge::SetupError;
 
 #[cfg(feature = "pusher")]
-pub use self::pusher::Pusher;
+pub use self::pusher::{Pusher, PusherLimits};
 #[cfg(feature = "sse")]
 pub use self::sse::Sse;

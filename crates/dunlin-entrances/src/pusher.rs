@@ -5,8 +5,11 @@
 //! - `pusher/api.rs` is the entrance of a request to the HTTP API. It calls the service in `service.rs`.
 //! - `pusher/name.rs`: the kinds of channels, and their keys. `permission.rs`: who may subscribe to those.
 //! - `pusher/signature.rs`: the secrets. `webhooks.rs`: events for the application.
+//! - `pusher/limits.rs`: the limits of an application. `applications.rs`: what those of a node share.
 
 mod api;
+mod applications;
+mod limits;
 mod message;
 mod name;
 mod permission;
@@ -17,6 +20,7 @@ mod subscriptions;
 mod webhooks;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use dunlin::entrance::Entrance;
@@ -25,7 +29,8 @@ use dunlin_bridge::{EventQueue, HttpService, SetupError};
 use dunlin_channels::WithChannels as _;
 
 use self::api::ApiRequest;
-use self::name::{NAMESPACE, PRESENCE_NAMESPACE};
+use self::applications::Applications;
+pub use self::limits::PusherLimits;
 use self::signature::Secrets;
 use self::socket::Socket;
 
@@ -33,10 +38,9 @@ use self::socket::Socket;
 const HISTORY_AGE: Duration = Duration::from_secs(30 * 60);
 /// Default number of those events: 30 a second for as long as a bookmark lasts.
 const HISTORY_DEFAULT: usize = 1_000;
-/// Channels of a connection with presence, and without.
-const SUBSCRIPTIONS_MAX: usize = 1_000;
 
-/// Settings of Pusher's protocol, for one application. Each node of a cluster needs the same.
+/// Settings of Pusher's protocol, for one application. Each node of a cluster needs the same: one with
+/// another ID or key does not start. For further applications, see [`named`](Self::named).
 ///
 /// ```
 /// let pusher = dunlin_entrances::Pusher::new("shop", "shop-key", "the secret").client_events(false);
@@ -61,12 +65,18 @@ pub struct Pusher {
 /// The settings that connections need.
 #[derive(Debug, Clone)]
 struct Account {
+    /// `None` for the application whose namespace is `pusher`.
+    name: Option<String>,
     app_id: String,
     key: String,
     secrets: Secrets,
     has_client_events: bool,
     has_bookmarks: bool,
     has_bookmarks_after_breaks: bool,
+    terminates_presence_users: bool,
+    limits: PusherLimits,
+    /// The number of its connections on this node.
+    connections: Arc<AtomicUsize>,
 }
 
 impl Pusher {
@@ -74,14 +84,40 @@ impl Pusher {
     pub fn new(app_id: impl Into<String>, key: impl Into<String>, secret: &str) -> Self {
         let (app_id, key, secrets) = (app_id.into(), key.into(), Secrets::new(secret));
         let account = Arc::new(Account {
+            name: None,
             app_id,
             key,
             secrets,
             has_client_events: true,
             has_bookmarks: true,
             has_bookmarks_after_breaks: false,
+            terminates_presence_users: false,
+            limits: PusherLimits::default(),
+            connections: Arc::default(),
         });
         Self { account, origin: OriginPolicy::Any, history: HISTORY_DEFAULT, is_stored: false, webhook: None }
+    }
+
+    /// Makes this a further application, with its own channels and users. Its namespaces are `pusher_NAME`
+    /// and `pusher-presence_NAME`, and its user `7` is the cluster's user `pusher_NAME:7`. The node starts
+    /// only if the name has at most 16 ASCII letters, digits, `_` and `-`.
+    pub fn named(mut self, name: impl Into<String>) -> Self {
+        Arc::make_mut(&mut self.account).name = Some(name.into());
+        self
+    }
+
+    /// Sets the limits. A value outside of its range is replaced by the nearest valid one.
+    pub fn limits(mut self, limits: PusherLimits) -> Self {
+        Arc::make_mut(&mut self.account).limits = limits.clamped();
+        self
+    }
+
+    /// Sets whether `terminate_connections` also ends connections that have joined a presence channel as the
+    /// user, as Reverb does. The first such user becomes the user of the session. Default `false`: only a
+    /// sign-in counts, as with Pusher.
+    pub fn terminate_presence_users(mut self, are_terminated: bool) -> Self {
+        Arc::make_mut(&mut self.account).terminates_presence_users = are_terminated;
+        self
     }
 
     /// Accepts the signatures of another secret too, while the application changes to or from that one.
@@ -146,18 +182,19 @@ impl Pusher {
     ///
     /// [`SetupError`] when the URL of the webhook cannot be used, or there is one and no tokio runtime is
     /// running.
-    pub fn add_to(self, mut app: App) -> Result<App, SetupError> {
+    pub fn add_to(mut self, mut app: App) -> Result<App, SetupError> {
+        // A clone of these settings may serve another node.
+        Arc::make_mut(&mut self.account).connections = Arc::default();
+        let account = self.account.clone();
         if let Some(endpoint) = &self.webhook {
-            app = webhooks::add_to(app, endpoint, self.account.clone())?;
+            app = webhooks::add_to(app, endpoint, account.clone())?;
         }
-        let rules = permission::rules(self.account.clone()).history(self.history, HISTORY_AGE);
-        let rules = if self.is_stored { rules.stored() } else { rules }.subscriptions_max(SUBSCRIPTIONS_MAX);
-        let app = app.channels(PRESENCE_NAMESPACE, rules.clone().presence()).channels(NAMESPACE, rules);
-        let (origin, api) = (self.origin.clone(), self.clone());
-        Ok(dunlin_reach::reachable(app)
-            .service(service::Operations)
-            .entrance(socket::PATH, Some(origin), move || self.open_socket(fastrand::u64(..)))
-            .entrance(api::PATH, Some(OriginPolicy::Any), move || api.open_request()))
+        let rules = permission::rules(account.clone()).history(self.history, HISTORY_AGE);
+        let rules = account.limits.apply(if self.is_stored { rules.stored() } else { rules });
+        let [plain, presence] = account.namespaces();
+        let app = app.channels(&presence, rules.clone().presence()).channels(&plain, rules);
+        let app = dunlin_reach::reachable(app).service_as(&account.service(), service::Operations(account));
+        Ok(app.extend(|applications: &mut Applications| applications.0.push(self)))
     }
 
     /// The state machine of one client. Only for tests and fuzzers.

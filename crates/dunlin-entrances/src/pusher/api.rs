@@ -10,7 +10,7 @@ use dunlin::entrance::{Action, Effects, Entrance, Request};
 use dunlin::{CloseReason, Error, Result};
 use md5::{Digest as _, Md5};
 use percent_encoding::percent_decode_str;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use super::Account;
 use super::signature::hex;
@@ -31,9 +31,12 @@ pub(super) struct ApiRequest {
 }
 
 struct Checked {
-    route: &'static str,
+    /// Of the application's service.
+    operation: &'static str,
     /// The payload of the call, unless that is the body.
     payload: Option<String>,
+    /// The fields of an event that are in the query instead of the body.
+    fields: Map<String, Value>,
     body_md5: Option<String>,
 }
 
@@ -41,6 +44,32 @@ type Parameters<'a> = [(Cow<'a, str>, Cow<'a, str>)];
 
 fn get<'a>(parameters: &'a Parameters<'_>, name: &str) -> Option<&'a str> {
     parameters.iter().find(|(known, _)| known == name).map(|(_, value)| &**value)
+}
+
+fn event_fields(parameters: &Parameters<'_>) -> Map<String, Value> {
+    let (mut fields, mut channels) = (Map::new(), Vec::new());
+    for (name, value) in parameters {
+        if name == "channels[]" {
+            channels.push(json!(value));
+        } else if matches!(&**name, "name" | "data" | "channel" | "socket_id") {
+            fields.insert((**name).to_owned(), json!(value));
+        }
+    }
+    fields.extend((!channels.is_empty()).then(|| ("channels".to_owned(), Value::Array(channels))));
+    fields
+}
+
+/// The body with the fields that it lacks. One that is malformed stays as it is, and the service rejects it.
+fn with_fields(body: &[u8], mut fields: Map<String, Value>) -> Vec<u8> {
+    if fields.is_empty() {
+        return body.to_vec();
+    }
+    match serde_json::from_slice::<Map<String, Value>>(body) {
+        Ok(own) => fields.extend(own),
+        Err(_) if body.is_empty() => {}
+        Err(_) => return body.to_vec(),
+    }
+    Value::Object(fields).to_string().into_bytes()
 }
 
 impl ApiRequest {
@@ -62,33 +91,41 @@ impl ApiRequest {
         };
         let mut parameters: Vec<_> = query(request).collect();
         parameters.sort_by(|one, other| one.0.cmp(&other.0));
-        self.authenticate(request, &parameters)?;
+        if let Err(error) = self.authenticate(request, &parameters) {
+            // Pusher's reference signs the names in lower case, and some libraries as they are.
+            parameters.iter_mut().for_each(|(name, _)| name.to_mut().make_ascii_lowercase());
+            parameters.sort_by(|one, other| one.0.cmp(&other.0));
+            self.authenticate(request, &parameters).map_err(|_| error)?;
+        }
 
         let info = get(&parameters, "info").unwrap_or_default();
-        let (route, payload) = match (method, operation) {
-            ("POST", ["events"]) => ("$pusher.events", None),
-            ("POST", ["batch_events"]) => ("$pusher.batch_events", None),
-            ("POST", ["users", id, "terminate_connections"]) => ("$pusher.terminate", Some(json!(id))),
-            ("GET", ["channels"]) => (
-                "$pusher.channels",
-                Some(json!([get(&parameters, "filter_by_prefix").unwrap_or_default(), info])),
-            ),
-            ("GET", ["channels", name]) => ("$pusher.channel", Some(json!([name, info]))),
-            ("GET", ["channels", name, "users"]) => ("$pusher.users", Some(json!(name))),
+        let (operation, payload) = match (method, operation) {
+            ("POST", ["events"]) => ("events", None),
+            ("POST", ["batch_events"]) => ("batch_events", None),
+            ("POST", ["users", id, "terminate_connections"]) => ("terminate", Some(json!(id))),
+            ("GET", ["channels"]) => {
+                ("channels", Some(json!([get(&parameters, "filter_by_prefix").unwrap_or_default(), info])))
+            }
+            ("GET", ["connections"]) => ("connections", Some(json!({}))),
+            ("GET", ["channels", name]) => ("channel", Some(json!([name, info]))),
+            ("GET", ["channels", name, "users"]) => ("users", Some(json!(name))),
             _ => return Err(Error::not_found("the API has no such method and path")),
         };
         let (len, body_md5) = (body_len(request)?, get(&parameters, "body_md5").map(str::to_owned));
         if len > 0 && body_md5.is_none() {
             return Err(Error::unauthenticated("a request with a body needs the parameter body_md5"));
         }
-        self.checked = Some(Checked { route, payload: payload.map(|payload| payload.to_string()), body_md5 });
+        let fields = if operation == "events" { event_fields(&parameters) } else { Map::new() };
+        let payload = payload.map(|payload| payload.to_string());
+        self.checked = Some(Checked { operation, payload, fields, body_md5 });
         Ok(len)
     }
 
     /// The parameters are sorted. Path and values are signed as they are after decoding.
     fn authenticate(&self, request: &Request<'_>, parameters: &Parameters<'_>) -> Result<()> {
         if get(parameters, "auth_key") != Some(&self.account.key) {
-            return Err(Error::unauthenticated("auth_key is missing, or is not the setting pusher.key"));
+            let message = format!("auth_key is missing, or is not the setting {}.key", self.account.section());
+            return Err(Error::unauthenticated(message));
         }
         let time = get(parameters, "auth_timestamp").and_then(|time| time.parse::<u64>().ok());
         if time.is_none_or(|time| time.abs_diff(request.unix_ms / 1_000) > CLOCK_SKEW_MAX) {
@@ -179,11 +216,12 @@ impl Entrance for ApiRequest {
     }
 
     fn handle_message(&mut self, body: &[u8], effects: &mut Effects<'_>) {
-        let Some(Checked { route, payload, body_md5 }) = self.checked.take() else { return };
+        let Some(Checked { operation, payload, fields, body_md5 }) = self.checked.take() else { return };
         if body_md5.is_some_and(|signed| !signed.eq_ignore_ascii_case(&hex(&Md5::digest(body)))) {
             return self.refuse(Error::unauthenticated("body_md5 is not that of the body"), effects);
         }
-        effects.call(1, route, payload.map_or_else(|| body.to_vec(), String::into_bytes));
+        let payload = payload.map_or_else(|| with_fields(body, fields), String::into_bytes);
+        effects.call(1, self.account.route(operation), payload);
     }
 
     fn handle_answer(&mut self, _id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {

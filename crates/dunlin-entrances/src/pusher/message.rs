@@ -51,7 +51,8 @@ impl Incoming<'_> {
 
 /// Reads a user from the JSON that the application has signed. `id_field` may be text or a number.
 pub(super) fn member_of(json: &str, id_field: &str) -> Result<Member> {
-    let mut fields: serde_json::Map<String, Value> = serde_json::from_str(json).unwrap_or_default();
+    let mut fields: serde_json::Map<String, Value> = serde_json::from_str(json)
+        .map_err(|error| Error::bad_request(format!("the user's data is not a valid JSON object: {error}")))?;
     let id = match fields.remove(id_field) {
         Some(Value::String(id)) => id,
         Some(Value::Number(id)) => id.to_string(),
@@ -98,6 +99,12 @@ pub(super) fn write(event: &str, channel: Option<&str>, data: &Value, out: &mut 
 /// Appends `pusher:error`, whose data is an object.
 pub(super) fn write_error(code: Option<u32>, message: &str, out: &mut Vec<u8>) {
     write_json(&json!({ "event": "pusher:error", "data": { "code": code, "message": message } }), out);
+}
+
+/// Like [`write_error`], with a channel so that the handlers of that channel get it too.
+pub(super) fn write_channel_error(name: &str, code: u32, message: &str, out: &mut Vec<u8>) {
+    let data = json!({ "code": code, "message": message });
+    write_json(&json!({ "event": "pusher:error", "channel": name, "data": data }), out);
 }
 
 pub(super) fn write_subscription_error(name: &str, error: &Error, out: &mut Vec<u8>) {

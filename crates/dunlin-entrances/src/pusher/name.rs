@@ -1,13 +1,15 @@
-//! Names of Pusher's channels: their kinds, and the channels of dunlin that they are.
+//! Names of Pusher's channels: their kinds, and the channels, users and routes of dunlin that belong to an
+//! application.
 
 use dunlin::{Error, Result};
 use dunlin_channels::KEY_LEN_MAX;
 use ring::digest::{SHA256, digest};
 
+use super::Account;
 use super::signature::hex;
 
-pub(super) const NAMESPACE: &str = "pusher";
-pub(super) const PRESENCE_NAMESPACE: &str = "pusher-presence";
+const NAMESPACE: &str = "pusher";
+const PRESENCE_NAMESPACE: &str = "pusher-presence";
 /// Start of the name of a user's own channel.
 pub(super) const OF_USER: &str = "#server-to-user-";
 /// Length of a name. The libraries for servers allow 200 bytes, or have no limit.
@@ -42,23 +44,63 @@ pub(super) fn is_cache(name: &str) -> bool {
     split(name).1.starts_with("cache-")
 }
 
-/// The channel of dunlin for a name. Its key is the name, or else the prefixes of that and its hash.
-pub(super) fn channel_of(name: &str) -> Result<String> {
-    if !(1..=NAME_LEN_MAX).contains(&name.len()) {
-        return Err(Error::bad_request(format!("the name of a channel has 1 to {NAME_LEN_MAX} bytes")));
+impl Account {
+    /// The separator and the name, which follow a word that all applications share; empty without a name.
+    fn suffix(&self, separator: &'static str) -> [&str; 2] {
+        self.name.as_deref().map_or(["", ""], |name| [separator, name])
     }
-    let (kind, rest) = split(name);
-    let namespace = if kind == Kind::Presence { PRESENCE_NAMESPACE } else { NAMESPACE };
-    if name.len() <= KEY_LEN_MAX && !name.contains(|sign: char| sign == HASHED || sign.is_ascii_control()) {
-        return Ok([namespace, name].join(":"));
-    }
-    let (prefix, cache) =
-        (name.strip_suffix(rest).unwrap_or_default(), if is_cache(name) { "cache-" } else { "" });
-    Ok(format!("{namespace}:{prefix}{cache}{HASHED}{}", hex(digest(&SHA256, name.as_bytes()).as_ref())))
-}
 
-/// The name in what hooks and lists of channels report, if it is one of Pusher's and not reserved.
-pub(super) fn name_of(channel: &str) -> Option<&str> {
-    let (namespace, name) = channel.split_once(':')?;
-    (matches!(namespace, NAMESPACE | PRESENCE_NAMESPACE) && split(name).0 != Kind::User).then_some(name)
+    /// The namespaces of its channels: without presence, and with it.
+    pub(super) fn namespaces(&self) -> [String; 2] {
+        let [separator, name] = self.suffix("_");
+        [NAMESPACE, PRESENCE_NAMESPACE].map(|namespace| [namespace, separator, name].concat())
+    }
+
+    /// Its section in the settings of a node, for messages.
+    pub(super) fn section(&self) -> String {
+        let [separator, name] = self.suffix("_apps.");
+        ["pusher", separator, name].concat()
+    }
+
+    pub(super) fn service(&self) -> String {
+        let [separator, name] = self.suffix(":");
+        ["$pusher", separator, name].concat()
+    }
+
+    pub(super) fn route(&self, method: &str) -> String {
+        let [separator, name] = self.suffix(":");
+        ["$pusher", separator, name, ".", method].concat()
+    }
+
+    /// The cluster's ID for one of its users.
+    pub(super) fn uid_of(&self, user: String) -> String {
+        match &self.name {
+            Some(name) => format!("{NAMESPACE}_{name}:{user}"),
+            None => user,
+        }
+    }
+
+    /// The channel of dunlin for a name. Its key is the name, or else the prefixes of that and its hash.
+    pub(super) fn channel_of(&self, name: &str) -> Result<String> {
+        if !(1..=NAME_LEN_MAX).contains(&name.len()) {
+            return Err(Error::bad_request(format!("the name of a channel has 1 to {NAME_LEN_MAX} bytes")));
+        }
+        let ((kind, rest), [separator, app]) = (split(name), self.suffix("_"));
+        let namespace = if kind == Kind::Presence { PRESENCE_NAMESPACE } else { NAMESPACE };
+        let is_special = |sign: char| sign == HASHED || sign.is_ascii_control();
+        if name.len() <= KEY_LEN_MAX && !name.contains(is_special) {
+            return Ok([namespace, separator, app, ":", name].concat());
+        }
+        let (prefix, cache) =
+            (name.strip_suffix(rest).unwrap_or_default(), if is_cache(name) { "cache-" } else { "" });
+        let hash = hex(digest(&SHA256, name.as_bytes()).as_ref());
+        Ok(format!("{namespace}{separator}{app}:{prefix}{cache}{HASHED}{hash}"))
+    }
+
+    /// The name in what hooks and lists of channels report, if it is this application's and not reserved.
+    pub(super) fn name_of<'a>(&self, channel: &'a str) -> Option<&'a str> {
+        let ((namespace, name), [separator, app]) = (channel.split_once(':')?, self.suffix("_"));
+        let shared = namespace.strip_suffix(app)?.strip_suffix(separator)?;
+        (matches!(shared, NAMESPACE | PRESENCE_NAMESPACE) && split(name).0 != Kind::User).then_some(name)
+    }
 }

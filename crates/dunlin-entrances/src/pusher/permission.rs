@@ -1,14 +1,18 @@
 //! Who may subscribe. The gate verifies the signature of a client, and the channel only that its session is
 //! one of this entrance: by a *ticket*, which the gate signs and no client sees. A client of another protocol
 //! could otherwise read the history of a channel, and choose its own mark.
+//!
+//! Only the gate has to know the secret of a ticket: a node that lacks it, as while the secret is replaced,
+//! asks the gate.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use dunlin::{Error, Result, Session, SessionId};
+use dunlin::{CallOptions, Cluster, Error, Result, Session, SessionId};
 use dunlin_channels::{ChannelRules, Grant};
+use dunlin_reach::ANSWER_TIMEOUT;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Account, name};
 
@@ -41,19 +45,44 @@ pub(super) fn ticket(account: &Account, session: SessionId) -> String {
     account.secrets.sign(ticket_text(session).as_bytes())
 }
 
+pub(super) fn is_ticket(account: &Account, session: SessionId, ticket: &str) -> bool {
+    account.secrets.verify(ticket_text(session).as_bytes(), ticket)
+}
+
 pub(super) fn rules(account: Arc<Account>) -> ChannelRules {
-    let check = move |session: Session, _, data| std::future::ready(check(&account, &session, data));
+    let check = move |session: Session, _, data| check(account.clone(), session, data);
     ChannelRules::allow(check).for_entrance(name::is_cache)
 }
 
-fn check(account: &Account, session: &Session, data: Value) -> Result<Grant> {
-    let is_valid =
-        |vouched: &Vouched<'_>| account.secrets.verify(ticket_text(session.id()).as_bytes(), &vouched.ticket);
-    let Some(Vouched { socket, mark, member, alias, .. }) =
-        serde_json::from_value(data).ok().filter(is_valid)
-    else {
-        return Err(Error::forbidden("only for clients of Pusher's protocol, on nodes with the same secret"));
+fn forbidden() -> Error {
+    Error::forbidden("only for clients of Pusher's protocol")
+}
+
+/// Fails unless the gate of the session confirms the ticket.
+async fn ask_gate(account: &Account, session: &Session, ticket: &str) -> Result<()> {
+    let (gate, cluster) = (session.gate().ok_or_else(forbidden)?, session.extract::<Cluster>()?);
+    let (route, body) = (account.route("vouch"), json!([account.key, session.id(), ticket]).to_string());
+    let is_known = cluster.nodes().get(gate).is_some();
+    let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
+    let responses = cluster.call_others_raw(&route, body, &options).await?;
+    match responses.into_iter().find(|response| response.node == gate.0).map(|response| response.answer) {
+        Some(Ok(response)) if *response == *b"true" => Ok(()),
+        // The gate retries after 503. One of an older version lacks the route.
+        Some(Err(error)) if error.code() != Error::NOT_FOUND => {
+            Err(Error::unavailable("cannot reach the gate to verify the subscription").with_cause(error))
+        }
+        None if !is_known => Err(Error::unavailable("the gate is not in the registry")),
+        _ => Err(forbidden()),
+    }
+}
+
+async fn check(account: Arc<Account>, session: Session, data: Value) -> Result<Grant> {
+    let Ok(Vouched { ticket, socket, mark, member, alias }) = serde_json::from_value(data) else {
+        return Err(forbidden());
     };
+    if !is_ticket(&account, session.id(), &ticket) {
+        Box::pin(ask_gate(&account, &session, &ticket)).await?;
+    }
     let (user, client) = (member.as_ref().map(|member| &*member.id), mark.map(|mark| (mark, &*socket)));
     let grant = Grant::for_entrance(user, client, alias.as_deref());
     Ok(member.into_iter().fold(grant, |grant, member| grant.info(member.into_owned().info)))

@@ -1,32 +1,33 @@
 //! The operations of the HTTP API, and the calls of sockets that are for no channel of theirs.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin::{CallOptions, Cluster, Error, Json, Msg, Result, Session, Timers, service};
-use dunlin_channels::{Body, Channels, ITEM_LEN_MAX, Item, LABEL_LEN_MAX};
+use dunlin::{CallOptions, Cluster, Error, Json, Msg, Result, Session, SessionId, service};
+use dunlin_channels::{Channels, Item};
 use dunlin_reach::{ANSWER_TIMEOUT, Client, Clients, Kick};
 use futures_util::future::join_all;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
-use tokio::time::Instant;
 
 use super::message::sender;
-use super::name::{self, Kind, channel_of};
+use super::name::{self, Kind};
+use super::{Account, HISTORY_AGE, PusherLimits, permission};
 
-/// Channels of one event, and events of one batch.
-const EVENTS_MAX: usize = 100;
 /// Channels in a list.
 const LISTED_MAX: usize = 10_000;
 /// Length of a socket ID that the application names.
 const SOCKET_LEN_MAX: usize = 64;
-/// Interval in which a node checks whether it was outside of the cluster.
-const ABSENCE_CHECK: Duration = Duration::from_secs(1);
 
-pub(super) struct Operations;
+/// The service of one application.
+pub(super) struct Operations(pub(super) Arc<Account>);
 
 #[derive(Deserialize)]
+#[serde(expecting = "an object with the `name`, `data` and `channel` of an event")]
 struct Trigger {
     name: String,
     data: Option<Box<RawValue>>,
@@ -37,40 +38,21 @@ struct Trigger {
 }
 
 #[derive(Deserialize)]
+#[serde(expecting = "an object with a `batch` of events")]
 struct Batch {
     batch: Vec<Trigger>,
 }
 
 #[service(name = "$pusher", serializer = Json)]
 impl Operations {
-    /// While a node is outside of the cluster, the others find none of its channels, and drop their events.
-    #[after_init]
-    async fn watch_for_absence(&self, channels: Channels, cluster: Cluster, timers: Timers) -> Result<()> {
-        let mut present_at = None;
-        timers.every(ABSENCE_CHECK, move || {
-            let now = Instant::now();
-            // Until the node is back, it cannot know whether it was missed.
-            let is_back = !cluster.may_have_been_absent(now);
-            if is_back && present_at.replace(now).is_some_and(|at| cluster.may_have_been_absent(at)) {
-                let channels = channels.end_occupied_here();
-                tracing::warn!(
-                    channels,
-                    "the node was outside of the cluster, so its channels of Pusher's protocol start anew"
-                );
-            }
-            async {}
-        })?;
-        Ok(())
-    }
-
     #[request(internal)]
     async fn events(&self, channels: Channels, Msg(trigger): Msg<Trigger>) -> Result<()> {
-        publish(&channels, vec![trigger]).await
+        publish(&self.0, &channels, vec![trigger]).await
     }
 
     #[request(internal)]
     async fn batch_events(&self, channels: Channels, Msg(Batch { batch }): Msg<Batch>) -> Result<()> {
-        publish(&channels, batch).await
+        publish(&self.0, &channels, batch).await
     }
 
     #[request(internal)]
@@ -80,15 +62,12 @@ impl Operations {
         cluster: Cluster,
         Msg((prefix, info)): Msg<(String, String)>,
     ) -> Result<Value> {
+        check_attributes(&info, &["user_count"])?;
         let counts_users = counts_users(&info, &prefix)?;
-        let (mut occupied, options) =
-            (occupied_here(&channels, &prefix), CallOptions::default().timeout(ANSWER_TIMEOUT));
-        for node in cluster.call_others_raw("$pusher.occupied", json!(prefix).to_string(), &options).await? {
-            let unanswered =
-                |cause| Error::unavailable("a node with channels does not answer").with_cause(cause);
-            let others = serde_json::from_slice::<BTreeMap<_, _>>(&node.answer.map_err(unanswered)?);
-            occupied.extend(others.map_err(|cause| Error::internal("internal error").with_cause(cause))?);
-        }
+        let mut occupied = occupied_here(&self.0, &channels, &prefix);
+        let others: Vec<BTreeMap<String, usize>> =
+            ask_others(&cluster, &self.0.route("occupied"), json!(prefix).to_string()).await?;
+        occupied.extend(others.into_iter().flatten());
         if occupied.len() > LISTED_MAX {
             let message =
                 format!("more than {LISTED_MAX} channels are occupied: use a longer filter_by_prefix");
@@ -105,13 +84,32 @@ impl Operations {
         channels: Channels,
         Msg(prefix): Msg<String>,
     ) -> Result<BTreeMap<String, usize>> {
-        Ok(occupied_here(&channels, &prefix))
+        Ok(occupied_here(&self.0, &channels, &prefix))
+    }
+
+    #[request(internal)]
+    async fn connections(&self, cluster: Cluster) -> Result<Value> {
+        let others: Vec<usize> = ask_others(&cluster, &self.0.route("connections_here"), "{}".into()).await?;
+        let count = others.into_iter().fold(self.0.connections.load(Ordering::Relaxed), usize::saturating_add);
+        Ok(json!({ "connections": count }))
+    }
+
+    #[request(internal)]
+    async fn connections_here(&self) -> Result<usize> {
+        Ok(self.0.connections.load(Ordering::Relaxed))
+    }
+
+    /// Whether this gate accepts a ticket that a channel's node cannot verify.
+    #[request(internal)]
+    async fn vouch(&self, Msg((key, session, ticket)): Msg<(String, SessionId, String)>) -> Result<bool> {
+        Ok(key == self.0.key && permission::is_ticket(&self.0, session, &ticket))
     }
 
     #[request(internal)]
     async fn channel(&self, channels: Channels, Msg((name, info)): Msg<(String, String)>) -> Result<Value> {
-        let counts_users = counts_users(&info, &name)?;
-        let page = channels.members(&channel_of(&name)?, None).await?;
+        check_attributes(&info, &["occupied", "user_count", "subscription_count", "cache"])?;
+        let (counts_users, channel) = (counts_users(&info, &name)?, self.0.channel_of(&name)?);
+        let page = channels.members(&channel, None).await?;
         let mut answer = json!({ "occupied": page.sessions > 0 });
         if counts_users {
             answer["user_count"] = page.count.into();
@@ -119,13 +117,19 @@ impl Operations {
         if asks_for(&info, "subscription_count") {
             answer["subscription_count"] = page.sessions.into();
         }
+        if asks_for(&info, "cache") {
+            if !name::is_cache(&name) {
+                return Err(Error::bad_request("only cache channels have the attribute `cache`"));
+            }
+            answer["cache"] = cached(&channels, &channel).await?;
+        }
         Ok(answer)
     }
 
     #[request(internal)]
     async fn users(&self, channels: Channels, Msg(name): Msg<String>) -> Result<Value> {
         check_presence(&name)?;
-        let (channel, mut users, mut after) = (channel_of(&name)?, Vec::new(), None);
+        let (channel, mut users, mut after) = (self.0.channel_of(&name)?, Vec::new(), None);
         loop {
             let page = channels.members(&channel, after.as_deref()).await?;
             users.extend(page.members.into_keys().map(|id| json!({ "id": id })));
@@ -140,12 +144,12 @@ impl Operations {
     async fn terminate(&self, clients: Clients, Msg(user): Msg<String>) -> Result<()> {
         let reason = "the application has ended the connections of the user".to_owned();
         // A gate that does not answer gets the kick when it is back.
-        clients.kick(&Kick { client: Client::User(user), reason }).await.map(drop)
+        clients.kick(&Kick { client: Client::User(self.0.uid_of(user)), reason }).await.map(drop)
     }
 
     #[request(internal)]
     async fn sign_in(&self, session: Session, Msg(user): Msg<String>) -> Result<()> {
-        Ok(session.bind(user).await?)
+        Ok(session.bind(self.0.uid_of(user)).await?)
     }
 
     #[request(internal)]
@@ -158,11 +162,34 @@ impl Operations {
     }
 }
 
+/// The responses of all other nodes that have the application.
+async fn ask_others<T: DeserializeOwned>(cluster: &Cluster, route: &str, body: String) -> Result<Vec<T>> {
+    let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
+    let unanswered = |cause: Error| Error::unavailable("a node with channels does not answer").with_cause(cause);
+    let mut responses = Vec::new();
+    for node in cluster.call_others_raw(route, body, &options).await? {
+        let response = serde_json::from_slice(&node.answer.map_err(unanswered)?);
+        responses.push(response.map_err(|cause| Error::internal("internal error").with_cause(cause))?);
+    }
+    Ok(responses)
+}
+
+/// The data of a cache channel's last event, and the seconds until it expires; `null` without one.
+async fn cached(channels: &Channels, channel: &str) -> Result<Value> {
+    let Some(last) = channels.history(channel, None, 1).await?.items.pop() else { return Ok(Value::Null) };
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let ttl = HISTORY_AGE.saturating_sub(now.saturating_sub(Duration::from_micros(last.position.time_us)));
+    let body = last.item.body.as_bytes();
+    let data: String = serde_json::from_slice(body).unwrap_or_else(|_| String::from_utf8_lossy(body).into());
+    Ok(json!({ "data": data, "ttl": ttl.as_secs() }))
+}
+
 /// Publishes the events after all are checked. Those of one channel keep their order.
-async fn publish(channels: &Channels, triggers: Vec<Trigger>) -> Result<()> {
+async fn publish(account: &Account, channels: &Channels, triggers: Vec<Trigger>) -> Result<()> {
     let count: usize = triggers.iter().map(|trigger| trigger.channels.len().max(1)).sum();
-    if count > EVENTS_MAX {
-        return Err(Error::bad_request(format!("a request has at most {EVENTS_MAX} events or channels")));
+    let count_max = account.limits.events_per_request_max;
+    if count > count_max {
+        return Err(Error::bad_request(format!("a request has at most {count_max} events or channels")));
     }
     let mut items = BTreeMap::<String, Vec<Item>>::new();
     for mut trigger in triggers {
@@ -173,9 +200,9 @@ async fn publish(channels: &Channels, triggers: Vec<Trigger>) -> Result<()> {
         }
         names.sort_unstable();
         names.dedup();
-        let item = trigger.into_item()?;
+        let item = trigger.into_item(&account.limits)?;
         for name in names {
-            items.entry(channel_of(&name)?).or_default().push(item.clone());
+            items.entry(account.channel_of(&name)?).or_default().push(item.clone());
         }
     }
     let publish = async |(channel, items): (String, Vec<Item>)| {
@@ -194,25 +221,15 @@ async fn publish(channels: &Channels, triggers: Vec<Trigger>) -> Result<()> {
 }
 
 impl Trigger {
-    fn into_item(self) -> Result<Item> {
+    fn into_item(self, limits: &PusherLimits) -> Result<Item> {
         let Self { name, data, socket_id, .. } = self;
-        if !(1..=LABEL_LEN_MAX).contains(&name.len()) || name.contains(|sign: char| sign.is_ascii_control()) {
-            let message =
-                format!("the name of an event has 1 to {LABEL_LEN_MAX} bytes, and no control characters");
-            return Err(Error::bad_request(message));
-        }
         let data = data.ok_or_else(|| Error::bad_request("an event needs `data`"))?;
-        if data.get().len() > ITEM_LEN_MAX {
-            let message =
-                format!("the data of an event has {} bytes, and may have {ITEM_LEN_MAX}", data.get().len());
-            return Err(Error::new(413, message));
-        }
+        let mut item = limits.item(name, data)?;
         let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         let is_socket = |id: &str| {
             id.len() <= SOCKET_LEN_MAX
                 && id.split_once('.').is_some_and(|(a, b)| is_number(a) && is_number(b))
         };
-        let mut item = Item::new(name, Body::Json(data));
         item.from = match socket_id.as_deref() {
             None | Some("") => None,
             Some(id) if is_socket(id) => Some(sender(id, None)),
@@ -223,13 +240,20 @@ impl Trigger {
 }
 
 /// The occupied channels of this node with their numbers of users: one more than a list may have at most.
-fn occupied_here(channels: &Channels, prefix: &str) -> BTreeMap<String, usize> {
-    let is_meant = |channel: &str| name::name_of(channel).is_some_and(|name| name.starts_with(prefix));
+fn occupied_here(account: &Account, channels: &Channels, prefix: &str) -> BTreeMap<String, usize> {
+    let is_meant = |channel: &str| account.name_of(channel).is_some_and(|name| name.starts_with(prefix));
     let occupied = channels.occupied_here(&is_meant, LISTED_MAX + 1);
     occupied
         .iter()
-        .filter_map(|(channel, users)| Some((name::name_of(channel)?.to_owned(), *users)))
+        .filter_map(|(channel, users)| Some((account.name_of(channel)?.to_owned(), *users)))
         .collect()
+}
+
+fn check_attributes(info: &str, known: &[&str]) -> Result<()> {
+    if info.split(',').map(str::trim).all(|asked| asked.is_empty() || known.contains(&asked)) {
+        return Ok(());
+    }
+    Err(Error::bad_request(format!("unsupported attribute in `info`: use {}", known.join(", "))))
 }
 
 fn asks_for(info: &str, attribute: &str) -> bool {

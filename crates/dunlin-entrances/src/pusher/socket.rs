@@ -1,10 +1,10 @@
 //! [`Socket`]: the entrance of one client. It verifies what the application has signed for this connection.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use dunlin::entrance::{Action, Effects, Entrance, Push, Request};
 use dunlin::{CloseReason, Error, Result, SessionId};
-use dunlin_channels::{Body, Item};
 use dunlin_wire::{Millis, ws};
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -19,8 +19,8 @@ use crate::http::{headers, query};
 pub(super) const PATH: &str = "/app/";
 /// Seconds of silence after which a client sends `pusher:ping`.
 const ACTIVITY_TIMEOUT: u32 = 30;
-/// Client events of a connection in one second, as with Pusher.
-const CLIENT_EVENTS_MAX: u64 = 10;
+/// ID of the call that binds the session to its presence user. Those of subscriptions stay far below it.
+const BIND_MEMBER: u64 = 0xffff_ffff;
 
 /// Codes of errors and of Close frames. Clients stay away after those below 4100, and return after the
 /// others.
@@ -56,14 +56,17 @@ impl Socket {
             return Err(Error::new(code, refusal.message().to_owned()));
         }
         let key = request.head.path_only().strip_prefix(PATH).unwrap_or_default().trim_end_matches('/');
-        if key != self.subscriptions.client.account.key {
+        let account = &self.subscriptions.client.account;
+        if key != account.key {
             return Err(Error::new(UNKNOWN_KEY, "the key in the URL is not that of the setting pusher.key"));
         }
-        if query(request).any(|(name, version)| name == "protocol" && !matches!(&*version, "5" | "6" | "7")) {
-            return Err(Error::new(
-                UNSUPPORTED_VERSION,
-                "unsupported version of the protocol: use 5, 6 or 7",
-            ));
+        let is_supported = |version: &str| matches!(version, "4" | "5" | "6" | "7");
+        if query(request).any(|(name, version)| name == "protocol" && !is_supported(&version)) {
+            return Err(Error::new(UNSUPPORTED_VERSION, "unsupported version of the protocol: use 4 to 7"));
+        }
+        if account.limits.connections_max.is_some_and(|max| account.connections.load(Ordering::Relaxed) >= max) {
+            let message = format!("the node has reached {}.limits.connections_max", account.section());
+            return Err(Error::new(RETURN_LATER, message));
         }
         Ok(())
     }
@@ -121,7 +124,13 @@ impl Socket {
     }
 
     fn subscribe(&mut self, ask: &Subscribe, effects: &mut Effects<'_>) {
-        let added = self.permit(ask).and_then(|member| self.subscriptions.add(&ask.channel, member, effects));
+        let added = self.permit(ask).and_then(|member| {
+            let account = &self.subscriptions.client.account;
+            if let Some(member) = member.as_ref().filter(|_| account.terminates_presence_users) {
+                effects.call(BIND_MEMBER, account.route("sign_in"), json!(member.id).to_string());
+            }
+            self.subscriptions.add(&ask.channel, member, effects)
+        });
         if let Err(error) = added {
             message::write_subscription_error(&ask.channel, &error, effects.out);
         }
@@ -133,7 +142,8 @@ impl Socket {
         if self.user.as_ref().is_some_and(|user| user.member.id != member.id) {
             return Err(Error::conflict("the connection has signed in as another user"));
         }
-        effects.call(SIGN_IN, "$pusher.sign_in", json!(member.id).to_string());
+        let route = self.subscriptions.client.account.route("sign_in");
+        effects.call(SIGN_IN, route, json!(member.id).to_string());
         self.user = Some(Box::new(User { member, pending_data: Some(user_data) }));
         Ok(())
     }
@@ -142,7 +152,8 @@ impl Socket {
         let (Client { account, socket, .. }, name) =
             (&self.subscriptions.client, message.channel.as_deref().unwrap_or_default());
         if !account.has_client_events {
-            return Err(Error::forbidden("client events are turned off by the setting pusher.client_events"));
+            let setting = format!("{}.client_events", account.section());
+            return Err(Error::forbidden(format!("client events are turned off by the setting {setting}")));
         }
         let subscribed = self.subscriptions.confirmed(name);
         let Some((channel, user)) =
@@ -152,19 +163,19 @@ impl Socket {
                 "client events need a subscription to a private or presence channel without encryption",
             ));
         };
-        let rested_at = self.rested_at.max(effects.now).plus(1_000 / CLIENT_EVENTS_MAX);
-        if rested_at.since(effects.now) > 1_000 {
-            return Err(Error::rate_limited(format!(
-                "a client may send {CLIENT_EVENTS_MAX} events a second"
-            )));
+        let rate_max = u64::try_from(account.limits.client_events_per_second_max).unwrap_or(1);
+        let interval = 1_000 / rate_max;
+        let rested_at = self.rested_at.max(effects.now).plus(interval);
+        if rested_at.since(effects.now) > interval * rate_max {
+            return Err(Error::rate_limited(format!("a client may send {rate_max} events a second")));
         }
         self.rested_at = rested_at;
-        let mut item =
-            Item::new(&*message.event, Body::Json(message.data.unwrap_or(RawValue::NULL).to_owned()));
+        let data = message.data.unwrap_or(RawValue::NULL).to_owned();
+        let mut item = account.limits.item((*message.event).to_owned(), data)?;
         item.from = Some(message::sender(socket, user));
         effects.call(
             CLIENT_EVENT,
-            "$pusher.client_event",
+            account.route("client_event"),
             serde_json::to_vec(&(channel, item)).unwrap_or_default(),
         );
         Ok(())
@@ -179,11 +190,26 @@ impl Socket {
             "pusher:unsubscribe" => self.subscriptions.remove(&message.data::<Subscribe>()?.channel, effects),
             "pusher:signin" => self.sign_in(message.data()?, effects).map_err(coded(UNAUTHORIZED))?,
             event if event.starts_with("client-") => {
-                self.send_event(message, effects).map_err(coded(CLIENT_EVENT_REFUSED))?;
+                if let Err(error) = self.send_event(message, effects) {
+                    let name = message.channel.as_deref().ok_or_else(|| {
+                        Error::new(CLIENT_EVENT_REFUSED, "a client event needs a `channel`")
+                    })?;
+                    message::write_channel_error(name, CLIENT_EVENT_REFUSED, error.message(), effects.out);
+                }
             }
             _ => return Err(Error::bad_request("unknown event: those of a client begin with `client-`")),
         }
         Ok(())
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        // Only an admitted connection has an ID, and was counted.
+        let Client { account, socket, .. } = &self.subscriptions.client;
+        if !socket.is_empty() {
+            account.connections.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -210,6 +236,7 @@ impl Entrance for Socket {
 
     fn handle_admission(&mut self, session: Result<SessionId>, effects: &mut Effects<'_>) {
         let Ok(session) = session else { return };
+        self.subscriptions.client.account.connections.fetch_add(1, Ordering::Relaxed);
         // Signatures do not expire, so the ID must never come again.
         let socket = format!("{session}.{}", self.subscriptions.random.u32(..));
         let data = json!({ "socket_id": socket, "activity_timeout": ACTIVITY_TIMEOUT });
@@ -238,7 +265,11 @@ impl Entrance for Socket {
                 }
             }
             (SIGN_IN, Err(error)) => message::write_error(Some(UNAUTHORIZED), error.message(), effects.out),
-            (CLIENT_EVENT, Ok(_)) => {}
+            (CLIENT_EVENT | BIND_MEMBER, Ok(_)) => {}
+            (BIND_MEMBER, Err(error)) => {
+                let text = format!("terminate_connections will miss this presence user: {}", error.message());
+                message::write_error(None, &text, effects.out);
+            }
             (CLIENT_EVENT, Err(error)) => {
                 message::write_error(Some(CLIENT_EVENT_REFUSED), error.message(), effects.out);
             }

@@ -8,15 +8,16 @@ use dunlin_bridge::{EventFormat, EventQueue, HttpService, SetupError};
 use dunlin_channels::{ChannelEvent, WithChannels as _};
 use serde_json::json;
 
-use super::{Account, name};
+use super::Account;
 
 /// Time limit of an attempt, as of other webhooks.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn add_to(app: App, endpoint: &HttpService, account: Arc<Account>) -> Result<App, SetupError> {
-    let (app, queue) = EventQueue::add_to(app, "pusher", endpoint, account)?;
+    let [name, _] = account.namespaces();
+    let (app, queue) = EventQueue::add_to(app, &name, endpoint, account.clone())?;
     Ok(app.on_channel_event(move |channel, event| {
-        let Some(channel) = name::name_of(channel) else { return };
+        let Some(channel) = account.name_of(channel) else { return };
         let event = match event {
             ChannelEvent::Occupied => json!({ "name": "channel_occupied", "channel": channel }),
             ChannelEvent::Empty => json!({ "name": "channel_vacated", "channel": channel }),

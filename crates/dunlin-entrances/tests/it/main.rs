@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed test panics")]
 
 mod api;
+mod applications;
 mod bookmarks;
 mod pusher;
 mod reader;

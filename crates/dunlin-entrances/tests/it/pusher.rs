@@ -13,7 +13,7 @@ async fn a_connection_is_refused_after_its_upgrade_with_the_code_of_the_cause() 
     let app = app();
     let strict = app_with(pusher().origin(OriginPolicy::SameHost));
     for (app, path, code) in
-        [(&app, "/app/other", 4001), (&app, "/app/key?protocol=4", 4007), (&strict, "/app/key", 4009)]
+        [(&app, "/app/other", 4001), (&app, "/app/key?protocol=3", 4007), (&strict, "/app/key", 4009)]
     {
         let mut socket = Socket::over(Wire::open(&app.local().await.unwrap()).unwrap(), path, &[]).await;
         assert_eq!(

@@ -25,6 +25,7 @@ mod http_services;
 mod keys;
 mod lists;
 mod login;
+mod pusher;
 mod readers;
 #[cfg(feature = "postgres")]
 mod registry;
@@ -46,11 +47,12 @@ pub use self::check::{Problem, Severity};
 pub(crate) use self::check::{missing_services, problems};
 pub use self::dev::DevSection;
 pub use self::endpoint::{EmptyValues, NullUid};
-pub use self::entrances::{PusherSection, SseSection};
+pub use self::entrances::SseSection;
 pub use self::etcd::{EtcdSection, EtcdTlsSection};
 pub use self::http_services::HttpServiceSection;
 pub(crate) use self::keys::{changed, table};
 pub use self::login::LoginSection;
+pub use self::pusher::{PusherLimitsSection, PusherSection};
 pub(crate) use self::readers::root_only_files;
 pub use self::secrets::Secret;
 pub use self::sections::{

@@ -218,6 +218,7 @@ mod tests {
             "cluster = { listen = '127.0.0.1:0', etcd = { members = 'http://a:1', user = 'a', password = VALUE } }",
             "http_services.Chat = { url = 'http://app/', secret = VALUE }",
             "pusher = { app_id = 'a', key = 'a', secret = VALUE }",
+            "pusher_apps.a = { app_id = 'a', key = 'a', secret = VALUE }",
             "webhooks.app = { url = 'http://app/', secret = VALUE }",
         ];
         assert_eq!(crate::config::keys::keys().iter().filter(|key| key.is_secret()).count(), settings.len());

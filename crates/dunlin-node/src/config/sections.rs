@@ -13,11 +13,12 @@ use serde::{Deserialize, Serialize};
 use super::api::ApiSection;
 use super::channels::ChannelSection;
 use super::dev::DevSection;
-use super::entrances::{PusherSection, SseSection};
+use super::entrances::SseSection;
 use super::etcd::EtcdSection;
 use super::http_services::HttpServiceSection;
 use super::lists::{list, some_list};
 use super::login::LoginSection;
+use super::pusher::PusherSection;
 use super::secrets::{Secret, unless_empty};
 use super::store::StoreSection;
 use super::tokens::JwtSection;
@@ -52,6 +53,8 @@ pub struct Config {
     pub sse: Option<SseSection>,
     /// Pusher's protocol, for Laravel Echo and the libraries of Pusher. Each gate of a cluster needs the same.
     pub pusher: Option<PusherSection>,
+    /// Further applications of Pusher's protocol, by names that become part of their namespaces.
+    pub pusher_apps: BTreeMap<String, PusherSection>,
     /// The store of saved rooms and stored channels.
     pub store: StoreSection,
     /// The playground of the command `dev`.

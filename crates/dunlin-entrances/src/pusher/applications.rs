@@ -1,0 +1,85 @@
+//! [`Applications`]: what a node does once for all its applications of Pusher's protocol. It routes requests
+//! by key and ID, and lets the node join only a cluster that has the same applications under the same names.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use dunlin::{App, Cluster, Extension, OriginPolicy, Result, Timers, service};
+use dunlin_channels::Channels;
+use tokio::time::Instant;
+
+use super::{Account, Pusher, api, socket};
+
+/// Interval in which a node checks whether it was outside of the cluster.
+const ABSENCE_CHECK: Duration = Duration::from_secs(1);
+/// The health checks of Reverb (the first) and Soketi, each with the path that it stands for.
+const HEALTH_PATHS: [(&str, &str); 4] =
+    [("/up", "/readyz"), ("/ready", "/readyz"), ("/accept-traffic", "/readyz"), ("/", "/healthz")];
+
+#[derive(Default)]
+pub(super) struct Applications(pub(super) Vec<Pusher>);
+
+impl Extension for Applications {
+    fn install(self, mut app: App) -> Result<App, Box<dyn std::error::Error + Send + Sync>> {
+        let mut seen = HashSet::new();
+        for pusher in &self.0 {
+            let (Account { app_id, key, .. }, section) = (&*pusher.account, pusher.account.section());
+            for (what, value) in [("name", &section), ("ID", app_id), ("key", key)] {
+                if !seen.insert((what, value.clone())) {
+                    return Err(format!("two Pusher applications have the {what} `{value}`").into());
+                }
+            }
+            // With another ID or key, two applications would share channels; with another name, one would
+            // have two sets of them.
+            app = app
+                .cluster_wide(&format!("{section}.app_id"), app_id)
+                .cluster_wide(&format!("{section}.key"), key)
+                .cluster_wide(&format!("the section with the Pusher key {key}"), &section);
+            let path = [socket::PATH, key].concat();
+            app = serve_sockets(app, &path, pusher, pusher.origin.clone());
+            app = serve_sockets(app, &format!("{path}/"), pusher, pusher.origin.clone());
+            app = serve_api(app, &format!("{}{app_id}/", api::PATH), pusher);
+        }
+        // The first matching path wins. These reject unknown keys and IDs in the form of the protocol.
+        if let Some(first) = self.0.first() {
+            app = serve_api(serve_sockets(app, socket::PATH, first, OriginPolicy::Any), api::PATH, first);
+        }
+        let app = HEALTH_PATHS.into_iter().fold(app, |app, (path, meant)| app.health_alias(path, meant));
+        Ok(app.service(Absence))
+    }
+}
+
+fn serve_sockets(app: App, path: &str, pusher: &Pusher, origin: OriginPolicy) -> App {
+    let pusher = pusher.clone();
+    app.entrance(path, Some(origin), move || pusher.open_socket(fastrand::u64(..)))
+}
+
+fn serve_api(app: App, path: &str, pusher: &Pusher) -> App {
+    let pusher = pusher.clone();
+    app.entrance(path, Some(OriginPolicy::Any), move || pusher.open_request())
+}
+
+struct Absence;
+
+#[service(name = "$pusher-absence")]
+impl Absence {
+    /// While a node is outside of the cluster, the others find none of its channels, and drop their events.
+    #[after_init]
+    async fn watch_for_absence(&self, channels: Channels, cluster: Cluster, timers: Timers) -> Result<()> {
+        let mut present_at = None;
+        timers.every(ABSENCE_CHECK, move || {
+            let now = Instant::now();
+            // Until the node is back, it cannot know whether it was missed.
+            let is_back = !cluster.may_have_been_absent(now);
+            if is_back && present_at.replace(now).is_some_and(|at| cluster.may_have_been_absent(at)) {
+                let channels = channels.end_occupied_here();
+                tracing::warn!(
+                    channels,
+                    "the node was outside of the cluster, so its channels of Pusher's protocol start anew"
+                );
+            }
+            async {}
+        })?;
+        Ok(())
+    }
+}

@@ -1,0 +1,302 @@
+//! `[pusher]` and `[pusher_apps.NAME]`: the applications of Pusher's protocol.
+
+use std::path::PathBuf;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::check::Problem;
+use super::lists::list;
+use super::secrets::{Secret, unless_empty};
+use super::sections::Config;
+use super::units::{Limit, Size};
+
+/// Length of an application's name, so that `pusher-presence_NAME` is a valid namespace.
+const NAME_LEN_MAX: usize = 16;
+
+/// An application of Pusher's protocol.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PusherSection {
+    /// ID of the application, in the paths of the HTTP API. Required.
+    #[serde(deserialize_with = "text_or_number")]
+    #[schemars(with = "String")]
+    pub app_id: String,
+    /// Key of the application, which pages have too. Required.
+    #[serde(deserialize_with = "text_or_number")]
+    #[schemars(with = "String")]
+    pub key: String,
+    /// File with the secret of the application, which is read at the start. Signatures by secrets on further
+    /// lines are accepted too. It can also be a `.env` file.
+    #[serde(default)]
+    pub secret_file: PathBuf,
+    /// That secret as a value, or several with commas. Overrides `secret_file`; one of the two is
+    /// required.
+    #[serde(default, deserialize_with = "unless_empty")]
+    pub secret: Option<Secret>,
+    /// Whether clients may send `client-` events.
+    #[serde(default = "yes")]
+    pub client_events: bool,
+    /// Whether a stopping gate leaves bookmarks, at which its clients continue on another one.
+    #[serde(default = "yes")]
+    pub bookmarks: bool,
+    /// Whether a connection that breaks leaves bookmarks too, as when a balancer closes it before the node
+    /// stops.
+    #[serde(default)]
+    pub bookmarks_after_breaks: bool,
+    /// Origins of pages that may connect. All unless set.
+    #[serde(default, deserialize_with = "list")]
+    pub origins: Vec<String>,
+    /// Number of events that a channel keeps for clients that have missed them.
+    #[serde(default = "history")]
+    pub history: usize,
+    /// Whether those events are kept in `[store]`.
+    #[serde(default)]
+    pub stored: bool,
+    /// URL that receives Pusher's webhooks about occupied channels and their members.
+    #[serde(default)]
+    pub webhook_url: Option<String>,
+    /// Whether `terminate_connections` also ends connections that have joined a presence channel as the user
+    /// without signing in, as Reverb does.
+    #[serde(default)]
+    pub terminate_presence_users: bool,
+    /// The limits of the application.
+    #[serde(default)]
+    pub limits: PusherLimitsSection,
+}
+
+/// The limits of a Pusher application.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PusherLimitsSection {
+    /// Bytes in the name of an event; at most 1,024.
+    pub event_name_len_max: usize,
+    /// Size of an event's data, as clients receive it; at most 128 KiB.
+    pub event_data_len_max: Size,
+    /// Events in a batch, or channels of an event; at most 1,000.
+    pub events_per_request_max: usize,
+    /// Size of a `user_info`; at most 16 KiB.
+    pub user_info_len_max: Size,
+    /// Users in a presence channel; at most 10,000.
+    pub presence_users_max: usize,
+    /// Client events of a connection in one second; at most 1,000.
+    pub client_events_per_second_max: usize,
+    /// Channels of a connection; at most 10,000.
+    pub subscriptions_max: usize,
+    /// Connections of the application on one node.
+    pub connections_max: Limit,
+}
+
+impl Default for PusherLimitsSection {
+    fn default() -> Self {
+        Self {
+            event_name_len_max: 200,
+            event_data_len_max: Size(64 << 10),
+            events_per_request_max: 100,
+            user_info_len_max: Size(1 << 10),
+            presence_users_max: 1_000,
+            client_events_per_second_max: 10,
+            subscriptions_max: 1_000,
+            connections_max: Limit(None),
+        }
+    }
+}
+
+const fn yes() -> bool {
+    true
+}
+
+const fn history() -> usize {
+    1_000
+}
+
+/// The IDs of Pusher and of Laravel are numbers.
+fn text_or_number<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    match serde_json::Value::deserialize(deserializer)? {
+        serde_json::Value::Number(number) => Ok(number.to_string()),
+        other => String::deserialize(other).map_err(serde::de::Error::custom),
+    }
+}
+
+pub(super) fn is_plain(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte))
+}
+
+/// All applications with their names. That of `[pusher]` has none.
+pub(super) fn sections(config: &Config) -> impl Iterator<Item = (Option<&str>, &PusherSection)> {
+    let named = config.pusher_apps.iter().map(|(name, section)| (Some(name.as_str()), section));
+    config.pusher.iter().map(|section| (None, section)).chain(named)
+}
+
+/// Returns what cannot work in the sections.
+pub(super) fn problems(config: &Config) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for (index, (name, section)) in sections(config).enumerate() {
+        let earlier: Vec<_> = sections(config).take(index).map(|(_, other)| other).collect();
+        problems.extend(section.errors(config, &earlier).into_iter().map(|(key, message)| match name {
+            None => Problem::error(key, message),
+            Some(name) => {
+                let key = key.replacen("pusher", &format!("pusher_apps.{name}"), 1);
+                Problem::error("pusher_apps", format!("{key}: {message}"))
+            }
+        }));
+        let is_name = |name: &str| {
+            (1..=NAME_LEN_MAX).contains(&name.len()) && is_plain(name) && !name.contains(['.', '~'])
+        };
+        if let Some(name) = name.filter(|name| !is_name(name)) {
+            let message = format!("the name {name:?} must have 1 to {NAME_LEN_MAX} letters, digits, _ and -");
+            problems.push(Problem::error("pusher_apps", message));
+        }
+        let suffix = name.map(|name| format!("_{name}")).unwrap_or_default();
+        let (plain, presence) = (format!("pusher{suffix}"), format!("pusher-presence{suffix}"));
+        if config.channels.contains_key(&plain) || config.channels.contains_key(&presence) {
+            let owner = name.map_or_else(|| "pusher".to_owned(), |name| format!("pusher_apps.{name}"));
+            let message = format!("the namespaces {plain} and {presence} belong to [{owner}]");
+            problems.push(Problem::error("channels", message));
+        }
+    }
+    problems
+}
+
+impl PusherSection {
+    /// Its errors, by their keys in `[pusher]`. `others` are the applications that precede it.
+    fn errors(&self, config: &Config, others: &[&Self]) -> Vec<(&'static str, String)> {
+        let is_origin = |origin: &String| origin == "*" || dunlin::OriginPolicy::is_valid_entry(origin);
+        let (signs, taken) =
+            ("must have only letters, digits and the signs - . _ ~", "belongs to another application too");
+        let errors = [
+            (self.app_id.is_empty() || !is_plain(&self.app_id), "pusher.app_id", signs),
+            (self.key.is_empty() || !is_plain(&self.key), "pusher.key", signs),
+            (others.iter().any(|other| other.app_id == self.app_id), "pusher.app_id", taken),
+            (others.iter().any(|other| other.key == self.key), "pusher.key", taken),
+            (
+                !self.origins.iter().all(is_origin),
+                "pusher.origins",
+                "must be origins, such as https://shop.example",
+            ),
+            (self.history == 0, "pusher.history", "must be at least 1, for cache channels"),
+            (
+                self.stored && !config.store.is_set(),
+                "pusher.stored",
+                "needs store.directory on one node, or store.postgres_url_file",
+            ),
+        ];
+        let errors =
+            errors.into_iter().filter(|(is_so, ..)| *is_so).map(|(_, key, message)| (key, message.to_owned()));
+        #[cfg(feature = "pusher")]
+        let errors = errors.chain(self.setup_error());
+        errors.collect()
+    }
+}
+
+#[cfg(feature = "pusher")]
+pub(super) mod with_pusher {
+    use dunlin::OriginPolicy;
+    use dunlin_entrances::{Pusher, PusherLimits};
+    use dunlin_files::{chain, read_text, trimmed};
+
+    use super::{PusherLimitsSection, PusherSection};
+
+    /// Those of Laravel.
+    const VARIABLES: [&str; 2] = ["REVERB_APP_SECRET", "PUSHER_APP_SECRET"];
+
+    impl PusherLimitsSection {
+        pub(in crate::config) fn limits(&self) -> PusherLimits {
+            let mut limits = PusherLimits::default();
+            limits.event_name_len_max = self.event_name_len_max;
+            limits.event_data_len_max = self.event_data_len_max.len();
+            limits.events_per_request_max = self.events_per_request_max;
+            limits.user_info_len_max = self.user_info_len_max.len();
+            limits.presence_users_max = self.presence_users_max;
+            limits.client_events_per_second_max = self.client_events_per_second_max;
+            limits.subscriptions_max = self.subscriptions_max;
+            limits.connections_max = self.connections_max.0.and_then(|max| usize::try_from(max).ok());
+            limits
+        }
+    }
+
+    impl PusherSection {
+        pub(in crate::config) fn settings(&self) -> anyhow::Result<Pusher> {
+            let text;
+            let secrets = if let Some(value) = &self.secret {
+                let secrets: Vec<_> = value.expose().split([',', '\n']).map(trimmed).collect();
+                anyhow::ensure!(!secrets.contains(&""), "pusher.secret has an empty entry");
+                secrets
+            } else {
+                anyhow::ensure!(
+                    !self.secret_file.as_os_str().is_empty(),
+                    "is required; or set pusher.secret"
+                );
+                text = read_text(&self.secret_file)?;
+                secrets_in(&text)
+            };
+            let Some((first, others)) = secrets.split_first() else {
+                anyhow::bail!(
+                    "{} has no secret: neither as a line, nor as the value of {}; `dunlin secret` creates one",
+                    self.secret_file.display(),
+                    VARIABLES.join(" or ")
+                );
+            };
+            let mut pusher =
+                others.iter().copied().fold(Pusher::new(&self.app_id, &self.key, first), Pusher::also_accept);
+            if !self.origins.is_empty() && !self.origins.iter().any(|origin| origin == "*") {
+                pusher = pusher.origin(OriginPolicy::List(self.origins.clone()));
+            }
+            pusher = self.webhook_url.iter().fold(pusher, Pusher::webhook);
+            pusher = if self.stored { pusher.stored() } else { pusher };
+            pusher = pusher.bookmarks_after_breaks(self.bookmarks_after_breaks);
+            pusher = pusher.terminate_presence_users(self.terminate_presence_users).limits(self.limits.limits());
+            Ok(pusher.client_events(self.client_events).bookmarks(self.bookmarks).history(self.history))
+        }
+
+        pub(super) fn setup_error(&self) -> Option<(&'static str, String)> {
+            if let Some((name, max)) = self.limits.limits().out_of_range() {
+                return Some(("pusher.limits", format!("{name} must be from 1 to {max}")));
+            }
+            match self.settings() {
+                Ok(pusher) => Some(("pusher.webhook_url", chain(&pusher.check().err()?))),
+                Err(error) => Some(("pusher.secret_file", format!("{error:#}"))),
+            }
+        }
+    }
+
+    /// The secrets of a file: its lines, or in a `.env` file the value of the first of [`VARIABLES`] that has
+    /// one, and that of the same variable with `_PREVIOUS`.
+    pub(in crate::config) fn secrets_in(text: &str) -> Vec<&str> {
+        let lines =
+            text.split(['\r', '\n']).map(trimmed).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let assignments: Vec<_> = lines.clone().filter_map(assignment_of).collect();
+        if assignments.is_empty() {
+            return lines.collect();
+        }
+        // Anyone could guess a reference to another variable, or a word for no value.
+        let is_secret = |value: &&str| {
+            !value.starts_with('$')
+                && !value.contains("${")
+                && !["", "null", "empty", "true", "false"]
+                    .contains(&&*value.trim_matches(['(', ')']).to_lowercase())
+        };
+        let secret_of = |variable: &str| {
+            assignments.iter().rfind(|(name, _)| *name == variable).map(|(_, value)| *value).filter(is_secret)
+        };
+        let with_previous = |variable: &str| {
+            let (current, previous) = (secret_of(variable)?, secret_of(&format!("{variable}_PREVIOUS")));
+            Some([current].into_iter().chain(previous).collect::<Vec<_>>())
+        };
+        VARIABLES.into_iter().find_map(with_previous).unwrap_or_default()
+    }
+
+    /// Name and value, without quotes and comment. A line of base64 that ends with `=` is no assignment.
+    fn assignment_of(line: &str) -> Option<(&str, &str)> {
+        let (name, value) = line.trim_start_matches("export ").split_once('=')?;
+        let name = name.trim();
+        let is_name = name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'));
+        let is_padding = !name.contains('_') && value.bytes().all(|byte| byte == b'=');
+        let quoted =
+            ['"', '\''].into_iter().find_map(|quote| value.trim().strip_prefix(quote)?.split(quote).next());
+        let value = quoted.or_else(|| value.split('#').next())?;
+        (is_name && !is_padding).then_some((name, value.trim()))
+    }
+}
