@@ -33,9 +33,12 @@ fuzz_target!(|bytes: &[u8]| {
     let mut response = httparse::Response::new(&mut headers);
     let len = response.parse(&stream.out).expect("a valid head").unwrap();
     assert_eq!(response.code == Some(200), pages > 0);
-    if pages > 0 {
+    // The chunks of a strict stream contain the same events.
+    if pages > 0 && response.headers.iter().all(|header| header.name != "transfer-encoding") {
         let text = str::from_utf8(&stream.out[len..]).expect("text");
-        let events: Vec<_> = text.strip_suffix("\n\n").expect("whole events").split("\n\n").skip(1).collect();
+        let (_retry, text) = text.split_once('\n').expect("the field `retry`");
+        assert!(text.is_empty() || text.ends_with("\n\n"), "whole events");
+        let events: Vec<_> = text.split_terminator("\n\n").collect();
         assert!(events.len() <= 1 + pages && !text.contains('\r'));
         for event in events {
             let mut fields =

@@ -147,5 +147,18 @@ pub(crate) const FAILURES_MAX: usize = 100;
 /// reconnects after a second.
 pub(crate) const RECONNECT_TIME: Duration = Duration::from_secs(3);
 
+/// Time for which a channel remembers a client that it has lost. The channel stays open for that long.
+pub(crate) const TRACE_TIME: Duration = Duration::from_secs(5 * 60);
+/// How long before the end of a subscription its client may have returned: a gate closes a silent connection
+/// after 75 s by default.
+pub(crate) const SUCCESSOR_TIME: Duration = Duration::from_secs(2 * 60);
+/// Time after a reset in which a broken connection counts as a reload of the page.
+pub(crate) const RELOAD_TIME: Duration = Duration::from_secs(10);
+/// Marks whose traces a channel keeps separately: with the shared ones, a quarter of a channel that moves.
+pub(crate) const TRACED_MARKS_MAX: usize = 10_000;
+/// Entries that further marks share, so that an overflow causes extra resets instead of silent losses.
+pub(crate) const SHARED_TRACES: u64 = 1_024;
+/// Serialized length of the traces of one mark.
+pub(crate) const PACKED_TRACE_LEN: usize = 96;
 /// Time for which a channel keeps a bookmark: pusher-js waits 15 s after a refused connection.
 pub(crate) const BOOKMARK_TIME: Duration = Duration::from_secs(30);

@@ -43,7 +43,7 @@ use crate::quorum;
 use crate::relay::{RELAY_FEATURE, relays};
 use crate::retry::{patiently, retry};
 use crate::tls::Tls;
-use crate::{sole, voter};
+use crate::{settings, sole, voter};
 
 /// A running node of a cluster. Dropping it ends it like a crash: other nodes are not notified.
 #[derive(Debug)]
@@ -178,7 +178,7 @@ impl Cluster {
         sole::claim(config, &direct, sole_services, &node.stop, &node.tasks).await?;
         let announced = announce(&node, &registry, voter.as_ref()).await?;
         let nodes = patiently(config, || Nodes::watch(registry.clone())).await?;
-        warn_of_shared_name(&nodes.table(), &announced.record());
+        let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
         let LocalNode { stop, tasks, membership, is_draining, waits, .. } = node.clone();
         let following = membership.clone().follow(nodes, &announced, relayed.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(following));
@@ -218,6 +218,23 @@ impl Cluster {
     #[must_use]
     pub const fn node_id(&self) -> NodeId {
         self.record.node_id()
+    }
+
+    /// Waits until this node has to stop, because running nodes have another value for one of its settings.
+    /// Only for `dunlin`.
+    #[doc(hidden)]
+    pub fn settings_conflict(&self) -> impl Future<Output = Option<StartError>> + Send + use<> {
+        let (own, mut tables) = (self.record.clone(), self.membership.table.subscribe());
+        async move {
+            loop {
+                let table = tables.borrow_and_update().clone();
+                let conflict = settings::lost_conflict(&own, table.iter());
+                if conflict.is_some() {
+                    return conflict;
+                }
+                tables.changed().await.ok()?;
+            }
+        }
     }
 
     /// ID of this node as a number.
@@ -466,6 +483,19 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         self.abort();
     }
+}
+
+/// Withdraws the record of a node whose settings conflict with those of another one.
+async fn compare_with_others(
+    announced: Announced,
+    table: &NodeTable,
+    time: Duration,
+) -> Result<Announced, StartError> {
+    warn_of_shared_name(table, &announced.record());
+    let Some(error) = settings::conflict(&announced.record(), table.iter()) else { return Ok(announced) };
+    // Until its lease expires, the record would keep nodes with the right settings from starting.
+    timeout(time, announced.withdraw()).await.ok();
+    Err(error)
 }
 
 fn record(config: &ClusterConfig, offer: Offer, addr: &str) -> NodeRecord {

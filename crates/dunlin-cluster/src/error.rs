@@ -65,6 +65,12 @@ pub enum StartError {
     /// Neither a registry nor voters are configured.
     #[error("the node has no registry: name voters, make it one of them, or give it another registry")]
     NoRegistry,
+    /// Another node has a different value for a setting that all nodes must agree on.
+    #[error("the nodes of a cluster must agree on a setting, but {difference}")]
+    SettingDiffers {
+        /// The setting, both values and the other node.
+        difference: String,
+    },
     /// The voter of this node could not be started.
     #[error("cannot start the voter")]
     Voter(#[source] Arc<dunlin_registry::StartError>),

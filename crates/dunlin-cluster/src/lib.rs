@@ -13,6 +13,7 @@
 //! - `net.rs` and its folder: connections, over TCP or in memory. `tls.rs`: TLS between nodes. `port.rs`: the port of a node.
 //! - `voter.rs` and its folder: the start of a voter, and which directories it refuses.
 //! - `sole.rs`: services that only one node may have. `remote.rs`: the registry for programs that are not nodes.
+//! - `settings.rs`: settings that all nodes must agree on.
 //! - [`bridge`]: the interface for nodes that use another protocol.
 //! - [`limits`]: every bound with its reason.
 #![cfg_attr(not(test), warn(clippy::indexing_slicing, clippy::string_slice))]
@@ -38,6 +39,7 @@ mod quorum;
 mod relay;
 mod remote;
 mod retry;
+mod settings;
 mod sole;
 mod tls;
 mod voter;
@@ -51,6 +53,8 @@ pub use host::{Host, LinkHandler, Loss};
 pub use link::{AskError, IncomingLink, Lost, NodeClient, Outage, Peer, PendingAnswer};
 pub use net::{Io, Listening, MemoryNetwork, Network, TcpNetwork};
 pub use remote::{RemoteRegistryError, registry_over_tls};
+#[doc(hidden)]
+pub use settings::setting_feature;
 pub use tls::{TlsConfig, TlsError};
 pub use voter::VoterRefusal;
 pub use waits::Waits;

@@ -42,7 +42,10 @@ fn find(
 }
 
 /// Why a node must not join.
-pub(crate) fn conflict<'a>(own: &NodeRecord, nodes: impl Iterator<Item = &'a NodeRecord>) -> Option<StartError> {
+pub(crate) fn conflict<'a>(
+    own: &NodeRecord,
+    nodes: impl Iterator<Item = &'a NodeRecord>,
+) -> Option<StartError> {
     find(own, &nodes.collect::<Vec<_>>(), |_, _, _| true)
 }
 
@@ -56,7 +59,8 @@ pub(crate) fn lost_conflict<'a>(
     let others: Vec<_> = nodes.filter(is_running).collect();
     find(own, &others, |setting, value, other| {
         let count = |value: &str| {
-            let has_value = |node: &NodeRecord| settings(node).any(|(name, its)| name == setting && its == value);
+            let has_value =
+                |node: &NodeRecord| settings(node).any(|(name, its)| name == setting && its == value);
             others.iter().filter(|node| has_value(node)).count()
         };
         (count(other), value) > (count(value) + 1, other)

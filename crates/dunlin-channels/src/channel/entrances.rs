@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::{Channel, Place};
 use crate::bookmarks::{Arrival, Client, Ending};
-use crate::limits::{BOOKMARK_TIME, LISTED_USERS_MAX, RECONNECT_TIME};
+use crate::limits::{BOOKMARK_TIME, RECONNECT_TIME};
 use crate::members::{Change, Subscription};
 use crate::open::{Occupied, lock};
 use crate::payloads::{MemberChange, Parked};
@@ -44,10 +44,9 @@ impl Channel {
     /// Refuses a new user of a channel whose list is full.
     pub(super) fn check_list(&self, subscription: &Subscription) -> Result<()> {
         let is_new = subscription.uid.as_deref().is_some_and(|uid| !self.members.is_listed(uid));
-        if subscription.is_listed && is_new && self.members.user_count() >= LISTED_USERS_MAX {
-            return Err(Error::forbidden(format!(
-                "the channel has {LISTED_USERS_MAX} users, and takes no more"
-            )));
+        let users_max = self.place()?.namespace.rules.sizes.users;
+        if subscription.is_listed && is_new && self.members.user_count() >= users_max {
+            return Err(Error::forbidden(format!("the channel has {users_max} users, and takes no more")));
         }
         Ok(())
     }

@@ -75,14 +75,14 @@ impl Channel {
 
     /// Pushes a passing event.
     pub(super) fn pass_item(&mut self, room: &Room, item: Item) -> Result<()> {
-        item.check()?;
+        item.check(self.place()?.namespace.rules.sizes)?;
         let position = lock(&self.history).last();
         self.push(room, Push::Passing(&Entry::new(&Published { position, item }).json))?;
         self.settle(room)
     }
 
     pub(super) fn publish_item(&mut self, room: &Room, item: Item) -> Result<Deferred<At>> {
-        item.check()?;
+        item.check(self.place()?.namespace.rules.sizes)?;
         let Place { namespace, cluster, .. } = self.place()?;
         if let Some(store) = namespace.store.clone() {
             let (namespace, cluster, key) = (namespace.clone(), cluster.clone(), room.key().to_owned());

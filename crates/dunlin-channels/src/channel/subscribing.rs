@@ -59,7 +59,8 @@ impl Permit {
             None => user.or_else(|| session.uid()).map(|uid| Box::from(&*uid)),
         };
         let is_listed = rules.has_presence && uid.is_some() && !grant.is_hidden;
-        let info = grant.info.as_ref().filter(|_| is_listed).map(Info::new).transpose();
+        let info = grant.info.as_ref().filter(|_| is_listed);
+        let info = info.map(|info| Info::within(info, rules.sizes.info)).transpose();
         let info = info.map_err(|error| match grant.entrant {
             // Its client has sent the info.
             Some(_) => refused(error),

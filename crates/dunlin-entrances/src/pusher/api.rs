@@ -124,7 +124,8 @@ impl ApiRequest {
     /// The parameters are sorted. Path and values are signed as they are after decoding.
     fn authenticate(&self, request: &Request<'_>, parameters: &Parameters<'_>) -> Result<()> {
         if get(parameters, "auth_key") != Some(&self.account.key) {
-            let message = format!("auth_key is missing, or is not the setting {}.key", self.account.section());
+            let message =
+                format!("auth_key is missing, or is not the setting {}.key", self.account.section());
             return Err(Error::unauthenticated(message));
         }
         let time = get(parameters, "auth_timestamp").and_then(|time| time.parse::<u64>().ok());

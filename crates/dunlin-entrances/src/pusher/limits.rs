@@ -91,7 +91,8 @@ impl PusherLimits {
     pub(super) fn item(&self, name: String, mut data: Box<RawValue>) -> Result<Item> {
         let (name_max, data_max) = (self.event_name_len_max, self.event_data_len_max);
         if !(1..=name_max).contains(&name.len()) || name.contains(|sign: char| sign.is_ascii_control()) {
-            let message = format!("the name of an event has 1 to {name_max} bytes, and no control characters");
+            let message =
+                format!("the name of an event has 1 to {name_max} bytes, and no control characters");
             return Err(Error::bad_request(message));
         }
         // Most events are short enough even with their escapes, and need not be parsed.

@@ -51,8 +51,9 @@ impl Incoming<'_> {
 
 /// Reads a user from the JSON that the application has signed. `id_field` may be text or a number.
 pub(super) fn member_of(json: &str, id_field: &str) -> Result<Member> {
-    let mut fields: serde_json::Map<String, Value> = serde_json::from_str(json)
-        .map_err(|error| Error::bad_request(format!("the user's data is not a valid JSON object: {error}")))?;
+    let mut fields: serde_json::Map<String, Value> = serde_json::from_str(json).map_err(|error| {
+        Error::bad_request(format!("the user's data is not a valid JSON object: {error}"))
+    })?;
     let id = match fields.remove(id_field) {
         Some(Value::String(id)) => id,
         Some(Value::Number(id)) => id.to_string(),

@@ -90,7 +90,8 @@ impl Operations {
     #[request(internal)]
     async fn connections(&self, cluster: Cluster) -> Result<Value> {
         let others: Vec<usize> = ask_others(&cluster, &self.0.route("connections_here"), "{}".into()).await?;
-        let count = others.into_iter().fold(self.0.connections.load(Ordering::Relaxed), usize::saturating_add);
+        let count =
+            others.into_iter().fold(self.0.connections.load(Ordering::Relaxed), usize::saturating_add);
         Ok(json!({ "connections": count }))
     }
 
@@ -165,7 +166,8 @@ impl Operations {
 /// The responses of all other nodes that have the application.
 async fn ask_others<T: DeserializeOwned>(cluster: &Cluster, route: &str, body: String) -> Result<Vec<T>> {
     let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
-    let unanswered = |cause: Error| Error::unavailable("a node with channels does not answer").with_cause(cause);
+    let unanswered =
+        |cause: Error| Error::unavailable("a node with channels does not answer").with_cause(cause);
     let mut responses = Vec::new();
     for node in cluster.call_others_raw(route, body, &options).await? {
         let response = serde_json::from_slice(&node.answer.map_err(unanswered)?);

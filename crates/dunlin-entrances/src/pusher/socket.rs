@@ -64,7 +64,11 @@ impl Socket {
         if query(request).any(|(name, version)| name == "protocol" && !is_supported(&version)) {
             return Err(Error::new(UNSUPPORTED_VERSION, "unsupported version of the protocol: use 4 to 7"));
         }
-        if account.limits.connections_max.is_some_and(|max| account.connections.load(Ordering::Relaxed) >= max) {
+        if account
+            .limits
+            .connections_max
+            .is_some_and(|max| account.connections.load(Ordering::Relaxed) >= max)
+        {
             let message = format!("the node has reached {}.limits.connections_max", account.section());
             return Err(Error::new(RETURN_LATER, message));
         }
@@ -301,7 +305,11 @@ impl Entrance for Socket {
                 message::write_error(Some(UNAUTHORIZED), reason, effects.out);
                 UNAUTHORIZED
             }
-            CloseReason::Shutdown | CloseReason::Silent => RETURN_NOW,
+            CloseReason::Shutdown => {
+                self.subscriptions.handle_shutdown(effects.out);
+                RETURN_NOW
+            }
+            CloseReason::Silent => RETURN_NOW,
             _ => RETURN_LATER,
         };
         code.try_into().ok()

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::message::{self, encode_item, encode_member, sender_of};
 use super::permission::{self, Member, Vouched};
-use super::{Account, SUBSCRIPTIONS_MAX, name};
+use super::{Account, name};
 use crate::feed::{Feed, is_temporary};
 use crate::pushes::{News, Page, Pushed, is_gap};
 
@@ -132,7 +132,8 @@ impl Subscriptions {
         member: Option<Member>,
         effects: &mut Effects<'_>,
     ) -> Result<()> {
-        let (channel, member) = (name::channel_of(name)?, member.map(Box::new));
+        let count_max = self.client.account.limits.subscriptions_max;
+        let (channel, member) = (self.client.account.channel_of(name)?, member.map(Box::new));
         let index = match self.find(&channel) {
             // The client subscribes again on its next connection.
             _ if self.parking.is_some() => return Ok(()),
@@ -142,10 +143,8 @@ impl Subscriptions {
                 subscription.feed.handle_loss();
                 index
             }
-            Err(_) if self.list.len() >= SUBSCRIPTIONS_MAX => {
-                return Err(Error::conflict(format!(
-                    "a connection has at most {SUBSCRIPTIONS_MAX} channels"
-                )));
+            Err(_) if self.list.len() >= count_max => {
+                return Err(Error::conflict(format!("a connection has at most {count_max} channels")));
             }
             Err(index) => {
                 let alias = channel.split_once(':').is_none_or(|(_, key)| key != name).then(|| name.into());
@@ -169,7 +168,9 @@ impl Subscriptions {
     }
 
     pub(super) fn remove(&mut self, name: &str, effects: &mut Effects<'_>) {
-        if let Some(index) = name::channel_of(name).ok().and_then(|channel| self.find(&channel).ok()) {
+        if let Some(index) =
+            self.client.account.channel_of(name).ok().and_then(|channel| self.find(&channel).ok())
+        {
             self.list.remove(index).call(UNSUBSCRIBE, "unsubscribe", effects);
             self.close_if_parked(effects);
         }
@@ -177,7 +178,7 @@ impl Subscriptions {
 
     /// The channel of a confirmed subscription, and its user.
     pub(super) fn confirmed(&self, name: &str) -> Option<(&str, Option<&str>)> {
-        let subscription = &self.list[self.find(&name::channel_of(name).ok()?).ok()?];
+        let subscription = &self.list[self.find(&self.client.account.channel_of(name).ok()?).ok()?];
         let user = subscription.member.as_ref().map(|member| &*member.id);
         subscription.feed.position.map(|_| (&*subscription.feed.channel, user))
     }

@@ -63,7 +63,10 @@ async fn two_applications_share_no_event_member_list_count_or_ban() {
     assert_eq!(shopper.shown().await, ["n=1"]);
     assert_eq!(reader.shown().await, ["n=2", "n=3"]);
     assert_eq!(query(&c, "/channels", "").await["channels"], json!({"key": {}, "presence-a": {}}));
-    assert_eq!(ask_blog(&c, "GET", "/channels", "").await.1["channels"], json!({"blog": {}, "presence-a": {}}));
+    assert_eq!(
+        ask_blog(&c, "GET", "/channels", "").await.1["channels"],
+        json!({"blog": {}, "presence-a": {}})
+    );
     assert_eq!(query(&c, "/connections", "").await, json!({"connections": 1}));
 
     assert_eq!(ask_blog(&c, "POST", "/users/2/terminate_connections", "").await.0, 200);
@@ -79,7 +82,8 @@ async fn two_applications_share_no_event_member_list_count_or_ban() {
 async fn each_application_has_its_own_origins_and_two_with_one_key_do_not_start() {
     let both = blog().add_to(app_with(pusher().origin(OriginPolicy::SameHost))).unwrap();
     let node = both.local().await.unwrap();
-    for (path, code) in [("/app/key", Some(4009)), ("/app/key/", Some(4009)), ("/app/blog?protocol=4", None)] {
+    for (path, code) in [("/app/key", Some(4009)), ("/app/key/", Some(4009)), ("/app/blog?protocol=4", None)]
+    {
         let mut socket = connect(&node, path).await;
         socket.take().await;
         assert_eq!(socket.close_code, code, "{path}");
@@ -110,8 +114,9 @@ async fn a_node_with_another_application_under_the_same_name_does_not_start() {
 async fn of_two_applications_that_start_at_the_same_moment_at_most_one_runs() {
     let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
     let [one, other] = ["a", "b"].map(|name| {
-        let config =
-            ClusterConfig::new(name, network.addr_of(name)).registry(registry.clone()).network(network.clone());
+        let config = ClusterConfig::new(name, network.addr_of(name))
+            .registry(registry.clone())
+            .network(network.clone());
         Pusher::new("7", name, SECRET).add_to(App::new()).unwrap().cluster(config)
     });
     let (one, other) = tokio::join!(one.local(), other.local());
@@ -140,7 +145,8 @@ async fn a_gate_subscribes_on_nodes_that_have_another_secret_and_other_clients_d
 async fn limits_follow_the_settings_and_escapes_do_not_count() {
     let mut limits = PusherLimits::default();
     (limits.event_data_len_max, limits.user_info_len_max, limits.presence_users_max) = (72_000, 2_000, 1);
-    (limits.subscriptions_max, limits.client_events_per_second_max, limits.events_per_request_max) = (1, 3, 2);
+    (limits.subscriptions_max, limits.client_events_per_second_max, limits.events_per_request_max) =
+        (1, 3, 2);
     limits.connections_max = Some(1);
     let nodes = Nodes::start(move || app_with(pusher().limits(limits))).await;
     let [a, b] = ["a", "b"].map(|name| nodes.node(name));
@@ -182,7 +188,10 @@ async fn info_returns_the_cached_event_and_rejects_what_a_channel_does_not_have(
     assert_eq!(query(&node, "/channels/cache-a", "&info=cache").await, empty);
     trigger(&node, json!({"name": "n", "channel": "cache-a", "data": "{\"a\":1}"})).await;
     let cache = query(&node, "/channels/cache-a", "&info=cache").await["cache"].clone();
-    assert!(cache["data"] == "{\"a\":1}" && (1_700..=1_800).contains(&cache["ttl"].as_u64().unwrap()), "{cache}");
+    assert!(
+        cache["data"] == "{\"a\":1}" && (1_700..=1_800).contains(&cache["ttl"].as_u64().unwrap()),
+        "{cache}"
+    );
     for (path, info) in [("/channels/a", "cache"), ("/channels/a", "other"), ("/channels", "cache")] {
         assert_eq!(ask(&node, &request("GET", path, &format!("&info={info}"), "")).await.0, 400);
     }

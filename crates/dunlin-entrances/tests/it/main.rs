@@ -8,6 +8,7 @@ mod applications;
 mod bookmarks;
 mod pusher;
 mod reader;
+mod resets;
 mod socket;
 mod streams;
 mod streams_in_a_cluster;

@@ -31,7 +31,8 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
         errors.push((!is_path, "sse.path", "must be a path without a slash at its end, such as /events"));
         let is_taken = config.clients.websocket_path.as_ref() == Some(path);
         errors.push((is_taken, "sse.path", "must differ from clients.websocket_path"));
-        let is_taken = pusher::sections(config).next().is_some() && (path.starts_with("/app/") || path.starts_with("/apps/"));
+        let is_taken = pusher::sections(config).next().is_some()
+            && (path.starts_with("/app/") || path.starts_with("/apps/"));
         errors.push((is_taken, "sse.path", "the paths below /app and /apps belong to [pusher]"));
     }
     let errors =

@@ -37,7 +37,8 @@ impl ConfigFile {
         let is_list = |key: &&str| file.table.get(*key).is_some_and(Value::is_array);
         if let Some(key) = ["pusher", "pusher_apps"].into_iter().find(is_list) {
             let from = file.place(key).unwrap_or_else(|| path.display().to_string());
-            let message = "is not a list; write [pusher], and [pusher_apps.NAME] for each further application";
+            let message =
+                "is not a list; write [pusher], and [pusher_apps.NAME] for each further application";
             return Err(ConfigError::Value { from, key: key.to_owned(), message: message.to_owned() });
         }
         match unknown("", &file.table) {

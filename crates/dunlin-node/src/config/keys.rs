@@ -51,7 +51,9 @@ impl Key {
     pub(super) fn names_secret_file(&self) -> bool {
         self.name().ends_with("_file")
             || self.name().ends_with("_files")
-            || (matches!(self.name(), "key" | "keys") && !self.is_secret() && !self.path.starts_with("pusher"))
+            || (matches!(self.name(), "key" | "keys")
+                && !self.is_secret()
+                && !self.path.starts_with("pusher"))
     }
 
     /// Whether the operator chooses the name at this position of a path to the key or into its table.

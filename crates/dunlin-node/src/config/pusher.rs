@@ -183,8 +183,10 @@ impl PusherSection {
                 "needs store.directory on one node, or store.postgres_url_file",
             ),
         ];
-        let errors =
-            errors.into_iter().filter(|(is_so, ..)| *is_so).map(|(_, key, message)| (key, message.to_owned()));
+        let errors = errors
+            .into_iter()
+            .filter(|(is_so, ..)| *is_so)
+            .map(|(_, key, message)| (key, message.to_owned()));
         #[cfg(feature = "pusher")]
         let errors = errors.chain(self.setup_error());
         errors.collect()
@@ -247,7 +249,8 @@ pub(super) mod with_pusher {
             pusher = self.webhook_url.iter().fold(pusher, Pusher::webhook);
             pusher = if self.stored { pusher.stored() } else { pusher };
             pusher = pusher.bookmarks_after_breaks(self.bookmarks_after_breaks);
-            pusher = pusher.terminate_presence_users(self.terminate_presence_users).limits(self.limits.limits());
+            pusher =
+                pusher.terminate_presence_users(self.terminate_presence_users).limits(self.limits.limits());
             Ok(pusher.client_events(self.client_events).bookmarks(self.bookmarks).history(self.history))
         }
 

@@ -441,6 +441,14 @@ impl App {
         })
     }
 
+    /// Responds to `path` as to `meant`, which is `/readyz` or `/healthz`. Pages take precedence. Only for
+    /// `dunlin-entrances`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn health_alias(self, path: &'static str, meant: &'static str) -> Self {
+        self.with(|parts| parts.pages.health_aliases.extend([(path, meant)]))
+    }
+
     /// Changes limits and times.
     #[must_use]
     pub fn configure(self, change: impl FnOnce(&mut GateConfig)) -> Self {

@@ -16,6 +16,8 @@ pub(crate) struct Pages {
     pages: HashMap<String, Page>,
     /// The header `Content-Security-Policy` of all pages.
     policy: Option<String>,
+    /// Further paths for `/readyz` and `/healthz`.
+    pub(crate) health_aliases: HashMap<&'static str, &'static str>,
 }
 
 #[derive(Debug)]
@@ -26,7 +28,8 @@ struct Page {
 
 impl Default for Pages {
     fn default() -> Self {
-        Self { pages: HashMap::new(), policy: Some(CONTENT_SECURITY_POLICY.to_owned()) }
+        let policy = Some(CONTENT_SECURITY_POLICY.to_owned());
+        Self { pages: HashMap::new(), policy, health_aliases: HashMap::new() }
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use dunlin_cluster::bridge::StartBridge;
 use dunlin_cluster::core::Policy;
-use dunlin_cluster::{Cluster as Links, ClusterConfig, Offer, StartOptions};
+use dunlin_cluster::{Cluster as Links, ClusterConfig, Offer, StartOptions, setting_feature};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, RoomService};
 
@@ -29,6 +29,8 @@ pub(crate) struct ClusterSettings {
     dispatch: HashMap<String, Dispatch>,
     /// Whether the node gives away what it has above its share.
     is_balanced: bool,
+    /// The settings that all nodes must agree on, as features.
+    cluster_wide: Vec<String>,
 }
 
 /// Clusters. Only with the feature `cluster`, which is on by default.
@@ -103,6 +105,14 @@ impl App {
         self.with(|parts| parts.hooks.on_moved.push(Box::new(hook)))
     }
 
+    /// The node does not join a cluster in which another node has a different value for this setting. Only
+    /// for `dunlin-entrances`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cluster_wide(self, setting: &str, value: &str) -> Self {
+        self.with(|parts| parts.cluster.cluster_wide.push(setting_feature(setting, value)))
+    }
+
     fn with_dispatch(self, service: &str, dispatch: Dispatch) -> Self {
         self.with(|parts| drop(parts.cluster.dispatch.insert(service.to_owned(), dispatch)))
     }
@@ -138,6 +148,7 @@ impl ClusterSettings {
         let is_gate = listens.is_none_or(|listens| !listens.is_empty());
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
         offer.features.extend(shared.gate.resume.map(|_| OFFERS_FEATURE.to_owned()));
+        offer.features.extend(self.cluster_wide);
         // Gates without the service learn from this that it has synchronized state.
         offer.idempotent_routes.extend(router.ack_routes());
         if distributes_by_key(&host) {
@@ -165,10 +176,23 @@ impl ClusterSettings {
         let ended = || StartError::Thread(Arc::new(io::Error::other("it ended while the node was joining")));
         let links = links.ok_or_else(ended)?.map_err(StartError::Cluster)?;
         shared.session_ids.set_node(u16::try_from(links.record().number).unwrap_or_default());
+        stop_at_conflict(&links, shared);
         host.set_links(links);
         host.begin_subsystems();
         Ok(())
     }
+}
+
+/// Asks the node to stop if its settings lose against those of nodes that it could not see at its start.
+fn stop_at_conflict(links: &Links, shared: &Arc<AppContext>) {
+    let (conflict, shared) = (links.settings_conflict(), Arc::downgrade(shared));
+    links.spawn(async move {
+        let Some(error) = conflict.await else { return };
+        tracing::error!(%error, "the node stops, because its settings differ from the cluster's");
+        if let Some(shared) = shared.upgrade() {
+            shared.is_stop_asked.send_replace(true);
+        }
+    });
 }
 
 /// What a node with these routes announces to the others.

@@ -120,7 +120,8 @@ impl Agent {
         }
         if !ctx.shard.app.pages.encode(path, is_head, ctx.out) {
             // This port is public, so the response does not say why a node is not ready.
-            match path {
+            let alias = ctx.shard.app.pages.health_aliases.get(path).copied();
+            match alias.unwrap_or(path) {
                 "/readyz" if ctx.app().check_state().is_err() => {
                     encode_health("503 Service Unavailable", "not ready\n", is_head, ctx);
                 }
