@@ -156,6 +156,11 @@ pub trait EventFormat: std::fmt::Debug + Send + Sync {
     /// The body with these events. `None` stands for events that were lost.
     fn body(&self, events: &[Option<&str>]) -> String;
 
+    /// What an event is about. Events with different subjects may overtake one that fails.
+    fn subject<'a>(&self, _event: &'a str) -> &'a str {
+        ""
+    }
+
     /// The headers that sign a body.
     fn signature(&self, body: &[u8]) -> Vec<(&'static str, String)>;
 }

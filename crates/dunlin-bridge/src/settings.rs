@@ -71,6 +71,14 @@ pub enum SetupError {
         /// The name.
         name: String,
     },
+    /// The webhooks of another protocol have no such event.
+    #[error("there is no event `{name}`; the events are {}", .known.join(", "))]
+    ProtocolEvent {
+        /// The name.
+        name: String,
+        /// The names that the protocol has.
+        known: &'static [&'static str],
+    },
     /// No runtime is running on which connections could live.
     #[error("HTTP services must be set up within a tokio runtime")]
     NoRuntime,

@@ -4,12 +4,14 @@
 //! - `events.rs` encodes events, and gives them to the applications that want them.
 //! - `watch.rs` observes groups and nodes, with `occupancy.rs`, `backups.rs` and `nodes.rs`, which read no clock. `followers.rs` fills the backups of other nodes.
 //! - `delivery.rs` sends events to one application, from a `queue.rs` with a limit; `retry.rs` decides what follows a failure.
-//! - `formatted.rs` lends that to the webhooks of another protocol.
+//! - `formatted.rs` lends that to the webhooks of another protocol. Those keep their order only per subject:
+//!   `deferred.rs` retries an event that fails while others pass.
 //!
 //! Invariants: events of a node reach an application in order, each at least once while the node runs, or `events.lost` reports them; no event
 //! blocks later ones permanently; clients never wait for an application.
 
 mod backups;
+mod deferred;
 mod delivery;
 mod events;
 mod followers;

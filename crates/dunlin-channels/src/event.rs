@@ -1,6 +1,10 @@
 //! [`ChannelEvent`]: what the node of a channel reports to the application.
 
+use std::sync::Arc;
+
 use serde_json::value::RawValue;
+
+use crate::rules::ChannelRules;
 
 /// A change of a channel's members, for [`WithChannels::on_channel_event`](crate::WithChannels::on_channel_event). A move of the channel causes
 /// none; a node that dies reports nothing.
@@ -23,4 +27,16 @@ pub enum ChannelEvent<'a> {
         /// ID of the user.
         uid: &'a str,
     },
+}
+
+pub(crate) type CloseHook = Arc<dyn Fn(&str) + Send + Sync>;
+
+impl ChannelRules {
+    /// Runs `hook` with the name of a channel that has ended or has left this node, after its last
+    /// [`ChannelEvent`] here. The hook must not block or panic. Only for `dunlin-entrances`.
+    #[doc(hidden)]
+    pub fn on_close(mut self, hook: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        self.on_close = Some(Arc::new(hook));
+        self
+    }
 }

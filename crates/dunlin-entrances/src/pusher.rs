@@ -4,9 +4,11 @@
 //!   has their messages.
 //! - `pusher/api.rs` is the entrance of a request to the HTTP API. It calls the service in `service.rs`.
 //! - `pusher/name.rs`: the kinds of channels, and their keys. `permission.rs`: who may subscribe to those.
-//! - `pusher/signature.rs`: the secrets. `webhooks.rs`: events for the application.
+//! - `pusher/signature.rs`: the secrets. `webhooks.rs`: events for the application, of which
+//!   `absences.rs` delays some.
 //! - `pusher/limits.rs`: the limits of an application. `applications.rs`: what those of a node share.
 
+mod absences;
 mod api;
 mod applications;
 mod limits;
@@ -60,6 +62,7 @@ pub struct Pusher {
     history: usize,
     is_stored: bool,
     webhook: Option<HttpService>,
+    webhook_options: webhooks::Options,
 }
 
 /// The settings that connections need.
@@ -95,7 +98,14 @@ impl Pusher {
             limits: PusherLimits::default(),
             connections: Arc::default(),
         });
-        Self { account, origin: OriginPolicy::Any, history: HISTORY_DEFAULT, is_stored: false, webhook: None }
+        Self {
+            account,
+            origin: OriginPolicy::Any,
+            history: HISTORY_DEFAULT,
+            is_stored: false,
+            webhook: None,
+            webhook_options: webhooks::Options::default(),
+        }
     }
 
     /// Makes this a further application, with its own channels and users. Its namespaces are `pusher_NAME`
@@ -167,12 +177,28 @@ impl Pusher {
         Self { webhook: Some(HttpService::new(url).timeout(webhooks::TIMEOUT)), ..self }
     }
 
-    /// Checks the URL of the webhook, as [`add_to`](Self::add_to) does.
+    /// Selects the webhook's event types. The default, and an empty list, is Pusher's four. You can also
+    /// select `dunlin:node_started` and `dunlin:node_lost`, which signal that a crash may have lost events.
+    /// `dunlin:events_lost` is always sent.
+    pub fn webhook_events(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.webhook_options.types = names.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Delays `channel_vacated` and `member_removed`, and sends nothing if the client is back by then. At
+    /// most 3 s, which is Pusher's delay. Default: none.
+    pub fn webhook_delay(mut self, delay: Duration) -> Self {
+        self.webhook_options.delay = delay.min(webhooks::DELAY_MAX);
+        self
+    }
+
+    /// Checks the URL and the event types of the webhook, as [`add_to`](Self::add_to) does.
     ///
     /// # Errors
     ///
     /// [`SetupError`] with which no events could be sent.
     pub fn check(&self) -> Result<(), SetupError> {
+        self.webhook_options.check()?;
         self.webhook.iter().try_for_each(EventQueue::check)
     }
 
@@ -180,17 +206,18 @@ impl Pusher {
     ///
     /// # Errors
     ///
-    /// [`SetupError`] when the URL of the webhook cannot be used, or there is one and no tokio runtime is
-    /// running.
+    /// [`SetupError`] when the webhook's URL or an event type is invalid, or there is a webhook and no tokio
+    /// runtime is running.
     pub fn add_to(mut self, mut app: App) -> Result<App, SetupError> {
         // A clone of these settings may serve another node.
         Arc::make_mut(&mut self.account).connections = Arc::default();
         let account = self.account.clone();
-        if let Some(endpoint) = &self.webhook {
-            app = webhooks::add_to(app, endpoint, account.clone())?;
-        }
+        self.webhook_options.check()?;
         let rules = permission::rules(account.clone()).history(self.history, HISTORY_AGE);
-        let rules = account.limits.apply(if self.is_stored { rules.stored() } else { rules });
+        let mut rules = account.limits.apply(if self.is_stored { rules.stored() } else { rules });
+        if let Some(endpoint) = &self.webhook {
+            (app, rules) = webhooks::add_to(app, endpoint, &self.webhook_options, account.clone(), rules)?;
+        }
         let [plain, presence] = account.namespaces();
         let app = app.channels(&presence, rules.clone().presence()).channels(&plain, rules);
         let app = dunlin_reach::reachable(app).service_as(&account.service(), service::Operations(account));

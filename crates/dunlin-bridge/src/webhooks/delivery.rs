@@ -8,7 +8,7 @@ use dunlin_net::{Backoff, LogLimit};
 use http::StatusCode;
 use metrics::{counter, gauge};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::events::{is_report_of_loss, lost};
 use super::queue::Queue;
@@ -24,6 +24,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The pause while the node stops, which has little time.
 const PAUSE_STOPPING: Duration = Duration::from_millis(250);
+/// How often deferred events are checked while no others wait.
+const DEFERRED_CHECK: Duration = Duration::from_millis(250);
 /// Longest pause that an application gets by `retry-after`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
@@ -35,6 +37,15 @@ struct Refusal {
     reason: String,
     /// The least pause before the next attempt.
     pause: Duration,
+}
+
+/// How the attempts to send a batch have ended.
+enum Outcome {
+    Accepted,
+    /// The application works, but fails on the only event, for this reason.
+    Rejected(String),
+    /// The queue has another batch in its place, or none.
+    Replaced,
 }
 
 /// The way of events to one application.
@@ -102,23 +113,93 @@ impl Delivery {
         let mut waiting = self.waiting.subscribe();
         // The sender lives as long as this.
         while !*self.is_gone.borrow() && waiting.wait_for(|len| *len > 0).await.is_ok() {
-            let batch = self.queue().batch();
-            self.deliver(&batch).await;
+            let has_retried = self.retry_deferred().await;
+            if !self.send_next().await && !has_retried {
+                timeout(DEFERRED_CHECK, waiting.changed()).await.ok();
+            }
         }
     }
 
-    /// Sends a batch until it is accepted, or the queue has another one in its place.
-    async fn deliver(&self, batch: &[Arc<str>]) {
+    fn subject<'a>(&self, event: &'a str) -> &'a str {
+        self.format.as_ref().map_or("", |format| format.subject(event))
+    }
+
+    /// Sends the next batch. Returns whether there was one.
+    async fn send_next(&self) -> bool {
+        let batch = {
+            let mut queue = self.queue();
+            queue.defer_followers(self.endpoint.now_ms(), |event| self.subject(event));
+            queue.batch()
+        };
+        if batch.is_empty() {
+            return false;
+        }
+        match self.deliver(&batch).await {
+            Outcome::Accepted => self.remove(batch.len()),
+            Outcome::Rejected(reason) if self.format.is_some() => {
+                self.log_waiting(&reason);
+                self.queue().defer(self.endpoint.now_ms(), 0, |event| self.subject(event));
+            }
+            Outcome::Rejected(reason) => {
+                self.report_dropped(&batch.concat(), &reason);
+                self.remove(1);
+            }
+            Outcome::Replaced => {}
+        }
+        true
+    }
+
+    /// Retries one deferred event. Returns whether one was due, as all are while the node stops.
+    async fn retry_deferred(&self) -> bool {
+        let is_stopping = *self.is_stopping.borrow();
+        let due_ms = if is_stopping { u64::MAX } else { self.endpoint.now_ms() };
+        let Some(event) = self.queue().deferred.poll(due_ms) else { return false };
+        let outcome = self.deliver(std::slice::from_ref(&event)).await;
+        let (now_ms, subject) = (self.endpoint.now_ms(), self.subject(&event));
+        match outcome {
+            Outcome::Accepted => self.queue().deferred.remove(now_ms, subject),
+            Outcome::Rejected(reason) => {
+                let is_dropped = self.queue().deferred.handle_failure(now_ms, subject, is_stopping);
+                if !is_dropped {
+                    if is_stopping {
+                        sleep(PAUSE_STOPPING).await;
+                    }
+                    return true;
+                }
+                self.report_dropped(&event, &reason);
+            }
+            Outcome::Replaced => {}
+        }
+        // This queues the report of a loss, and publishes the queue's length.
+        self.remove(0);
+        true
+    }
+
+    /// Sends a batch until it is accepted, rejected or replaced.
+    async fn deliver(&self, batch: &[Arc<str>]) -> Outcome {
         let (id, body) = self.request(batch);
         let (mut failures, mut backoff) = (Failures::default(), Backoff::new(PAUSE_MIN, PAUSE_MAX));
         // Whether the application has just accepted a request without events.
         let mut is_working = false;
         while let Err(Refusal { cause, reason, pause }) = self.send(&id, &body).await {
-            let Some(cause) = cause else { return self.give_up() };
-            match failures.handle(self.endpoint.age(), cause, batch.len()) {
-                Step::Shorten => return self.queue().shorten(batch),
-                Step::Split => return self.queue().split(batch.len()),
-                Step::Suspect if is_working => return self.drop_event(&batch.concat(), &reason),
+            let Some(cause) = cause else {
+                self.give_up();
+                return Outcome::Replaced;
+            };
+            let step = match self.format {
+                Some(_) => Step::without_patience(cause, batch.len()),
+                None => failures.handle(self.endpoint.age(), cause, batch.len()),
+            };
+            match step {
+                Step::Shorten => {
+                    self.queue().shorten(batch);
+                    return Outcome::Replaced;
+                }
+                Step::Split => {
+                    self.queue().split(batch.len());
+                    return Outcome::Replaced;
+                }
+                Step::Suspect if is_working => return Outcome::Rejected(reason),
                 Step::Suspect => {
                     let (id, body) = self.request(&[]);
                     is_working = self.send(&id, &body).await.is_ok();
@@ -131,7 +212,11 @@ impl Delivery {
             }
         }
         self.count("sent", batch.len());
-        self.remove(batch.len());
+        // An application can accept a report without its database.
+        if !batch.iter().all(|event| is_report_of_loss(event)) {
+            self.queue().deferred.accepted_ms = Some(self.endpoint.now_ms());
+        }
+        Outcome::Accepted
     }
 
     async fn send(&self, id: &str, body: &Bytes) -> Result<(), Refusal> {
@@ -171,8 +256,8 @@ impl Delivery {
         self.waiting.send_replace(queue.len());
     }
 
-    /// Removes the first event, which the application does not accept.
-    fn drop_event(&self, event: &str, reason: &str) {
+    /// Logs and counts an event that the application does not accept.
+    fn report_dropped(&self, event: &str, reason: &str) {
         // A report about a refused report would be refused as well.
         if !is_report_of_loss(event) {
             self.queue().count_lost();
@@ -180,7 +265,6 @@ impl Delivery {
         let (webhook, url, event) = (&*self.endpoint.name, &self.endpoint.url, one_line(event));
         tracing::error!(webhook, %url, reason, event, "dropped an event that the web application keeps refusing");
         self.count("lost", 1);
-        self.remove(1);
     }
 
     fn give_up(&self) {

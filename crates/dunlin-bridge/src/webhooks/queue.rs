@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::deferred::Deferred;
+
 /// Events that wait at most.
 const EVENTS_MAX: usize = 100_000;
 /// Length of the events that wait at most.
@@ -23,12 +25,15 @@ pub(super) struct Queue {
     batch_len_max: Option<usize>,
     /// Number of events at the front that are sent one by one.
     singles: usize,
+    /// These count toward the limits too.
+    pub(super) deferred: Deferred,
 }
 
 impl Queue {
     /// Adds an event. Returns `false` if there is no place, so that it is lost.
     pub(super) fn push(&mut self, now_ms: u64, event: Arc<str>) -> bool {
-        let has_place = self.events.len() < EVENTS_MAX && self.bytes + event.len() <= BYTES_MAX;
+        let bytes = self.bytes + self.deferred.bytes + event.len();
+        let has_place = self.len() < EVENTS_MAX && bytes <= BYTES_MAX;
         if has_place {
             self.bytes += event.len();
             self.events.push_back((now_ms, event));
@@ -47,6 +52,26 @@ impl Queue {
         };
         let events = self.events.iter().take(BATCH_MAX).map(|(_, event)| event);
         events.enumerate().take_while(fits).map(|(_, event)| event.clone()).collect()
+    }
+
+    /// Defers the event at this index.
+    pub(super) fn defer(&mut self, now_ms: u64, index: usize, subject: impl Fn(&str) -> &str) {
+        let Some((_, event)) = self.events.remove(index) else { return };
+        self.bytes -= event.len();
+        self.singles -= usize::from(index < self.singles);
+        self.deferred.add(now_ms, subject(&event), event.clone());
+    }
+
+    /// Defers the events of the next batch that must not overtake a deferred one.
+    pub(super) fn defer_followers(&mut self, now_ms: u64, subject: impl Fn(&str) -> &str) {
+        let mut index = 0;
+        while let Some((_, event)) = self.events.get(index).filter(|_| index < BATCH_MAX) {
+            if self.deferred.has(subject(event)) {
+                self.defer(now_ms, index, &subject);
+            } else {
+                index += 1;
+            }
+        }
     }
 
     /// Makes all further batches at most half as long as this one.
@@ -81,12 +106,12 @@ impl Queue {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.events.len()
+        self.events.len() + self.deferred.len
     }
 
     /// When the oldest event was added.
     pub(super) fn oldest_ms(&self) -> Option<u64> {
-        self.events.front().map(|(added_ms, _)| *added_ms)
+        self.events.front().map(|(added_ms, _)| *added_ms).into_iter().chain(self.deferred.oldest_ms()).min()
     }
 }
 

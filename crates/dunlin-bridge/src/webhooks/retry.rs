@@ -52,6 +52,18 @@ pub(super) enum Step {
     Suspect,
 }
 
+impl Step {
+    /// The step for events that can be deferred. It needs no patience, because a suspect is not dropped yet.
+    pub(super) const fn without_patience(cause: Cause, events: usize) -> Self {
+        match (cause, events) {
+            (Cause::Unavailable, _) => Self::Repeat,
+            (_, 0 | 1) => Self::Suspect,
+            (Cause::TooLong, _) => Self::Shorten,
+            (Cause::Invalid | Cause::Failed, _) => Self::Split,
+        }
+    }
+}
+
 /// The failures of one request, since the application was last unavailable.
 #[derive(Debug, Default)]
 pub(super) struct Failures {

@@ -1,36 +1,176 @@
 //! Pusher's webhooks. The node of a channel sends them, from the queue of `dunlin-bridge`.
+//!
+//! Invariant: a delayed event waits only while its channel is on this node. Otherwise it could follow the
+//! event with which the next node reports the client's return.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin::App;
+use dunlin::{App, Cluster, NodeId, NodeState, service};
 use dunlin_bridge::{EventFormat, EventQueue, HttpService, SetupError};
-use dunlin_channels::{ChannelEvent, WithChannels as _};
+use dunlin_channels::{ChannelEvent, ChannelRules, WithChannels as _};
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::Account;
+use super::absences::{Absences, Subject};
 
 /// Time limit of an attempt, as of other webhooks.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+/// Pusher's delay. An empty channel stays open for longer.
+pub(super) const DELAY_MAX: Duration = Duration::from_secs(3);
 
-pub(super) fn add_to(app: App, endpoint: &HttpService, account: Arc<Account>) -> Result<App, SetupError> {
+const OCCUPIED: &str = "channel_occupied";
+const VACATED: &str = "channel_vacated";
+const ADDED: &str = "member_added";
+const REMOVED: &str = "member_removed";
+const NODE_STARTED: &str = "dunlin:node_started";
+const NODE_LOST: &str = "dunlin:node_lost";
+const TYPES: &[&str] = &[OCCUPIED, VACATED, ADDED, REMOVED, NODE_STARTED, NODE_LOST];
+
+/// Which events are sent, and when.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Options {
+    /// Pusher's own types if empty.
+    pub(super) types: Vec<String>,
+    pub(super) delay: Duration,
+}
+
+impl Options {
+    pub(super) fn check(&self) -> Result<(), SetupError> {
+        match self.types.iter().find(|name| !TYPES.contains(&name.as_str())) {
+            Some(name) => Err(SetupError::ProtocolEvent { name: name.clone(), known: TYPES }),
+            None => Ok(()),
+        }
+    }
+
+    fn wants(&self, name: &str) -> bool {
+        let is_default = self.types.is_empty() && !name.starts_with("dunlin:");
+        is_default || self.types.iter().any(|wanted| wanted == name)
+    }
+}
+
+/// Also returns the rules that the application's channels need.
+pub(super) fn add_to(
+    app: App,
+    endpoint: &HttpService,
+    options: &Options,
+    account: Arc<Account>,
+    rules: ChannelRules,
+) -> Result<(App, ChannelRules), SetupError> {
     let [name, _] = account.namespaces();
-    let (app, queue) = EventQueue::add_to(app, &name, endpoint, account.clone())?;
-    Ok(app.on_channel_event(move |channel, event| {
-        let Some(channel) = account.name_of(channel) else { return };
-        let event = match event {
-            ChannelEvent::Occupied => json!({ "name": "channel_occupied", "channel": channel }),
-            ChannelEvent::Empty => json!({ "name": "channel_vacated", "channel": channel }),
-            ChannelEvent::Joined { uid, .. } => {
-                json!({ "name": "member_added", "channel": channel, "user_id": uid })
-            }
-            ChannelEvent::Left { uid } => {
-                json!({ "name": "member_removed", "channel": channel, "user_id": uid })
-            }
+    let (mut app, queue) = EventQueue::add_to(app, &name, endpoint, account.clone())?;
+    let events = Arc::new(Events { account, options: options.clone(), queue, absences: Mutex::default() });
+    let (starting, closing) = (events.clone(), events.clone());
+    if !options.delay.is_zero() || options.wants(NODE_LOST) {
+        // After the queue's service, so that it stops before that one.
+        let watch = Watch { events: events.clone(), nodes: Mutex::default() };
+        app = app.service_as(&format!("${name}_watch"), watch);
+    }
+    let app = app.on_started(move |_| starting.send(NODE_STARTED, "", None));
+    let app = app.on_channel_event(move |channel, event| events.handle(channel, event));
+    Ok((app, rules.on_close(move |channel| closing.handle_close(channel))))
+}
+
+/// The events of one application on this node.
+struct Events {
+    account: Arc<Account>,
+    options: Options,
+    queue: EventQueue,
+    /// Locked until an event is in the queue, so that a return never overtakes its absence.
+    absences: Mutex<Absences>,
+}
+
+impl Events {
+    fn absences(&self) -> MutexGuard<'_, Absences> {
+        self.absences.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn handle(&self, channel: &str, event: ChannelEvent<'_>) {
+        let Some(channel) = self.account.name_of(channel) else { return };
+        let (name, user) = match event {
+            ChannelEvent::Occupied => (OCCUPIED, None),
+            ChannelEvent::Empty => (VACATED, None),
+            ChannelEvent::Joined { uid, .. } => (ADDED, Some(uid)),
+            ChannelEvent::Left { uid } => (REMOVED, Some(uid)),
             _ => return,
         };
-        queue.push(&event.to_string());
-    }))
+        if self.options.delay.is_zero() {
+            return self.send(name, channel, user);
+        }
+        let (subject, now) = (Arc::new((channel.to_owned(), user.map(str::to_owned))), Instant::now());
+        let mut absences = self.absences();
+        if matches!(name, VACATED | REMOVED) {
+            absences.add(now + self.options.delay, subject);
+            self.send_due(&mut absences, Some(now));
+        } else if !absences.cancel(&subject) {
+            self.send(name, channel, user);
+        }
+    }
+
+    fn handle_close(&self, channel: &str) {
+        let Some(channel) = self.account.name_of(channel) else { return };
+        let mut absences = self.absences();
+        absences.take(channel).iter().for_each(|subject| self.send_absence(subject));
+    }
+
+    fn send_due(&self, absences: &mut Absences, now: Option<Instant>) {
+        while let Some(subject) = absences.poll(now) {
+            self.send_absence(&subject);
+        }
+    }
+
+    fn send_absence(&self, subject: &Subject) {
+        let (channel, user) = &**subject;
+        self.send(if user.is_some() { REMOVED } else { VACATED }, channel, user.as_deref());
+    }
+
+    /// The name comes first, because the rest is the event's subject.
+    fn send(&self, name: &str, channel: &str, user: Option<&str>) {
+        if self.options.wants(name) {
+            let user = user.map(|user| format!(r#","user_id":{}"#, json!(user))).unwrap_or_default();
+            self.queue.push(&format!(r#"{{"name":"{name}","channel":{}{user}}}"#, json!(channel)));
+        }
+    }
+}
+
+/// Sends the events that time and other nodes cause.
+struct Watch {
+    events: Arc<Events>,
+    /// The nodes that had the application at the last tick.
+    nodes: Mutex<BTreeSet<NodeId>>,
+}
+
+#[service]
+impl Watch {
+    #[every("250ms")]
+    async fn tick(&self, cluster: Cluster) {
+        self.events.send_due(&mut self.events.absences(), Some(Instant::now()));
+        self.report_lost_nodes(&cluster);
+    }
+
+    #[shutdown]
+    async fn finish(&self) -> dunlin::Result<()> {
+        self.events.send_due(&mut self.events.absences(), None);
+        Ok(())
+    }
+}
+
+impl Watch {
+    /// The serving node with the lowest ID reports. If that one has crashed too, the report of its own loss
+    /// covers both.
+    fn report_lost_nodes(&self, cluster: &Cluster) {
+        let (table, application) = (cluster.nodes(), self.events.account.service());
+        let current = table.iter().filter(|node| node.has(&application)).map(|node| node.node_id()).collect();
+        let mut known = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous = std::mem::replace(&mut *known, current);
+        let serving = table.iter().filter(|node| node.has(&application) && node.state() == NodeState::Up);
+        let reporter = serving.map(|node| node.node_id()).min();
+        if !previous.is_subset(&known) && reporter.is_none_or(|id| Some(id) == cluster.node_id()) {
+            self.events.send(NODE_LOST, "", None);
+        }
+    }
 }
 
 impl EventFormat for Account {
@@ -40,6 +180,10 @@ impl EventFormat for Account {
         let events: Vec<_> = events.iter().map(|event| event.unwrap_or(lost)).collect();
         let time_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         format!(r#"{{"time_ms":{time_ms},"events":[{}]}}"#, events.join(","))
+    }
+
+    fn subject<'a>(&self, event: &'a str) -> &'a str {
+        event.split_once(',').map_or(event, |(_name, rest)| rest)
     }
 
     fn signature(&self, body: &[u8]) -> Vec<(&'static str, String)> {

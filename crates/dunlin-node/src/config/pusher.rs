@@ -1,6 +1,7 @@
 //! `[pusher]` and `[pusher_apps.NAME]`: the applications of Pusher's protocol.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,7 @@ use super::check::Problem;
 use super::lists::list;
 use super::secrets::{Secret, unless_empty};
 use super::sections::Config;
-use super::units::{Limit, Size};
+use super::units::{Limit, Size, Time};
 
 /// Length of an application's name, so that `pusher-presence_NAME` is a valid namespace.
 const NAME_LEN_MAX: usize = 16;
@@ -57,6 +58,13 @@ pub struct PusherSection {
     /// URL that receives Pusher's webhooks about occupied channels and their members.
     #[serde(default)]
     pub webhook_url: Option<String>,
+    /// Event types that the webhook receives: by default `channel_occupied`, `channel_vacated`,
+    /// `member_added` and `member_removed`. You can also select `dunlin:node_started` and `dunlin:node_lost`.
+    #[serde(default, deserialize_with = "list")]
+    pub webhook_events: Vec<String>,
+    /// How long `channel_vacated` and `member_removed` wait for the client to return; at most Pusher's 3 s.
+    #[serde(default = "no_delay")]
+    pub webhook_delay: Time,
     /// Whether `terminate_connections` also ends connections that have joined a presence channel as the user
     /// without signing in, as Reverb does.
     #[serde(default)]
@@ -106,6 +114,10 @@ impl Default for PusherLimitsSection {
 
 const fn yes() -> bool {
     true
+}
+
+const fn no_delay() -> Time {
+    Time(Duration::ZERO)
 }
 
 const fn history() -> usize {
@@ -177,6 +189,7 @@ impl PusherSection {
                 "must be origins, such as https://shop.example",
             ),
             (self.history == 0, "pusher.history", "must be at least 1, for cache channels"),
+            (self.webhook_delay.0 > Duration::from_secs(3), "pusher.webhook_delay", "must be at most 3s"),
             (
                 self.stored && !config.store.is_set(),
                 "pusher.stored",
@@ -196,7 +209,7 @@ impl PusherSection {
 #[cfg(feature = "pusher")]
 pub(super) mod with_pusher {
     use dunlin::OriginPolicy;
-    use dunlin_entrances::{Pusher, PusherLimits};
+    use dunlin_entrances::{Pusher, PusherLimits, SetupError};
     use dunlin_files::{chain, read_text, trimmed};
 
     use super::{PusherLimitsSection, PusherSection};
@@ -247,6 +260,7 @@ pub(super) mod with_pusher {
                 pusher = pusher.origin(OriginPolicy::List(self.origins.clone()));
             }
             pusher = self.webhook_url.iter().fold(pusher, Pusher::webhook);
+            pusher = pusher.webhook_events(&self.webhook_events).webhook_delay(self.webhook_delay.0);
             pusher = if self.stored { pusher.stored() } else { pusher };
             pusher = pusher.bookmarks_after_breaks(self.bookmarks_after_breaks);
             pusher =
@@ -259,7 +273,12 @@ pub(super) mod with_pusher {
                 return Some(("pusher.limits", format!("{name} must be from 1 to {max}")));
             }
             match self.settings() {
-                Ok(pusher) => Some(("pusher.webhook_url", chain(&pusher.check().err()?))),
+                Ok(pusher) => {
+                    let error = pusher.check().err()?;
+                    let is_type = matches!(error, SetupError::ProtocolEvent { .. });
+                    let key = if is_type { "pusher.webhook_events" } else { "pusher.webhook_url" };
+                    Some((key, chain(&error)))
+                }
                 Err(error) => Some(("pusher.secret_file", format!("{error:#}"))),
             }
         }
