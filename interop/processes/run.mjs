@@ -6,26 +6,24 @@
 // The projects run one after another. One line is printed for each claim, and the exit code is 0 if all hold. LOGS gets the logs of the nodes, and after
 // a failure the records of the visitors.
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { BLOCKING_EVENTS, startBlocking } from "./blocking.mjs";
 import { channels } from "./channels.mjs";
 import { chat } from "./chat.mjs";
 import { Containers } from "./containers.mjs";
 import { runCrashes } from "./crashes.mjs";
-import { Deployment, NODES } from "./deployment.mjs";
+import { Deployment } from "./deployment.mjs";
 import { EVENTS } from "./events.mjs";
 import { CASES, runCase } from "./faults.mjs";
 import { game } from "./game.mjs";
 import { runGathering } from "./gathering.mjs";
 import { enterSandbox, sandboxObstacle } from "./network.mjs";
 import { BALANCE_EVENTS, OUTAGES, REPLACEMENTS } from "./platform.mjs";
-import { Visitor } from "./visitor.mjs";
-import { eventually } from "./wait.mjs";
+import { act, check, fillRooms, forget } from "./rooms.mjs";
 
 /** @import { Event } from "./events.mjs" */
+/** @import { Visitor } from "./visitor.mjs" */
 /** @import { Workload } from "./workloads.mjs" */
 
 /**
@@ -49,93 +47,8 @@ const SCENARIOS = {
 /** @type {Record<string, () => Workload>} */
 const WORKLOADS = { channels, chat, game };
 
-/** The mean pause between two calls of all visitors together. */
-const PAUSE_MS = 12.5;
-/** Time for which visitors act before and after an event. */
-const MARGIN_MS = 500;
 /** The default number of clients in a case of `faults`. */
 const CLIENT_COUNT = 200;
-
-/**
- * Fills each room with three visitors. The balancer passes consecutive connections to different nodes.
- * Only those of the later half of the rooms gather, so the game runs with both local and remote members.
- * @param {string} url
- * @param {Workload} workload
- * @param {Scenario} scenario
- */
-async function fillRooms(url, workload, { roomCount = 4, isSpread = false }) {
-  /** @type {Visitor[][]} */
-  const rooms = [];
-  for (const room of Array.from({ length: roomCount }, (_, index) => `pond${index}`)) {
-    const members = [];
-    const gather = !isSpread && rooms.length >= roomCount / 2;
-    for (const number of NODES) {
-      const visitor = new Visitor(url, workload, room, `${room}-${number}`, gather);
-      await eventually(() => assert.equal(visitor.client.state, "connected", `${visitor.name} cannot connect`));
-      members.push(visitor);
-    }
-    rooms.push(members);
-  }
-  for (const visitor of rooms.flat()) {
-    await eventually(() => assert(visitor.isInRoom, `${visitor.name} cannot enter: ${JSON.stringify(visitor.record)}`));
-  }
-  return rooms;
-}
-
-/**
- * Lets the visitors act while the event happens.
- * @param {Event<any>} event
- * @param {Deployment | Containers} deployment
- * @param {Workload} workload
- * @param {Visitor[]} visitors
- */
-async function act(event, deployment, workload, visitors) {
-  if (event.isQuiet) return event.happen(deployment, visitors, workload);
-  const over = new AbortController();
-  const aborted = once(over.signal, "abort");
-  const acting = visitors.map(async (visitor) => {
-    while (!over.signal.aborted) {
-      await workload.act(visitor).catch((error) => visitor.note("failed call", `${error.code}: ${error.message}`));
-      await Promise.race([sleep(Math.random() * 2 * PAUSE_MS * visitors.length), aborted]);
-    }
-  });
-  try {
-    await sleep(MARGIN_MS);
-    await event.happen(deployment, visitors, workload);
-    await sleep(MARGIN_MS);
-  } finally {
-    over.abort();
-    await Promise.all(acting);
-  }
-}
-
-/**
- * Waits until the last pushes have arrived, and checks the records.
- * @param {Event} event
- * @param {Workload} workload
- * @param {Visitor[][]} rooms
- */
-async function check(event, workload, rooms) {
-  const checkNotices = () => {
-    for (const { name, record } of rooms.flat()) {
-      const entry = record.find(({ notice }) => notice && !event.allows?.includes(notice));
-      assert(!entry, `${name} got the notice "${entry?.notice}": ${JSON.stringify(entry?.detail)}`);
-    }
-  };
-  checkNotices();
-  await eventually(() => {
-    for (const { name, isInRoom, client } of rooms.flat()) assert(isInRoom && client.state === "connected", `${name} is not in its room`);
-    workload.check(rooms);
-  });
-  checkNotices();
-}
-
-/** Forgets what was checked. Returns the number of calls. @param {Workload} workload @param {Visitor[][]} rooms */
-function forget(workload, rooms) {
-  const calls = rooms.reduce((sum, members) => sum + workload.end(members), 0);
-  for (const visitor of rooms.flat()) visitor.record = [];
-  return calls;
-}
 
 /**
  * The jobs that an argument selects: a project, or cases of `faults`.
