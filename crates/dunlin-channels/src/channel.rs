@@ -164,6 +164,9 @@ impl Channel {
     /// Changes what presence shows of the user.
     #[request(to = key)]
     async fn set_info(&mut self, room: Room, session: Session, Msg(ask): Msg<SetInfo>) -> Result<()> {
+        if self.is_for_entrance() {
+            return Err(dunlin::Error::forbidden("the application signs the info of this channel's users"));
+        }
         // This call can overtake that of `log_out`.
         if self.subscription(&session)?.uid.as_deref() != session.uid().as_deref() {
             self.members.handle_logout(session.id());

@@ -100,6 +100,13 @@ impl Channels {
         }
     }
 
+    /// Unix time by the clock of this node's channels. Only for `dunlin-entrances`.
+    #[doc(hidden)]
+    pub fn now_us(&self) -> Result<u64> {
+        let host = self.namespaces.as_deref().and_then(Namespaces::host);
+        Ok(host.ok_or_else(|| refusal::internal("the node has no channels"))?.now_us())
+    }
+
     /// Up to `count` channels for an entrance on this node that have subscriptions, with their numbers of users.
     /// Only for `dunlin-entrances`.
     #[doc(hidden)]

@@ -182,6 +182,12 @@ impl ChannelRules {
         Self { basis: Basis::Entrance, stays_for_history: stays, ..self }
     }
 
+    /// Replaces the permission check with that of `other`. Only for `dunlin-entrances`.
+    #[doc(hidden)]
+    pub fn with_check_of(self, other: Self) -> Self {
+        Self { check: other.check, ..self }
+    }
+
     /// Sets the maximum length of an item's event and of a user's info, and the maximum number of users. The
     /// entrance limits the bodies of items, which may fill a page. Only for `dunlin-entrances`.
     #[doc(hidden)]

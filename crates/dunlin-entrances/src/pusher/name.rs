@@ -15,7 +15,7 @@ pub(super) const OF_USER: &str = "#server-to-user-";
 /// Length of a name. The libraries for servers allow 200 bytes, or have no limit.
 const NAME_LEN_MAX: usize = 1_024;
 /// Marks a key that is the hash of a name. No library for servers allows it in a name.
-const HASHED: char = '~';
+pub(super) const HASHED: char = '~';
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {

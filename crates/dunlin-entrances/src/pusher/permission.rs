@@ -1,6 +1,6 @@
 //! Who may subscribe. The gate verifies the signature of a client, and the channel only that its session is
 //! one of this entrance: by a *ticket*, which the gate signs and no client sees. A client of another protocol
-//! could otherwise read the history of a channel, and choose its own mark.
+//! could otherwise read any channel, and choose its own mark. `readers.rs` checks those clients.
 //!
 //! Only the gate has to know the secret of a ticket: a node that lacks it, as while the secret is replaced,
 //! asks the gate.
@@ -9,12 +9,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use dunlin::{CallOptions, Cluster, Error, Result, Session, SessionId};
-use dunlin_channels::{ChannelRules, Grant};
+use dunlin_channels::{ChannelRules, Channels, Grant};
 use dunlin_reach::ANSWER_TIMEOUT;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Account, name};
+use super::{Account, name, readers};
 
 /// The `data` of a subscription.
 #[derive(Serialize, Deserialize)]
@@ -49,8 +49,38 @@ pub(super) fn is_ticket(account: &Account, session: SessionId, ticket: &str) -> 
     account.secrets.verify(ticket_text(session).as_bytes(), ticket)
 }
 
-pub(super) fn rules(account: Arc<Account>) -> ChannelRules {
-    let check = move |session: Session, _, data| check(account.clone(), session, data);
+/// Checks the `auth` for a text that follows the socket ID.
+pub(super) fn verify(account: &Account, socket: &str, auth: Option<&str>, signed: &str) -> Result<()> {
+    let signature = auth.and_then(|auth| auth.strip_prefix(&account.key)?.strip_prefix(':'));
+    let signature = signature.ok_or_else(|| Error::unauthenticated("expected `auth` as KEY:SIGNATURE"))?;
+    if account.secrets.verify([socket, signed].join(":").as_bytes(), signature) {
+        return Ok(());
+    }
+    Err(Error::unauthenticated(
+        "invalid signature: it is for another socket, channel or data, or by another secret",
+    ))
+}
+
+/// Checks the `auth` for a channel and its `channel_data`.
+pub(super) fn verify_channel(
+    account: &Account,
+    socket: &str,
+    auth: Option<&str>,
+    name: &str,
+    data: Option<&str>,
+) -> Result<()> {
+    // A name that has a colon could otherwise take the signature of another name with its data.
+    if name.contains(":{") {
+        return Err(Error::bad_request("the name of a channel with a signature must not contain `:{`"));
+    }
+    verify(account, socket, auth, &data.map_or_else(|| name.to_owned(), |data| [name, data].join(":")))
+}
+
+/// The rules of the application's namespace with or without presence.
+pub(super) fn rules(account: Arc<Account>, has_presence: bool) -> ChannelRules {
+    let check = move |session: Session, key: String, data: Value| {
+        check(account.clone(), session, (key, has_presence), data)
+    };
     ChannelRules::allow(check).for_entrance(name::is_cache)
 }
 
@@ -76,7 +106,16 @@ async fn ask_gate(account: &Account, session: &Session, ticket: &str) -> Result<
     }
 }
 
-async fn check(account: Arc<Account>, session: Session, data: Value) -> Result<Grant> {
+async fn check(
+    account: Arc<Account>,
+    session: Session,
+    (key, has_presence): (String, bool),
+    data: Value,
+) -> Result<Grant> {
+    if account.has_readers && data.get("ticket").is_none() {
+        let now_s = session.extract::<Channels>()?.now_us()? / 1_000_000;
+        return readers::check(&account, (key.as_str(), has_presence), data, now_s);
+    }
     let Ok(Vouched { ticket, socket, mark, member, alias }) = serde_json::from_value(data) else {
         return Err(forbidden());
     };

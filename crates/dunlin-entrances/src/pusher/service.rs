@@ -211,7 +211,7 @@ async fn publish(account: &Account, channels: &Channels, triggers: Vec<Trigger>)
         let is_cache = channel.split_once(':').is_some_and(|(_, key)| name::is_cache(key));
         for item in items {
             // Most events are for users who are not there.
-            if is_cache {
+            if is_cache || account.opens_channels {
                 channels.publish_item(&channel, item).await.map(drop)
             } else {
                 channels.publish_if_open(&channel, item).await

@@ -24,6 +24,12 @@ impl Secrets {
         hex(hmac::sign(&self.first, text).as_ref())
     }
 
+    /// The first 64 bits of the signature by each secret, in their order.
+    pub(super) fn stamps(&self, text: &[u8]) -> Vec<u64> {
+        let tags = [&self.first].into_iter().chain(&self.others).map(|key| hmac::sign(key, text));
+        tags.filter_map(|tag| tag.as_ref().first_chunk().copied().map(u64::from_be_bytes)).collect()
+    }
+
     pub(super) fn verify(&self, text: &[u8], signature: &str) -> bool {
         let Some(tag) = tag_of(signature) else { return false };
         [&self.first].into_iter().chain(&self.others).any(|key| hmac::verify(key, text, &tag).is_ok())

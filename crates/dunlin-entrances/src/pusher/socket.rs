@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use super::Account;
 use super::message::{self, Incoming, SignIn, Subscribe, member_of};
 use super::name::{self, Kind, OF_USER};
-use super::permission::Member;
+use super::permission::{Member, verify, verify_channel};
 use super::subscriptions::{CLIENT_EVENT, Client, SIGN_IN, Subscriptions, mark_of};
 use crate::http::{headers, query};
 
@@ -75,20 +75,6 @@ impl Socket {
         Ok(())
     }
 
-    /// Checks the `auth` for a text that follows the socket ID.
-    fn verify(&self, auth: Option<&str>, signed: &str) -> Result<()> {
-        let Client { account, socket, .. } = &self.subscriptions.client;
-        let signature = auth.and_then(|auth| auth.strip_prefix(&account.key)?.strip_prefix(':'));
-        let signature =
-            signature.ok_or_else(|| Error::unauthenticated("expected `auth` as KEY:SIGNATURE"))?;
-        if account.secrets.verify([socket, signed].join(":").as_bytes(), signature) {
-            return Ok(());
-        }
-        Err(Error::unauthenticated(
-            "invalid signature: it is for another socket, channel or data, or by another secret",
-        ))
-    }
-
     fn signed_in(&self) -> Option<&Member> {
         self.user.as_ref().filter(|user| user.pending_data.is_none()).map(|user| &user.member)
     }
@@ -103,17 +89,9 @@ impl Socket {
             Kind::User => {
                 return Err(Error::forbidden("the channel is not that of the user who has signed in"));
             }
-            // A name that has a colon could otherwise take the signature of another name with its data.
-            Kind::Private | Kind::Encrypted | Kind::Presence if channel.contains(":{") => {
-                return Err(Error::bad_request(
-                    "the name of a channel with a signature must not contain `:{`",
-                ));
-            }
             Kind::Private | Kind::Encrypted | Kind::Presence => {
-                self.verify(
-                    auth.as_deref(),
-                    &data.map_or_else(|| channel.clone(), |data| [channel, data].join(":")),
-                )?;
+                let Client { account, socket, .. } = &self.subscriptions.client;
+                verify_channel(account, socket, auth.as_deref(), channel, data)?;
             }
         }
         match data {
@@ -141,7 +119,8 @@ impl Socket {
     }
 
     fn sign_in(&mut self, SignIn { auth, user_data }: SignIn, effects: &mut Effects<'_>) -> Result<()> {
-        self.verify(Some(&auth), &format!(":user::{user_data}"))?;
+        let Client { account, socket, .. } = &self.subscriptions.client;
+        verify(account, socket, Some(&auth), &format!(":user::{user_data}"))?;
         let member = member_of(&user_data, "id")?;
         if self.user.as_ref().is_some_and(|user| user.member.id != member.id) {
             return Err(Error::conflict("the connection has signed in as another user"));
