@@ -445,6 +445,9 @@ impl Drop for Channel {
     fn drop(&mut self) {
         if let Some(Place { name, namespace, .. }) = &self.place {
             namespace.host.open.remove(name, &self.history);
+            if let Some(hook) = &namespace.rules.on_close {
+                hook(self.alias.as_deref().unwrap_or(name));
+            }
         }
     }
 }

@@ -6,6 +6,7 @@
 //! - `pusher/name.rs`: the kinds of channels, and their keys. `permission.rs`: who may subscribe to those.
 //! - `pusher/signature.rs`: the secrets. `webhooks.rs`: events for the application, of which
 //!   `absences.rs` delays some.
+//! - `pusher/readers.rs`: the permission for clients of other protocols.
 //! - `pusher/limits.rs`: the limits of an application. `applications.rs`: what those of a node share.
 
 mod absences;
@@ -15,6 +16,7 @@ mod limits;
 mod message;
 mod name;
 mod permission;
+mod readers;
 mod service;
 mod signature;
 mod socket;
@@ -77,6 +79,10 @@ struct Account {
     has_bookmarks: bool,
     has_bookmarks_after_breaks: bool,
     terminates_presence_users: bool,
+    has_readers: bool,
+    /// Whether each trigger opens its channel. A stored one keeps its position while it is closed, so a
+    /// reader that returns would not notice a dropped event.
+    opens_channels: bool,
     limits: PusherLimits,
     /// The number of its connections on this node.
     connections: Arc<AtomicUsize>,
@@ -95,6 +101,8 @@ impl Pusher {
             has_bookmarks: true,
             has_bookmarks_after_breaks: false,
             terminates_presence_users: false,
+            has_readers: false,
+            opens_channels: false,
             limits: PusherLimits::default(),
             connections: Arc::default(),
         });
@@ -127,6 +135,13 @@ impl Pusher {
     /// sign-in counts, as with Pusher.
     pub fn terminate_presence_users(mut self, are_terminated: bool) -> Self {
         Arc::make_mut(&mut self.account).terminates_presence_users = are_terminated;
+        self
+    }
+
+    /// Sets whether Server-Sent Events and dunlin's own clients may read the channels and their history.
+    /// Private and presence channels need the application's signature. Default `false`.
+    pub fn readers(mut self, are_allowed: bool) -> Self {
+        Arc::make_mut(&mut self.account).has_readers = are_allowed;
         self
     }
 
@@ -210,16 +225,19 @@ impl Pusher {
     /// runtime is running.
     pub fn add_to(mut self, mut app: App) -> Result<App, SetupError> {
         // A clone of these settings may serve another node.
-        Arc::make_mut(&mut self.account).connections = Arc::default();
+        let account = Arc::make_mut(&mut self.account);
+        account.connections = Arc::default();
+        account.opens_channels = account.has_readers && self.is_stored;
         let account = self.account.clone();
         self.webhook_options.check()?;
-        let rules = permission::rules(account.clone()).history(self.history, HISTORY_AGE);
+        let rules = permission::rules(account.clone(), false).history(self.history, HISTORY_AGE);
         let mut rules = account.limits.apply(if self.is_stored { rules.stored() } else { rules });
         if let Some(endpoint) = &self.webhook {
             (app, rules) = webhooks::add_to(app, endpoint, &self.webhook_options, account.clone(), rules)?;
         }
         let [plain, presence] = account.namespaces();
-        let app = app.channels(&presence, rules.clone().presence()).channels(&plain, rules);
+        let with_presence = rules.clone().with_check_of(permission::rules(account.clone(), true)).presence();
+        let app = app.channels(&presence, with_presence).channels(&plain, rules);
         let app = dunlin_reach::reachable(app).service_as(&account.service(), service::Operations(account));
         Ok(app.extend(|applications: &mut Applications| applications.0.push(self)))
     }

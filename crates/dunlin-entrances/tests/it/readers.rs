@@ -74,8 +74,11 @@ async fn a_reader_that_was_away_gets_the_events_or_a_reset() {
         let url = query("pusher:private-a", &signed(&socket_id(&node).await, "private-a", None));
         let mut source = Source::of(&get(&node, &url).await.text().await);
         pause(away).await;
-        trigger(&node, json!({"name": "App\\Paid", "channel": "private-a", "data": "{}", "socket_id": "1.1"}))
-            .await;
+        trigger(
+            &node,
+            json!({"name": "App\\Paid", "channel": "private-a", "data": "{}", "socket_id": "1.1"}),
+        )
+        .await;
         let text = source.connect(&node, &url).await.unwrap().text().await;
         source.take(&text);
         let shown = source.shown();

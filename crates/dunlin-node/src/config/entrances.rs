@@ -93,6 +93,8 @@ mod tests {
             ("pusher_apps.name-of-17-bytes_ = { KEYS }", "pusher_apps"),
             ("pusher_apps.blog = { KEYS }\nchannels.pusher_blog.allow = 'anyone'", "channels"),
             ("pusher = { KEYS, stored = true }", "pusher.stored"),
+            ("pusher = { KEYS, webhook_events = 'channel.empty' }", "pusher.webhook_events"),
+            ("pusher = { KEYS, webhook_delay = '4s' }", "pusher.webhook_delay"),
             ("pusher = { KEYS, webhook_url = 'a.example' }", "pusher.webhook_url"),
             ("pusher = { KEYS }\nchannels.pusher.allow = 'anyone'", "channels"),
             ("pusher = { app_id = 'a', key = 'a', secret_file = '/no/such' }", "pusher.secret_file"),

@@ -69,6 +69,10 @@ pub struct PusherSection {
     /// without signing in, as Reverb does.
     #[serde(default)]
     pub terminate_presence_users: bool,
+    /// Whether Server-Sent Events and dunlin's own clients may read the channels and their history. Private
+    /// and presence channels need the application's signature.
+    #[serde(default)]
+    pub readers: bool,
     /// The limits of the application.
     #[serde(default)]
     pub limits: PusherLimitsSection,
@@ -262,7 +266,7 @@ pub(super) mod with_pusher {
             pusher = self.webhook_url.iter().fold(pusher, Pusher::webhook);
             pusher = pusher.webhook_events(&self.webhook_events).webhook_delay(self.webhook_delay.0);
             pusher = if self.stored { pusher.stored() } else { pusher };
-            pusher = pusher.bookmarks_after_breaks(self.bookmarks_after_breaks);
+            pusher = pusher.bookmarks_after_breaks(self.bookmarks_after_breaks).readers(self.readers);
             pusher =
                 pusher.terminate_presence_users(self.terminate_presence_users).limits(self.limits.limits());
             Ok(pusher.client_events(self.client_events).bookmarks(self.bookmarks).history(self.history))
