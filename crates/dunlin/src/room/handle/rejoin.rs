@@ -37,7 +37,12 @@ impl Room {
         };
         if members > 0 {
             let (service, key) = (&**self.service(), self.key());
-            tracing::info!(service, key, members, "restored a room from its last save; waiting for its members");
+            tracing::info!(
+                service,
+                key,
+                members,
+                "restored a room from its last save; waiting for its members"
+            );
         }
         self.drop_expected();
     }
