@@ -300,6 +300,10 @@ impl Bookmarks {
         None
     }
 
+    pub(crate) fn expire_traces(&mut self, now_s: u32) {
+        self.traces.handle_time(now_s);
+    }
+
     pub(crate) fn has_traces(&self) -> bool {
         !self.traces.is_empty()
     }

@@ -119,6 +119,8 @@ impl Pusher {
     /// Makes this a further application, with its own channels and users. Its namespaces are `pusher_NAME`
     /// and `pusher-presence_NAME`, and its user `7` is the cluster's user `pusher_NAME:7`. The node starts
     /// only if the name has at most 16 ASCII letters, digits, `_` and `-`.
+    ///
+    /// Give it its own secret: applications that share one accept each other's signatures.
     pub fn named(mut self, name: impl Into<String>) -> Self {
         Arc::make_mut(&mut self.account).name = Some(name.into());
         self
@@ -205,6 +207,14 @@ impl Pusher {
     pub fn webhook_delay(mut self, delay: Duration) -> Self {
         self.webhook_options.delay = delay.min(webhooks::DELAY_MAX);
         self
+    }
+
+    /// Whether both applications accept one secret, and so each other's signatures. Only for `dunlin-node`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shares_secret_with(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|pusher| pusher.account.secrets.stamps(b""));
+        own.iter().any(|stamp| others.contains(stamp))
     }
 
     /// Checks the URL and the event types of the webhook, as [`add_to`](Self::add_to) does.

@@ -128,13 +128,23 @@ impl Channel {
     /// Ends the subscriptions whose bookmarks have expired; without a time, all that are parked.
     pub(super) fn expire_bookmarks(&mut self, room: &Room, now: Option<Instant>) {
         let Some(bookmarks) = self.bookmarks.as_mut() else { return };
-        let (now_s, had_members) = (now_s(self.place.as_ref()), self.members.session_count() > 0);
+        let (now_s, mut has_new_traces) = (now_s(self.place.as_ref()), false);
         while let Some(session) = bookmarks.next_expired(now, now_s) {
             self.members.handle_left(session, None);
+            has_new_traces = true;
         }
-        if had_members && self.members.session_count() == 0 {
+        if has_new_traces && self.members.session_count() == 0 {
             self.keep_position(room);
         }
+    }
+
+    /// Drops the expired traces. Returns whether those were the last ones.
+    pub(super) fn expire_traces(&mut self) -> bool {
+        let Some(bookmarks) = self.bookmarks.as_mut().filter(|bookmarks| bookmarks.has_traces()) else {
+            return false;
+        };
+        bookmarks.expire_traces(now_s(self.place.as_ref()));
+        !bookmarks.has_traces()
     }
 
     /// The name that hooks and lists get.

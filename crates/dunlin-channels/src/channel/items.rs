@@ -130,7 +130,8 @@ impl Channel {
             history.push(entry, namespace.capacity());
             was_empty
         });
-        if was_empty {
+        // Each item restarts the idle time, so that has to shrink again when the traces have expired.
+        if was_empty || (self.members.session_count() == 0 && self.expire_traces()) {
             self.keep_position(room);
         }
         self.position_due = (self.members.session_count() > 0).then(|| Instant::now() + POSITION_DELAY);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use dunlin::entrance::{Action, Effects, Push};
 use dunlin::{CloseReason, Error, Result, SessionId};
+use dunlin_wire::Millis;
 use ring::digest::{Context, SHA256};
 use serde_json::json;
 
@@ -21,6 +22,8 @@ pub(super) const SIGN_IN: u64 = 1;
 pub(super) const CLIENT_EVENT: u64 = 2;
 const UNSUBSCRIBE: u64 = 3;
 const PARK: u64 = 4;
+/// Time after a reset in which a broken connection counts as a reload of the page, as in its channel.
+const RELOAD_MS: u64 = 10_000;
 
 /// The connection, as its channels know it.
 pub(super) struct Client {
@@ -38,6 +41,8 @@ pub(super) struct Subscriptions {
     last_call: u64,
     /// Set while the gate stops: the number of running calls of `park`.
     parking: Option<u16>,
+    /// Until then, a broken connection counts as a reload.
+    reloads_until: Millis,
     pub(super) random: fastrand::Rng,
 }
 
@@ -116,6 +121,7 @@ impl Subscriptions {
             list: Vec::new(),
             last_call: PARK,
             parking: None,
+            reloads_until: Millis::ZERO,
             random: fastrand::Rng::with_seed(seed),
         }
     }
@@ -220,7 +226,12 @@ impl Subscriptions {
         } else if let Some(index) = self.list.iter().position(|subscription| subscription.feed.awaits(id)) {
             let subscription = &mut self.list[index];
             match Page::read(answer) {
-                Ok(page) => subscription.handle_page(page, &self.client.socket, effects.out),
+                Ok(page) => {
+                    if page.ambiguous {
+                        self.reloads_until = effects.now.plus(RELOAD_MS);
+                    }
+                    subscription.handle_page(page, &self.client.socket, effects.out);
+                }
                 // pusher-js does not repeat a subscription that has failed.
                 Err(error) if is_temporary(&error) && self.parking.is_none() => {
                     subscription.feed.handle_failure(effects.now, &mut self.random);
@@ -298,6 +309,14 @@ impl Subscriptions {
 
     /// Leaves a bookmark at the last position that each subscription has written. The channel may be further.
     pub(super) fn handle_loss(&self, effects: &mut Effects<'_>) {
+        // A trace or a bookmark in any channel could reset the reloaded page again, and so on forever.
+        if effects.now < self.reloads_until {
+            for Subscription { feed, .. } in self.list.iter().filter(|subscription| !subscription.is_parked) {
+                let (route, key) = feed.route("unsubscribe");
+                effects.call(UNSUBSCRIBE, route, json!({ "key": key, "linger": true }).to_string());
+            }
+            return;
+        }
         let Account { has_bookmarks, has_bookmarks_after_breaks, .. } = *self.client.account;
         if !(has_bookmarks && has_bookmarks_after_breaks) {
             return;

@@ -46,6 +46,7 @@ async fn a_signature_opens_only_its_channel_with_an_issued_id_until_that_expires
     for (channel, data, expected) in [
         ("pusher:private-a", valid.clone(), 200),
         ("pusher:private-b", valid.clone(), 401),
+        ("pusher:private-a", signed(&id, "private-a", Some("7")), 400),
         ("pusher:private-a", signed(&socket.id, "private-a", None), 403),
         ("pusher:private-a", signed(&later, "private-a", None), 403),
         ("pusher:private-encrypted-a", signed(&id, "private-encrypted-a", None), 403),

@@ -147,6 +147,49 @@ async fn a_trace_keeps_no_user_in_presence() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reload_without_a_close_frame_leaves_no_trace_in_the_other_channels_of_the_page() {
+    let node = single().await;
+    break_and_miss(&node, &node).await;
+    let (mut reloading, shown) = page(&node).await;
+    assert_eq!(shown, RESET);
+    assert_eq!(reloading.subscribe("private-b", None).await, NOTHING);
+    drop(reloading);
+    pause(0.1).await;
+    trigger(&node, json!({"name": "n", "channels": [CHANNEL, "private-b"], "data": 1})).await;
+    let (mut reloaded, shown) = page(&node).await;
+    assert_eq!(shown, NOTHING);
+    assert_eq!(reloaded.subscribe("private-b", None).await, NOTHING);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reloads_that_could_leave_bookmarks_use_up_a_trace() {
+    let node = app_with(pusher().bookmarks_after_breaks(true)).local().await.unwrap();
+    let (first, second) = (page(&node).await, page(&node).await);
+    drop(first);
+    pause(35.0).await;
+    drop(second);
+    pause(0.1).await;
+    event(&node).await;
+    let mut resets = 0;
+    for _ in 0..5 {
+        let (socket, shown) = page(&node).await;
+        resets += shown.iter().filter(|event| *event == RESET[0]).count();
+        drop(socket);
+        pause(0.1).await;
+    }
+    assert!((1..=2).contains(&resets), "{resets}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_expired_bookmark_of_a_broken_connection_keeps_its_channel_open() {
+    let node = app_with(pusher().bookmarks_after_breaks(true)).local().await.unwrap();
+    drop(page(&node).await);
+    pause(200.0).await;
+    event(&node).await;
+    assert_eq!(page(&node).await.1, RESET);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_page_that_reloads_without_a_close_frame_is_not_reset_forever() {
     let node = single().await;
     break_and_miss(&node, &node).await;

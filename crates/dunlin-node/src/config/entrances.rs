@@ -114,6 +114,9 @@ mod tests {
         let (blog, mut limits) = (&config.pusher_apps["blog"], dunlin_entrances::PusherLimits::default());
         limits.connections_max = Some(5);
         assert_eq!((&*blog.key, blog.limits.limits()), ("Blog", limits));
+        let found =
+            check("pusher = { KEYS }\npusher_apps.blog = { app_id = 8, key = 'blog', secret = 'hunter2' }");
+        assert!(found.iter().any(|problem| problem.contains("a secret of another application")), "{found:?}");
         let found = check("pusher = { KEYS }\npusher_apps.blog = { KEYS }");
         assert!(found.len() == 2 && found[1].contains("pusher_apps.blog.key: belongs to"), "{found:?}");
     }

@@ -205,7 +205,7 @@ impl PusherSection {
             .filter(|(is_so, ..)| *is_so)
             .map(|(_, key, message)| (key, message.to_owned()));
         #[cfg(feature = "pusher")]
-        let errors = errors.chain(self.setup_error());
+        let errors = errors.chain(self.setup_error()).chain(self.secret_error(others));
         errors.collect()
     }
 }
@@ -270,6 +270,17 @@ pub(super) mod with_pusher {
             pusher =
                 pusher.terminate_presence_users(self.terminate_presence_users).limits(self.limits.limits());
             Ok(pusher.client_events(self.client_events).bookmarks(self.bookmarks).history(self.history))
+        }
+
+        /// A signature does not cover the key, so only the secret ties it to one application.
+        pub(super) fn secret_error(&self, others: &[&Self]) -> Option<(&'static str, String)> {
+            let own = self.settings().ok()?;
+            let is_shared = others
+                .iter()
+                .filter(|other| other.key != self.key)
+                .filter_map(|other| other.settings().ok())
+                .any(|other| other.shares_secret_with(&own));
+            is_shared.then(|| ("pusher.secret_file", "has a secret of another application".to_owned()))
         }
 
         pub(super) fn setup_error(&self) -> Option<(&'static str, String)> {
