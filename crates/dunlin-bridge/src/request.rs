@@ -156,7 +156,12 @@ pub trait EventFormat: std::fmt::Debug + Send + Sync {
     /// The body with these events. `None` stands for events that were lost.
     fn body(&self, events: &[Option<&str>]) -> String;
 
-    /// What an event is about. Events with different subjects may overtake one that fails.
+    /// Whether an event that fails is retried separately, while those with other subjects overtake it.
+    fn defers_failures(&self) -> bool {
+        false
+    }
+
+    /// What an event is about.
     fn subject<'a>(&self, _event: &'a str) -> &'a str {
         ""
     }

@@ -80,6 +80,7 @@ struct Account {
     has_bookmarks_after_breaks: bool,
     terminates_presence_users: bool,
     has_readers: bool,
+    defers_failed_webhooks: bool,
     /// Whether each trigger opens its channel. A stored one keeps its position while it is closed, so a
     /// reader that returns would not notice a dropped event.
     opens_channels: bool,
@@ -102,6 +103,7 @@ impl Pusher {
             has_bookmarks_after_breaks: false,
             terminates_presence_users: false,
             has_readers: false,
+            defers_failed_webhooks: false,
             opens_channels: false,
             limits: PusherLimits::default(),
             connections: Arc::default(),
@@ -206,6 +208,13 @@ impl Pusher {
     /// most 3 s, which is Pusher's delay. Default: none.
     pub fn webhook_delay(mut self, delay: Duration) -> Self {
         self.webhook_options.delay = delay.min(webhooks::DELAY_MAX);
+        self
+    }
+
+    /// Sets whether an event on which the receiver fails is retried separately, while events about other
+    /// channels and users overtake it. Default `false`: it blocks them for up to 5 minutes.
+    pub fn webhook_defers_failures(mut self, are_deferred: bool) -> Self {
+        Arc::make_mut(&mut self.account).defers_failed_webhooks = are_deferred;
         self
     }
 

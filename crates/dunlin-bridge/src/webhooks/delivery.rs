@@ -120,6 +120,10 @@ impl Delivery {
         }
     }
 
+    fn defers_failures(&self) -> bool {
+        self.format.as_ref().is_some_and(|format| format.defers_failures())
+    }
+
     fn subject<'a>(&self, event: &'a str) -> &'a str {
         self.format.as_ref().map_or("", |format| format.subject(event))
     }
@@ -136,7 +140,7 @@ impl Delivery {
         }
         match self.deliver(&batch).await {
             Outcome::Accepted => self.remove(batch.len()),
-            Outcome::Rejected(reason) if self.format.is_some() => {
+            Outcome::Rejected(reason) if self.defers_failures() => {
                 self.log_waiting(&reason);
                 self.queue().defer(self.endpoint.now_ms(), 0, |event| self.subject(event));
             }
@@ -186,9 +190,10 @@ impl Delivery {
                 self.give_up();
                 return Outcome::Replaced;
             };
-            let step = match self.format {
-                Some(_) => Step::without_patience(cause, batch.len()),
-                None => failures.handle(self.endpoint.age(), cause, batch.len()),
+            let step = if self.defers_failures() {
+                Step::without_patience(cause, batch.len())
+            } else {
+                failures.handle(self.endpoint.age(), cause, batch.len())
             };
             match step {
                 Step::Shorten => {

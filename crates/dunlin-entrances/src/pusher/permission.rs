@@ -92,16 +92,13 @@ fn forbidden() -> Error {
 async fn ask_gate(account: &Account, session: &Session, ticket: &str) -> Result<()> {
     let (gate, cluster) = (session.gate().ok_or_else(forbidden)?, session.extract::<Cluster>()?);
     let (route, body) = (account.route("vouch"), json!([account.key, session.id(), ticket]).to_string());
-    let is_known = cluster.nodes().get(gate).is_some();
     let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
-    let responses = cluster.call_others_raw(&route, body, &options).await?;
-    match responses.into_iter().find(|response| response.node == gate.0).map(|response| response.answer) {
-        Some(Ok(response)) if *response == *b"true" => Ok(()),
+    match cluster.call_node_raw(gate, &route, body, &options).await {
+        Ok(response) if *response == *b"true" => Ok(()),
         // The gate retries after 503. One of an older version lacks the route.
-        Some(Err(error)) if error.code() != Error::NOT_FOUND => {
+        Err(error) if error.code() != Error::NOT_FOUND => {
             Err(Error::unavailable("cannot reach the gate to verify the subscription").with_cause(error))
         }
-        None if !is_known => Err(Error::unavailable("the gate is not in the registry")),
         _ => Err(forbidden()),
     }
 }

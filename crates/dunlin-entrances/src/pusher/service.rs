@@ -62,7 +62,8 @@ impl Operations {
         cluster: Cluster,
         Msg((prefix, info)): Msg<(String, String)>,
     ) -> Result<Value> {
-        check_attributes(&info, &["user_count"])?;
+        // Earlier releases accepted the other two, and a list has only occupied channels.
+        check_attributes(&info, &["user_count", "subscription_count", "occupied"])?;
         let counts_users = counts_users(&info, &prefix)?;
         let mut occupied = occupied_here(&self.0, &channels, &prefix);
         let others: Vec<BTreeMap<String, usize>> =

@@ -182,6 +182,10 @@ impl EventFormat for Account {
         format!(r#"{{"time_ms":{time_ms},"events":[{}]}}"#, events.join(","))
     }
 
+    fn defers_failures(&self) -> bool {
+        self.defers_failed_webhooks
+    }
+
     fn subject<'a>(&self, event: &'a str) -> &'a str {
         event.split_once(',').map_or(event, |(_name, rest)| rest)
     }

@@ -71,7 +71,7 @@ impl Receiver {
     }
 
     fn pusher(&self) -> Pusher {
-        pusher().webhook(&self.url)
+        pusher().webhook(&self.url).webhook_defers_failures(true)
     }
 }
 
@@ -207,4 +207,14 @@ async fn a_receiver_that_is_down_loses_nothing() {
             ["channel_occupied a", "channel_vacated a", "channel_occupied b", "channel_vacated b"]
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn by_default_no_event_overtakes_one_that_fails() {
+    let receiver = Receiver::start(fails_on_bad).await;
+    let app = app_with(pusher().webhook(&receiver.url).webhook_events(["channel_vacated"]));
+    let node = app.local().await.unwrap();
+    visit(&node, "bad", None).await.close().await;
+    visit(&node, "good", None).await.close().await;
+    assert_eq!(receiver.after(120.0).await, [""; 0]);
 }

@@ -65,6 +65,9 @@ pub struct PusherSection {
     /// How long `channel_vacated` and `member_removed` wait for the client to return; at most Pusher's 3 s.
     #[serde(default = "no_delay")]
     pub webhook_delay: Time,
+    /// Whether an event on which the receiver fails is retried separately, instead of blocking all later ones.
+    #[serde(default)]
+    pub webhook_defers_failures: bool,
     /// Whether `terminate_connections` also ends connections that have joined a presence channel as the user
     /// without signing in, as Reverb does.
     #[serde(default)]
@@ -265,6 +268,7 @@ pub(super) mod with_pusher {
             }
             pusher = self.webhook_url.iter().fold(pusher, Pusher::webhook);
             pusher = pusher.webhook_events(&self.webhook_events).webhook_delay(self.webhook_delay.0);
+            pusher = pusher.webhook_defers_failures(self.webhook_defers_failures);
             pusher = if self.stored { pusher.stored() } else { pusher };
             pusher = pusher.bookmarks_after_breaks(self.bookmarks_after_breaks).readers(self.readers);
             pusher =

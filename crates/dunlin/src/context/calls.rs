@@ -210,6 +210,32 @@ impl Cluster {
         Ok(answers.into_iter().map(raw).collect())
     }
 
+    /// Like [`call_others_raw`](Self::call_others_raw), for one node that has services.
+    ///
+    /// # Errors
+    ///
+    /// The handler's [`Error`]; 404 if the node lacks the route, and 503 if it cannot be reached.
+    ///
+    /// # Cancel safety
+    ///
+    /// As for [`call`](Self::call).
+    #[cfg_attr(not(feature = "cluster"), expect(unused_variables, clippy::unused_async, reason = "no other nodes"))]
+    pub async fn call_node_raw(
+        &self,
+        node: dunlin_ids::NodeId,
+        route: &str,
+        body: impl Into<Bytes> + Send,
+        options: &CallOptions,
+    ) -> Result<Bytes> {
+        let app = self.app()?;
+        #[cfg(feature = "cluster")]
+        if let Some(cluster) = app.cluster.get() {
+            let call = app.own_call(route, body.into(), options);
+            return cluster.call_node(node, &call).await.map(Reply::into_body);
+        }
+        Err(Error::unavailable("the node is in no cluster"))
+    }
+
     /// Whether this node may have been missing from the registry at any time from `since` on, so that calls
     /// to all nodes have left it out. A node that is paused, cut off or without a quorum cannot exclude that
     /// until it renews its record. Always `false` without a cluster.

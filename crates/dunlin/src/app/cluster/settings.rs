@@ -190,6 +190,8 @@ fn stop_at_conflict(links: &Links, shared: &Arc<AppContext>) {
         let Some(error) = conflict.await else { return };
         tracing::error!(%error, "the node stops, because its settings differ from the cluster's");
         if let Some(shared) = shared.upgrade() {
+            // An orderly departure would hand this node's rooms to nodes with the other settings.
+            shared.cluster.get().iter().for_each(|cluster| cluster.abort());
             shared.is_stop_asked.send_replace(true);
         }
     });

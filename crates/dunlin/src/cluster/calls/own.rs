@@ -75,6 +75,12 @@ impl ClusterHost {
         join_all(peers.iter().map(|peer| call_peer(peer, call))).await
     }
 
+    /// Calls a route on one other node.
+    pub(crate) async fn call_node(&self, node: NodeId, call: &OwnCall<'_>) -> Result<Reply> {
+        let peer = self.links().and_then(|links| links.peer(node)).ok_or_else(unreached)?;
+        call_peer(&peer, call).await.answer
+    }
+
     /// IDs of the nodes that [`call_others`](Self::call_others) would call.
     pub(crate) fn others_with(&self, service: &str) -> Vec<u64> {
         let Some(links) = self.links() else { return Vec::new() };
