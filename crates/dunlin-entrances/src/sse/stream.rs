@@ -140,6 +140,13 @@ impl Stream {
         effects.actions.push(Action::Close(CloseReason::ByServer));
     }
 
+    /// Ends the block of `retry` in a stream that gets no event, because `sse.js` reads only whole blocks.
+    fn end_empty_block(&self, effects: &mut Effects<'_>) {
+        if !self.options.is_strict {
+            effects.out.push(b'\n');
+        }
+    }
+
     /// Refuses a stream that has not begun.
     fn refuse(&mut self, error: Error, effects: &mut Effects<'_>) {
         let Phase::Opening(opening) = &self.phase else { return };
@@ -148,6 +155,7 @@ impl Stream {
             let retry_ms = self.random.u64(RETRY_MS);
             self.open(retry_ms, effects);
             self.write(effects, |out| write_comment(&format!("{} {}", error.code(), error.message()), out));
+            self.end_empty_block(effects);
         } else {
             let body =
                 json!({ "code": error.code(), "message": error.message(), "details": error.details() });
@@ -336,7 +344,10 @@ impl Entrance for Stream {
         let retry_ms =
             if *reason == CloseReason::Shutdown { STOP_RETRY_MS } else { self.random.u64(RETRY_MS) };
         match self.phase {
-            Phase::Opening(_) => self.open(retry_ms, effects),
+            Phase::Opening(_) => {
+                self.open(retry_ms, effects);
+                self.end_empty_block(effects);
+            }
             Phase::Open if !self.options.is_strict => self.write_block("", effects, |out| {
                 // Writing to a vector cannot fail.
                 write!(out, "retry: {retry_ms}\n\n").ok();

@@ -348,16 +348,18 @@ fn unchunk(response: &str) -> (String, bool) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_never_has_a_block_of_its_own() {
+async fn retry_is_a_part_of_the_first_event() {
     let app = app();
     let node = app.local().await.unwrap();
     publish(&node, "news:a", "message", 1).await;
-    for parameter in ["last=0", "since=start", "token=503"] {
+    for parameter in ["last=0", "since=start"] {
         let text = get(&node, &format!("channel=news:a&{parameter}")).await.text().await;
         let (_, body) = text.split_once("\r\n\r\n").unwrap();
         assert!(body.starts_with("retry: "), "{text}");
         assert!(body.split_once("\n\n").is_none_or(|(first, _)| first.contains("\ndata: ")), "{text}");
     }
+    let refused = get(&node, "channel=news:a&token=503").await.text().await;
+    assert!(refused.ends_with("\n\n"), "sse.js reads `retry` only from a whole block: {refused}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -390,7 +392,7 @@ async fn a_strict_stream_is_incomplete_after_a_transient_failure_a_removal_and_a
     for mut wire in wires {
         let (body, is_complete) = unchunk(&wire.text().await);
         assert!(wire.is_closed && !is_complete, "{body}");
-        assert_eq!(body.matches("\n\n").count(), body.matches("data: ").count(), "{body}");
+        assert_eq!(body.matches("\n\n").count(), body.matches("\ndata: ").count(), "{body}");
     }
 }
 

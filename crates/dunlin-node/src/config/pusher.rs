@@ -65,7 +65,8 @@ pub struct PusherSection {
     /// How long `channel_vacated` and `member_removed` wait for the client to return; at most Pusher's 3 s.
     #[serde(default = "no_delay")]
     pub webhook_delay: Time,
-    /// Whether an event on which the receiver fails is retried separately, instead of blocking all later ones.
+    /// Whether an event on which the receiver fails is retried separately, instead of blocking all later
+    /// ones.
     #[serde(default)]
     pub webhook_defers_failures: bool,
     /// Whether `terminate_connections` also ends connections that have joined a presence channel as the user

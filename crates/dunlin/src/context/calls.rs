@@ -219,7 +219,10 @@ impl Cluster {
     /// # Cancel safety
     ///
     /// As for [`call`](Self::call).
-    #[cfg_attr(not(feature = "cluster"), expect(unused_variables, clippy::unused_async, reason = "no other nodes"))]
+    #[cfg_attr(
+        not(feature = "cluster"),
+        expect(unused_variables, clippy::unused_async, reason = "no other nodes")
+    )]
     pub async fn call_node_raw(
         &self,
         node: dunlin_ids::NodeId,
