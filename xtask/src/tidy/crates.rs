@@ -96,7 +96,7 @@ const ARROWS: [Arrows; 43] = [
     Arrows::of(
         "dunlin-entrances",
         &["dunlin", "dunlin-bridge", "dunlin-channels", "dunlin-reach", "dunlin-wire"],
-        &["dunlin-entrances"],
+        &["dunlin-cluster", "dunlin-entrances", "dunlin-registry"],
     ),
     Arrows::of(
         "dunlin-admin",

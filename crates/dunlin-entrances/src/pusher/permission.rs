@@ -73,6 +73,10 @@ pub(super) fn verify_channel(
     if name.contains(":{") {
         return Err(Error::bad_request("the name of a channel with a signature must not contain `:{`"));
     }
+    // And the signature of `private-team:7` would open `private-team`, with the data `7`.
+    if data.is_some_and(|data| !data.starts_with('{')) {
+        return Err(Error::bad_request("`channel_data` must be a JSON object"));
+    }
     verify(account, socket, auth, &data.map_or_else(|| name.to_owned(), |data| [name, data].join(":")))
 }
 

@@ -72,10 +72,6 @@ pub(super) fn check(
         return Err(error.with_details(json!({ "socket_id": new_socket(account, now_s) })));
     }
     let channel_data = channel_data.as_deref().filter(|data| !data.is_empty());
-    // The signature of the channel `private-team:7` would otherwise open `private-team`, with the data `7`.
-    if channel_data.is_some_and(|data| !data.starts_with('{')) {
-        return Err(Error::bad_request("`channel_data` must be a JSON object"));
-    }
     verify_channel(account, &socket_id, auth.as_deref(), key, channel_data)?;
     if !has_presence {
         return Ok(Grant::for_entrance(None, None, None));

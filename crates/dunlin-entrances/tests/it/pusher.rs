@@ -58,6 +58,7 @@ async fn a_signature_for_another_socket_channel_or_user_gives_nothing() {
         ("presence-a", auth(format!("{id}:presence-a")), Some(ann), 401),
         ("presence-a", auth(format!("{id}:presence-a")), None, 400),
         ("presence-a", auth(format!("{id}:presence-a:[]")), Some("[]"), 400),
+        ("private-a", auth(format!("{id}:private-a:7")), Some("7"), 400),
         ("#server-to-user-ann", Value::Null, None, 403),
     ] {
         socket.send(json!({"event": "pusher:subscribe", "data": {"channel": channel, "auth": auth, "channel_data": data}})).await;
