@@ -68,11 +68,11 @@ const PAGES = {
     <script>turbo.streamSource.addEventListener("$open", () => (isOpen = true));</script>`,
 };
 
-function answer({ url, headers }, body) {
+async function answer({ url, headers }, body) {
   if (url.startsWith("/recipes/") || url === "/orders/7") {
     const name = (url === "/orders/7" ? headers.referer : url).split("/").pop();
     const { count, position } = orderFor(name);
-    const fragment = RECIPES[name].html.replace("POSITION", position).replace("ITEMS", range(count).map((number) => `<li>${number}</li>`).join(""));
+    const fragment = RECIPES[name].html.replace("POSITION", await position).replace("ITEMS", range(count).map((number) => `<li>${number}</li>`).join(""));
     return url === "/orders/7" ? fragment : `<!doctype html>${RECIPES[name].scripts}${fragment}`;
   }
   if (url.endsWith("/chat/completions")) return [303, { location: strictUrlOf(url.split("/")[1]) }];
@@ -151,7 +151,8 @@ test("a reader that has had no item gets those of its absence", async (t) => {
 
 test("the guide's recipes for htmx and Turbo reload after a reset or an oversized item, and stop at the end", async (t) => {
   const order = { count: 0, position: "" };
-  const send = async (...items) => (order.position = await publish("orders:7", items.map((item) => ({ id: undefined, ...item }))));
+  // The position is a promise, because a page can reload for an item before its publish has returned.
+  const send = (...items) => (order.position = publish("orders:7", items.map((item) => ({ id: undefined, ...item }))));
   // The pages share the guide's channel. htmx puts the first element of an item into its list, and Turbo the second.
   const bodyOf = (number) => `<li>${number}</li><turbo-stream action="append" target="items"><template><li>${number}</li></template></turbo-stream>`;
   const add = (count) => send(...range(count).map(() => ({ body: bodyOf(order.count++) })));
