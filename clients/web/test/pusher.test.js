@@ -17,7 +17,7 @@ class FakeSource extends EventTarget {
     streams.push(this);
   }
   emit(type, lastEventId, data = {}) {
-    this.dispatchEvent(new MessageEvent(type, { lastEventId, data: JSON.stringify(data) }));
+    this.dispatchEvent(Object.assign(new Event(type), { lastEventId, data: JSON.stringify(data) }));
   }
   close() {
     this.readyState = 2;
@@ -36,7 +36,8 @@ beforeEach((t) => {
     async fetch(url, init) {
       calls.push({ url, ...init });
       const [status, body] = responses.shift();
-      return new Response(JSON.stringify(body), { status });
+      // These tests also run in runtimes without `Response`.
+      return { status, ok: status === 200, text: async () => JSON.stringify(body) };
     },
   };
 });
