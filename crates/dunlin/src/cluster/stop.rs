@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use dunlin_cluster::Cluster as Links;
+use dunlin_cluster::frame::Gap;
 use dunlin_files::UsedCertificate;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::ClusterHost;
 use crate::cluster::rooms;
+use crate::session::Session;
 
 /// Draining ends after this long without a forwarded client call, by which time calls in flight have arrived.
 /// Nodes' own calls don't count, because some nodes make them constantly.
@@ -84,6 +86,7 @@ impl ClusterHost {
             );
             self.router.parts().losses.count(|losses| losses.calls += calls);
         }
+        self.flush_buffered_pushes(deadline).await;
         self.part(deadline).await;
         let losses = self.router.parts().losses.get();
         if losses.rooms > 0 || losses.sessions > 0 {
@@ -92,6 +95,36 @@ impl ClusterHost {
         }
         links.stop_by(deadline).await;
         self.end_remote_sessions();
+    }
+
+    /// Waits until the pushes that are buffered for moving sessions are on their links, which accept none
+    /// after [`part`](Self::part). At `deadline`, sends them behind a gap notice: they may overtake older ones.
+    async fn flush_buffered_pushes(&self, deadline: Instant) {
+        let find_sessions = || {
+            let gates: Vec<_> = self.gates.lock().values().cloned().collect();
+            let sessions = gates.iter().flat_map(|gate| gate.known_sessions());
+            sessions.filter(Session::has_buffered_pushes).collect::<Vec<_>>()
+        };
+        let mut sessions = find_sessions();
+        while !sessions.is_empty() && Instant::now() < deadline {
+            sleep(CHECK_INTERVAL).await;
+            sessions = find_sessions();
+        }
+        if sessions.is_empty() {
+            return;
+        }
+        tracing::warn!(
+            sessions = sessions.len(),
+            "sessions were still changing gates at the end of the stop"
+        );
+        self.router.parts().losses.count(|losses| losses.gaps += sessions.len());
+        for session in sessions {
+            if let Some(gate) = session.gate().and_then(|gate| self.gate(gate)) {
+                // A gate that misses this has lost the link, and notifies its sessions anyway.
+                gate.send(Gap { sessions: vec![session.id().get()], ..Gap::default() }).ok();
+            }
+            session.release_after_move();
+        }
     }
 
     /// Leaves the cluster at once, without telling the other nodes.

@@ -286,6 +286,12 @@ impl Session {
         self.0.is_buffering.load(Ordering::Acquire)
     }
 
+    /// Whether pushes for a remote client are buffered, or still being flushed.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn has_buffered_pushes(&self) -> bool {
+        self.is_buffering() && self.out().buffered().is_some_and(|buffered| buffered.has_contents)
+    }
+
     /// Buffers a push unencoded, if necessary. `is_here` means that the client is connected to this gate.
     fn buffer_unencoded(&self, outgoing: &Outgoing<'_>, is_here: bool) -> Option<Result<Pushed, PushError>> {
         if !self.is_buffering() || (is_here && outgoing.is_relayed()) {

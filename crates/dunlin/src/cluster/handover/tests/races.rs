@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::sleep;
 
 use super::player::Player;
-use super::{gate, two_gates};
+use super::{backend, gate, two_gates};
 use crate::Error;
 use crate::app::{App, CallError, Node, TestCluster};
 use crate::session::{CloseReason, Session};
@@ -114,6 +114,42 @@ async fn a_client_that_returns_to_a_stopping_gate_is_sent_on_with_its_session() 
     assert_eq!(player.pipe.read_u8().await.unwrap(), PacketKind::Kick as u8);
     player.resume_at(two).await;
     assert!(stopping.await.unwrap());
+}
+
+/// Moves a client while the backend's confirmation is stalled, so that the backend buffers a push.
+async fn buffer_a_push(stop_timeout: Duration) -> (TestCluster, Player) {
+    let (mut cluster, kept) = (TestCluster::new(), Arc::default());
+    let backend = backend(&kept).configure(|gate| gate.stop_timeout = stop_timeout);
+    cluster.start("backend", backend).await.unwrap();
+    cluster.start("one", gate()).await.unwrap();
+    cluster.start("two", gate()).await.unwrap();
+    let mut player = Player::connect(cluster.node("one")).await;
+    player.request("Keep.me", "hi").await;
+    cluster.cut_one_way("backend", "one");
+    player.resume_at(cluster.node("two")).await;
+    sleep(MOMENT).await;
+    let session = kept.lock().unwrap().take().unwrap();
+    session.push_raw("onNote", "buffered").unwrap();
+    assert!(session.has_buffered_pushes());
+    (cluster, player)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopping_backend_delivers_the_pushes_that_it_has_buffered_for_a_move() {
+    let (cluster, mut player) = buffer_a_push(Duration::from_secs(10)).await;
+    let stopping = stop(cluster.node("backend"));
+    sleep(7 * MOMENT).await;
+    cluster.heal();
+    assert_eq!(player.push().await, "buffered");
+    assert!(stopping.await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backend_that_cannot_wait_for_a_move_sends_its_buffered_pushes_after_a_gap_notice() {
+    let (cluster, mut player) = buffer_a_push(5 * MOMENT).await;
+    let stopping = stop(cluster.node("backend"));
+    assert_eq!([player.push().await, player.push().await], [r#"{"reason":"link"}"#, "buffered"]);
+    assert!(!stopping.await.unwrap());
 }
 
 /// Each reason with the code and the text of its kick.
