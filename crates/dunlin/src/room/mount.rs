@@ -485,10 +485,9 @@ impl Component for RoomComponent {
         }
         if let Some(storage) = parts.rooms.storage.as_ref().filter(|_| self.0.table.is_saved()) {
             // These aren't application timers, because a shutdown would wait for those.
-            let is_first = parts.rooms.services(|service| service.is_saved()).len() == 1;
-            if is_first {
+            storage.start_renewing.call_once(|| {
                 tokio::spawn(keep_holding(Arc::downgrade(storage), Arc::downgrade(parts)));
-            }
+            });
             tokio::spawn(follow_store(Arc::downgrade(&self.0), Arc::downgrade(parts)));
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Wraps the application's room store with timeouts, a limit on concurrent saves, and failure logging.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Once};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -27,6 +27,8 @@ use crate::service::contain;
 pub(crate) struct Storage {
     pub(super) store: Box<dyn AnyStore>,
     pub(super) holder: Mutex<RoomHolder>,
+    /// Starts the task that renews `holder`, which all services share.
+    pub(in crate::room) start_renewing: Once,
     is_shared: bool,
     can_wake: bool,
     /// Limits concurrent saves, removals and releases.
@@ -64,6 +66,7 @@ impl Storage {
             can_wake: store.can_wake(),
             store: Box::new(store),
             holder: Mutex::new(RoomHolder::of_process()),
+            start_renewing: Once::new(),
             permits: Semaphore::new(SAVES_MAX),
             groups: Mutex::default(),
             worked: Mutex::default(),
