@@ -32,8 +32,9 @@ impl Orders {
         let own = host.router.parts().rooms.orders.get(service).cloned();
         let cached = || self.0.read().get(service).cloned();
         own.or_else(cached).or_else(|| {
-            let listed = || announced(&host.links()?.peers_with(service).first()?.record(), service);
-            let order = listed().or_else(|| implied_order(service))?.for_service(service);
+            let record = host.links().and_then(|links| Some(links.peers_with(service).first()?.record()));
+            let listed = record.and_then(|record| announced(&record).find(|order| order.service == service));
+            let order = listed.or_else(|| Some(implied_order(service)?.for_service(service)))?;
             self.0.write().insert(service.to_owned(), order.clone());
             Some(order)
         })
@@ -41,17 +42,19 @@ impl Orders {
 
     /// Caches the declarations of a newly linked node. Those of other services stay.
     pub(in crate::cluster) fn learn(&self, record: &NodeRecord) {
+        let declared: Vec<_> = announced(record).map(|order| (order.service.clone(), order)).collect();
         let mut orders = self.0.write();
         for service in &record.services {
-            match announced(record, service) {
-                Some(order) => orders.insert(service.clone(), order.for_service(service)),
-                None => orders.remove(service),
-            };
+            orders.remove(service);
         }
+        orders.extend(declared);
     }
 }
 
-fn announced(record: &NodeRecord, service: &str) -> Option<RoomOrder> {
-    let mut features = record.features.iter().filter_map(|feature| feature.strip_prefix(FEATURE_PREFIX));
-    features.find_map(|feature| serde_json::from_str(feature.strip_prefix(service)?.strip_prefix(' ')?).ok())
+fn announced(record: &NodeRecord) -> impl Iterator<Item = Arc<RoomOrder>> {
+    record.features.iter().filter_map(|feature| {
+        let declaration = feature.strip_prefix(FEATURE_PREFIX)?;
+        let (service, order) = declaration.split_at(declaration.find(" {")?);
+        Some(serde_json::from_str::<RoomOrder>(order).ok()?.for_service(service))
+    })
 }
