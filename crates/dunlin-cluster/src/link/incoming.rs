@@ -155,7 +155,7 @@ struct Accepted {
 }
 
 /// The right to run a connection of a node.
-struct Permit {
+struct ConnectionGuard {
     node: NodeId,
     /// Number of the connection among those of its node.
     number: u64,
@@ -186,7 +186,7 @@ impl IncomingLinks {
     }
 
     /// Ends the current connection of a node, and waits for its end.
-    async fn take_over(&self, node: NodeId) -> Permit {
+    async fn take_over(&self, node: NodeId) -> ConnectionGuard {
         let (current, stop, number) = {
             let mut by_node = self.by_node.lock();
             let links = by_node.entry(node).or_insert_with(|| NodeLinks {
@@ -199,16 +199,21 @@ impl IncomingLinks {
             links.count += 1;
             (links.current.clone(), links.stop.clone(), links.count)
         };
-        Permit { node, number, stop, current: current.lock_owned().await }
+        ConnectionGuard { node, number, stop, current: current.lock_owned().await }
     }
 
     /// Continues the node's link on a new connection if possible, and begins a new link otherwise.
-    async fn attach(&self, permit: &mut Permit, introduction: &Introduction, sender: &Arc<FrameSender>) {
+    async fn attach(
+        &self,
+        guard: &mut ConnectionGuard,
+        introduction: &Introduction,
+        sender: &Arc<FrameSender>,
+    ) {
         let &Introduction { replay, position, .. } = introduction;
-        match permit.current.as_ref().map(|accepted| &accepted.end) {
+        match guard.current.as_ref().map(|accepted| &accepted.end) {
             Some(end) if end.sequence.resume(position, sender, Some(end.receipt.ack())) => return,
             // A node before `84bf08c` cannot notify its clients. It lists the sessions that still exist instead.
-            Some(_) if replay != Replay::None => self.end_link(permit.node, permit.current.take()).await,
+            Some(_) if replay != Replay::None => self.end_link(guard.node, guard.current.take()).await,
             _ => {}
         }
         let id = if replay == Replay::None { 0 } else { fastrand::u64(1..) };
@@ -216,11 +221,10 @@ impl IncomingLinks {
             sender.append(Receipt::new(id, replay).ack());
         }
         let sequence = Sequence::new(id, replay, sender.clone());
-        let link =
-            Arc::new(IncomingLink::new(permit.node, introduction.hello.name.clone(), sequence.clone()));
+        let link = Arc::new(IncomingLink::new(guard.node, introduction.hello.name.clone(), sequence.clone()));
         let receipt = Receipt::new(id, if replay == Replay::All { Replay::All } else { Replay::None });
-        let end = End { node: permit.node, sequence, receipt, is_opener: false };
-        *permit.current = Some(Accepted { link, end, handler: None });
+        let end = End { node: guard.node, sequence, receipt, is_opener: false };
+        *guard.current = Some(Accepted { link, end, handler: None });
     }
 
     /// Ends a link, and with it the sessions of its node.
@@ -268,11 +272,11 @@ impl IncomingLinks {
             .ok_or_else(|| Status::invalid_argument("the first frame is not `Hello`"))?;
         // Before the takeover: a rejected connection must not end the current one.
         self.check(&introduction.hello).await?;
-        let mut permit = self.take_over(NodeId(introduction.hello.node)).await;
+        let mut guard = self.take_over(NodeId(introduction.hello.node)).await;
         let sender = Arc::new(FrameSender::default());
         sender.append(Hello { group: self.group.get(), ..self.me.clone() }.into());
-        self.attach(&mut permit, &introduction, &sender).await;
-        self.node.tasks.spawn(run(self.clone(), stream, introduction.early, permit));
+        self.attach(&mut guard, &introduction, &sender).await;
+        self.node.tasks.spawn(run(self.clone(), stream, introduction.early, guard));
         Ok(sender.timed_batches(self.node.started_at, ANSWER_DELAY))
     }
 
@@ -331,8 +335,8 @@ impl Link for Service {
 }
 
 /// Handles the frames of a connection until it ends.
-async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut permit: Permit) {
-    let Some(Accepted { link, end, handler: kept }) = &mut *permit.current else { return };
+async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut guard: ConnectionGuard) {
+    let Some(Accepted { link, end, handler: kept }) = &mut *guard.current else { return };
     tracing::info!(node = %link.name, "a node opened a link");
     kept.iter_mut().for_each(|handler| handler.handle_reconnect());
     let mut handler = kept.take().unwrap_or_else(|| links.node.host.accept(link.clone()));
@@ -344,8 +348,7 @@ async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut 
         }
         _ => handler.handle_frame(frame),
     };
-    let ended =
-        permit.stop.run_until_cancelled(end.exchange_frames(&links.node, early, stream, handle)).await;
+    let ended = guard.stop.run_until_cancelled(end.exchange_frames(&links.node, early, stream, handle)).await;
     let reason = ended
         .map_or_else(|| "the node opened another link, or this node stops".to_owned(), |end| chain(&end));
     link.sequence.sender().close();
@@ -353,6 +356,6 @@ async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut 
     // The next connection may have another runtime.
     settled(&*links.node.host).await;
     tracing::info!(node = %link.name, reason, "the link of a node ended");
-    drop(permit.current);
-    links.forget(permit.node, permit.number).await;
+    drop(guard.current);
+    links.forget(guard.node, guard.number).await;
 }
