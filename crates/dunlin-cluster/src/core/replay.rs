@@ -60,6 +60,8 @@ pub(crate) struct Backlog {
     refused: BTreeSet<u64>,
     /// No more frames for clients are accepted.
     has_parted: bool,
+    /// Whether confirmations of moves are still accepted after parting.
+    may_confirm: bool,
     /// The link has ended, or has to because a frame that must arrive did not fit.
     is_broken: bool,
 }
@@ -75,16 +77,30 @@ impl Default for Backlog {
             len_max: LINK_QUEUE_LEN_MAX,
             refused: BTreeSet::new(),
             has_parted: false,
+            may_confirm: false,
             is_broken: false,
         }
     }
 }
 
 impl Backlog {
+    pub(crate) fn new(replay: Replay) -> Self {
+        // Nodes up to 0.1.2 take a stop for a crash if any frame for clients follows `Parting`.
+        Self { may_confirm: replay == Replay::All, ..Self::default() }
+    }
+
     /// Appends a frame. For frames that must arrive the limit is twice as high.
     pub(crate) fn push(&mut self, frame: Frame) -> Result<(), QueueError> {
-        if self.is_broken || (self.has_parted && frame.is_replayed()) {
+        if self.is_broken {
             return Err(QueueError::Closed);
+        }
+        if self.has_parted && frame.is_replayed() {
+            // A moving session waits for this node's confirmation. That proves that all previous frames have
+            // arrived, so it is true only until one is rejected.
+            self.may_confirm &= matches!(&frame.said, Some(Said::Late(late)) if late.passed_by != 0);
+            if !self.may_confirm {
+                return Err(QueueError::Closed);
+            }
         }
         // The receiver would close each connection that resends it.
         let is_oversized = frame.size() > MESSAGE_LEN_MAX - 2 * BATCH_LEN_MAX;
@@ -104,7 +120,7 @@ impl Backlog {
                 return Err(QueueError::Overflowed);
             }
             said if frame.is_replayed() => {
-                self.has_parted = matches!(said, Some(Said::Parting(_)));
+                self.has_parted |= matches!(said, Some(Said::Parting(_)));
                 // The frame may lead a session to another node, whose pushes must not arrive before the gap.
                 self.report_refused();
             }
@@ -221,7 +237,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::frame::{Close, Parting, Ping, Push};
+    use crate::frame::{Close, Late, Parting, Ping, Push};
 
     #[test]
     fn a_frame_that_no_connection_can_carry_does_not_block_the_link_for_good() {
@@ -316,6 +332,18 @@ mod tests {
         let refusal = (0..100).find_map(|_| backlog.push(Close::default().into()).err());
         assert_eq!(refusal, Some(QueueError::Overflowed));
         assert!(!backlog.handle_link(0));
+    }
+
+    #[test]
+    fn moves_are_confirmed_after_parting_until_a_push_is_rejected() {
+        let confirmation = || Frame::from(Late { passed_by: 7, ..Late::default() });
+        let accepted = |replay| {
+            let mut backlog = Backlog::new(replay);
+            let frames = [Parting {}.into(), confirmation(), confirmation(), push(1, 0), confirmation()];
+            frames.map(|frame| backlog.push(frame).is_ok())
+        };
+        assert_eq!(accepted(Replay::All), [true, true, true, false, false]);
+        assert_eq!(accepted(Replay::Pushes), [true, false, false, false, false]);
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl State {
 
 impl Sequence {
     pub(crate) fn new(id: u64, replay: Replay, sender: Arc<FrameSender>) -> Arc<Self> {
-        let state = Mutex::new(State { backlog: Backlog::default(), sender });
+        let state = Mutex::new(State { backlog: Backlog::new(replay), sender });
         Arc::new(Self { id, replay, state, acked: Notify::new() })
     }
 
