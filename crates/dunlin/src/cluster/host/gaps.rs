@@ -213,9 +213,14 @@ impl ClusterHost {
         join_all(gates.iter().map(part)).await;
     }
 
+    /// Whether [`part`](Self::part) has begun, after which links reject frames for clients.
+    pub(in crate::cluster) fn is_parting(&self) -> bool {
+        self.is_parting.load(Ordering::Acquire)
+    }
+
     /// Closes the copies of a gate's sessions, because its link is lost or this node is shutting down.
     pub(super) fn end_copies(&self, gate: &GateLink) {
-        if self.is_parting.load(Ordering::Acquire) {
+        if self.is_parting() {
             // Sessions that have moved away are still alive, so don't run their close hooks here.
             return gate.end_all(&CloseReason::BackendStopped, |id| self.departed_session(id).is_none());
         }

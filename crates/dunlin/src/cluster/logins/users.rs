@@ -116,8 +116,9 @@ pub(in crate::cluster) fn answer_reach(
     let app = host.app.upgrade().ok_or_else(|| Error::unavailable("the node is stopping"))?;
     let request = ToUser::decode(body).map_err(|error| Error::bad_request(error.to_string()))?;
     let result = match logins.locate(&request.uid.as_str().into()) {
-        Located::Here(places) => reach_all(host, &app, &places, &request)?,
-        Located::At(_) | Located::Nowhere => ToUserResult::default(),
+        // A parting node can no longer send to clients, so the caller has to wait for the next owner.
+        Located::Here(places) if !host.is_parting() => reach_all(host, &app, &places, &request)?,
+        Located::Here(_) | Located::At(_) | Located::Nowhere => ToUserResult::default(),
     };
     Ok(Reply::raw(result.encode_to_vec()))
 }
