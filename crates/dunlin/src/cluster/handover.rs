@@ -264,6 +264,19 @@ impl Handovers {
         session
     }
 
+    /// Records that the previous gate has a copy of the session. If their link was lost during the move, this
+    /// gate has forgotten that copy, which would then never learn of the session's end.
+    fn remember_copy(&self, host: &ClusterHost, id: SessionId, previous: &Arc<Peer>) {
+        // While the entry exists, the session's end has not been reported to its copies.
+        let sessions = self.sessions.lock();
+        let Some(Entry { session, .. }) = sessions.get(&id) else { return };
+        let is_listed = |copies: &Copies| copies.peers().any(|peer| peer.node_id() == previous.node_id());
+        if session.with_copies(is_listed) != Some(true) {
+            add_copy(host, session, previous);
+            session.outdate_copy(previous.node_id());
+        }
+    }
+
     /// Runs the application's move hooks, and confirms the arrival to the previous gate.
     pub(crate) fn confirm(&self, host: &ClusterHost, session: &Session, from: &Arc<Peer>) {
         let id = session.id();

@@ -91,7 +91,7 @@ impl Subsystem for Handovers {
             (Sender::Peer(peer), Said::Claimed(claimed)) => {
                 self.claims.finish(claimed.id, (peer.clone(), claimed));
             }
-            (Sender::Peer(peer), Said::Late(late)) => handle_late(host, peer.node_id(), &late),
+            (Sender::Peer(peer), Said::Late(late)) => handle_late(host, peer, &late),
             (Sender::Peer(peer), Said::Revoke(Revoke { session, epoch, reason })) => {
                 let reason = Some(reason).filter(|reason| !reason.is_empty());
                 handle(host, SessionId::of(session), Event::Revoked(peer.node_id(), epoch, reason));
@@ -140,8 +140,8 @@ fn handle_all(host: &ClusterHost, event: &Event) {
 }
 
 /// Handles a confirmation, a packet for the client, or the signal that the previous gate's calls are done.
-fn handle_late(host: &ClusterHost, from: NodeId, late: &Late) {
-    let id = SessionId::of(late.session);
+fn handle_late(host: &ClusterHost, peer: &Arc<Peer>, late: &Late) {
+    let (id, from) = (SessionId::of(late.session), peer.node_id());
     if late.passed_by != 0 {
         return handle(host, id, Event::Confirmed(NodeId(late.passed_by)));
     }
@@ -150,6 +150,7 @@ fn handle_late(host: &ClusterHost, from: NodeId, late: &Late) {
         session.take_late(late.packet.clone());
     }
     if late.ends_ordered_call {
+        host.handovers.remember_copy(host, id, peer);
         host.handovers.transits.arrive(&session, from, Some(late));
         handle(host, id, Event::Done(from, late.known_to.iter().copied().map(NodeId).collect()));
     }
