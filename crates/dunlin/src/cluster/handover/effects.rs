@@ -207,7 +207,10 @@ impl Facts for Shell<'_> {
     }
 
     fn confirms(&self, node: NodeId) -> bool {
-        self.host.nodes().get(node).is_some_and(|node| node.can(NodeRecord::MOVE_IN_ORDER))
+        let confirms = |record: &NodeRecord| record.can(NodeRecord::MOVE_IN_ORDER);
+        // A node whose record has expired still pushes for as long as its link lasts.
+        let expired = || Some(confirms(&self.host.links()?.peer_or_expired(node)?.record()));
+        self.host.nodes().get(node).map(confirms).or_else(expired).unwrap_or(false)
     }
 
     fn has_stopped(&self, node: NodeId) -> bool {
