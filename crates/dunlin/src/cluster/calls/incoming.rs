@@ -83,8 +83,10 @@ impl Incoming {
                 }
                 gate.end_session(session, &convert::reason(ended), true);
             }
-            Some(Said::Altered(change)) => {
+            Some(Said::Altered(mut change)) => {
                 if let Some(session) = gate.known_session(SessionId::of(change.session)) {
+                    // A previous gate can report a disconnect after the client has resumed elsewhere.
+                    change.is_detached = change.is_detached.filter(|_| gate.is_home_of(&session));
                     session.apply_change(&change);
                 }
             }
