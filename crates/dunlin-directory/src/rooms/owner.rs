@@ -466,15 +466,18 @@ impl Owner {
     /// A host has not opened a room, and must not do so later. One other host is tried.
     fn try_another(&mut self, now: Time, key: &RoomKey) {
         self.shut(key);
-        let Some(Entry { host, opening: Some(opening), .. }) = self.take(key) else { return };
-        if opening.is_second {
-            let found = opening.failure.map_or(Found::NoHost, Found::Failed);
-            opening.askers.into_iter().for_each(|asker| self.answer(asker, found.clone()));
-        } else {
-            let next = self.choose(&key.service, Some(host));
+        let Some(Entry { host, token, opening: Some(opening), .. }) = self.take(key) else { return };
+        let next = if opening.is_second { None } else { self.choose(&key.service, Some(host)) };
+        if next.is_some() {
             let opening = Opening { until: now + OPEN_TIMEOUT, is_second: true, ..*opening };
-            self.open(key.clone(), next, opening);
+            return self.open(key.clone(), next, opening);
         }
+        // Hosts reject the tokens of an older view, so a retry in the newer one may succeed.
+        let reported_views = self.tenure.reporters.data().map(|(_, data)| data.early_view);
+        let is_outdated = reported_views.chain([self.tenure.view()]).any(|view| view > token.view());
+        let found = if is_outdated { Found::NewerView } else { Found::NoHost };
+        let found = opening.failure.map_or(found, Found::Failed);
+        opening.askers.into_iter().for_each(|asker| self.answer(asker, found.clone()));
     }
 
     /// Takes a room that a host has. Of two rooms with one key, the one with the greater token stays.
