@@ -40,6 +40,10 @@ impl<T: Default> Tenure<T> {
         Self { node, placement: Arc::default(), since: BTreeMap::new(), reporters }
     }
 
+    pub(crate) const fn node(&self) -> NodeId {
+        self.node
+    }
+
     pub(crate) fn view(&self) -> u64 {
         self.placement.view()
     }

@@ -187,7 +187,7 @@ pub trait Facts {
     fn copies(&self) -> Vec<NodeId>;
     /// Whether something changes the session's rooms at this moment.
     fn are_rooms_held(&self) -> bool;
-    /// Whether a node is in the registry.
+    /// Whether a node is in the registry, or its link has outlived its record.
     fn is_registered(&self, node: NodeId) -> bool;
     /// Whether a node may have services. Earlier gates without any have no pushes for the session.
     fn may_push(&self, node: NodeId) -> bool;

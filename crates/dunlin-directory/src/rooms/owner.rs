@@ -472,10 +472,12 @@ impl Owner {
             let opening = Opening { until: now + OPEN_TIMEOUT, is_second: true, ..*opening };
             return self.open(key.clone(), next, opening);
         }
-        // Hosts reject the tokens of an older view, so a retry in the newer one may succeed.
+        // Hosts reject the tokens of an older view, so a retry in the newer one may succeed. They don't report
+        // a view that lacks this node, so one that is stopping assumes that there is a newer view.
+        let is_stopping = self.hosts.get(&self.tenure.node()).is_some_and(|own| !own.takes_new);
         let reported_views = self.tenure.reporters.data().map(|(_, data)| data.early_view);
         let is_outdated = reported_views.chain([self.tenure.view()]).any(|view| view > token.view());
-        let found = if is_outdated { Found::NewerView } else { Found::NoHost };
+        let found = if is_outdated || is_stopping { Found::NewerView } else { Found::NoHost };
         let found = opening.failure.map_or(found, Found::Failed);
         opening.askers.into_iter().for_each(|asker| self.answer(asker, found.clone()));
     }

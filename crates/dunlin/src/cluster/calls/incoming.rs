@@ -86,7 +86,7 @@ impl Incoming {
             Some(Said::Altered(mut change)) => {
                 if let Some(session) = gate.known_session(SessionId::of(change.session)) {
                     // A previous gate can report a disconnect after the client has resumed elsewhere.
-                    change.is_detached = change.is_detached.filter(|_| gate.is_home_of(&session));
+                    change.is_detached.take_if(|is_detached| *is_detached && !gate.is_home_of(&session));
                     session.apply_change(&change);
                 }
             }

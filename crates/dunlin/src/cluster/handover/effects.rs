@@ -132,7 +132,12 @@ impl Shell<'_> {
 
     /// Sends a frame on the link that this node opened. Returns the peer if the link accepted the frame.
     fn send(&self, node: NodeId, frame: impl Into<Frame>) -> Option<Arc<Peer>> {
-        self.host.links()?.peer_or_expired(node).filter(|peer| peer.send(for_peer(peer, frame)).is_ok())
+        self.peer(node).filter(|peer| peer.send(for_peer(peer, frame)).is_ok())
+    }
+
+    /// Includes a node whose record has expired, because it still pushes for as long as its link lasts.
+    fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
+        self.host.links()?.peer_or_expired(node)
     }
 
     /// Returns the link that a gate opened. If that is lost, falls back to the event's sender.
@@ -199,7 +204,7 @@ impl Facts for Shell<'_> {
     }
 
     fn is_registered(&self, node: NodeId) -> bool {
-        self.host.has_node(node)
+        self.host.has_node(node) || self.peer(node).is_some()
     }
 
     fn may_push(&self, node: NodeId) -> bool {
@@ -208,8 +213,7 @@ impl Facts for Shell<'_> {
 
     fn confirms(&self, node: NodeId) -> bool {
         let confirms = |record: &NodeRecord| record.can(NodeRecord::MOVE_IN_ORDER);
-        // A node whose record has expired still pushes for as long as its link lasts.
-        let expired = || Some(confirms(&self.host.links()?.peer_or_expired(node)?.record()));
+        let expired = || self.peer(node).map(|peer| confirms(&peer.record()));
         self.host.nodes().get(node).map(confirms).or_else(expired).unwrap_or(false)
     }
 

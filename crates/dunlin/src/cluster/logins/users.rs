@@ -115,9 +115,10 @@ pub(in crate::cluster) fn answer_reach(
 ) -> Result<Reply> {
     let app = host.app.upgrade().ok_or_else(|| Error::unavailable("the node is stopping"))?;
     let request = ToUser::decode(body).map_err(|error| Error::bad_request(error.to_string()))?;
+    // A parting node can no longer push to clients, so the caller has to wait for the next owner.
+    let can_serve = request.push.is_none() || !host.is_parting();
     let result = match logins.locate(&request.uid.as_str().into()) {
-        // A parting node can no longer send to clients, so the caller has to wait for the next owner.
-        Located::Here(places) if !host.is_parting() => reach_all(host, &app, &places, &request)?,
+        Located::Here(places) if can_serve => reach_all(host, &app, &places, &request)?,
         Located::Here(_) | Located::At(_) | Located::Nowhere => ToUserResult::default(),
     };
     Ok(Reply::raw(result.encode_to_vec()))
