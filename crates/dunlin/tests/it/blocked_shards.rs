@@ -9,7 +9,7 @@ use std::time::Duration;
 use dunlin::{App, Node, NotReady, Resume, Session, State};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::blockade::{Gate, Opener, block, call, client};
 use crate::health::ECHO_TIME;
@@ -100,7 +100,12 @@ impl Player {
     async fn probe(&self, node: &Node, code: u16) {
         let resume = json!({ "token": self.altered_token(self.token.len() - 5), "received": 0 });
         let attempt = || timeout(PROBE_TIME, shake_hands(node, 1, resume.clone()));
-        let probing = async { while !attempt().await.is_ok_and(|(_, answer)| answer["code"] == code) {} };
+        let probing = async {
+            while !attempt().await.is_ok_and(|(_, answer)| answer["code"] == code) {
+                // Without a pause, a fast machine exceeds `accepts_per_second_max`.
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
         timeout(PATIENCE, probing).await.unwrap();
     }
 }
