@@ -35,7 +35,7 @@ async fn a_gate_without_a_free_shard_is_ready_only_if_the_other_gate_has_none_ei
                 && ready != wanted
             {
                 assert!(ready[1], "the last gate has left the balancer");
-                tokio::time::sleep(PROBE_TIME).await;
+                sleep(PROBE_TIME).await;
             }
         };
         timeout(PATIENCE, settling).await.unwrap();
