@@ -143,7 +143,9 @@ async fn a_server_warns_of_a_running_one_outside_of_its_cluster() {
     for (store, cluster) in stores.iter().zip([Some("shop"), Some("shop"), None]) {
         store.warn_of_other_servers("lone", cluster);
     }
-    sleep(std::time::Duration::from_secs(13)).await;
+    // The servers refresh their rows at the same moments, 5 s apart. One may read just before another's first
+    // write, after its second, and before its third, so it sees a change only in its fourth round.
+    sleep(std::time::Duration::from_secs(18)).await;
     let logged = std::fs::read_to_string(log.path()).unwrap();
     let count = |other| {
         logged.lines().filter(|line| line.contains("another server uses") && line.contains(other)).count()
