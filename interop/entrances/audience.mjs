@@ -44,7 +44,7 @@ export class Audience {
     for (const index of range(CLIENTS_PER_KIND)) {
       this.readers.push(this.#session(`dunlin.js ${index}`, this.network), this.#source(index), this.#pusher(index));
     }
-    await eventually(() => assert.deepEqual(this.readers.filter(({ isReady }) => !isReady), []));
+    await this.#opened(this.readers);
     await this.send();
     await this.caughtUp();
   }
@@ -55,7 +55,7 @@ export class Audience {
     await network.listening;
     const reader = this.#session("the absent client", network);
     reader.got.push(...range(this.count));
-    await eventually(() => assert(reader.isReady, "the absent client does not connect"));
+    await this.#opened([...this.readers, reader]);
     const restore = network.cut();
     return () => {
       this.readers.push(reader);
@@ -110,6 +110,20 @@ export class Audience {
 
   close() {
     for (const close of this.#closers) close();
+  }
+
+  /**
+   * Waits until these readers, and no others, have a session. A client reports that it's connected as it sends its
+   * handshake acknowledgment, but the gate opens the session only when that arrives.
+   * @param {Reader[]} readers
+   */
+  async #opened(readers) {
+    await eventually(() => assert.deepEqual(readers.filter(({ isReady }) => !isReady), []));
+    const sessionsOf = (number) => this.#platform.metric(number, "dunlin_sessions");
+    await eventually(async () => {
+      const counts = await Promise.all([...this.#platform.serving].map(sessionsOf));
+      assert.equal(counts.reduce((sum, count) => sum + count), readers.length, "open sessions");
+    });
   }
 
   #newNetwork() {
