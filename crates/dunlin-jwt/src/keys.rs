@@ -160,7 +160,7 @@ pub fn plain_secret<'a>(path: &Path, text: &'a str) -> Result<Option<&'a str>, K
     }
 }
 
-/// Reads a secret from the only non-comment line, which can use `.env` syntax: `NAME="secret"`.
+/// Reads a secret from the only non-comment line, which can use `.env` syntax: `NAME="secret" # note`.
 fn secret_line(text: &str) -> Option<&str> {
     let mut lines =
         text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -169,13 +169,27 @@ fn secret_line(text: &str) -> Option<&str> {
         return None;
     }
     let assignment = env_assignment(line).filter(|(name, _)| name.contains("SECRET"));
-    let value = assignment.map_or(line, |(_, value)| value.trim_start());
-    Some(
-        ['"', '\'']
-            .iter()
-            .find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote))
-            .unwrap_or(value),
-    )
+    let value = assignment.map_or(line, |(_, value)| without_comment(value));
+    Some(unquoted(value).unwrap_or(value))
+}
+
+fn unquoted(value: &str) -> Option<&str> {
+    ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote))
+}
+
+/// Removes the comment from a `.env` value. Otherwise, anyone could sign tokens with the text of a template's
+/// `JWT_SECRET= # generate one with…`.
+fn without_comment(value: &str) -> &str {
+    // A generated secret can contain `#`, even at its start, but it has no spaces.
+    if value.starts_with('#') && value.contains([' ', '\t']) {
+        return "";
+    }
+    let mut cuts = value.match_indices('#').map(|(index, _)| &value[..index]);
+    let comment_follows = |before: &&str| {
+        let is_in_quotes = before.trim().starts_with(['"', '\'']) && unquoted(before.trim()).is_none();
+        before.ends_with([' ', '\t']) && !is_in_quotes
+    };
+    cuts.find(comment_follows).unwrap_or(value).trim()
 }
 
 fn secret_key(secret: &str) -> Key {

@@ -181,3 +181,24 @@ async fn a_line_of_text_is_a_shared_secret_only_if_no_other_algorithm_is_accepte
         assert!(build(&text, &[Algorithm::Hs256]).is_err(), "{text}");
     }
 }
+
+#[test]
+fn a_comment_in_an_env_line_is_not_part_of_the_secret() {
+    let read = |line| dunlin_jwt::plain_secret(".env".as_ref(), line);
+    for line in [
+        "JWT_SECRET= # generate one with: openssl rand -hex 32",
+        "JWT_SECRET=# generate one with: openssl rand -hex 32",
+        "JWT_SECRET=\"\"\t# generate one with \"openssl rand -hex 32\"",
+        "JWT_SECRET=changeme # generate one with: openssl rand -hex 32",
+    ] {
+        assert!(matches!(read(line), Err(KeyError::SecretTooShort { .. })), "{line}");
+    }
+    for (line, secret) in [
+        ("JWT_SECRET=0123456789abcdef0123456789abcdef # prod", "0123456789abcdef0123456789abcdef"),
+        ("JWT_SECRET='0123456789abcdef #123456789abcdef' # prod", "0123456789abcdef #123456789abcdef"),
+        ("JWT_SECRET=#123456789abcdef#123456789abcdef", "#123456789abcdef#123456789abcdef"),
+        ("0123456789abcdef #123456789abcdef", "0123456789abcdef #123456789abcdef"),
+    ] {
+        assert_eq!(read(line).unwrap(), Some(secret), "{line}");
+    }
+}
