@@ -443,6 +443,17 @@ mod tests {
     }
 
     #[test]
+    fn a_field_named_message_does_not_replace_the_text_of_its_event() {
+        let message = "log in first";
+        let log = |format| logged(format, "info", |_, _| tracing::info!(code = 401, %message, "rejected"));
+        let text = log(Format::Human);
+        assert!(text.ends_with(": rejected code=401 message=\"log in first\"\n"), "{text}");
+        let object: serde_json::Value = serde_json::from_str(&log(Format::Json)).unwrap();
+        assert_eq!(object["message"], "rejected");
+        assert_eq!(object["fields"]["message"], message);
+    }
+
+    #[test]
     fn a_line_has_the_spans_around_its_event() {
         let log = logged(Format::Human, "info", |_, _| {
             let span =

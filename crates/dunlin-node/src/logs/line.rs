@@ -78,7 +78,8 @@ impl Content {
     }
 
     fn add_text(&mut self, field: &Field, text: String) {
-        if field.name() == "message" {
+        // An event's own text comes first. A second `message` is an ordinary field, such as an error's text.
+        if field.name() == "message" && self.message.is_empty() {
             self.message = text;
         } else {
             self.add(field, text);
