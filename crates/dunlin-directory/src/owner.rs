@@ -250,7 +250,22 @@ impl Owner {
         if now >= until { late } else { Decision::Wait(until) }
     }
 
+    /// Points a session's entry at the gate that has taken it over. This can't wait for the decision on the
+    /// request, because the previous gate may stop meanwhile, and would no longer relay pushes to the user.
+    fn follow_move(&mut self, waiting: &WaitingRequest) {
+        let WaitingRequest { gate, partition, arrived, ref request, .. } = *waiting;
+        let slot = self.slots.get_mut(&partition).and_then(|slots| slots.get_mut(&request.login.key));
+        let Some(occupant) = slot.and_then(|slot| slot.occupant.as_mut()) else { return };
+        let has_moved = occupant.session == request.login.session && occupant.gate != gate;
+        if has_moved && !occupant.is_after(since_ms(arrived, request.age)) {
+            self.sums.remove(occupant.gate, partition, occupant.session);
+            self.sums.add(gate, partition, occupant.session);
+            occupant.gate = gate;
+        }
+    }
+
     fn handle_waiting(&mut self, now: Time, waiting: WaitingRequest) {
+        self.follow_move(&waiting);
         match self.decide(now, &waiting) {
             Decision::Admit => self.admit(now, waiting.gate, &waiting.request),
             Decision::Wait(until) => self.waiting.push_back(WaitingRequest { until, ..waiting }),

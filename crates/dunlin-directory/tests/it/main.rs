@@ -4,6 +4,7 @@
 
 mod alone;
 mod fault;
+mod handover;
 mod keys;
 mod logins;
 mod network;
