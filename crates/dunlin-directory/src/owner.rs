@@ -265,10 +265,12 @@ impl Owner {
     }
 
     fn handle_waiting(&mut self, now: Time, waiting: WaitingRequest) {
-        self.follow_move(&waiting);
         match self.decide(now, &waiting) {
             Decision::Admit => self.admit(now, waiting.gate, &waiting.request),
-            Decision::Wait(until) => self.waiting.push_back(WaitingRequest { until, ..waiting }),
+            Decision::Wait(until) => {
+                self.follow_move(&waiting);
+                self.waiting.push_back(WaitingRequest { until, ..waiting });
+            }
             Decision::Answer(status) => self.answer(waiting.gate, waiting.request.id, status),
         }
     }
