@@ -168,8 +168,9 @@ fn secret_line(text: &str) -> Option<&str> {
     if line.starts_with(['{', '[']) || line.contains("-----BEGIN ") {
         return None;
     }
+    let line = without_comment(line);
     let assignment = env_assignment(line).filter(|(name, _)| name.contains("SECRET"));
-    let value = assignment.map_or(line, |(_, value)| without_comment(value));
+    let value = assignment.map_or(line, |(_, value)| value.trim_start());
     Some(unquoted(value).unwrap_or(value))
 }
 
@@ -177,19 +178,25 @@ fn unquoted(value: &str) -> Option<&str> {
     ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote))
 }
 
-/// Removes the comment from a `.env` value. Otherwise, anyone could sign tokens with the text of a template's
-/// `JWT_SECRET= # generate one with…`.
-fn without_comment(value: &str) -> &str {
-    // A generated secret can contain `#`, even at its start, but it has no spaces.
-    if value.starts_with('#') && value.contains([' ', '\t']) {
-        return "";
-    }
-    let mut cuts = value.match_indices('#').map(|(index, _)| &value[..index]);
-    let comment_follows = |before: &&str| {
-        let is_in_quotes = before.trim().starts_with(['"', '\'']) && unquoted(before.trim()).is_none();
-        before.ends_with([' ', '\t']) && !is_in_quotes
+/// Removes the comment from a `.env` line, whatever its variable. Otherwise, anyone could sign tokens with the
+/// text of a template's `JWT_SECRET= # generate one with…`.
+fn without_comment(line: &str) -> &str {
+    let is_name = |name: &str| {
+        name.trim_start_matches("export")
+            .trim()
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
     };
-    cuts.find(comment_follows).unwrap_or(value).trim()
+    let Some((_, value)) = line.split_once('=').filter(|(name, _)| is_name(name)) else { return line };
+    // A generated secret can contain `#` anywhere, but no spaces. So a `#` starts a comment only if a space
+    // precedes it, or follows it before the next `#`.
+    let starts_comment = |(before, rest): &(&str, &str)| {
+        let is_quoted = before.trim().starts_with(['"', '\'']) && unquoted(before.trim()).is_none();
+        let text = rest[1..].split('#').next().unwrap_or_default().trim_end();
+        !is_quoted && (before.ends_with([' ', '\t']) || text.contains([' ', '\t']))
+    };
+    let comment = value.match_indices('#').map(|(index, _)| value.split_at(index)).find(starts_comment);
+    comment.and_then(|(_, comment)| line.strip_suffix(comment)).unwrap_or(line).trim_end()
 }
 
 fn secret_key(secret: &str) -> Key {

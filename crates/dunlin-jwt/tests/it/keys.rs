@@ -190,6 +190,9 @@ fn a_comment_in_an_env_line_is_not_part_of_the_secret() {
         "JWT_SECRET=# generate one with: openssl rand -hex 32",
         "JWT_SECRET=\"\"\t# generate one with \"openssl rand -hex 32\"",
         "JWT_SECRET=changeme # generate one with: openssl rand -hex 32",
+        "JWT_SECRET=changeme# generate one with: openssl rand -hex 32",
+        "JWT_SECRET=''#generate one with: openssl rand -hex 32",
+        "export\tjwt_key= # generate one with: openssl rand -hex 32",
     ] {
         assert!(matches!(read(line), Err(KeyError::SecretTooShort { .. })), "{line}");
     }
@@ -197,6 +200,7 @@ fn a_comment_in_an_env_line_is_not_part_of_the_secret() {
         ("JWT_SECRET=0123456789abcdef0123456789abcdef # prod", "0123456789abcdef0123456789abcdef"),
         ("JWT_SECRET='0123456789abcdef #123456789abcdef' # prod", "0123456789abcdef #123456789abcdef"),
         ("JWT_SECRET=#123456789abcdef#123456789abcdef", "#123456789abcdef#123456789abcdef"),
+        ("JWT_SECRET=#123456789abcdef#123456789abcdef # prod", "#123456789abcdef#123456789abcdef"),
         ("0123456789abcdef #123456789abcdef", "0123456789abcdef #123456789abcdef"),
     ] {
         assert_eq!(read(line).unwrap(), Some(secret), "{line}");
