@@ -3,7 +3,7 @@
 //! Each owner of a view without this node may have opened successors of its rooms. When the node is back, the
 //! reports of these hosts show that, and the owners end the earlier rooms. A host that is lost before its
 //! report takes that knowledge with it. Then the earlier rooms of the node end, because each may be outdated.
-//! Saved rooms continue: their store has the tokens of their successors.
+//! Rooms that were already in their store continue, because it has the tokens of their successors.
 //!
 //! A registry that has gone back lists hosts that have left long ago, and views name them until their leases
 //! expire again. Such a host has opened nothing, so its loss counts only if it has sent a message since.

@@ -115,6 +115,12 @@ impl RoomDirectory {
         self.host.handle_called(room);
     }
 
+    /// Sets whether a room of a [saved service](Self::add_saved_service) is still missing from its store. A
+    /// successor then leaves no token there, so after an absence the room ends like one without a store.
+    pub fn set_unstored(&mut self, room: &RoomId, is_unstored: bool) {
+        self.host.set_unstored(room, is_unstored);
+    }
+
     /// A room of this node has ended.
     pub fn handle_ended(&mut self, now: Time, room: &RoomId) {
         self.now = now;

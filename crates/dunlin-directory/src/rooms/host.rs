@@ -54,6 +54,8 @@ struct Room {
     opener: Option<NodeId>,
     /// Whether a call has reached the room. Before that its owner may still have another one opened.
     is_called: bool,
+    /// Whether its store could not have recorded the token of a successor, although its service is saved.
+    is_unstored: bool,
     /// The last period in which the room was opened or confirmed; `None` if another host may have it. Counts for strict rooms only.
     confirmed: Option<Period>,
     /// The later room that is opened when this one has ended.
@@ -102,6 +104,12 @@ impl Host {
     pub(super) fn handle_called(&mut self, id: &RoomId) {
         if let Some(room) = self.room_mut(id) {
             room.is_called = true;
+        }
+    }
+
+    pub(super) fn set_unstored(&mut self, id: &RoomId, is_unstored: bool) {
+        if let Some(room) = self.room_mut(id) {
+            room.is_unstored = is_unstored;
         }
     }
 
@@ -189,7 +197,14 @@ impl Host {
     pub(super) fn take(&mut self, id: &RoomId) -> bool {
         let is_free = self.is_free(&id.key);
         if is_free {
-            let room = Room { token: id.token, opener: None, is_called: true, confirmed: None, next: None };
+            let room = Room {
+                token: id.token,
+                opener: None,
+                is_called: true,
+                is_unstored: false,
+                confirmed: None,
+                next: None,
+            };
             self.rooms.insert(id.key.map_key(), room);
         } else {
             self.report_end(id, false);
@@ -266,7 +281,14 @@ impl Host {
             }
             None => {
                 let (token, opener) = (id.token, Some(owner));
-                let room = Room { token, opener, is_called: false, confirmed: period, next: None };
+                let room = Room {
+                    token,
+                    opener,
+                    is_called: false,
+                    is_unstored: false,
+                    confirmed: period,
+                    next: None,
+                };
                 self.rooms.insert(id.key.map_key(), room);
                 self.out.push_back(RoomOutput::Open(id));
             }
@@ -294,11 +316,14 @@ impl Host {
         }
     }
 
-    /// Ends the rooms without a store that were opened in earlier views than this one.
+    /// Ends the rooms that were opened in earlier views than this one, unless a store would reject them.
     pub(super) fn end_before(&mut self, view: u64) {
-        let is_meant = |room: &RoomId| room.token.view() < view && !self.saved.contains(&room.key.service);
-        let earlier: Vec<RoomId> = self.rooms().filter(is_meant).collect();
-        self.out.extend(earlier.into_iter().map(RoomOutput::End));
+        for ((_, key), room) in &self.rooms {
+            let is_stored = self.saved.contains(&key.service) && !room.is_unstored;
+            if room.token.view() < view && !is_stored {
+                self.out.push_back(RoomOutput::End(RoomId { key: key.clone(), token: room.token }));
+            }
+        }
     }
 
     /// Another node searches among the rooms of this one.

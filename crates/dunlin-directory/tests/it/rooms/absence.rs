@@ -126,6 +126,20 @@ fn a_saved_room_continues_without_that_report() {
 }
 
 #[test]
+fn a_saved_room_ends_without_that_report_until_it_is_in_its_store() {
+    for is_unstored in [true, false] {
+        let mut host = Host::new();
+        let room = RoomId { key: RoomKey::new("Table", "a"), token: RoomToken::new(1, 1) };
+        host.0.add_saved_service("Table");
+        host.0.set_unstored(&room, true);
+        host.0.set_unstored(&room, is_unstored);
+        host.change(2, &[TWO, THREE]);
+        host.change(3, &[THREE]);
+        assert_eq!(host.ends_its_room(), is_unstored);
+    }
+}
+
+#[test]
 fn a_room_continues_if_the_lost_host_has_reported_since_the_return() {
     let mut host = Host::new();
     host.change(2, &[TWO, THREE]);

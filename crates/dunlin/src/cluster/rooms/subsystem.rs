@@ -155,6 +155,19 @@ impl RoomCluster for ClusterHost {
         }
     }
 
+    fn handle_unstored(&self, room: &RoomId) {
+        if let Some(node) = self.rooms.node.get() {
+            node.with(|state, _| state.directory.set_unstored(room, true));
+        }
+    }
+
+    fn handle_stored(&self, room: &RoomId, opened_at: Instant) {
+        // During an absence, a successor may have come and gone without leaving its token in the store.
+        if let Some(node) = self.rooms.node.get().filter(|_| !self.may_have_been_absent(opened_at)) {
+            node.with(|state, _| state.directory.set_unstored(room, false));
+        }
+    }
+
     fn handle_ended(&self, room: &RoomId) {
         if let Some(node) = self.rooms.node.get() {
             node.with(|state, now| state.directory.handle_ended(now, room));

@@ -177,7 +177,7 @@ async fn open(
         refuse(&room, &mut jobs, &Error::internal("internal error"));
         return None;
     };
-    let saver = host.saver(&parts, beginning, save_wait).map(Box::new);
+    let saver = host.saver(&parts, &room, beginning, save_wait).map(Box::new);
     let syncer = sync.as_ref().and_then(|moved| host.syncer(&room, Some(moved)));
     let (instance, ticks) = (Instance { value, room }, Ticks::none());
     let mut actor =

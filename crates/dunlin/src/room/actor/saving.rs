@@ -15,6 +15,7 @@ use super::{Actor, Beginning, SUPERSEDED};
 use crate::context::unix_ms;
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
+use crate::room::handle::node::cluster::RoomCluster;
 use crate::room::limits::{HOLD_TIME, LAST_SAVE_PATIENCE, ORIGIN_EVERY, RENEW_EVERY};
 use crate::room::state::packed::{Finished, PackedRoom};
 use crate::room::state::{EndReason, refusal};
@@ -38,6 +39,8 @@ pub(super) struct Saver {
     running: Option<oneshot::Receiver<Saved>>,
     /// The storage epoch that `saves` refers to.
     epoch: u64,
+    /// When the room opened here, if it wasn't loaded and no save has succeeded yet.
+    unstored_since: Option<Instant>,
 }
 
 impl Saver {
@@ -59,6 +62,7 @@ impl Saver {
 
     fn end_save(&mut self, result: Saved) {
         self.running = None;
+        self.unstored_since.take_if(|_| result == Saved::Ok);
         self.saves.handle_result(result, Instant::now());
     }
 
@@ -79,6 +83,7 @@ impl RoomHost {
     pub(super) fn saver(
         &self,
         parts: &AppParts,
+        room: &Room,
         beginning: Beginning,
         save_wait: Option<Duration>,
     ) -> Option<Saver> {
@@ -92,7 +97,11 @@ impl RoomHost {
         if parts.tasks.room_threads_began().is_some() {
             saves.align(storage.join_group(now), now);
         }
-        Some(Saver { epoch: storage.epoch(), storage, saves, running: None })
+        let unstored_since = (beginning != Beginning::Loaded).then_some(now);
+        if unstored_since.is_some() {
+            with_cluster(room, |cluster| cluster.handle_unstored(&room.id()));
+        }
+        Some(Saver { epoch: storage.epoch(), storage, saves, running: None, unstored_since })
     }
 
     pub(super) async fn load(
@@ -123,6 +132,14 @@ impl RoomHost {
         };
         self.table.log_unloadable(room, &chain(&error));
         Err(NotLoaded::Refused(error))
+    }
+}
+
+fn with_cluster(room: &Room, report: impl FnOnce(&dyn RoomCluster)) {
+    if let Ok(app) = room.app()
+        && let Some(cluster) = app.room_cluster.get()
+    {
+        report(&**cluster);
     }
 }
 
@@ -254,6 +271,7 @@ impl Actor {
         let (mut sender, running) = oneshot::channel();
         saver.running = Some(running);
         let (storage, room) = (saver.storage.clone(), self.instance.room.clone());
+        let unstored_since = saver.unstored_since;
         // Number the save here, not in the spawned task, so that save IDs follow the order of the values.
         let change = room.next_change(&storage, Some(value));
         let saving = async move {
@@ -262,6 +280,9 @@ impl Actor {
                 () = sender.closed() => return,
                 saved = storage.change(&change) => saved,
             };
+            if let Some(opened_at) = unstored_since.filter(|_| saved == Saved::Ok) {
+                with_cluster(&room, |cluster| cluster.handle_stored(&room.id(), opened_at));
+            }
             // The room may have ended. If not, it must find the result when it wakes, so send that first.
             sender.send(saved).ok();
             waiters.confirm(saved == Saved::Ok);

@@ -39,6 +39,12 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Reports a local room's first call.
     fn handle_called(&self, room: &RoomId);
 
+    /// Reports that a local room may be missing from its store, which then can't detect a successor.
+    fn handle_unstored(&self, room: &RoomId);
+
+    /// Reports the first save of such a room, which has been open since `opened_at`.
+    fn handle_stored(&self, room: &RoomId, opened_at: Instant);
+
     /// Reports that a local room has ended.
     fn handle_ended(&self, room: &RoomId);
 
