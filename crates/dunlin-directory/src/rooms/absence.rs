@@ -85,6 +85,10 @@ impl Absence {
         }
     }
 
+    pub(super) fn is_resolved(&self) -> bool {
+        self.awaited.is_empty()
+    }
+
     /// Returns a view, once, if the rooms from before it have to end. `is_lost`: a host has neither a record
     /// nor a link.
     pub(super) fn poll_outdated(&mut self, is_lost: impl Fn(NodeId) -> bool) -> Option<u64> {

@@ -115,10 +115,20 @@ impl RoomDirectory {
         self.host.handle_called(room);
     }
 
-    /// Sets whether a room of a [saved service](Self::add_saved_service) is still missing from its store. A
-    /// successor then leaves no token there, so after an absence the room ends like one without a store.
-    pub fn set_unstored(&mut self, room: &RoomId, is_unstored: bool) {
-        self.host.set_unstored(room, is_unstored);
+    /// Notes that a room of a [saved service](Self::add_saved_service) isn't in its store yet. A successor
+    /// would leave no token there, so after an absence the room ends like one without a store.
+    pub fn handle_unstored(&mut self, room: &RoomId) {
+        self.host.set_unstored(room, true);
+    }
+
+    /// Notes that such a room was saved. Returns `false`, and has no effect, while this node still awaits the
+    /// reports that show whether the room was replaced during an absence.
+    pub fn handle_stored(&mut self, room: &RoomId) -> bool {
+        let is_resolved = self.absence.is_resolved();
+        if is_resolved {
+            self.host.set_unstored(room, false);
+        }
+        is_resolved
     }
 
     /// A room of this node has ended.

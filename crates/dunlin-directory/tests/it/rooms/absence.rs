@@ -126,16 +126,19 @@ fn a_saved_room_continues_without_that_report() {
 }
 
 #[test]
-fn a_saved_room_ends_without_that_report_until_it_is_in_its_store() {
-    for is_unstored in [true, false] {
+fn a_saved_room_ends_without_that_report_unless_it_was_in_its_store_before_the_absence() {
+    for is_saved_in_time in [true, false] {
         let mut host = Host::new();
         let room = RoomId { key: RoomKey::new("Table", "a"), token: RoomToken::new(1, 1) };
         host.0.add_saved_service("Table");
-        host.0.set_unstored(&room, true);
-        host.0.set_unstored(&room, is_unstored);
+        host.0.handle_unstored(&room);
+        if is_saved_in_time {
+            assert!(host.0.handle_stored(&room));
+        }
         host.change(2, &[TWO, THREE]);
+        assert!(!host.0.handle_stored(&room));
         host.change(3, &[THREE]);
-        assert_eq!(host.ends_its_room(), is_unstored);
+        assert_eq!(host.ends_its_room(), !is_saved_in_time);
     }
 }
 

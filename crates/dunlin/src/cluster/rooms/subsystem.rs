@@ -157,15 +157,15 @@ impl RoomCluster for ClusterHost {
 
     fn handle_unstored(&self, room: &RoomId) {
         if let Some(node) = self.rooms.node.get() {
-            node.with(|state, _| state.directory.set_unstored(room, true));
+            node.with(|state, _| state.directory.handle_unstored(room));
         }
     }
 
-    fn handle_stored(&self, room: &RoomId, opened_at: Instant) {
-        // During an absence, a successor may have come and gone without leaving its token in the store.
-        if let Some(node) = self.rooms.node.get().filter(|_| !self.may_have_been_absent(opened_at)) {
-            node.with(|state, _| state.directory.set_unstored(room, false));
-        }
+    fn handle_stored(&self, room: &RoomId, since: Instant) -> bool {
+        self.rooms.node.get().is_none_or(|node| {
+            // The directory learns of an absence only with the next view, so check the lease too.
+            !self.may_have_been_absent(since) && node.with(|state, _| state.directory.handle_stored(room))
+        })
     }
 
     fn handle_ended(&self, room: &RoomId) {

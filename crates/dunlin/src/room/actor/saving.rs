@@ -39,7 +39,7 @@ pub(super) struct Saver {
     running: Option<oneshot::Receiver<Saved>>,
     /// The storage epoch that `saves` refers to.
     epoch: u64,
-    /// When the room opened here, if it wasn't loaded and no save has succeeded yet.
+    /// When a new room opened or was last saved, until the cluster can rely on the store to detect a successor.
     unstored_since: Option<Instant>,
 }
 
@@ -51,18 +51,21 @@ impl Saver {
         }
     }
 
-    fn take_result(&mut self) {
+    fn take_result(&mut self, room: &Room) {
         let result = match self.running.as_mut().map(oneshot::Receiver::try_recv) {
             Some(Ok(result)) => result,
             Some(Err(TryRecvError::Closed)) => Saved::Failed,
             Some(Err(TryRecvError::Empty)) | None => return,
         };
         self.end_save(result);
+        if let Some(since) = self.unstored_since.filter(|_| result == Saved::Ok) {
+            let is_stored = cluster_of(room).is_none_or(|cluster| cluster.handle_stored(&room.id(), since));
+            self.unstored_since = (!is_stored).then(Instant::now);
+        }
     }
 
     fn end_save(&mut self, result: Saved) {
         self.running = None;
-        self.unstored_since.take_if(|_| result == Saved::Ok);
         self.saves.handle_result(result, Instant::now());
     }
 
@@ -97,9 +100,9 @@ impl RoomHost {
         if parts.tasks.room_threads_began().is_some() {
             saves.align(storage.join_group(now), now);
         }
-        let unstored_since = (beginning != Beginning::Loaded).then_some(now);
-        if unstored_since.is_some() {
-            with_cluster(room, |cluster| cluster.handle_unstored(&room.id()));
+        let unstored_since = (beginning == Beginning::New).then_some(now);
+        if let Some(cluster) = unstored_since.and_then(|_| cluster_of(room)) {
+            cluster.handle_unstored(&room.id());
         }
         Some(Saver { epoch: storage.epoch(), storage, saves, running: None, unstored_since })
     }
@@ -135,12 +138,8 @@ impl RoomHost {
     }
 }
 
-fn with_cluster(room: &Room, report: impl FnOnce(&dyn RoomCluster)) {
-    if let Ok(app) = room.app()
-        && let Some(cluster) = app.room_cluster.get()
-    {
-        report(&**cluster);
-    }
+fn cluster_of(room: &Room) -> Option<Arc<dyn RoomCluster>> {
+    room.app().ok()?.room_cluster.get().cloned()
 }
 
 /// Wakes all saved rooms to save again whenever the store may have lost data. Runs until shutdown, and only
@@ -235,7 +234,7 @@ impl Actor {
     pub(super) fn save(&mut self, is_urgent: bool) -> Option<Instant> {
         let saver = self.saver.as_mut()?;
         // Record the previous save's result first: saves never overlap, and a rejected one ends the room.
-        saver.take_result();
+        saver.take_result(&self.instance.room);
         saver.follow_epoch();
         if self.has_begun {
             self.instance.room.save_deadline_change();
@@ -271,7 +270,6 @@ impl Actor {
         let (mut sender, running) = oneshot::channel();
         saver.running = Some(running);
         let (storage, room) = (saver.storage.clone(), self.instance.room.clone());
-        let unstored_since = saver.unstored_since;
         // Number the save here, not in the spawned task, so that save IDs follow the order of the values.
         let change = room.next_change(&storage, Some(value));
         let saving = async move {
@@ -280,9 +278,6 @@ impl Actor {
                 () = sender.closed() => return,
                 saved = storage.change(&change) => saved,
             };
-            if let Some(opened_at) = unstored_since.filter(|_| saved == Saved::Ok) {
-                with_cluster(&room, |cluster| cluster.handle_stored(&room.id(), opened_at));
-            }
             // The room may have ended. If not, it must find the result when it wakes, so send that first.
             sender.send(saved).ok();
             waiters.confirm(saved == Saved::Ok);

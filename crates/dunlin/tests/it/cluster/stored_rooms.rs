@@ -201,7 +201,11 @@ impl Trade {
 }
 
 /// Cuts off the host of twelve trades, closes the even ones on another node, and returns the trades that run after that.
-async fn trades_after_a_freeze(store: impl RoomStore + Clone, has_other_gone: bool) -> Vec<usize> {
+async fn trades_after_a_freeze(
+    store: impl RoomStore + Clone,
+    has_other_gone: bool,
+    are_saved: bool,
+) -> Vec<usize> {
     let (journal, mut cluster) = (Journal::default(), TestCluster::new());
     let trades =
         |journal: &Journal| App::new().rooms::<Trade>().room_store(store.clone()).state(journal.clone());
@@ -212,6 +216,9 @@ async fn trades_after_a_freeze(store: impl RoomStore + Clone, has_other_gone: bo
         let client = cluster.connect("gate").await.unwrap();
         client.request::<()>("Trade.enter", number.to_string()).await.unwrap();
         members.push(client);
+    }
+    if are_saved {
+        sleep(Duration::from_secs(6)).await;
     }
     cluster.start("two", trades(&Journal::default())).await.unwrap();
     cluster.cut_registry("one");
@@ -239,10 +246,15 @@ async fn trades_after_a_freeze(store: impl RoomStore + Clone, has_other_gone: bo
 #[tokio::test(start_paused = true)]
 async fn a_strict_room_that_was_replaced_and_closed_does_not_come_back_with_its_host() {
     // This store forgets closed rooms, so the directory has to remember them.
-    assert_eq!(trades_after_a_freeze(Shelf::default(), false).await, [1, 3, 5, 7, 9, 11]);
+    assert_eq!(trades_after_a_freeze(Shelf::default(), false, false).await, [1, 3, 5, 7, 9, 11]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_store_ends_a_replaced_strict_room_when_the_node_of_the_later_one_has_gone() {
-    assert_eq!(trades_after_a_freeze(Ledger::default(), true).await, [1, 3, 5, 7, 9, 11]);
+    assert_eq!(trades_after_a_freeze(Ledger::default(), true, true).await, [1, 3, 5, 7, 9, 11]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn strict_rooms_that_were_never_saved_end_when_a_node_that_may_have_replaced_them_has_gone() {
+    assert!(trades_after_a_freeze(Ledger::default(), true, false).await.is_empty());
 }

@@ -42,8 +42,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Reports that a local room may be missing from its store, which then can't detect a successor.
     fn handle_unstored(&self, room: &RoomId);
 
-    /// Reports the first save of such a room, which has been open since `opened_at`.
-    fn handle_stored(&self, room: &RoomId, opened_at: Instant);
+    /// Reports a save of such a room. Returns `false` if the room may already have been replaced, because
+    /// this node was absent after `since`, or hasn't resolved an earlier absence.
+    fn handle_stored(&self, room: &RoomId, since: Instant) -> bool;
 
     /// Reports that a local room has ended.
     fn handle_ended(&self, room: &RoomId);
