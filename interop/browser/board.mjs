@@ -6,9 +6,9 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect } from "../../clients/web/dunlin.js";
 import { watchRows } from "../../clients/web/rows.js";
-import { get } from "../processes/project.mjs";
+import { get } from "../processes/launcher.mjs";
 import { eventually } from "../processes/wait.mjs";
-import { serve, withDatabase } from "./board-project.mjs";
+import { withDatabase } from "./board-project.mjs";
 import { launch } from "./chromium.mjs";
 
 /** @import { Browser, Page } from "playwright-core" */
@@ -83,12 +83,13 @@ async function expectDenied(host, user) {
 }
 
 checkGuide(process.argv[3]);
-await withDatabase(process.argv.slice(2), async ({ project, network, db }) => {
-  const host = `${network}.1`;
-  const startNode = () => serve(project, host, ["--config", "dunlin.toml"]);
-  await startNode();
-  project.spawn("app", [process.execPath, "server.js"], { env: { ...process.env, HOST: host, PORT: "8000", DATABASE_URL: "", JWT_SECRET: "" } });
-  await project.ready("app", `http://${host}:8000/`);
+await withDatabase(process.argv.slice(2), async ({ project, db }) => {
+  const { host } = project;
+  const site = `http://${host}:8000`;
+  project.describe = () => ({ config: "dunlin.toml", listeners: ["clients", "admin"], settings: { "clients.origins": site } });
+  await project.start(0);
+  const env = { ...process.env, HOST: host, PORT: "8000", DATABASE_URL: "", JWT_SECRET: "" };
+  await project.run("app", [process.execPath, "server.js"], () => get(site), { env });
   const browser = await launch();
   try {
     const [ann, bob] = [await signIn(browser, host, "ann"), await signIn(browser, host, "bob")];
@@ -111,9 +112,9 @@ await withDatabase(process.argv.slice(2), async ({ project, network, db }) => {
     await ann.screenshot({ path: join(project.logs, "board.png") });
     console.log("ok: an invited user sees the board, and all changes");
 
-    await project.kill(host);
+    await project.end(0, "SIGKILL");
     await ann.getByRole("button", { name: "Delete" }).first().click();
-    await startNode();
+    await project.start(0);
     await expectBoard([ann, bob], [[], ["Fix the login form"], ["Added in SQL"]]);
     await bob.reload();
     await expectBoard([bob], [[], ["Fix the login form"], ["Added in SQL"]]);

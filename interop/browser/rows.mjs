@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../clients/web/dunlin.js";
 import { watchRows } from "../../clients/web/rows.js";
 import { eventually } from "../processes/wait.mjs";
-import { serve, withDatabase } from "./board-project.mjs";
+import { withDatabase } from "./board-project.mjs";
 
 /** @import { Pool } from "./board-project.mjs" */
 /** @typedef {(bound: number) => number} Random */
@@ -167,14 +167,17 @@ async function checkBulk(db, pages) {
   console.log("ok: a bulk change causes one load");
 }
 
-await withDatabase(process.argv.slice(2), async ({ project, network, db }) => {
-  const hosts = [`${network}.1`, `${network}.2`];
-  const settings = [
-    ...["store.postgres_url_file=database.url", "cluster.registry=postgres"],
-    ...["channels.board.allow=anyone", "channels.board.stored=true", "channels.board.history=100"],
-  ];
-  const start = (/** @type {string} */ host) => serve(project, host, [...settings, `cluster.listen=${host}:7001`].map((setting) => `--set=${setting}`));
-  await Promise.all(hosts.map(start));
+await withDatabase(process.argv.slice(2), async ({ project, db }) => {
+  const nodes = ["node-1", "node-2"];
+  const settings = {
+    "store.postgres_url_file": "database.url",
+    "cluster.registry": "postgres",
+    "channels.board.allow": "anyone",
+    "channels.board.stored": "true",
+    "channels.board.history": 100,
+  };
+  project.describe = () => ({ listeners: ["clients", "admin", "cluster"], settings });
+  await project.start(...nodes);
   for (const table of TABLES) {
     await db.query(`CREATE TABLE ${table} (id bigint PRIMARY KEY, board integer, body text);
       CREATE TRIGGER live AFTER INSERT OR UPDATE OR DELETE ON ${table}
@@ -182,16 +185,15 @@ await withDatabase(process.argv.slice(2), async ({ project, network, db }) => {
   }
   const random = generator(SEED);
   const fork = () => generator(random(2 ** 31));
-  const pages = [...hosts, ...hosts].map((host) => new Page(db, host, fork()));
+  const pages = [...nodes, ...nodes].map((node) => new Page(db, project.hostOf(node).address, fork()));
   await converge(db, pages, "the start");
   await checkBulk(db, pages);
 
   /** @param {NodeJS.Signals} signal */
   const restart = async (signal) => {
-    const host = hosts[random(2)];
-    project.process(host).child.kill(signal);
-    await project.process(host).ended;
-    await start(host);
+    const node = nodes[random(2)];
+    await project.end(node, signal);
+    await project.start(node);
   };
   const reloadPages = async () => {
     for (const [index, page] of pages.entries()) {

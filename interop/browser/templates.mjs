@@ -355,7 +355,7 @@ await claim("a whisper reaches a player in another room", async () => {
 });
 
 await claim("the chat reports a line that is sent while the application is down", async () => {
-  await chat.killApplication();
+  await chat.end("application", "SIGKILL");
   await say(cid, "anyone?");
   await shows(cid, "#lines .failure", '"anyone?" may be lost');
   await chat.startApplication();

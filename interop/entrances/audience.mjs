@@ -119,9 +119,8 @@ export class Audience {
    */
   async #opened(readers) {
     await eventually(() => assert.deepEqual(readers.filter(({ isReady }) => !isReady), []));
-    const sessionsOf = (number) => this.#platform.metric(number, "dunlin_sessions");
     await eventually(async () => {
-      const counts = await Promise.all([...this.#platform.serving].map(sessionsOf));
+      const counts = (await this.#platform.metrics())("dunlin_sessions");
       assert.equal(counts.reduce((sum, count) => sum + count), readers.length, "open sessions");
     });
   }

@@ -7,6 +7,7 @@
 // - A Pusher client loses an event that is on the wire when its connection breaks.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { startPostgres } from "../processes/postgres.mjs";
 import { eventually } from "../processes/wait.mjs";
 import { Audience } from "./audience.mjs";
 import { BALANCERS, Platform } from "./platform.mjs";
@@ -21,7 +22,9 @@ const STOP_DELAY_MS = 2000;
 async function start(t, platform, nodes, interval) {
   const audience = new Audience(platform);
   t.after(() => (audience.close(), platform.close()));
-  await platform.up(nodes, interval);
+  await startPostgres(platform);
+  await platform.start(...nodes);
+  await platform.balance(nodes, interval);
   await audience.join();
   return audience;
 }
@@ -35,7 +38,7 @@ async function restartAll(platform, audience, killAfterMs) {
   for (const number of NODES) {
     assert.deepEqual(audience.failures, [], "triggers failed while all nodes were ready");
     const servesUntil = performance.now() + STOP_DELAY_MS;
-    const restart = platform.stop(number, killAfterMs).then((code) => platform.start(number).then(() => code));
+    const restart = platform.end(number, "SIGTERM", killAfterMs).then((code) => platform.start(number).then(() => code));
     codes.push(await audience.during(restart));
     const early = audience.failures.splice(0).filter((time) => time < servesUntil);
     assert.equal(early.length, 0, `triggers failed within the stop delay of node ${number}`);
@@ -65,7 +68,7 @@ const ORDERS = {
     const platform = new Platform(balancer, "late");
     platform.variables = { DUNLIN_NODE__STOP_DELAY: "5s", DUNLIN_NODE__STOP_TIMEOUT: "20s" };
     const audience = await start(t, platform, NODES, "3s");
-    assert.equal(await audience.during(platform.stop(1).then((code) => platform.start(1).then(() => code))), 0);
+    await audience.during(platform.restart([1]));
     assert.equal(audience.failures.length, 0);
   },
 
@@ -73,17 +76,15 @@ const ORDERS = {
     const platform = new Platform(balancer, "ecs");
     const old = [1, 2];
     const audience = await start(t, platform, old);
-    await audience.during(Promise.all([3, 4].map((number) => platform.start(number))));
+    await audience.during(platform.start(3, 4));
     await platform.balance([3, 4]);
     const restore = audience.network.cut();
-    await platform.kill(`balancer-${platform.port - 1}`);
-    for (const number of old) {
-      await eventually(async () => assert.equal(await platform.metric(number, "dunlin_connections"), 0));
-    }
+    await platform.end(`balancer-${platform.port - 1}`, "SIGKILL");
+    await eventually(async () => assert.deepEqual((await platform.metrics(old))("dunlin_connections"), [0, 0]));
     // No client is connected for this number.
     await audience.send();
     restore();
-    assert.deepEqual(await audience.during(Promise.all(old.map((number) => platform.stop(number)))), [0, 0]);
+    assert.deepEqual(await audience.during(Promise.all(old.map((number) => platform.end(number, "SIGTERM")))), [0, 0]);
     assert.equal(audience.failures.length, 0);
   },
 };

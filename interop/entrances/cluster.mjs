@@ -2,12 +2,11 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { setTimeout as sleep } from "node:timers/promises";
 import { Deployment, NODES } from "../processes/deployment.mjs";
 
 const { DUNLIN = "", LOGS = tmpdir() } = process.env;
@@ -18,41 +17,25 @@ export function blocksOf(guide, language) {
   return [...page.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, "gms"))].map(([, block]) => block);
 }
 
-export class Cluster extends Deployment {
-  /** The origins of the balancer and of the application. */
-  gate = `http://${this.host}:3250`;
-  site = `http://${this.host}:8000`;
-
-  /** `settings` are added to the file of each node, and `locations` to the server of nginx. */
-  constructor(name, settings, locations = "") {
-    assert(DUNLIN, "set DUNLIN to the path of the command");
-    const folder = join(mkdtempSync(join(tmpdir(), "dunlin-entrances-")), name);
-    execFileSync(DUNLIN, ["new", folder, "--http", "flask"]);
-    super(folder, DUNLIN, LOGS);
-    for (const number of NODES) appendFileSync(join(folder, `cluster/node-${number}.toml`), `\n${settings.replaceAll("127.0.0.1", this.host)}`);
-    const nginx = join(folder, "cluster/nginx.conf");
-    writeFileSync(nginx, readFileSync(nginx, "utf8").replace(/}\s*$/, () => `${locations}}`));
-    this.settingsOf = (number) => ({
-      "api.listen": `${this.host}:708${number}`,
-      "clients.origins": this.site,
-      "clients.proxies": "127.0.0.0/8",
-      "clients.proxy_header": "X-Forwarded-For",
-    });
-  }
-
-  /** Replaces the nodes one by one, and awaits `settle` after each. */
-  async deploy(settle = () => sleep(500)) {
-    for (const number of NODES) {
-      assert.equal(await this.end(number, "SIGTERM"), 0, this.log(number));
-      await this.start(number);
-      await settle();
-    }
-  }
-
-  async close() {
-    await super.close();
-    rmSync(join(this.folder, ".."), { recursive: true });
-  }
+/**
+ * Creates the project. `settings` are added to each node's file, and `locations` to nginx's server block.
+ * @param {string} name @param {string} settings
+ */
+export function createCluster(name, settings, locations = "") {
+  assert(DUNLIN, "set DUNLIN to the path of the command");
+  const cluster = new Deployment(name, DUNLIN, LOGS, { isTemporary: true });
+  const { folder, host } = cluster;
+  execFileSync(DUNLIN, ["new", folder, "--http", "flask"]);
+  for (const number of NODES) appendFileSync(join(folder, `cluster/node-${number}.toml`), `\n${settings.replaceAll("127.0.0.1", host)}`);
+  const nginx = join(folder, "cluster/nginx.conf");
+  writeFileSync(nginx, readFileSync(nginx, "utf8").replace(/}\s*$/, () => `${locations}}`));
+  cluster.settingsOf = (id) => ({
+    "api.listen": cluster.address(id, "api"),
+    "clients.origins": `http://${host}:8000`,
+    "clients.proxies": "127.0.0.0/8",
+    "clients.proxy_header": "X-Forwarded-For",
+  });
+  return cluster;
 }
 
 /** Serves the installed packages, and what `answer(request, body)` returns: HTML, JSON, or `[status, headers]`. */

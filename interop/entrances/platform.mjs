@@ -1,22 +1,20 @@
 // platform.mjs: nodes that get the image's settings and variables only, behind Caddy or Traefik.
 import assert from "node:assert/strict";
-import { randomBytes, randomInt } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
-import { rm } from "node:fs/promises";
+import { writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { Postgres } from "../processes/postgres.mjs";
-import { Project, get, sumOf } from "../processes/project.mjs";
+import { ADMIN_TOKEN, Launcher, PORTS, get } from "../processes/launcher.mjs";
 import { APP_ID, KEY, SECRET } from "./pusher-parties.mjs";
 
 /** @import { Socket } from "node:net" */
 
 const { DUNLIN = "", LOGS = tmpdir() } = process.env;
 const IMAGE_SETTINGS = fileURLToPath(new URL("../../packaging/image.toml", import.meta.url));
-const [API_KEY, ADMIN_TOKEN] = [16, 16].map((bytes) => randomBytes(bytes).toString("hex"));
+const API_KEY = randomBytes(16).toString("hex");
 
 /**
  * Each writes a balancer's file, and returns its command. Without `interval` there are no health checks.
@@ -39,49 +37,36 @@ export const BALANCERS = {
   },
 };
 
-export class Platform extends Project {
-  host = `127.${randomInt(100, 200)}.${randomInt(256)}.${randomInt(1, 255)}`;
+export class Platform extends Launcher {
   /** The port of the latest balancer. */
-  port = 3250;
-  /** The numbers of the nodes that are ready and were not asked to stop. @type {Set<number>} */
-  serving = new Set();
+  port = 8080;
   /** Further variables of the nodes that start from now on. @type {Record<string, string>} */
   variables = {};
   #balancer;
-  #databaseFolder = mkdtempSync(join(tmpdir(), "dunlin-postgres-"));
-  #database = new Postgres(this, { folder: this.#databaseFolder, host: this.host, user: "dunlin", password: "pw" });
 
   /** @param {string} balancer a key of `BALANCERS` @param {string} name for the log files */
   constructor(balancer, name) {
     assert(DUNLIN, "set DUNLIN to the path of the command");
-    const folder = join(mkdtempSync(join(tmpdir(), "dunlin-platform-")), `${balancer}-${name}`);
-    mkdirSync(folder);
-    super(folder, DUNLIN, LOGS);
+    super(`${balancer}-${name}`, DUNLIN, LOGS, { isTemporary: true });
     this.#balancer = balancer;
   }
 
-  /** Starts the database, nodes and a balancer. @param {number[]} numbers @param {string} [interval] of checks */
-  async up(numbers, interval) {
-    await this.#database.start();
-    await Promise.all(numbers.map((number) => this.start(number)));
-    await this.balance(numbers, interval);
-  }
-
-  /** Starts a node, and waits until the clients' port reports it ready. @param {number} number */
-  async start(number) {
-    const { host } = this;
-    const env = {
-      PORT: `${8080 + number}`,
+  /** @param {number} number */
+  describe = (number) => ({
+    config: IMAGE_SETTINGS,
+    readyAt: "clients",
+    env: {
+      PORT: `${PORTS.clients + number}`,
       // The image's `*` would make the platforms of one machine share their ports.
-      DUNLIN_CLIENTS__LISTEN: `${host}:\${PORT}`,
+      DUNLIN_CLIENTS__LISTEN: `${this.host}:\${PORT}`,
       DUNLIN_CLIENTS__RESUME_GRACE: "5m",
       DUNLIN_NODE__NAME: `node-${number}`,
-      DUNLIN_STORE__POSTGRES_URL: `postgres://dunlin:pw@${host}/dunlin?sslmode=disable`,
+      DUNLIN_STORE__POSTGRES_URL: `postgres://dunlin:hunter2@${this.host}/dunlin?sslmode=disable`,
       DUNLIN_CLUSTER__REGISTRY: "postgres",
-      DUNLIN_CLUSTER__LISTEN: `${host}:${7000 + number}`,
-      DUNLIN_ADMIN__LISTEN: `${host}:${7070 + number}`,
+      DUNLIN_CLUSTER__LISTEN: this.address(number, "cluster"),
+      DUNLIN_ADMIN__LISTEN: this.address(number, "admin"),
       DUNLIN_ADMIN__TOKEN: ADMIN_TOKEN,
-      DUNLIN_API__LISTEN: `${host}:${7080 + number}`,
+      DUNLIN_API__LISTEN: this.address(number, "api"),
       DUNLIN_API__KEY: API_KEY,
       DUNLIN_SSE__PATH: "/events",
       DUNLIN_CHANNELS__news__ALLOW: "anyone",
@@ -91,49 +76,24 @@ export class Platform extends Project {
       DUNLIN_PUSHER__SECRET: SECRET,
       DUNLIN_PUSHER__BOOKMARKS_AFTER_BREAKS: "true",
       ...this.variables,
-    };
-    // With a session of its own, a process gets its own share of the processors, as a container does.
-    this.spawn(`node-${number}`, [this.program, "serve", "--config", IMAGE_SETTINGS], { env, detached: true });
-    await this.ready(`node-${number}`, `http://${host}:${8080 + number}/readyz`);
-    this.serving.add(number);
-  }
-
-  /** Sends SIGTERM, and returns the exit code or signal. @param {number} number @param {number} [killAfterMs] */
-  async stop(number, killAfterMs) {
-    const { child, ended } = this.process(`node-${number}`);
-    this.serving.delete(number);
-    child.kill("SIGTERM");
-    const timer = killAfterMs && setTimeout(() => child.kill("SIGKILL"), killAfterMs);
-    return ended.finally(() => clearTimeout(timer));
-  }
+    },
+  });
 
   /** Starts a balancer for these nodes on a new port. @param {number[]} numbers @param {string} [interval] */
   async balance(numbers, interval) {
-    const [port, targets] = [this.port + 1, numbers.map((number) => `${this.host}:${8080 + number}`)];
+    const [port, targets] = [this.port + 1, numbers.map((number) => this.address(number, "clients"))];
     const command = BALANCERS[this.#balancer](join(this.folder, `${port}.yaml`), this.host, port, targets, interval);
-    this.spawn(`balancer-${port}`, command, { env: { PATH: process.env.PATH, HOME: this.folder }, detached: true });
-    await this.ready(`balancer-${port}`, `http://${this.host}:${port}/readyz`);
+    const options = { env: { PATH: process.env.PATH, HOME: this.folder }, detached: true };
+    await this.run(`balancer-${port}`, command, () => get(`http://${this.host}:${port}/readyz`), options);
     this.port = port;
   }
 
   /** Runs commands of the server API on the node that has started last. @param {object[]} commands */
   async command(commands) {
-    const url = `http://${this.host}:${7080 + [...this.serving].at(-1)}/v1/batch`;
+    const url = `http://${this.address([...this.serving].at(-1), "api")}/v1/batch`;
     const headers = { authorization: `Bearer ${API_KEY}`, "content-type": "application/json" };
     const reply = await (await fetch(url, { method: "POST", headers, body: JSON.stringify({ commands }) })).json();
     assert(reply.results?.every((result) => !result.error), JSON.stringify(reply));
-  }
-
-  /** @param {number} number of a node @param {string} metric */
-  async metric(number, metric) {
-    const headers = { authorization: `Bearer ${ADMIN_TOKEN}` };
-    return sumOf(await get(`http://${this.host}:${7070 + number}/metrics`, headers), metric);
-  }
-
-  async close() {
-    await this.#database.stop().finally(() => super.close());
-    // Deleting a database can take seconds, during which the clients of other tests have to keep running.
-    for (const folder of [this.#databaseFolder, join(this.folder, "..")]) await rm(folder, { recursive: true });
   }
 }
 

@@ -83,14 +83,8 @@ class Subscribers {
 async function restart(deployment, subscribers) {
   let isOver = false;
   const sending = subscribers.sendUntil(() => isOver);
-  const restarting = (async () => {
-    for (const number of NODES) {
-      await subscribers.reach(subscribers.count + 1);
-      assert.equal(await deployment.end(number, "SIGTERM"), 0, `the exit code of node ${number}`);
-      await deployment.start(number);
-    }
-    await subscribers.reach(subscribers.count + 1);
-  })().finally(() => (isOver = true));
+  const settle = () => subscribers.reach(subscribers.count + 1);
+  const restarting = settle().then(() => deployment.restart(NODES, settle)).finally(() => (isOver = true));
   // Otherwise a failed test could start a node after its cleanup.
   await Promise.allSettled([sending, restarting]);
   await Promise.all([sending, restarting]);

@@ -6,13 +6,14 @@ import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { launch } from "../browser/chromium.mjs";
 import { accepts } from "../processes/balancer.mjs";
+import { NODES } from "../processes/deployment.mjs";
 import { eventually } from "../processes/wait.mjs";
-import { Cluster, assertNumbers, blocksOf } from "./cluster.mjs";
+import { assertNumbers, blocksOf, createCluster } from "./cluster.mjs";
 import { APP_ID, KEY, PORT, Parties, SECRET } from "./pusher-parties.mjs";
 import { STEPS } from "./pusher-script.mjs";
 
 const [section] = blocksOf("coming-from-pusher.md", "toml")[0].match(/\[pusher\].*/s);
-const cluster = new Cluster("pusher", `${section}webhook_url = "http://127.0.0.1:8000/hooks"\n`);
+const cluster = createCluster("pusher", `${section}webhook_url = "http://127.0.0.1:8000/hooks"\n`);
 let browser, parties;
 
 before(async () => {
@@ -56,7 +57,7 @@ test("replacing all nodes loses and repeats no event, and causes no event of pre
       });
     }
   };
-  const deployment = cluster.deploy(clientsAreBack).finally(() => (isDeployed = true));
+  const deployment = cluster.restart(NODES, clientsAreBack).finally(() => (isDeployed = true));
   for (; !isDeployed; count++) {
     // nginx answers 502 for a connection that a closing listener has not accepted.
     while (await parties.server.trigger(channels, "n", `${count}`).then(() => false, (error) => error.status === 502 || Promise.reject(error))) refused++;
@@ -83,8 +84,7 @@ test("Sockudo has the same results, but for the listed differences", { skip: !pr
   const app_manager = { driver: "memory", array: { apps: [{ id: APP_ID, key: KEY, secret: SECRET, enabled: true, policy }] } };
   const off = { enabled: false };
   writeFileSync(join(cluster.folder, "sockudo.json"), JSON.stringify({ host, port: PORT, app_manager, metrics: off, rate_limiter: off, queue: { driver: "memory" } }));
-  cluster.spawn("sockudo", [process.env.SOCKUDO, "--config", "sockudo.json"]);
-  await cluster.ready("sockudo", () => accepts(host, PORT));
+  await cluster.run("sockudo", [process.env.SOCKUDO, "--config", "sockudo.json"], () => accepts(host, PORT));
   const others = new Parties(host, browser);
   await others.started;
   for (const { name, run, result, sockudo = result } of STEPS) {

@@ -1,9 +1,6 @@
 // Real readers of Server-Sent Events behind nginx, with the settings of the guide.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { DefaultChatTransport, readUIMessageStream } from "ai";
@@ -11,9 +8,9 @@ import { EventSource } from "eventsource";
 import { fetch as continuingFetch } from "../../clients/web/sse.js";
 import { launch } from "../browser/chromium.mjs";
 import { NODES } from "../processes/deployment.mjs";
-import { Postgres } from "../processes/postgres.mjs";
+import { startPostgres, stopPostgres } from "../processes/postgres.mjs";
 import { eventually } from "../processes/wait.mjs";
-import { Cluster, assertNumbers, blocksOf, range, serve } from "./cluster.mjs";
+import { assertNumbers, blocksOf, createCluster, range, serve } from "./cluster.mjs";
 import { RECIPES, buildGoReader, pythonReader, startReader } from "./sse-recipes.mjs";
 
 const SETTINGS = `${blocksOf("sse.md", "toml").join("\n")}
@@ -37,11 +34,11 @@ postgres_url = "postgres://dunlin:hunter2@127.0.0.1/dunlin?sslmode=disable"
 
 // The recipes have relative URLs, so nginx also serves the application.
 const APPLICATION = "location ~ ^/(recipes|orders|node_modules)/ { proxy_pass http://$server_addr:8000; }\n";
-const cluster = new Cluster("sse", SETTINGS, blocksOf("sse.md", "nginx")[0] + APPLICATION);
-const urlOf = (channel) => `${cluster.gate}/events?channel=${channel}`;
+const cluster = createCluster("sse", SETTINGS, blocksOf("sse.md", "nginx")[0] + APPLICATION);
+/** The origins of the balancer and of the application. */
+const [gate, site] = [3250, 8000].map((port) => `http://${cluster.host}:${port}`);
+const urlOf = (channel) => `${gate}/events?channel=${channel}`;
 const strictUrlOf = (channel) => `${urlOf(channel)}&since=start&strict=true`;
-const databaseFolder = mkdtempSync(join(tmpdir(), "dunlin-postgres-"));
-const database = new Postgres(cluster, { folder: databaseFolder, host: cluster.host, user: "dunlin", password: "hunter2" });
 let browser, key, goReader;
 /** Returns the `{ count, position }` with which the application renders a recipe. */
 let orderFor;
@@ -83,7 +80,7 @@ async function answer({ url, headers }, body) {
 
 async function open(path) {
   const page = await browser.newPage();
-  await page.goto(cluster.site + path);
+  await page.goto(site + path);
   await page.waitForFunction("isOpen");
   return () => page.evaluate("got");
 }
@@ -105,7 +102,7 @@ async function publish(channel, items, firstId = 0) {
   const commands = items.map((item, index) => ({ publish: { channel, event: "message", id: `${firstId + index}`, ...item } }));
   let results;
   await eventually(async () => {
-    const url = `http://${cluster.host}:708${NODES[Math.floor(Math.random() * 3)]}/v1/batch`;
+    const url = `http://${cluster.address(NODES[Math.floor(Math.random() * 3)], "api")}/v1/batch`;
     const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
     const answer = await (await fetch(url, { method: "POST", headers, body: JSON.stringify({ commands }) })).json();
     assert(answer.results?.every((result) => !result.error), JSON.stringify(answer));
@@ -124,15 +121,11 @@ async function publishDuring(happening, channel, count, bodyOf) {
 
 before(async () => {
   key = execFileSync(cluster.program, ["key", "test", "--may", "publish", "--file", "api-keys.toml"], { cwd: cluster.folder, encoding: "utf8" }).trim();
-  await Promise.all([serve(cluster.host, answer), database.start()]);
+  await Promise.all([serve(cluster.host, answer), startPostgres(cluster)]);
   [browser, goReader] = await Promise.all([launch(), buildGoReader(cluster.folder), cluster.startCluster("nginx")]);
 });
 
-after(async () => {
-  await Promise.all([browser?.close(), database.stop()]);
-  await cluster.close();
-  rmSync(databaseFolder, { recursive: true });
-});
+after(() => Promise.all([browser?.close(), cluster.close()]));
 
 test("a reader that has had no item gets those of its absence", async (t) => {
   let letReturn;
@@ -140,7 +133,7 @@ test("a reader that has had no item gets those of its absence", async (t) => {
   const quiet = await read("news:quiet", { fetch: async (url, init) => (init.headers["Last-Event-ID"] && (await mayReturn), fetch(url, init)) });
   const idle = await Promise.all(range(100).map((number) => read(`orders:${number}`)));
   t.after(() => [quiet, ...idle].forEach(({ source }) => source.close()));
-  await cluster.deploy();
+  await cluster.restart(NODES, () => sleep(500));
   await publish("news:quiet", range(3).map((body) => ({ body })));
   letReturn();
   await eventually(() => assertNumbers(quiet.got, 3, "it"));
@@ -165,7 +158,7 @@ test("the guide's recipes for htmx and Turbo reload after a reset or an oversize
     const tab = { name, page: await browser.newPage(), streams: 0 };
     t.after(() => tab.page.close());
     tab.page.on("request", (request) => (tab.streams += request.url().includes("/events?")));
-    await tab.page.goto(`${cluster.gate}/recipes/${name}`, { waitUntil: "commit" });
+    await tab.page.goto(`${gate}/recipes/${name}`, { waitUntil: "commit" });
     return tab;
   }));
   const assertShown = (requests) => eventually(async () => {
@@ -191,7 +184,7 @@ test("the guide's recipes for htmx and Turbo reload after a reset or an oversize
 test("readers in Python and Go never take a deployment or a reset for the end of an answer", async (t) => {
   const chunks = range(4).map((number) => ({ body: { choices: [{ delta: { content: `${number}` } }] } }));
   const start = (channel) => [
-    startReader(t, pythonReader("openai"), `${cluster.site}/${channel}`),
+    startReader(t, pythonReader("openai"), `${site}/${channel}`),
     startReader(t, pythonReader("connect_sse"), strictUrlOf(channel)),
     startReader(t, [goReader], strictUrlOf(channel)),
   ];
@@ -201,9 +194,9 @@ test("readers in Python and Go never take a deployment or a reset for the end of
   for (const { got, failure } of reset) assert.deepEqual([/are missing/.test(await failure), got], [true, []]);
   await publish("answers:2", chunks.slice(0, 2));
   for (const { got } of [openai, ...resuming]) await eventually(() => assertNumbers(got, 2, "a reader"));
-  await cluster.deploy(() => {});
+  await cluster.restart(NODES);
   await publish("answers:2", [...chunks.slice(2), { event: "$end", body: null }], 2);
-  const late = startReader(t, pythonReader("openai"), `${cluster.site}/answers:2`);
+  const late = startReader(t, pythonReader("openai"), `${site}/answers:2`);
   assert.match(await openai.failure, /APIConnectionError/);
   for (const { got, failure } of [...resuming, late]) assert.deepEqual([await failure, got], [null, range(4)]);
 });
@@ -211,7 +204,7 @@ test("readers in Python and Go never take a deployment or a reset for the end of
 test("while all nodes are replaced", { concurrency: true }, async (t) => {
   const [reader, ...pages] = await Promise.all([read("news:all"), ...["/source#news:all", "/htmx", "/turbo"].map(open)]);
   t.after(() => reader.source.close());
-  const deployment = sleep(1000).then(() => cluster.deploy());
+  const deployment = sleep(1000).then(() => cluster.restart(NODES, () => sleep(500)));
 
   const readers = t.test("Chromium, eventsource, htmx and Turbo get 10,000 items once and in order", async () => {
     await publishDuring(deployment, "news:all", 10_000, (number) => `<turbo-stream action="update" target="last"><template>${number}</template></turbo-stream>`);
@@ -222,7 +215,7 @@ test("while all nodes are replaced", { concurrency: true }, async (t) => {
 
   const chat = t.test("the AI SDK shows an answer of 15,000 pieces, also after a reload", async () => {
     const word = (number) => number.toString(36) + (number % 99 ? " " : "ö\n\n");
-    const transport = () => new DefaultChatTransport({ api: `${cluster.site}/chat`, fetch: continuingFetch });
+    const transport = () => new DefaultChatTransport({ api: `${site}/chat`, fetch: continuingFetch });
     const show = async (stream) => {
       let shown;
       for await (const message of readUIMessageStream({ stream: await stream, terminateOnError: true })) shown = message.parts[0];
@@ -246,12 +239,12 @@ test("with PostgreSQL a page gets the rest after nodes were killed, and after fa
     await Promise.all(NODES.map((number) => cluster.end(number, "SIGKILL")));
     await sleep(2000);
     isLoginDown = true;
-    await Promise.all(NODES.map((number) => cluster.start(number)));
+    await cluster.start(...NODES);
     await sleep(2000);
-    await database.stop();
+    await stopPostgres(cluster);
     isLoginDown = false;
     await sleep(2000);
-    await database.start();
+    await startPostgres(cluster);
   };
   await publishDuring(sleep(500).then(faults), "inbox:ann", 100, (number) => number);
   await eventually(async () => assertNumbers(await got(), 100, "the page"));

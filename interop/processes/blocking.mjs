@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../clients/web/dunlin.js";
 import { NODES } from "./deployment.mjs";
-import { get } from "./project.mjs";
+import { get } from "./launcher.mjs";
 import { eventually } from "./wait.mjs";
 
 /** @import { Deployment } from "./deployment.mjs" */
@@ -16,7 +16,7 @@ const BLOCKED_MS = 30_000;
 const CONNECTIONS = 12;
 
 /** @type {(deployment: Deployment, number: number) => string} */
-const urlOf = ({ host }, number) => `ws://${host}:325${number}/`;
+const urlOf = (deployment, number) => `ws://${deployment.address(number, "clients")}/`;
 
 /** Starts nodes that have a second thread of each kind, however many cores the machine has. @param {Deployment} deployment */
 export function startBlocking(deployment) {
@@ -42,7 +42,7 @@ async function connectResumable(url) {
 
 /** @param {Deployment} deployment */
 async function checkNewClients(deployment) {
-  for (const number of NODES) await get(`http://${deployment.host}:707${number}/readyz`);
+  for (const number of NODES) await get(`http://${deployment.address(number, "admin")}/readyz`);
   await Promise.all(Array.from({ length: CONNECTIONS }, async () => {
     const client = connect(urlOf(deployment, 1), { reconnect: false });
     await client.ready().then(() => client.request("Disk.ping", null)).finally(() => client.close());

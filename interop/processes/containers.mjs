@@ -1,101 +1,123 @@
-// containers.mjs: the compose.yaml of a project, with processes in place of containers. It needs the sandbox of network.mjs.
+// containers.mjs: the scenarios for a project's compose.yaml, with processes in place of containers. They need the
+// sandbox of network.mjs.
 //
-// All nodes get the environment that Compose computes for them, and nothing else. HAProxy reads the project's file as it is.
+// Nodes get the environment that Compose computes for them, and nothing else. HAProxy reads the project's file as it is.
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { promisify } from "node:util";
 import { accepts } from "./balancer.mjs";
-import { GATEWAY, addresses, newContainer } from "./network.mjs";
-import { Postgres } from "./postgres.mjs";
-import { Project, get, sumOf } from "./project.mjs";
+import { AFTER_KILL, recover } from "./events.mjs";
+import { ADMIN_TOKEN } from "./launcher.mjs";
+import { GATEWAY, addresses } from "./network.mjs";
+import { startPostgres, stopPostgres } from "./postgres.mjs";
+import { eventually } from "./wait.mjs";
 
-const execute = promisify(execFile);
+/** @import { Deployment } from "./deployment.mjs" */
+/** @import { Event } from "./events.mjs" */
 
+/** The time after a deployment in which load has to even out. */
+const EVEN_MS = 120_000;
+/** The largest load of a node then, as a multiple of the mean. */
+const LOAD_MAX = 1.25;
+/** The time without a move that counts as rest. */
+const REST_MS = 30_000;
+/** An outage of the database that is several times as long as a lease. */
+const OUTAGE_MS = 20_000;
 /** The content of the project's .env. */
-const VARIABLES = {
-  DATABASE_PASSWORD: "hunter2",
-  ADMIN_TOKEN: "0123456789abcdef0123456789abcdef",
-  OWNER: "0:0",
-  APPLICATION_URL: "http://host.docker.internal:8000",
-};
+const VARIABLES = { DATABASE_PASSWORD: "hunter2", ADMIN_TOKEN, OWNER: "0:0", APPLICATION_URL: "http://host.docker.internal:8000" };
 
-/** @typedef {{ name: string, address: string }} Node */
+let lastNumber = 0;
+/** Host names that no container has had. @param {number} count */
+const newNames = (count) => Array.from({ length: count }, () => `node-${++lastNumber}`);
 
-export class Containers extends Project {
-  /** The address for clients: that of the balancer. */
-  url = "ws://127.0.0.1:3250/";
-  /** The nodes that run and were not asked to stop. @type {Node[]} */
-  nodes = [];
-  /** @type {Record<string, string>} */
-  #environment = {};
-  /** @type {Postgres | undefined} */
-  #database;
-
-  /** Starts the database, the balancer, the web application if there is one, and nodes. @param {number} count */
-  async up(count) {
-    const options = { cwd: this.folder, env: { ...process.env, ...VARIABLES } };
-    const { services } = JSON.parse((await execute("docker-compose", ["config", "--format", "json"], options)).stdout);
-    // Compose prints a literal dollar sign as two.
-    this.#environment = JSON.parse(JSON.stringify(services.node.environment).replaceAll("$$", () => "$"));
-    this.spawn("balancer", ["haproxy", "-f", services.balancer.volumes[0].source]);
-    await Promise.all([
-      this.#startDatabase(services.postgres.environment),
-      this.ready("balancer", () => accepts("127.0.0.1", 3250)),
-      this.serveApplication(GATEWAY, "http://127.0.0.1:7080"),
-    ]);
-    await this.add(count);
-  }
-
-  /** Starts nodes together, and waits until all are ready. @param {number} count */
-  async add(count) {
-    await Promise.all(Array.from({ length: count }, async () => {
-      const { name, address, command } = newContainer();
-      const env = { PATH: process.env.PATH, ...this.#environment };
-      // With a session of its own, a process gets its own share of the processors, as a container does.
-      this.spawn(name, [...command, this.program, "serve", "--config", "dunlin.toml"], { env, detached: true });
-      // Docker's DNS has a container from its start to its end, whether it is ready or not.
-      addresses.add(address);
-      void this.process(name).ended.then(() => addresses.delete(address));
-      this.nodes.push({ name, address });
-      await this.ready(name, `http://${address}:7070/readyz`);
-    }));
-  }
-
-  /** Starts new nodes. As soon as they are ready, the old ones get SIGTERM together, and have to end with 0. @param {number} count */
-  async replace(count, old = this.nodes) {
-    this.nodes = this.nodes.filter((node) => !old.includes(node));
-    await this.add(count);
-    for (const { name } of old) this.process(name).child.kill("SIGTERM");
-    const codes = await Promise.all(old.map(({ name }) => this.process(name).ended));
-    old.forEach(({ name }, index) => assert.equal(codes[index], 0, `${name} has ended with ${codes[index]}`));
-  }
-
-  /** Kills the oldest node. */
-  async crash() {
-    await this.kill(this.nodes.splice(0, 1)[0].name);
-  }
-
-  /** Stops the database for a time, and starts it again. @param {number} downMs */
-  async restartDatabase(downMs) {
-    assert(this.#database, "the database was not started");
-    await this.#database.stop();
-    await sleep(downMs);
-    await this.#database.start();
-  }
-
-  /** Reads the metrics of all nodes. Returns a function that has each node's sum of a metric. */
-  async metrics() {
-    const headers = { authorization: `Bearer ${VARIABLES.ADMIN_TOKEN}` };
-    const texts = await Promise.all(this.nodes.map(({ address }) => get(`http://${address}:7070/metrics`, headers)));
-    /** @param {string} metric */
-    return (metric) => texts.map((text) => sumOf(text, metric));
-  }
-
-  /** Does what the image of PostgreSQL does with these variables. @param {Record<string, string>} environment */
-  async #startDatabase({ POSTGRES_USER: user, POSTGRES_PASSWORD: password }) {
-    const folder = `/run/${this.name}-${performance.now()}`;
-    this.#database = new Postgres(this, { folder, host: GATEWAY, user, password });
-    await this.#database.start();
-  }
+/** Starts the file's services, and the web application if there is one. @param {Deployment} nodes @param {number} count */
+export async function composeUp(nodes, count) {
+  const options = { cwd: nodes.folder, env: { ...process.env, ...VARIABLES } };
+  const { services } = JSON.parse(execFileSync("docker-compose", ["config", "--format", "json"], options).toString());
+  // Compose prints a literal dollar sign as two.
+  const environment = JSON.parse(JSON.stringify(services.node.environment).replaceAll("$$", () => "$"));
+  nodes.describe = () => ({ config: "dunlin.toml", env: { PATH: process.env.PATH, ...environment } });
+  nodes.hasNamespaces = true;
+  nodes.host = GATEWAY;
+  nodes.url = "ws://127.0.0.1:3250/";
+  // Docker's DNS lists a container for as long as it runs, whether it is ready or not.
+  nodes.on("spawn", (id) => {
+    const { address } = nodes.hostOf(id);
+    addresses.add(address);
+    void nodes.process(id).ended.then(() => addresses.delete(address));
+  });
+  await Promise.all([
+    nodes.run("balancer", ["haproxy", "-f", services.balancer.volumes[0].source], () => accepts("127.0.0.1", 3250)),
+    startPostgres(nodes, services.postgres.environment.POSTGRES_USER, services.postgres.environment.POSTGRES_PASSWORD),
+    nodes.startApplication("127.0.0.1:7080"),
+  ]);
+  await nodes.start(...newNames(count));
 }
+
+/** Starts new nodes, and then stops the old ones together. @param {Deployment} nodes @param {number} count */
+async function replace(nodes, count, old = [...nodes.serving]) {
+  await nodes.start(...newNames(count));
+  await Promise.all(old.map((id) => nodes.stop(id)));
+}
+
+/** @type {Event[]} */
+export const REPLACEMENTS = [
+  { claim: "the only node is replaced by another, and clients notice nothing", happen: (nodes) => replace(nodes, 1) },
+  { claim: "nor when it is replaced by five", happen: (nodes) => replace(nodes, 5) },
+  { claim: "nor when five others replace them at once", happen: (nodes) => replace(nodes, 5) },
+  { claim: "nor when one replaces those five", happen: (nodes) => replace(nodes, 1) },
+];
+
+/** @type {Event[]} */
+export const OUTAGES = [
+  {
+    claim: "clients notice nothing while the database is down",
+    happen: (nodes) => stopPostgres(nodes).then(() => sleep(OUTAGE_MS)).then(() => startPostgres(nodes)),
+  },
+  {
+    claim: "after a kill, clients that missed something get a notice, and all return to their rooms",
+    allows: AFTER_KILL,
+    happen: (nodes, visitors) => nodes.end([...nodes.serving][0], "SIGKILL").then(() => recover(visitors)),
+  },
+  { claim: "clients notice nothing of the next deployment", happen: (nodes) => replace(nodes, 3) },
+];
+
+/** Waits until no node has too many sessions or rooms. Channels count as rooms. @param {Deployment} nodes */
+function evensOut(nodes) {
+  return eventually(async () => {
+    await sleep(1000);
+    const read = await nodes.metrics();
+    for (const metric of ["dunlin_sessions", "dunlin_rooms"]) {
+      const loads = read(metric);
+      const mean = loads.reduce((sum, load) => sum + load) / loads.length;
+      assert(mean > 0 && Math.max(...loads) <= LOAD_MAX * mean, `${metric} is ${loads.join("/")}`);
+    }
+  }, EVEN_MS);
+}
+
+/** @type {Event[]} */
+export const BALANCE_EVENTS = [
+  {
+    claim: "the load of one node evens out with two new ones, and clients notice nothing",
+    happen: (nodes) => nodes.start(...newNames(2)).then(() => evensOut(nodes)),
+  },
+  {
+    claim: "so it does after each node was replaced in turn",
+    async happen(nodes) {
+      for (const node of [...nodes.serving]) await replace(nodes, 1, [node]);
+      await evensOut(nodes);
+    },
+  },
+  {
+    claim: "then sessions and rooms come to rest",
+    async happen(nodes) {
+      const moves = async () => ["dunlin_sessions_resumed_total", "dunlin_room_moves_total"].map(await nodes.metrics());
+      await eventually(async () => {
+        const before = await moves();
+        await sleep(REST_MS);
+        assert.deepEqual(await moves(), before, "sessions or rooms still move");
+      }, EVEN_MS);
+      await evensOut(nodes);
+    },
+  },
+];

@@ -8,6 +8,7 @@ import { connect } from "../../clients/web/dunlin.js";
 import { predict } from "../../clients/web/predict.js";
 import { sync } from "../../clients/web/sync.js";
 import { Deployment, NODES } from "./deployment.mjs";
+import { startPostgres } from "./postgres.mjs";
 import { eventually } from "./wait.mjs";
 
 /** @import { Synced } from "../../clients/web/sync.js" */
@@ -194,12 +195,18 @@ function summary(all) {
  */
 export async function runCrashes(logs, folder, program) {
   const deployment = new Deployment(folder, program, join(logs, "crashes"));
+  const database = `postgres://dunlin:hunter2@${deployment.host}/dunlin`;
+  deployment.describe = (id) => ({
+    config: "dunlin.toml",
+    listeners: ["clients", "admin", "cluster"],
+    settings: { "node.name": `node-${id}`, "store.postgres_url": database, "cluster.registry": "postgres" },
+  });
   const label = `${deployment.name}, crashes`;
   let claim = "the nodes start, and all players score";
   /** @type {Player[]} */
   const players = [];
   try {
-    await deployment.startDatabase();
+    await startPostgres(deployment);
     await deployment.startCluster();
     // The balancer passes consecutive connections to different nodes.
     for (const [key, seat] of PONDS.flatMap((key) => NODES.map((seat) => /** @type {const} */ ([key, seat])))) {

@@ -1,16 +1,17 @@
 // events.mjs: what happens to a deployment while its visitors act, in this order, and which notices each event may cause.
 import assert from "node:assert/strict";
 import { NODES } from "./deployment.mjs";
+import { throttle } from "./throttle.mjs";
 import { eventually } from "./wait.mjs";
 
 /** @import { Deployment } from "./deployment.mjs" */
+/** @import { Id } from "./launcher.mjs" */
 /** @import { Notice, Visitor } from "./visitor.mjs" */
 
 /**
- * @template [Nodes=Deployment]
  * @typedef {object} Event
  * @property {string} claim
- * @property {(deployment: Nodes, visitors: Visitor[], workload: import("./workloads.mjs").Workload) => Promise<unknown>} happen
+ * @property {(deployment: Deployment, visitors: Visitor[], workload: import("./workloads.mjs").Workload) => Promise<unknown>} happen
  * @property {Notice[]} [allows] notices that visitors may get; without any they keep their sessions and miss nothing
  * @property {boolean} [isQuiet] whether visitors make no calls meanwhile
  */
@@ -19,13 +20,16 @@ import { eventually } from "./wait.mjs";
 const has = (visitor, wanted) => visitor.record.some(({ notice }) => notice === wanted);
 const nothing = async () => {};
 
-/** Restarts the nodes one after another. @param {Deployment} deployment */
-export async function restartAll(deployment) {
-  for (const number of NODES) {
-    const code = await deployment.end(number, "SIGTERM");
-    await deployment.start(number);
-    assert.equal(code, 0, `node ${number} has ended with ${code}`);
-  }
+/** Restarts the nodes while each is limited to a share of a core. @param {Deployment} deployment @param {number} share */
+async function restartThrottled(deployment, share) {
+  const limit = (/** @type {Id} */ id) => throttle(deployment.process(id).child, share);
+  const releases = NODES.map(limit);
+  const limitNew = (/** @type {Id} */ id) => releases.push(limit(id));
+  deployment.on("spawn", limitNew);
+  await deployment.restart(NODES).finally(() => {
+    deployment.off("spawn", limitNew);
+    for (const release of releases) release();
+  });
 }
 
 /** The notices that the kill of a node may cause. @type {Notice[]} */
@@ -46,11 +50,11 @@ export const EVENTS = [
   { claim: "members on all nodes see the same", happen: nothing },
   {
     claim: "a rolling restart ends each node with 0, and loses no session, login, seat or push",
-    happen: restartAll,
+    happen: (deployment) => deployment.restart(NODES),
   },
   {
     claim: "so does a rolling restart with a fifth of a core for each node",
-    happen: (deployment) => deployment.throttled(0.2, () => restartAll(deployment)),
+    happen: (deployment) => restartThrottled(deployment, 0.2),
   },
   {
     claim: "SIGHUP reloads the settings, and clients notice nothing",
@@ -61,7 +65,7 @@ export const EVENTS = [
       }
     },
   },
-  { claim: "after a kill of the balancer, clients continue on any node", happen: (deployment) => deployment.restartBalancer() },
+  { claim: "after a kill of the balancer, clients continue on any node", happen: (deployment) => deployment.useBalancer() },
   {
     claim: "reloaded pages keep session, login and seat",
     allows: ["reloaded", "entered"],
@@ -81,8 +85,8 @@ export const EVENTS = [
     allows: AFTER_KILL,
     async happen(deployment, visitors, workload) {
       // Players that gather may have left a node without clients.
-      const number = NODES[(await deployment.metrics())("dunlin_sessions").findIndex((count) => count > 0)];
-      await workload.strand?.(`ws://${deployment.host}:325${number}/`, visitors);
+      const number = NODES[(await deployment.metrics(NODES))("dunlin_sessions").findIndex((count) => count > 0)];
+      await workload.strand?.(`ws://${deployment.address(number, "clients")}/`, visitors);
       await deployment.end(number, "SIGKILL");
       await recover(visitors);
       await deployment.start(number);

@@ -1,16 +1,25 @@
-// faults.mjs: the scenario `faults`. Each case starts the cluster of roles.mjs, and breaks nodes or links while the clients of callers.mjs send requests.
+// faults.mjs: the scenario `faults`. Each case starts a cluster of sequence_node.rs, and breaks nodes or links while the clients of callers.mjs send requests.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Callers } from "./callers.mjs";
-import { ALL, BACKENDS, GATES, Roles, VOTERS } from "./roles.mjs";
+import { ADMIN_TOKEN, Launcher } from "./launcher.mjs";
+import { dropPackets } from "./network.mjs";
 import { eventually } from "./wait.mjs";
 
 /** @import { Rules } from "./callers.mjs" */
+/** @import { Node } from "./launcher.mjs" */
 
-/** @typedef {Rules & { claim: string, happen: (nodes: Roles) => Promise<unknown>, needsNamespaces?: boolean }} Case */
+/** @typedef {Rules & { claim: string, happen: (nodes: Launcher) => Promise<unknown>, needsNamespaces?: boolean }} Case */
 
+const VOTERS = ["voter-1", "voter-2", "voter-3"];
+const GATES = ["gate-1", "gate-2", "gate-3"];
+const BACKENDS = ["backend-1", "backend-2"];
+const ALL = [...VOTERS, ...GATES, ...BACKENDS];
+
+/** The deadline for an election. */
+const ELECTION_MS = 30_000;
 /** The minimum length of a case, which leaves time for late effects such as an expired lease. */
 const CASE_MS = 15_000;
 /** The minimum time until a killed node restarts. */
@@ -31,7 +40,7 @@ const SESSION_METRICS = ["dunlin_sessions", "dunlin_travellers", "dunlin_visitor
 export const CASES = {
   "kill-leader": {
     claim: "a killed leader is replaced, and no request fails",
-    happen: (nodes) => nodes.leader().then((leader) => kill(nodes, leader.name, () => nodes.leader(leader))),
+    happen: (nodes) => findLeader(nodes).then((leader) => kill(nodes, leader.name, () => findLeader(nodes, leader))),
   },
   "kill-follower": {
     claim: "no request fails when each follower is killed",
@@ -55,7 +64,7 @@ export const CASES = {
   },
   "freeze-leader": {
     claim: "a frozen leader is replaced, and no request fails",
-    happen: (nodes) => nodes.leader().then((leader) => freeze(nodes, leader.name, () => nodes.leader(leader))),
+    happen: (nodes) => findLeader(nodes).then((leader) => freeze(nodes, leader.name, () => findLeader(nodes, leader))),
   },
   "freeze-follower": {
     claim: "no request fails while a follower is frozen",
@@ -77,7 +86,7 @@ export const CASES = {
     needsNamespaces: true,
     async happen(nodes) {
       for (const [from, to] of [[GATES[0], BACKENDS[0]], [BACKENDS[0], GATES[0]]]) {
-        const restore = nodes.dropPackets(from, to);
+        const restore = dropPackets(nodes.process(from).child, nodes.hostOf(to).address);
         await sleep(OUTAGE_MS);
         restore();
         await sleep(2 * REST_MS);
@@ -88,53 +97,72 @@ export const CASES = {
   resume: { claim: "clients that resume lose nothing when each gate restarts", resumes: true, happen: (nodes) => restart(nodes, GATES) },
 };
 
-/** @param {Roles} nodes */
+/** Gives each node a single role. @param {Launcher} nodes @param {string} name @returns {Node} */
+function describe(nodes, name) {
+  const settings = {
+    "node.name": name,
+    "admin.token_file": "token",
+    "clients.resume_grace": "60s",
+    ...Object.fromEntries(VOTERS.map((voter, index) => [`cluster.voters.${index + 1}`, `http://${nodes.address(voter, "cluster")}`])),
+    ...(VOTERS.includes(name) && { "cluster.voter.id": VOTERS.indexOf(name) + 1, "cluster.voter.dir": name }),
+    ...(GATES.includes(name) && { "clients.listen": nodes.address(name, "clients"), "clients.accepts_per_second_max": "none" }),
+    ...(!BACKENDS.includes(name) && { "node.services": "" }),
+  };
+  return { listeners: ["cluster", "admin"], settings };
+}
+
+/** Waits until a voter other than the previous leader leads in a later term. @param {Launcher} nodes */
+function findLeader(nodes, previous = { name: "", term: 0 }) {
+  return eventually(async () => {
+    for (const name of VOTERS.filter((voter) => voter !== previous.name)) {
+      const read = await nodes.metrics([name], { isStrict: true });
+      const [term] = read("dunlin_raft_term");
+      if (read("dunlin_raft_is_leader")[0] === 1 && term > previous.term) return { name, term };
+    }
+    assert.fail(`no voter leads after term ${previous.term}`);
+  }, ELECTION_MS);
+}
+
+/** @param {Launcher} nodes */
 async function followers(nodes) {
-  const leader = await nodes.leader();
+  const leader = await findLeader(nodes);
   return VOTERS.filter((name) => name !== leader.name);
 }
 
-/** Kills a node, and starts it again. @param {Roles} nodes @param {string} name @param {() => Promise<unknown>} [meanwhile] */
+/** Kills a node, and starts it again. @param {Launcher} nodes @param {string} name @param {() => Promise<unknown>} [meanwhile] */
 async function kill(nodes, name, meanwhile) {
-  nodes.signal(name, "SIGKILL");
-  await Promise.all([nodes.process(name).ended, meanwhile?.(), sleep(DOWN_MS)]);
+  await Promise.all([nodes.end(name, "SIGKILL"), meanwhile?.(), sleep(DOWN_MS)]);
   await nodes.start(name);
   await sleep(REST_MS);
 }
 
-/** @param {Roles} nodes @param {string} name @param {() => Promise<unknown>} [meanwhile] */
+/** @param {Launcher} nodes @param {string} name @param {() => Promise<unknown>} [meanwhile] */
 async function freeze(nodes, name, meanwhile) {
   nodes.signal(name, "SIGSTOP");
   await Promise.all([meanwhile?.(), sleep(OUTAGE_MS)]);
   nodes.signal(name, "SIGCONT");
 }
 
-/** Restarts nodes gracefully, one after another. @param {Roles} nodes @param {string[]} names */
-async function restart(nodes, names) {
-  for (const name of names) {
-    nodes.signal(name, "SIGTERM");
-    const code = await Promise.race([nodes.process(name).ended, sleep(STOP_MS, null)]);
-    assert(code === 0, code === null ? `${name} does not stop` : `${name} has ended with ${code}`);
-    await nodes.start(name);
-    await sleep(REST_MS);
-  }
+/** Restarts nodes gracefully, one after another. @param {Launcher} nodes @param {string[]} names */
+function restart(nodes, names) {
+  return nodes.restart(names, () => sleep(REST_MS), STOP_MS);
 }
 
-/** Returns a function that waits until each backend has closed further sessions with `CloseReason::GateLost`. @param {Roles} nodes */
+/** Returns a function that waits until each backend has closed further sessions with `CloseReason::GateLost`. @param {Launcher} nodes */
 function expectGateLost(nodes) {
   /** @param {string} name */
-  const count = (name) => nodes.logOf(name).split("session closed: gate lost").length;
+  const count = (name) => nodes.log(name).split("session closed: gate lost").length;
   const before = BACKENDS.map(count);
   const check = () => BACKENDS.forEach((name, index) => assert(count(name) > before[index], `${name} keeps the sessions of a lost gate`));
   return () => eventually(check, FORGET_MS);
 }
 
-/** Waits until no node knows a session. @param {Roles} nodes */
+/** Waits until no node knows a session. @param {Launcher} nodes */
 function expectNoSessions(nodes) {
   return eventually(async () => {
     for (const name of ALL) {
-      const read = await nodes.metrics(name);
-      for (const metric of SESSION_METRICS) assert(read(metric) === 0, `${name} leaks sessions: ${metric} is ${read(metric)}`);
+      const read = await nodes.metrics([name], { isStrict: true });
+      for (const metric of SESSION_METRICS) assert(read(metric)[0] === 0, `${name} leaks sessions: ${metric} is ${read(metric)}`);
     }
   }, FORGET_MS);
 }
@@ -142,11 +170,15 @@ function expectNoSessions(nodes) {
 /** Runs one case. Returns whether its claim holds. @param {string} logs @param {string} name @param {string} program @param {number} clientCount */
 export async function runCase(logs, name, program, clientCount) {
   const { claim, happen, needsNamespaces = false, ...rules } = CASES[name];
-  const [nodes, began] = [new Roles(program, join(logs, "faults", name), needsNamespaces), performance.now()];
+  const nodes = new Launcher("sequence", program, join(logs, "faults", name), { isTemporary: true });
+  nodes.hasNamespaces = needsNamespaces;
+  nodes.describe = (id) => describe(nodes, String(id));
+  writeFileSync(join(nodes.folder, "token"), ADMIN_TOKEN, { mode: 0o600 });
+  const began = performance.now();
   let callers;
   try {
-    await Promise.all(ALL.map((node) => nodes.start(node)));
-    callers = new Callers(GATES.map((gate) => nodes.address(gate)), clientCount, rules);
+    await nodes.start(...ALL);
+    callers = new Callers(GATES.map((gate) => nodes.hostOf(gate).address), clientCount, rules);
     await callers.served();
     await Promise.all([sleep(REST_MS).then(() => happen(nodes)), sleep(CASE_MS)]);
     await callers.served();

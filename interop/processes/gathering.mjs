@@ -9,8 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { connect } from "../../clients/web/dunlin.js";
 import { sync } from "../../clients/web/sync.js";
-import { Deployment } from "./deployment.mjs";
-import { restartAll } from "./events.mjs";
+import { Deployment, NODES } from "./deployment.mjs";
 import { eventually } from "./wait.mjs";
 
 /** @import { Synced } from "../../clients/web/sync.js" */
@@ -192,7 +191,7 @@ async function behindRoundRobin(scene, balancer) {
   const noticed = players.filter(({ hasNoticed }) => hasNoticed).length;
   assert(noticed <= WAVE_SIZE, `${noticed} players have noticed a switch`);
   deployment.settingsOf = () => ({});
-  await restartAll(deployment);
+  await deployment.restart(NODES);
   return `after ${afterEntering} and ${await untilGathered(scene)}`;
 }
 

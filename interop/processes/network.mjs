@@ -51,12 +51,13 @@ export async function enterSandbox() {
 let lastNumber = 1;
 
 /**
- * A host name and an address that no container has had, and the start of a command that runs a program with them. When the program has ended, the
+ * An address that no container has had, and the start of a command that runs a program with it. When the program has ended, the
  * address no longer answers, not even with a refusal.
+ * @param {string} name the host name
  */
-export function newContainer() {
+export function newContainer(name) {
   const number = ++lastNumber;
-  const [name, address] = [`node-${number}`, `10.0.0.${number}`];
+  const address = `10.0.0.${number}`;
   const prepare = `
     hostname ${name}
     ip link add eth0 type veth peer name veth${number} netns 1
@@ -65,7 +66,7 @@ export function newContainer() {
     ip link set eth0 up
     ip link set lo up
     exec "$@"`;
-  return { name, address, command: ["unshare", "--net", "--uts", "sh", "-ec", prepare, "sh"] };
+  return { address, command: ["unshare", "--net", "--uts", "sh", "-ec", prepare, "sh"] };
 }
 
 /**

@@ -6,7 +6,6 @@ import { NODES } from "./deployment.mjs";
 import { Visitor } from "./visitor.mjs";
 import { eventually } from "./wait.mjs";
 
-/** @import { Containers } from "./containers.mjs" */
 /** @import { Deployment } from "./deployment.mjs" */
 /** @import { Event } from "./events.mjs" */
 /** @import { Workload } from "./workloads.mjs" */
@@ -44,8 +43,8 @@ export async function fillRooms(url, workload, { roomCount = 4, isSpread = false
 
 /**
  * Lets the visitors act while the event happens.
- * @param {Event<any>} event
- * @param {Deployment | Containers} deployment
+ * @param {Event} event
+ * @param {Deployment} deployment
  * @param {Workload} workload
  * @param {Visitor[]} visitors
  */

@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { BLOCKING_EVENTS, startBlocking } from "./blocking.mjs";
 import { channels } from "./channels.mjs";
 import { chat } from "./chat.mjs";
-import { Containers } from "./containers.mjs";
+import { BALANCE_EVENTS, OUTAGES, REPLACEMENTS, composeUp } from "./containers.mjs";
 import { runCrashes } from "./crashes.mjs";
 import { Deployment } from "./deployment.mjs";
 import { EVENTS } from "./events.mjs";
@@ -19,7 +19,6 @@ import { CASES, runCase } from "./faults.mjs";
 import { game } from "./game.mjs";
 import { runGathering } from "./gathering.mjs";
 import { enterSandbox, sandboxObstacle } from "./network.mjs";
-import { BALANCE_EVENTS, OUTAGES, REPLACEMENTS } from "./platform.mjs";
 import { act, check, fillRooms, forget } from "./rooms.mjs";
 
 /** @import { Event } from "./events.mjs" */
@@ -28,21 +27,21 @@ import { act, check, fillRooms, forget } from "./rooms.mjs";
 
 /**
  * @typedef {object} Scenario
- * @property {typeof Deployment | typeof Containers} Nodes
- * @property {(nodes: any) => Promise<unknown>} start
- * @property {Event<any>[]} events
+ * @property {(nodes: Deployment) => Promise<unknown>} start
+ * @property {Event[]} events
+ * @property {boolean} [needsSandbox]
  * @property {number} [roomCount] 4 unless set
  * @property {boolean} [isSpread] whether every room needs members on all nodes, so that no visitor may gather
  */
 
 /** @type {Record<string, Scenario>} */
 const SCENARIOS = {
-  nginx: { Nodes: Deployment, start: (nodes) => nodes.startCluster("nginx"), events: EVENTS },
-  haproxy: { Nodes: Deployment, start: (nodes) => nodes.startCluster("haproxy"), events: EVENTS },
-  blocking: { Nodes: Deployment, start: startBlocking, events: BLOCKING_EVENTS, isSpread: true },
-  replace: { Nodes: Containers, start: (nodes) => nodes.up(1), events: REPLACEMENTS },
-  outage: { Nodes: Containers, start: (nodes) => nodes.up(3), events: OUTAGES },
-  balance: { Nodes: Containers, start: (nodes) => nodes.up(1), events: BALANCE_EVENTS, roomCount: 24 },
+  nginx: { start: (nodes) => nodes.startCluster("nginx"), events: EVENTS },
+  haproxy: { start: (nodes) => nodes.startCluster("haproxy"), events: EVENTS },
+  blocking: { start: startBlocking, events: BLOCKING_EVENTS, isSpread: true },
+  replace: { needsSandbox: true, start: (nodes) => composeUp(nodes, 1), events: REPLACEMENTS },
+  outage: { needsSandbox: true, start: (nodes) => composeUp(nodes, 3), events: OUTAGES },
+  balance: { needsSandbox: true, start: (nodes) => composeUp(nodes, 1), events: BALANCE_EVENTS, roomCount: 24 },
 };
 /** @type {Record<string, () => Workload>} */
 const WORKLOADS = { channels, chat, game };
@@ -71,7 +70,7 @@ function parse(logs, argument) {
   if (name === "gathering") return [{ label: `${folder}, gathering`, run: () => runGathering(logs, folder, program) }];
   const scenario = SCENARIOS[name] ?? assert.fail(`unknown scenario ${name}`);
   const project = { name, scenario, createWorkload: WORKLOADS[kind] ?? assert.fail(`unknown workload ${kind}`), folder, program };
-  return [{ label: `${folder}, ${name}`, needsSandbox: scenario.Nodes === Containers, run: () => run(logs, project) }];
+  return [{ label: `${folder}, ${name}`, needsSandbox: scenario.needsSandbox, run: () => run(logs, project) }];
 }
 
 /**
@@ -80,7 +79,7 @@ function parse(logs, argument) {
  * @param {{ name: string, scenario: Scenario, createWorkload: () => Workload, folder: string, program: string }} project
  */
 async function run(logs, { name, scenario, createWorkload, folder, program }) {
-  const [workload, deployment] = [createWorkload(), new scenario.Nodes(folder, program, join(logs, name))];
+  const [workload, deployment] = [createWorkload(), new Deployment(folder, program, join(logs, name))];
   const label = `${deployment.name}, ${name}`;
   let claim = "the nodes start, and clients enter their rooms";
   /** @type {Visitor[][]} */
