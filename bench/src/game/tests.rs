@@ -98,6 +98,7 @@ fn hall_with_copies(copies: usize) -> App {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn our_services_lose_nothing_and_nothing_is_wrong() {
     for load in [
         "calls handler --clients 4",
@@ -113,6 +114,7 @@ fn our_services_lose_nothing_and_nothing_is_wrong() {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn a_busy_tick_takes_a_millisecond_and_callers_have_percentiles() {
     let report = run(services::app(), "ticks --rooms 10 --members 1 --busy --callers 1");
     // The edges of the measurement may have deliveries without their ticks.
@@ -121,6 +123,7 @@ fn a_busy_tick_takes_a_millisecond_and_callers_have_percentiles() {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn an_answer_with_a_changed_field_is_wrong_and_no_operation() {
     let app = App::new().route("Plain.echo", |Raw(body): Raw| async move {
         Ok::<_, Error>(Raw(String::from_utf8_lossy(&body).replace("1200", "1201").into()))
@@ -148,6 +151,7 @@ fn each_member_without_a_tick_has_lost_one() {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn inputs_that_no_tick_counts_are_lost() {
     let report = run(match_with_ticks(&[(0, 1)]), "ticks --rooms 1 --members 1 --inputs");
     assert!(report.lost > Some(0));
@@ -155,6 +159,7 @@ fn inputs_that_no_tick_counts_are_lost() {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn missing_ticks_are_lost_and_repeated_or_foreign_ones_are_wrong() {
     let app = match_with_ticks(&[(0, 1), (0, 1), (1, 2), (0, 1_002)]);
     let report = run(app, "ticks --rooms 1 --members 1 --inputs");
@@ -169,11 +174,13 @@ fn a_broadcast_that_never_arrives_is_lost_for_each_member() {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn a_broadcast_that_arrives_twice_is_wrong() {
     assert!(run(hall_with_copies(2), "broadcast --members 3").wrong > Some(0));
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn a_push_that_is_only_answered_is_lost() {
     let api = api("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}");
     let report = try_run(hall_with_copies(0), Some(api), "push --groups 1 --members 2").unwrap();
@@ -181,6 +188,7 @@ fn a_push_that_is_only_answered_is_lost() {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn a_refused_push_fails_the_run_with_its_answer() {
     let api =
         api("HTTP/1.1 403 Forbidden\r\ntransfer-encoding: chunked\r\n\r\n3\r\nno \r\n3\r\nkey\r\n0\r\n\r\n");

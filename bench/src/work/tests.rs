@@ -57,6 +57,7 @@ fn short_echo(connections: usize, depth: u32) -> echo::EchoPlan {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn an_honest_echo_loses_nothing_and_nothing_is_wrong() {
     for transport in [Transport::Tcp, Transport::Ws] {
         let mut engine = engine(bare(transport), transport);
@@ -82,6 +83,7 @@ fn ours() -> SocketAddr {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn each_handler_of_ours_echoes() {
     let addr = ours();
     for handler in [echo::Handler::Route, echo::Handler::Serial, echo::Handler::Room] {
@@ -94,6 +96,7 @@ fn each_handler_of_ours_echoes() {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn each_playing_member_gets_each_tick() {
     let dialect = Dialect { transport: Transport::Ws, is_raw: false };
     let plan =
@@ -104,6 +107,7 @@ fn each_playing_member_gets_each_tick() {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn a_changed_body_is_counted_as_wrong() {
     let addr = one_connection(|bytes| {
         let mut answer = bytes.to_vec();

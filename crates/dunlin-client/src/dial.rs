@@ -99,7 +99,7 @@ mod tests {
             pending.spawn(TcpStream::connect(dead));
         }
         sleep(Duration::from_millis(20)).await;
-        let tcp = tokio::time::timeout(Duration::from_secs(3), first_to_connect(vec![dead, alive])).await;
+        let tcp = tokio::time::timeout(Duration::from_secs(30), first_to_connect(vec![dead, alive])).await;
         assert_eq!(tcp.expect("in time").unwrap().peer_addr().unwrap(), alive);
     }
 

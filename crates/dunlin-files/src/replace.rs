@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs access control lists: runs in CI"]
+    #[ignore = "needs access control lists: runs alone"]
     fn an_existing_file_keeps_its_access_control_list() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("keys");

@@ -2,6 +2,8 @@
 #![cfg(test)]
 #![cfg(target_os = "linux")]
 
+use std::time::Duration;
+
 use dunlin_rafthttp::raftpb::{ConfState, Message, MessageType, Snapshot as RaftSnapshot, SnapshotMetadata};
 use dunlin_rafthttp::{
     ClusterId, MemberId, ProcessError, Raft, Snapshot, SnapshotStatus, Transport, snapshot_file_name,
@@ -43,10 +45,11 @@ async fn a_snapshot_of_100_megabytes_takes_bounded_memory() {
     let dir = tempfile::tempdir().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let builder = |id| Transport::builder(MemberId(id), ClusterId(1)).plain_text();
+    let patience = Duration::from_secs(30);
+    let builder = |id| Transport::builder(MemberId(id), ClusterId(1)).plain_text().socket_timeout(patience);
     let receiver = builder(2).snapshot_dir(dir.path()).start(IgnoringRaft).unwrap();
     tokio::spawn(async move { receiver.serve(listener, std::future::pending()).await });
-    let sender = builder(1).start(IgnoringRaft).unwrap();
+    let sender = builder(1).dial_timeout(patience).start(IgnoringRaft).unwrap();
     sender.add_peer(MemberId(2), [url.as_str()]).unwrap();
 
     let conf_state = ConfState { voters: vec![1, 2], ..ConfState::default() };

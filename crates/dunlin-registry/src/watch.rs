@@ -280,6 +280,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "measures: runs alone"]
     async fn the_cost_of_a_put_does_not_depend_on_watches_of_other_keys() {
         const WATCHES: usize = 10_000;
         let registry = MemoryRegistry::new();

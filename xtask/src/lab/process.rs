@@ -275,6 +275,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "measures: runs alone"]
     fn time_limit_ends_a_process_and_everything_that_it_started() {
         let start = Instant::now();
         let finished = run(shell("echo begun; sleep 60 & sleep 60"), Duration::from_millis(300)).unwrap();

@@ -10,7 +10,7 @@ use crate::server::{Behaviour, Seen, Server};
 async fn connect(behaviour: Behaviour) -> (Server, Client) {
     let scheme = if behaviour.is_websocket { "ws" } else { "tcp" };
     let server = Server::start(behaviour).await;
-    let client = Client::connect(&server.url(scheme)).await.unwrap();
+    let client = server.client(scheme).connect().await.unwrap();
     (server, client)
 }
 
@@ -18,7 +18,7 @@ async fn connect(behaviour: Behaviour) -> (Server, Client) {
 async fn end_by(client: &Client, route: &str) -> CloseReason {
     let error = client.request_raw(route, "").await.unwrap_err();
     assert!(matches!(error, RequestError::Disconnected), "{error:?}");
-    tokio::time::timeout(Duration::from_secs(10), client.closed()).await.expect("closed in time")
+    tokio::time::timeout(Duration::from_secs(30), client.closed()).await.expect("closed in time")
 }
 
 #[tokio::test]
@@ -53,11 +53,11 @@ async fn close_in_the_same_read_as_the_handshake_takes_effect_after_the_push_bef
         [(Behaviour::WEBSOCKET, "ws", Some(4002)), (Behaviour::TCP, "tcp", None)]
     {
         let server = Server::start(Behaviour { greeting: Some("1"), is_brief: true, ..behaviour }).await;
-        let mut builder = Client::builder(&server.url(scheme));
+        let mut builder = server.client(scheme);
         let mut greetings = builder.subscribe("onGreeting");
         let client = builder.connect().await.unwrap();
         assert!(greetings.recv().await.is_some());
-        let reason = tokio::time::timeout(Duration::from_secs(10), client.closed()).await.expect("in time");
+        let reason = tokio::time::timeout(Duration::from_secs(30), client.closed()).await.expect("in time");
         assert!(matches!(reason, CloseReason::ByServer { code, .. } if code == expected), "{reason:?}");
     }
 }

@@ -33,7 +33,7 @@ fn certificate(name: &str) -> (CertificateDer<'static>, Arc<rustls::ServerConfig
 async fn requests_work_over_websocket_and_tcp() {
     for (behaviour, scheme) in [(Behaviour::WEBSOCKET, "ws"), (Behaviour::TCP, "tcp")] {
         let server = Server::start(behaviour).await;
-        let client = Client::connect(&server.url(scheme)).await.unwrap();
+        let client = server.client(scheme).connect().await.unwrap();
         assert_echoes(&client).await;
         client.close().await;
     }
@@ -44,7 +44,7 @@ async fn requests_work_over_tls_with_websocket_and_tcp() {
     let (root, tls) = certificate("127.0.0.1");
     for (behaviour, scheme) in [(Behaviour::WEBSOCKET, "wss"), (Behaviour::TCP, "tls")] {
         let server = Server::start_tls(behaviour, Arc::clone(&tls)).await;
-        let builder = Client::builder(&server.url(scheme)).root_certificate(root.clone());
+        let builder = server.client(scheme).root_certificate(root.clone());
         let client = builder.connect().await.unwrap();
         assert_echoes(&client).await;
         client.close().await;
@@ -55,9 +55,9 @@ async fn requests_work_over_tls_with_websocket_and_tcp() {
 async fn certificate_that_is_not_trusted_or_for_another_name_is_refused() {
     let (root, tls) = certificate("other.example");
     let server = Server::start_tls(Behaviour::WEBSOCKET, tls).await;
-    let untrusting = Client::connect(&server.url("wss")).await.unwrap_err();
+    let untrusting = server.client("wss").connect().await.unwrap_err();
     assert!(matches!(untrusting, ConnectError::Tls { .. }), "{untrusting:?}");
-    let builder = Client::builder(&server.url("wss")).root_certificate(root);
+    let builder = server.client("wss").root_certificate(root);
     let misnamed = builder.connect().await.unwrap_err();
     assert!(matches!(misnamed, ConnectError::Tls { .. }), "{misnamed:?}");
 }
@@ -65,8 +65,7 @@ async fn certificate_that_is_not_trusted_or_for_another_name_is_refused() {
 #[tokio::test]
 async fn upgrade_and_handshake_contain_the_settings() {
     let mut server = Server::start(Behaviour::WEBSOCKET).await;
-    let builder =
-        Client::builder(&server.url("ws")).user(json!({"name": "ann"})).origin("http://page.example");
+    let builder = server.client("ws").user(json!({"name": "ann"})).origin("http://page.example");
     let builder = builder.header("User-Agent", "bot/1");
     let client = builder.connect().await.unwrap();
     let host = server.address.to_string();
@@ -88,7 +87,7 @@ async fn refused_handshake_has_code_and_message() {
     for (behaviour, scheme) in [(Behaviour::WEBSOCKET, "ws"), (Behaviour::TCP, "tcp")] {
         let behaviour = Behaviour { refusal: Some((401, "no token")), ..behaviour };
         let server = Server::start(behaviour).await;
-        let error = Client::connect(&server.url(scheme)).await.unwrap_err();
+        let error = server.client(scheme).connect().await.unwrap_err();
         assert!(!error.is_retryable());
         let ConnectError::Refused { code: 401, message } = error else { panic!("{error:?}") };
         assert_eq!(message.as_deref(), Some("no token"));
@@ -100,7 +99,7 @@ async fn refused_upgrade_has_the_status() {
     for (status, is_retryable) in [(302, true), (403, false), (429, true), (501, false), (503, true)] {
         let behaviour = Behaviour { upgrade_refusal: Some(status), ..Behaviour::WEBSOCKET };
         let server = Server::start(behaviour).await;
-        let error = Client::connect(&server.url("ws")).await.unwrap_err();
+        let error = server.client("ws").connect().await.unwrap_err();
         assert!(matches!(error, ConnectError::Upgrade(_)), "{error:?}");
         assert_eq!(error.is_retryable(), is_retryable);
     }
@@ -118,7 +117,7 @@ async fn invalid_address_or_header_fails_before_anything_is_sent() {
     let error = Client::connect("http://a").await.unwrap_err();
     assert!(matches!(error, ConnectError::Url(_)), "{error:?}");
     let mut server = Server::start(Behaviour::WEBSOCKET).await;
-    let error = Client::builder(&server.url("ws")).header("X", "a\r\nb").connect().await.unwrap_err();
+    let error = server.client("ws").header("X", "a\r\nb").connect().await.unwrap_err();
     assert!(matches!(error, ConnectError::UpgradeRequest(_)), "{error:?}");
     assert_eq!(server.seen.recv().await, Some(Seen::Gone));
 }
@@ -126,7 +125,7 @@ async fn invalid_address_or_header_fails_before_anything_is_sent() {
 #[tokio::test]
 async fn longest_timeouts_never_expire() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
-    let builder = Client::builder(&server.url("ws"));
+    let builder = server.client("ws");
     let builder = builder.connect_timeout(Duration::MAX).request_timeout(Duration::MAX);
     let client = builder.connect().await.unwrap();
     assert_echoes(&client).await;

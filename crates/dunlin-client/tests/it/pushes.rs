@@ -1,14 +1,12 @@
 //! Pushes and their queues.
 
-use dunlin_client::Client;
-
 use crate::server::{Behaviour, Server};
 
 #[tokio::test]
 async fn push_with_the_handshake_reaches_earlier_subscriptions() {
     for (behaviour, scheme) in [(Behaviour::WEBSOCKET, "ws"), (Behaviour::TCP, "tcp")] {
         let server = Server::start(Behaviour { greeting: Some("\"hi\""), ..behaviour }).await;
-        let mut builder = Client::builder(&server.url(scheme));
+        let mut builder = server.client(scheme);
         let mut greetings = builder.subscribe("onGreeting");
         let mut all = builder.subscribe_all();
         let _client = builder.connect().await.unwrap();
@@ -20,7 +18,7 @@ async fn push_with_the_handshake_reaches_earlier_subscriptions() {
 #[tokio::test]
 async fn pushes_come_in_order() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
-    let client = Client::connect(&server.url("ws")).await.unwrap();
+    let client = server.client("ws").connect().await.unwrap();
     let mut ticks = client.subscribe("onTick");
     client.request::<_, ()>("Push.many", &1000).await.unwrap();
     for n in 0..1000 {
@@ -32,7 +30,7 @@ async fn pushes_come_in_order() {
 #[tokio::test]
 async fn pushes_beyond_the_queue_are_dropped_and_counted_without_delaying_answers() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
-    let client = Client::builder(&server.url("ws")).push_queue(10).connect().await.unwrap();
+    let client = server.client("ws").push_queue(10).connect().await.unwrap();
     let mut ticks = client.subscribe("onTick");
     // The answer arrives after all pushes, which are not taken.
     client.request::<_, ()>("Push.many", &25).await.unwrap();
@@ -46,7 +44,7 @@ async fn pushes_beyond_the_queue_are_dropped_and_counted_without_delaying_answer
 #[tokio::test]
 async fn with_backpressure_no_push_is_dropped_and_answers_wait_for_the_reader() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
-    let mut builder = Client::builder(&server.url("ws")).push_queue(10).push_backpressure();
+    let mut builder = server.client("ws").push_queue(10).push_backpressure();
     let mut ticks = builder.subscribe("onTick");
     let client = builder.connect().await.unwrap();
     let answer = client.request::<_, ()>("Push.many", &25);
@@ -71,7 +69,7 @@ async fn is_pending(future: &mut (impl Future + Unpin)) -> bool {
 #[tokio::test]
 async fn subscription_ends_with_the_client_and_does_not_keep_it_open() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
-    let client = Client::connect(&server.url("ws")).await.unwrap();
+    let client = server.client("ws").connect().await.unwrap();
     let mut ticks = client.subscribe("onTick");
     drop(client);
     assert_eq!(ticks.recv().await, None);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use dunlin_client::{Client, CloseReason, Reconnect, RequestError, State};
+use dunlin_client::{CloseReason, Reconnect, RequestError, State};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -14,14 +14,14 @@ use crate::server::{Behaviour, Seen, Server};
 const SOON: Reconnect = Reconnect::full_jitter(Duration::from_millis(1), Duration::from_millis(20));
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(10), future).await.expect("in time")
+    tokio::time::timeout(Duration::from_secs(30), future).await.expect("in time")
 }
 
 #[tokio::test]
 async fn client_reconnects_and_its_subscriptions_continue() {
     for (behaviour, scheme) in [(Behaviour::WEBSOCKET, "ws"), (Behaviour::TCP, "tcp")] {
         let server = Server::start(behaviour).await;
-        let client = Client::builder(&server.url(scheme)).reconnect(SOON).connect().await.unwrap();
+        let client = server.client(scheme).reconnect(SOON).connect().await.unwrap();
         let mut ticks = client.subscribe("onTick");
         let mut states = client.watch_state();
         for connection in 2..5 {
@@ -42,8 +42,8 @@ async fn client_reconnects_and_its_subscriptions_continue() {
 async fn state_contains_the_reason_of_a_lost_connection() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
     // Slow enough to observe the state in between.
-    let slow = Reconnect::full_jitter(Duration::from_secs(1000), Duration::from_secs(1000));
-    let client = Client::builder(&server.url("ws")).reconnect(slow).connect().await.unwrap();
+    let slow = Reconnect::full_jitter(Duration::from_secs(10_000_000), Duration::from_secs(10_000_000));
+    let client = server.client("ws").reconnect(slow).connect().await.unwrap();
     let mut states = client.watch_state();
     client.request_raw("Bye.drop", "").await.unwrap_err();
     let state = within(states.changed()).await.unwrap();
@@ -76,7 +76,7 @@ async fn refused_login_is_retried_after_the_time_that_it_names_and_ten_minutes_a
 async fn user_data_is_obtained_for_each_connection_and_errors_are_retried() {
     let mut server = Server::start(Behaviour::WEBSOCKET).await;
     let asked = Arc::new(AtomicU32::new(0));
-    let builder = Client::builder(&server.url("ws")).reconnect(SOON).user_with(move || {
+    let builder = server.client("ws").reconnect(SOON).user_with(move || {
         let number = asked.fetch_add(1, Ordering::Relaxed);
         async move {
             match number {
@@ -100,7 +100,7 @@ async fn user_data_is_obtained_for_each_connection_and_errors_are_retried() {
 async fn headers_are_obtained_for_each_connection() {
     let mut server = Server::start(Behaviour::WEBSOCKET).await;
     let asked = Arc::new(AtomicU32::new(0));
-    let builder = Client::builder(&server.url("ws")).reconnect(SOON).header_with("User-Agent", move || {
+    let builder = server.client("ws").reconnect(SOON).header_with("User-Agent", move || {
         let number = asked.fetch_add(1, Ordering::Relaxed);
         async move { Ok(format!("bot/{number}")) }
     });
@@ -118,7 +118,7 @@ async fn headers_are_obtained_for_each_connection() {
 #[tokio::test]
 async fn client_gives_up_after_the_maximum_of_attempts() {
     let mut server = Server::start(Behaviour::TCP).await;
-    let client = Client::builder(&server.url("tcp")).reconnect(SOON.attempts_max(3)).connect().await.unwrap();
+    let client = server.client("tcp").reconnect(SOON.attempts_max(3)).connect().await.unwrap();
     server.wait_for(|seen| matches!(seen, Seen::Handshake { .. }).then_some(())).await;
     server.stop().await;
     let reason = within(client.closed()).await;
@@ -129,7 +129,7 @@ async fn client_gives_up_after_the_maximum_of_attempts() {
 async fn short_connections_count_as_failed_attempts() {
     let server = Server::start(Behaviour { is_brief: true, ..Behaviour::TCP }).await;
     let policy = Reconnect::full_jitter(Duration::from_millis(1), Duration::from_secs(1000)).attempts_max(3);
-    let client = Client::builder(&server.url("tcp")).reconnect(policy).connect().await.unwrap();
+    let client = server.client("tcp").reconnect(policy).connect().await.unwrap();
     let reason = within(client.closed()).await;
     assert!(matches!(reason, CloseReason::ByServer { code: None, .. }), "{reason:?}");
 }
@@ -137,7 +137,7 @@ async fn short_connections_count_as_failed_attempts() {
 #[tokio::test]
 async fn client_that_stays_in_a_room_enters_it_again_when_it_may_have_left() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
-    let client = Client::builder(&server.url("ws")).reconnect(SOON).connect().await.unwrap();
+    let client = server.client("ws").reconnect(SOON).connect().await.unwrap();
     let (entered, mut answers) = tokio::sync::mpsc::unbounded_channel();
     let stay = client.stay("Table.join", "pond", move |answer: Result<String, _>| {
         entered.send(answer.unwrap()).unwrap();
@@ -160,7 +160,7 @@ async fn client_that_stays_in_a_room_enters_it_again_when_it_may_have_left() {
 #[tokio::test]
 async fn refused_entry_is_reported_and_not_repeated() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
-    let client = Client::connect(&server.url("ws")).await.unwrap();
+    let client = server.client("ws").connect().await.unwrap();
     let (entered, mut answers) = tokio::sync::mpsc::unbounded_channel();
     let _stay = client.stay("Echo.fail", "pond", move |answer: Result<(), RequestError>| {
         entered.send(answer.unwrap_err().server().unwrap().code).unwrap();

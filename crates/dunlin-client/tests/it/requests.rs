@@ -23,7 +23,7 @@ async fn piped(
 #[tokio::test]
 async fn concurrent_requests_each_get_their_own_answer() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
-    let client = Client::connect(&server.url("ws")).await.unwrap();
+    let client = server.client("ws").connect().await.unwrap();
     let mut asking = tokio::task::JoinSet::new();
     for n in 0..500_u32 {
         let client = client.clone();
@@ -37,7 +37,7 @@ async fn concurrent_requests_each_get_their_own_answer() {
 async fn large_bodies_pass_both_ways() {
     for (behaviour, scheme) in [(Behaviour::WEBSOCKET, "ws"), (Behaviour::TCP, "tcp")] {
         let server = Server::start(behaviour).await;
-        let client = Client::connect(&server.url(scheme)).await.unwrap();
+        let client = server.client(scheme).connect().await.unwrap();
         let payload: Vec<u8> = (0..700_000_u32).map(|n| (n % 251) as u8).collect();
         let answer = client.request_raw("Echo.echo", payload.clone()).await.unwrap();
         assert!(answer == payload);
@@ -47,7 +47,7 @@ async fn large_bodies_pass_both_ways() {
 #[tokio::test]
 async fn error_answer_is_typed() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
-    let client = Client::connect(&server.url("ws")).await.unwrap();
+    let client = server.client("ws").connect().await.unwrap();
     let error = client.request::<_, Value>("Echo.fail", &()).await.unwrap_err();
     let server_error = error.server().unwrap();
     assert_eq!((server_error.code, server_error.message.as_str()), (409, "taken"));
@@ -58,7 +58,7 @@ async fn error_answer_is_typed() {
 #[tokio::test]
 async fn empty_answer_is_null_and_invalid_json_is_an_error_with_the_route() {
     let server = Server::start(Behaviour::TCP).await;
-    let client = Client::connect(&server.url("tcp")).await.unwrap();
+    let client = server.client("tcp").connect().await.unwrap();
     client.request::<_, ()>("Echo.empty", &()).await.unwrap();
     let error = client.request::<_, u32>("Echo.echo", "text").await.unwrap_err();
     assert!(matches!(&error, RequestError::Deserialize { route, .. } if route == "Echo.echo"), "{error:?}");
@@ -68,14 +68,14 @@ async fn empty_answer_is_null_and_invalid_json_is_an_error_with_the_route() {
 async fn route_in_the_dictionary_is_sent_as_its_code() {
     let behaviour = Behaviour { dictionary: &[("Echo.route", 7)], ..Behaviour::WEBSOCKET };
     let server = Server::start(behaviour).await;
-    let client = Client::connect(&server.url("ws")).await.unwrap();
+    let client = server.client("ws").connect().await.unwrap();
     assert_eq!(client.request_raw("Echo.route", "").await.unwrap(), "#Echo.route");
 }
 
 #[tokio::test]
 async fn notifications_arrive_in_order() {
     let mut server = Server::start(Behaviour::WEBSOCKET).await;
-    let client = Client::connect(&server.url("ws")).await.unwrap();
+    let client = server.client("ws").connect().await.unwrap();
     for n in 0..100 {
         client.notify("Log.line", &n).await.unwrap();
     }

@@ -9,13 +9,13 @@ use crate::server::{AWAY, Behaviour, Seen, Server};
 const SOON: Reconnect = Reconnect::full_jitter(Duration::from_millis(1), Duration::from_millis(20));
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(10), future).await.expect("in time")
+    tokio::time::timeout(Duration::from_secs(30), future).await.expect("in time")
 }
 
 async fn connect(behaviour: Behaviour, reconnect: Option<Reconnect>) -> (Server, Client) {
     let scheme = if behaviour.is_websocket { "ws" } else { "tcp" };
     let server = Server::start(behaviour).await;
-    let mut builder = Client::builder(&server.url(scheme));
+    let mut builder = server.client(scheme);
     if let Some(reconnect) = reconnect {
         builder = builder.reconnect(reconnect);
     }

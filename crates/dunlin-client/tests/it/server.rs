@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_client::{Client, ClientBuilder};
 use dunlin_wire::ws::{
     CloseFrame, CloseState, CloseStep, Role, WsDecoder, WsEvent, WsLimits, encode_accept, encode_binary,
     encode_close, encode_ping, encode_refusal, parse_request,
@@ -122,10 +123,16 @@ impl Server {
         format!("{scheme}://{}{path}", self.address)
     }
 
+    /// A client for this server, with timeouts that a busy machine doesn't reach.
+    pub(crate) fn client(&self, scheme: &str) -> ClientBuilder {
+        let timeout = Duration::from_secs(60);
+        Client::builder(&self.url(scheme)).connect_timeout(timeout).request_timeout(timeout)
+    }
+
     /// Waits for an event for which `wanted` returns a value, and skips earlier ones.
     pub(crate) async fn wait_for<T>(&mut self, mut wanted: impl FnMut(Seen) -> Option<T>) -> T {
         loop {
-            let seen = tokio::time::timeout(Duration::from_secs(10), self.seen.recv());
+            let seen = tokio::time::timeout(Duration::from_secs(30), self.seen.recv());
             if let Some(found) = wanted(seen.await.expect("seen in time").expect("server runs")) {
                 return found;
             }

@@ -99,7 +99,7 @@ async fn an_old_copy_and_a_voter_that_lags_elect_no_leader_and_no_acknowledged_w
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn the_voter_with_the_newest_copy_stops_when_two_older_ones_have_continued_without_it() {
     let dir = tempfile::tempdir().unwrap();
     let configs = &configs(dir.path(), None)[..3];

@@ -40,7 +40,7 @@ async fn a_gate_that_runs_during_a_restore_finds_old_and_new_backends_after_it()
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn a_remaining_voter_and_two_with_empty_directories_form_a_new_group() {
     let dir = tempfile::tempdir().unwrap();
     let configs = configs(dir.path(), None);

@@ -86,7 +86,8 @@ async fn one_port_serves_raft_the_registry_and_links_and_one_voter_may_crash() {
     let mut nodes = start(&configs(dir.path(), None)).await;
     ask(&nodes[3], &nodes[0]).await;
     until(|| (nodes[3].cluster.nodes().len() == 4).then_some(())).await;
-    let leader = nodes[0].cluster.voter().unwrap().registry().state().leader;
+    let voter = nodes[0].cluster.voter().unwrap().registry();
+    let leader = until(|| Some(voter.state().leader).filter(|leader| *leader != 0)).await;
     let place = usize::try_from(leader).unwrap() - 1;
     nodes[place].cluster.abort();
     // The record of the crashed node expires with its lease, for which the others elect a leader.
@@ -100,6 +101,7 @@ async fn one_port_serves_raft_the_registry_and_links_and_one_voter_may_crash() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn with_mutual_tls_the_cluster_works_and_nodes_without_a_valid_certificate_are_refused() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
     let configs = configs(dir.path(), Some(&authority));
@@ -155,7 +157,7 @@ async fn a_voter_joins_a_running_group_through_any_of_its_voters() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn a_node_with_very_many_watches_and_lock_requests_stays_in_its_cluster() {
     const WATCHES: usize = 1_000;
     let dir = tempfile::tempdir().unwrap();

@@ -16,14 +16,14 @@ async fn claim_of(one: &EtcdRegistry, other: &EtcdRegistry) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn a_server_alone_conforms() {
     let members = Members::of(1, &[]).await;
     claim_of(&members.registry(), &members.registry()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn a_cluster_conforms_after_member_crashes_and_watches_continue() {
     let mut members = Members::of(3, &[]).await;
     let (one, other) = (members.registry(), members.registry());

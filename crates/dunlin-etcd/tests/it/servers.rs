@@ -44,7 +44,7 @@ fn put(key: &str, value: Vec<u8>) -> TxnStep {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn a_watch_from_before_a_compaction_hears_of_it_and_from_where_it_may_go_on() {
     let members = Members::of(1, &[]).await;
     let registry = members.registry();
@@ -63,7 +63,7 @@ async fn a_watch_from_before_a_compaction_hears_of_it_and_from_where_it_may_go_o
 
 /// A member that lost its directory begins again from revision 1, as one does from an older one that is restored from a backup.
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn a_watch_ends_when_the_cluster_comes_back_with_another_store() {
     for puts_after in [0, 30] {
         let mut members = Members::of(1, &[]).await;
@@ -96,7 +96,7 @@ async fn a_watch_ends_when_the_cluster_comes_back_with_another_store() {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn others_in_the_same_cluster_see_nothing_of_ours_nor_we_of_theirs() {
     let members = Members::of(1, &[]).await;
     let (ours, theirs) = (members.registry(), members.registry().with_prefix("/other/").unwrap());
@@ -121,7 +121,7 @@ async fn others_in_the_same_cluster_see_nothing_of_ours_nor_we_of_theirs() {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn long_values_come_in_pieces_and_a_request_that_is_too_long_is_refused() {
     let members = Members::of(1, &[]).await;
     let registry = members.registry();
@@ -147,7 +147,7 @@ async fn long_values_come_in_pieces_and_a_request_that_is_too_long_is_refused() 
 }
 
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn a_cluster_without_space_says_how_full_it_is() {
     let members = Members::of(1, &["--quota-backend-bytes", "4000000"]).await;
     let registry = members.registry();
@@ -164,7 +164,7 @@ async fn a_cluster_without_space_says_how_full_it_is() {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn a_member_that_never_answers_keeps_no_read_and_no_watch_and_one_command_at_most() {
     let members = Members::of(1, &[]).await;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -183,7 +183,7 @@ async fn a_member_that_never_answers_keeps_no_read_and_no_watch_and_one_command_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn what_was_answered_while_members_die_is_there_and_seen_once() {
     let mut members = Members::of(3, &[]).await;
     let registry = members.registry();

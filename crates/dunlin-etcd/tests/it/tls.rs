@@ -65,7 +65,7 @@ impl Lab {
 
 #[cfg(feature = "tls")]
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn a_client_with_a_trusted_certificate_can_connect_over_tls_and_others_cannot() {
     use dunlin_registry::Consistency;
     use tonic::transport::{Certificate, ClientTlsConfig, Identity};
@@ -86,7 +86,7 @@ async fn a_client_with_a_trusted_certificate_can_connect_over_tls_and_others_can
 }
 
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn new_connections_use_the_current_certificate_files() {
     let mut lab = Lab::start();
     let registry = lab.members.registry().with_tls_files(lab.files()).unwrap();

@@ -33,7 +33,7 @@ async fn enable_users(url: &str, password: &str) {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn a_user_authenticates_with_a_password_and_again_when_the_token_expires() {
     let members = Members::of(1, SHORT_TOKENS).await;
     let url = members.urls().remove(0);
@@ -54,7 +54,7 @@ async fn a_user_authenticates_with_a_password_and_again_when_the_token_expires()
 }
 
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn a_watch_continues_after_a_restart_although_the_member_has_forgotten_the_token() {
     let mut members = Members::of(1, &[]).await;
     enable_users(&members.urls()[0], "secret").await;
@@ -73,7 +73,7 @@ async fn a_watch_continues_after_a_restart_although_the_member_has_forgotten_the
 }
 
 #[tokio::test]
-#[ignore = "needs etcd: runs in CI"]
+#[ignore = "needs etcd: runs alone"]
 async fn a_user_has_no_effect_without_authentication_and_logs_in_once_it_is_enabled() {
     let members = Members::of(1, &[]).await;
     let password = tempfile::NamedTempFile::new().unwrap();

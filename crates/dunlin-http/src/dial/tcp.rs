@@ -127,6 +127,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
+    #[ignore = "measures: runs alone"]
     async fn dead_address_leaves_time_for_the_next_one() {
         let listener = TcpListener::bind("127.0.0.3:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();

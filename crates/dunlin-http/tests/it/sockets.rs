@@ -197,7 +197,7 @@ impl Drop for Nginx {
 }
 
 #[tokio::test]
-#[ignore = "needs nginx: runs in CI"]
+#[ignore = "needs nginx: runs alone"]
 async fn nginx_serves_many_requests_on_one_connection_with_large_bodies() {
     let nginx = Nginx::start("bodies").await;
     let transport = Transport::default();
@@ -214,7 +214,7 @@ async fn nginx_serves_many_requests_on_one_connection_with_large_bodies() {
 }
 
 #[tokio::test]
-#[ignore = "needs nginx: runs in CI"]
+#[ignore = "needs nginx: runs alone"]
 async fn idle_timeout_of_nginx_is_detected() {
     let nginx = Nginx::start("timeout").await;
     let transport = Transport::default();

@@ -1,13 +1,11 @@
 //! The requests of a member to its peers, and its reactions to their responses.
 
-use std::time::Duration;
-
 use dunlin_rafthttp::raftpb::{self, Message, MessageType};
 use dunlin_rafthttp::{Critical, MemberId};
 use http::{Method, StatusCode};
 use tokio::time::timeout;
 
-use crate::members::{Call, Member, message, until};
+use crate::members::{Call, Member, PATIENCE, message, until};
 use crate::scripted::{Scripted, with_status, with_version};
 
 #[tokio::test]
@@ -59,7 +57,7 @@ async fn each_message_is_posted_after_failures_and_only_status_204_is_a_success(
             member.transport.send([message(MessageType::Heartbeat)]);
         }
         for _ in 0..50 {
-            let received = timeout(Duration::from_secs(5), member.received.recv()).await.unwrap();
+            let received = timeout(PATIENCE, member.received.recv()).await.unwrap();
             assert_eq!(received, Some(Call::Unreachable(MemberId(2))), "{status}");
         }
         assert_eq!(peer.posts().len(), 50, "{status}");
@@ -99,7 +97,7 @@ async fn a_removed_member_learns_of_it_from_posts_and_from_streams() {
         assert_eq!(*critical.borrow(), None);
         member.transport.add_peer(MemberId(2), [peer.url.as_str()]).unwrap();
         member.transport.send([message(MessageType::Heartbeat)]);
-        let received = timeout(Duration::from_secs(5), critical.wait_for(Option::is_some)).await.unwrap();
+        let received = timeout(PATIENCE, critical.wait_for(Option::is_some)).await.unwrap();
         assert_eq!(*received.unwrap(), Some(Critical::Removed { by: MemberId(2) }));
     }
 }

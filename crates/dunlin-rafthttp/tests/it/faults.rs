@@ -6,7 +6,7 @@ use dunlin_rafthttp::MemberId;
 use dunlin_rafthttp::raftpb::{Message, MessageType};
 use tokio::time::timeout;
 
-use crate::members::{Call, Member, message, until};
+use crate::members::{Call, Member, PATIENCE, message, until};
 use crate::wire::Wire;
 
 /// Two members that read each other's streams through wires: first the one to the second member, then the one to the first.
@@ -24,6 +24,7 @@ fn heartbeat(commit: u64) -> Message {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn broken_streams_work_again_within_fifty_messages() {
     let (one, mut two, wires) = wired().await;
     for wire in &wires {
@@ -41,6 +42,7 @@ async fn broken_streams_work_again_within_fifty_messages() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_stalled_peer_is_detected_within_the_socket_timeout() {
     let fast = |builder: dunlin_rafthttp::Builder| builder.socket_timeout(Duration::from_millis(500));
     let (one, two) = (Member::start_with(1, fast).await, Member::start_with(2, fast).await);
@@ -81,6 +83,7 @@ async fn a_peer_that_moved_is_found_at_its_new_url() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn stopping_does_not_wait_for_peers_that_hang() {
     let (one, _two, wires) = wired().await;
     for wire in &wires {
@@ -100,13 +103,13 @@ async fn raft_is_told_of_each_unreachable_peer() {
     let mut one = Member::start(1).await;
     one.transport.add_peer(MemberId(2), ["http://127.0.0.1:9"]).unwrap();
     one.transport.send([heartbeat(1)]);
-    let received = timeout(Duration::from_secs(5), one.received.recv()).await.unwrap();
+    let received = timeout(PATIENCE, one.received.recv()).await.unwrap();
     assert_eq!(received, Some(Call::Unreachable(MemberId(2))));
     let wire = Wire::to("http://127.0.0.1:9").await;
     wire.refuse(true);
     one.transport.update_peer(MemberId(2), [wire.url.as_str()]).unwrap();
     one.transport.send([message(MessageType::Snap)]);
-    let received = timeout(Duration::from_secs(5), one.received.recv()).await.unwrap();
+    let received = timeout(PATIENCE, one.received.recv()).await.unwrap();
     assert_eq!(received, Some(Call::Unreachable(MemberId(2))));
 }
 

@@ -12,6 +12,9 @@ use tokio::time::timeout;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(0x1000);
 
+/// A timeout that only a hang reaches, even on a busy machine.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+
 /// A call of the transport to Raft.
 #[derive(Debug, Clone, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "most values are messages")]
@@ -76,7 +79,8 @@ impl Member {
         let removed = Arc::new(Mutex::new(Vec::new()));
         let is_stopped = Arc::new(AtomicBool::new(false));
         let raft = Recorder { received: tell, removed: removed.clone(), is_stopped: is_stopped.clone() };
-        let transport = set(Transport::builder(MemberId(id), CLUSTER).plain_text()).start(raft).unwrap();
+        let builder = Transport::builder(MemberId(id), CLUSTER).plain_text().dial_timeout(PATIENCE);
+        let transport = set(builder).start(raft).unwrap();
         let serving = transport.clone();
         tokio::spawn(async move { serving.serve(listener, std::future::pending()).await });
         Self { transport, received, removed, is_stopped, url }
@@ -84,7 +88,7 @@ impl Member {
 
     pub(crate) async fn next_message(&mut self) -> Message {
         loop {
-            let received = timeout(Duration::from_secs(5), self.received.recv()).await.unwrap().unwrap();
+            let received = timeout(PATIENCE, self.received.recv()).await.unwrap().unwrap();
             if let Call::Message(message) = received {
                 return message;
             }
@@ -107,7 +111,7 @@ pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(10), waiting).await.unwrap();
+    timeout(PATIENCE, waiting).await.unwrap();
 }
 
 pub(crate) fn message(msg_type: MessageType) -> Message {

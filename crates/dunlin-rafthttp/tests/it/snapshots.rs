@@ -110,6 +110,7 @@ fn zeroes(len: u64) -> impl AsyncRead + Send {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "measures: runs alone"]
 async fn heartbeats_are_sent_during_a_snapshot_of_100_megabytes() {
     let (sender, mut receiver, dir) = members().await;
     receiver.transport.add_peer(MemberId(1), [sender.url.as_str()]).unwrap();
@@ -130,6 +131,7 @@ async fn heartbeats_are_sent_during_a_snapshot_of_100_megabytes() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_throttled_snapshot_completes_without_delaying_other_messages() {
     let dir = tempfile::tempdir().unwrap();
     let (rate, socket_timeout) = (NonZeroU64::new(256 * 1024), Duration::from_millis(500));

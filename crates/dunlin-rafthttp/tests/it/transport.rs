@@ -6,7 +6,7 @@ use dunlin_rafthttp::MemberId;
 use dunlin_rafthttp::raftpb::MessageType;
 use tokio::time::timeout;
 
-use crate::members::{Member, pair, samples};
+use crate::members::{Member, PATIENCE, pair, samples};
 
 #[tokio::test]
 async fn every_kind_of_message_arrives_as_it_was_sent() {
@@ -25,7 +25,7 @@ async fn a_removed_member_is_told_and_the_condition_is_kept() {
     two.removed.lock().unwrap().push(MemberId(1));
     one.transport.add_peer(MemberId(2), [two.url.as_str()]).unwrap();
     let mut critical = one.transport.critical();
-    let received = timeout(Duration::from_secs(5), critical.wait_for(Option::is_some)).await.unwrap();
+    let received = timeout(PATIENCE, critical.wait_for(Option::is_some)).await.unwrap();
     assert!(received.is_ok());
 }
 
@@ -52,7 +52,7 @@ async fn a_peer_that_was_aborted_becomes_inactive() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(Duration::from_secs(10), waiting).await.unwrap();
+        timeout(PATIENCE, waiting).await.unwrap();
     };
     until(&is_active).await;
     one.transport.abort();

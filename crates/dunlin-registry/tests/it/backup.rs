@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::TcpListenerStream;
 
-use crate::group::{Group, until};
+use crate::group::{Group, PATIENCE, until};
 use crate::grpc::Served;
 
 async fn save(
@@ -150,7 +150,7 @@ async fn without_a_quorum_only_a_stale_backup_is_possible() {
     let file = dir.path().join("backup");
     let refused = save(&registry, Consistency::Linearizable, &file).await.unwrap_err();
     assert!(matches!(refused, BackupError::Begin(RegistryError::TimedOut)), "{refused:?}");
-    assert_eq!(save(&registry, Consistency::Stale, &file).await.unwrap().keys, 1);
+    assert_eq!(save(&registry.with_timeout(PATIENCE), Consistency::Stale, &file).await.unwrap().keys, 1);
 }
 
 #[tokio::test]
@@ -163,7 +163,7 @@ async fn a_voter_without_support_for_backups_is_named_and_the_next_one_asked() {
     let refused = RemoteRegistry::new([&*old]).unwrap().backup(Consistency::Linearizable).await.unwrap_err();
     assert!(matches!(refused, BackupError::Unsupported), "{refused:?}");
     let served = Served::of(1).await;
-    let both = RemoteRegistry::new([&*old, &*served.urls[0]]).unwrap();
+    let both = RemoteRegistry::new([&*old, &*served.urls[0]]).unwrap().with_timeout(PATIENCE);
     both.backup(Consistency::Linearizable).await.unwrap();
     serving.abort();
 }

@@ -43,7 +43,7 @@ async fn a_member_alone_conforms() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn each_member_of_a_group_conforms_with_any_leader() {
     let group = Group::of(3).await;
     let leader = group.leader().await;
@@ -55,7 +55,7 @@ async fn each_member_of_a_group_conforms_with_any_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn a_remote_registry_conforms_while_a_member_fails() {
     let mut served = Served::of(3).await;
     let client = || served.client().with_timeout(PATIENCE);

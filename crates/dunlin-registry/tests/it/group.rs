@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 const CLUSTER: ClusterId = ClusterId(0x77);
 
-/// How long a condition may take to become true.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Timeout for conditions and requests. Only a hang reaches it, even on a busy machine.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Group {
     pub(crate) nodes: Vec<Option<Node>>,
@@ -93,7 +93,7 @@ impl Group {
     }
 
     pub(crate) fn registry(&self, id: u64) -> LocalRegistry {
-        self.node(id).registry()
+        self.node(id).registry().with_timeout(PATIENCE)
     }
 
     /// Ends a member as a crash does, without further writes.

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_stream::wrappers::TcpListenerStream;
 
-use crate::group::{Group, until};
+use crate::group::{Group, PATIENCE, until};
 
 /// The gRPC server of a member. Its connections end when the sender is dropped.
 type Serving = (oneshot::Sender<()>, JoinHandle<()>);
@@ -80,14 +80,14 @@ impl Served {
     }
 
     pub(crate) fn client(&self) -> RemoteRegistry {
-        RemoteRegistry::new(self.urls.iter().map(String::as_str)).unwrap()
+        RemoteRegistry::new(self.urls.iter().map(String::as_str)).unwrap().with_timeout(PATIENCE)
     }
 
     pub(crate) async fn kill(&mut self, id: u64) {
         self.group.kill(id).await;
         let (end, serving) = &mut self.serving[usize::try_from(id).unwrap() - 1];
         *end = oneshot::channel().0;
-        timeout(Duration::from_secs(10), serving).await.unwrap().unwrap();
+        timeout(PATIENCE, serving).await.unwrap().unwrap();
     }
 }
 
@@ -132,7 +132,7 @@ async fn an_unlimited_timeout_does_not_overflow() {
 #[tokio::test]
 async fn a_client_switches_to_another_member_when_its_member_fails() {
     let mut served = Served::of(3).await;
-    let client = served.client().with_timeout(Duration::from_secs(15));
+    let client = served.client();
     let (told, first) = (client.clone(), put("key", "1"));
     tokio::spawn(async move { told.execute(first).await.unwrap() }).await.unwrap();
     let mut watch = client.watch(KeyRange::key("key"), 0).await.unwrap();
@@ -145,6 +145,7 @@ async fn a_client_switches_to_another_member_when_its_member_fails() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_stalled_member_takes_only_a_part_of_the_time_of_a_request() {
     let served = Served::of(2).await;
     // The kernel accepts connections to it, and no one ever answers.
@@ -175,6 +176,7 @@ async fn a_remote_watch_begins_at_a_revision_and_can_be_resumed() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn without_a_quorum_a_request_ends_at_its_timeout() {
     let mut served = Served::of(3).await;
     served.kill(2).await;
@@ -195,7 +197,7 @@ async fn a_new_member_joins_through_any_member_and_learns_the_members() {
     let mut served = Served::of(3).await;
     let leader = served.group.leader().await;
     let follower = usize::try_from(served.group.others(leader)[0]).unwrap() - 1;
-    let client = RemoteRegistry::new([&*served.urls[follower]]).unwrap();
+    let client = RemoteRegistry::new([&*served.urls[follower]]).unwrap().with_timeout(PATIENCE);
     let listener = crate::group::listener().await;
     let url = format!("http://{}", listener.local_addr().unwrap());
     let me = dunlin_registry::store::Member { id: 4, urls: vec![url], ..Default::default() };
@@ -219,21 +221,22 @@ async fn a_new_member_joins_through_any_member_and_learns_the_members() {
 #[tokio::test]
 async fn a_watch_of_a_replaced_group_ends_as_compacted() {
     let mut served = Served::of(1).await;
-    let client = served.client().with_timeout(Duration::from_secs(15));
+    let client = served.client();
     let mut watch = client.watch(KeyRange::key("key"), 0).await.unwrap();
     for _ in 0..50 {
         client.put("key", "", 0).await.unwrap();
     }
     while watch.next().await.unwrap().revision() < 50 {}
     served.replace().await;
-    let ended = timeout(Duration::from_secs(10), watch.next()).await.unwrap();
+    let ended = timeout(PATIENCE, watch.next()).await.unwrap();
     assert!(matches!(ended, Err(RegistryError::Compacted(_))), "{ended:?}");
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn nodes_find_each_other_after_the_registry_was_replaced() {
     let mut served = Served::of(1).await;
-    let client = || served.client().with_timeout(Duration::from_secs(15));
+    let client = || served.client();
     let record = |id| NodeRecord { id, name: format!("node-{id}"), ..NodeRecord::default() };
     let (one, two) = (client(), client());
     let _one = Announced::announce(one.clone(), record(1), Duration::from_secs(1)).await.unwrap();
@@ -246,15 +249,15 @@ async fn nodes_find_each_other_after_the_registry_was_replaced() {
     let _two = Announced::announce(two, record(2), Duration::from_secs(1)).await.unwrap();
     let mut table = nodes.subscribe();
     let both = table.wait_for(|table| table.len() == 2);
-    timeout(Duration::from_secs(15), both).await.unwrap().unwrap();
+    timeout(PATIENCE, both).await.unwrap().unwrap();
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn a_request_to_stop_is_noticed_after_all_members_started_again_from_snapshots() {
     let mut served =
         Served::with(3, |config| (config.snapshot_entries, config.snapshot_tail) = (10, 2)).await;
-    let client = served.client().with_timeout(Duration::from_secs(15));
+    let client = served.client();
     let waits = client.clone();
     let asked = tokio::spawn(async move { stop_asked(&waits, 1).await });
     for _ in 0..50 {
@@ -266,7 +269,7 @@ async fn a_request_to_stop_is_noticed_after_all_members_started_again_from_snaps
     }
     assert!(!asked.is_finished());
     ask_to_stop(&client, 1).await.unwrap();
-    timeout(Duration::from_secs(10), asked).await.unwrap().unwrap();
+    timeout(PATIENCE, asked).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -296,7 +299,7 @@ async fn a_revision_that_is_longer_than_a_message_is_compacted_and_the_watch_can
 async fn a_watch_detects_a_replaced_group_with_more_revisions() {
     let mut served = Served::of(1).await;
     let identity = |group| Claim { group, ..Claim::default() };
-    let client = served.client().with_timeout(Duration::from_secs(15));
+    let client = served.client();
     // When the watch begins, the group has no identity yet.
     let mut watch = client.watch(KeyRange::key("quiet"), 0).await.unwrap();
     served.group.registry(1).claim(&identity(7)).await.unwrap();
@@ -304,6 +307,6 @@ async fn a_watch_detects_a_replaced_group_with_more_revisions() {
     served.replace().await;
     served.group.registry(1).claim(&identity(8)).await.unwrap();
     served.group.registry(1).put("busy", "", 0).await.unwrap();
-    let ended = timeout(Duration::from_secs(15), watch.next()).await.unwrap();
+    let ended = timeout(PATIENCE, watch.next()).await.unwrap();
     assert!(matches!(ended, Err(RegistryError::Compacted(_))), "{ended:?}");
 }

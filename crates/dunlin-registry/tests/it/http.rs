@@ -1,7 +1,9 @@
 //! The registry's routes over HTTP.
 
+use std::time::Duration;
+
 use dunlin_http::{RequestBody, Transport};
-use dunlin_registry::http;
+use dunlin_registry::{LocalRegistry, http};
 use http_body_util::BodyExt;
 use tokio::net::TcpListener;
 
@@ -15,9 +17,13 @@ struct Routes {
 
 impl Routes {
     async fn of(group: &Group, id: u64) -> Self {
+        Self::serve(group.registry(id)).await
+    }
+
+    async fn serve(registry: LocalRegistry) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let base = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(http::serve(group.registry(id), listener, std::future::pending()));
+        tokio::spawn(http::serve(registry, listener, std::future::pending()));
         Self { client: Transport::default(), base }
     }
 
@@ -80,7 +86,7 @@ async fn members_can_be_added_and_removed_through_any_member() {
 #[tokio::test]
 async fn without_a_quorum_a_put_fails() {
     let mut group = Group::of(3).await;
-    let routes = Routes::of(&group, 1).await;
+    let routes = Routes::serve(group.registry(1).with_timeout(Duration::from_secs(1))).await;
     group.kill(2).await;
     group.kill(3).await;
     let (status, text) = routes.ask("PUT", "/key", "value").await;

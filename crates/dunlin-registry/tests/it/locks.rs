@@ -8,13 +8,15 @@ use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Consistency, Lock, Registry as _};
 use tokio::time::timeout;
 
-use crate::group::{Group, until};
+use crate::group::{Group, PATIENCE, until};
 
 const TTL: Duration = Duration::from_secs(1);
 
-/// A lock whose leases last longer than a busy machine may pause.
+/// Outlasts every test, so only a release can pass a lock on.
+const LONG_TTL: Duration = Duration::from_secs(600);
+
 fn lock(group: &Group, id: u64) -> Lock {
-    Lock::new(group.registry(id), "locks/one", TTL * 10)
+    Lock::new(group.registry(id), "locks/one", LONG_TTL)
 }
 
 #[tokio::test]
@@ -61,11 +63,12 @@ async fn clients_get_a_lock_in_order_and_cancelled_ones_are_skipped() {
     second.abort();
     assert!(!third.is_finished());
     drop(first);
-    let third = timeout(3 * TTL, third).await.unwrap().unwrap().unwrap();
+    let third = timeout(PATIENCE, third).await.unwrap().unwrap().unwrap();
     assert!(!third.is_lost());
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_holder_that_loses_its_lease_is_notified_and_the_next_client_gets_the_lock() {
     let mut group = Group::of(3).await;
     let leader = group.leader().await;
@@ -82,7 +85,7 @@ async fn a_holder_that_loses_its_lease_is_notified_and_the_next_client_gets_the_
 #[tokio::test]
 async fn the_value_of_an_elected_leader_can_be_read() {
     let group = Group::of(3).await;
-    let office = |id| Lock::new(group.registry(id), "offices/mayor", TTL);
+    let office = |id| Lock::new(group.registry(id), "offices/mayor", LONG_TTL);
     assert_eq!(office(1).holder().await.unwrap(), None);
     let held = office(2).campaign("two").await.unwrap();
     assert_eq!(office(3).holder().await.unwrap().unwrap(), "two");

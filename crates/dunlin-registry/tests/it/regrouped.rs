@@ -42,7 +42,7 @@ async fn serve(group: &Group, addr: SocketAddr) -> (SocketAddr, oneshot::Sender<
 async fn a_watch_ends_when_its_members_are_replaced_by_a_group_with_more_revisions() {
     let mut first = group(7, 3).await;
     let (addr, stop, serving) = serve(&first, dunlin_test_ports::reserve().unwrap()).await;
-    let client = RemoteRegistry::new([&*format!("http://{addr}")]).unwrap();
+    let client = RemoteRegistry::new([&*format!("http://{addr}")]).unwrap().with_timeout(PATIENCE);
     let mut watch = client.watch(KeyRange::all(), 0).await.unwrap();
     client.put("seen", "", 0).await.unwrap();
     assert_eq!(timeout(PATIENCE, watch.next()).await.unwrap().unwrap().entry.key, "seen");

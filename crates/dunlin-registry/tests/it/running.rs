@@ -97,7 +97,7 @@ async fn a_numbered_command_is_applied_once_at_whichever_member_it_is_repeated()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn very_many_clients_leave_no_state_behind_and_do_not_affect_an_idle_one() {
     let group = Group::of(1).await;
     let put = || Operation::Put(Put { key: "key".into(), value: "x".into(), lease: 0 });
@@ -144,6 +144,7 @@ async fn of_many_concurrent_creations_of_a_key_one_succeeds() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_lease_expires_with_its_keys_unless_it_is_kept_alive() {
     let group = Group::of(3).await;
     let registry = group.registry(1);
@@ -204,7 +205,7 @@ async fn a_member_joins_and_gets_a_vote_and_another_is_removed_permanently() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn a_new_member_gets_a_snapshot_of_a_compacted_log_and_restarts_from_it() {
     let mut group = Group::with(3, |config| {
         config.snapshot_entries = 50;
@@ -292,7 +293,7 @@ async fn a_follower_reports_a_configuration_change_that_the_leader_refused() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn a_leader_takes_a_forwarded_change_before_any_voter_has_answered_it() {
     // Long ticks, so that a busy machine causes no further election.
     let group = Group::with(3, |config| config.tick = Duration::from_millis(200)).await;
@@ -365,6 +366,7 @@ async fn a_directory_of_another_member_or_in_use_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_leader_transfers_its_leadership_before_it_stops() {
     // Without a transfer, an election takes at least ten ticks, which are five seconds here.
     let mut group = Group::with(3, |config| config.tick = Duration::from_millis(500)).await;

@@ -1,7 +1,6 @@
 //! The files of a member, and failures to write them.
 
 use std::path::Path;
-use std::time::Duration;
 
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Consistency, Health, Registry as _, RegistryExt as _};
@@ -17,7 +16,7 @@ fn len_of(dir: &Path) -> u64 {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn overwriting_a_key_repeatedly_takes_bounded_disk_space() {
     let mut group = Group::with(3, |config| config.snapshot_log_len_min = 8 << 20).await;
     let leader = group.leader().await;
@@ -37,7 +36,7 @@ async fn overwriting_a_key_repeatedly_takes_bounded_disk_space() {
 #[tokio::test]
 async fn a_voter_that_cannot_write_stops_and_reports_the_cause() {
     let group = Group::of(1).await;
-    let registry = group.registry(1).with_timeout(Duration::from_secs(2));
+    let registry = group.registry(1);
     let log = group.dir_of(1).join("log");
     std::fs::rename(&log, group.dir_of(1).join("elsewhere")).unwrap();
     // The open segment can still be written, but no new one can be created.

@@ -15,7 +15,7 @@ use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use crate::group::until;
+use crate::group::{PATIENCE, until};
 
 /// The prefix of keys with a lease of one second, which may have expired.
 const SHORT: &[u8] = b"short/";
@@ -154,16 +154,20 @@ async fn start(dir: &Path) -> (Node, String) {
     (Node::start(&config, &Begin::Restart, listener, Builder::plain_text).unwrap(), url)
 }
 
+fn registry_of(node: &Node) -> LocalRegistry {
+    node.registry().with_timeout(PATIENCE)
+}
+
 async fn check_single_voter(kind: &str) {
     let stored = Stored::of_version_1(kind);
     let [(_, dir)] = &stored.voters()[..] else { panic!("one voter") };
     let (node, _) = start(dir).await;
-    stored.check(&node.registry()).await;
-    stored.check_commands(&node.registry()).await;
+    stored.check(&registry_of(&node)).await;
+    stored.check_commands(&registry_of(&node)).await;
     node.stop().await;
     drop(node);
     let (node, _) = start(dir).await;
-    let new = node.registry().get("new", Consistency::Linearizable).await.unwrap();
+    let new = registry_of(&node).get("new", Consistency::Linearizable).await.unwrap();
     assert_eq!(new.unwrap().value, "value", "after another restart");
     node.stop().await;
 }
@@ -196,17 +200,17 @@ async fn a_group_of_version_1_restarts_and_its_lagging_voter_catches_up() {
         nodes.iter().all(|(_, node, _)| node.state().borrow().leader != 0).then_some(())
     })
     .await;
-    let first = nodes[0].1.registry().with_timeout(Duration::from_secs(20));
+    let first = registry_of(&nodes[0].1);
     for (id, _, url) in &nodes {
         let known = first.members().into_iter().find(|member| member.id == *id).unwrap();
         first.update_member(&Member { urls: vec![url.clone()], ..known }).await.unwrap();
     }
     for (_, node, _) in &nodes {
-        stored.check(&node.registry().with_timeout(Duration::from_secs(20))).await;
+        stored.check(&registry_of(node)).await;
     }
     stored.check_commands(&first).await;
     for (_, node, _) in &nodes {
-        until(async || node.registry().get("new", Consistency::Stale).await.unwrap()).await;
+        until(async || registry_of(node).get("new", Consistency::Stale).await.unwrap()).await;
     }
     for (_, node, _) in &nodes {
         node.stop().await;
@@ -222,7 +226,8 @@ async fn each_directory_of_version_1_can_be_restored_as_a_new_group() {
         let target = stored.dir.path().join("restored");
         Restore::new(MemberId(9), ClusterId(1), &target, vec![member]).from_voter(dir).unwrap();
         let (node, _) = start(&target).await;
-        let (found, _) = node.registry().range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
+        let (found, _) =
+            registry_of(&node).range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
         stored.check_keys(&found.entries);
         node.stop().await;
     }
@@ -248,7 +253,7 @@ async fn a_backup_of_format_1_can_be_restored() {
     let (node, _) = start(&target).await;
     for expected in stored.list("entries") {
         let key = text(expected, "key").to_owned();
-        let found = node.registry().get(key, Consistency::Linearizable).await.unwrap().unwrap();
+        let found = registry_of(&node).get(key, Consistency::Linearizable).await.unwrap().unwrap();
         assert_eq!(found.value, text(expected, "value"));
         let numbers = ["create_revision", "mod_revision", "version"].map(|name| number(expected, name));
         assert_eq!([found.create_revision, found.mod_revision, found.version], numbers);

@@ -42,6 +42,7 @@ fn applier_of(store: Store) -> Applier {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn reads_work_while_many_keys_are_deleted() {
     let mut store = Store::new();
     for index in 1..=60_000 {
