@@ -180,7 +180,6 @@ fn a_broadcast_that_arrives_twice_is_wrong() {
 }
 
 #[test]
-#[ignore = "measures: runs alone"]
 fn a_push_that_is_only_answered_is_lost() {
     let api = api("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}");
     let report = try_run(hall_with_copies(0), Some(api), "push --groups 1 --members 2").unwrap();
@@ -188,7 +187,6 @@ fn a_push_that_is_only_answered_is_lost() {
 }
 
 #[test]
-#[ignore = "measures: runs alone"]
 fn a_refused_push_fails_the_run_with_its_answer() {
     let api =
         api("HTTP/1.1 403 Forbidden\r\ntransfer-encoding: chunked\r\n\r\n3\r\nno \r\n3\r\nkey\r\n0\r\n\r\n");
