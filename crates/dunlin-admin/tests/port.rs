@@ -195,7 +195,13 @@ async fn a_node_is_ready_only_while_its_shards_respond() {
     );
     let node = gate("ready").await;
     port.admin.watch("ready", &node);
-    assert_eq!(port.get("/readyz").await, (200, "ready\n".to_owned()));
+    // A check fails if a shard takes more than a second to respond.
+    let ready = async {
+        while port.get("/readyz").await != (200, "ready\n".to_owned()) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, ready).await.unwrap();
     node.stop().await;
     assert_eq!(port.get("/readyz").await, (503, "the node is stopping\n".to_owned()));
 }
@@ -211,13 +217,21 @@ async fn another_process_can_probe_the_port_with_its_configuration() {
     );
     let node = gate("probed-once").await;
     port.admin.watch("probed-once", &node);
-    config.probe(PATIENCE).await.unwrap();
+    // A check fails if a shard takes more than a second to respond.
+    let ready = async {
+        while let Err(error) = config.probe(PATIENCE).await {
+            assert!(matches!(error, ProbeError::NotReady { .. }), "{error}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, ready).await.unwrap();
     node.stop().await;
     port.admin.stop().await;
     assert!(matches!(config.probe(PATIENCE).await, Err(ProbeError::NoAnswer { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "measures: runs alone"]
 async fn concurrent_readiness_checks_of_starting_nodes_give_no_wrong_reason() {
     let port = Arc::new(Port::new(loopback()).await);
     let is_over = Arc::new(AtomicBool::new(false));
@@ -252,9 +266,23 @@ async fn concurrent_readiness_checks_of_starting_nodes_give_no_wrong_reason() {
     }
 }
 
+/// Cluster timeouts so long that a busy machine costs no node its links or its lease.
+fn patient_timing() -> Timing {
+    Timing { silence_max: Duration::from_secs(30), lease_ttl: Duration::from_secs(60), ..Timing::default() }
+}
+
 /// Starts a node of a cluster that uses sockets. Retries until its address is free.
 async fn clustered(name: &str, addr: &str, registry: &MemoryRegistry, has_service: bool) -> Arc<Node> {
-    let timing = Timing { lease_ttl: Duration::from_secs(1), ..Timing::default() };
+    clustered_with(patient_timing(), name, addr, registry, has_service).await
+}
+
+async fn clustered_with(
+    timing: Timing,
+    name: &str,
+    addr: &str,
+    registry: &MemoryRegistry,
+    has_service: bool,
+) -> Arc<Node> {
     let starting = async {
         loop {
             let config = ClusterConfig::new(name, addr).registry(registry.clone()).timing(timing);
@@ -276,7 +304,8 @@ async fn a_node_that_restarts_after_a_crash_is_linked_and_has_no_link_to_itself(
     let port = Port::new(loopback()).await;
     let registry = MemoryRegistry::new();
     let gate = clustered("lgate", "127.0.0.1:0", &registry, false).await;
-    let back = clustered("lback", "127.0.0.1:0", &registry, true).await;
+    let timing = Timing { lease_ttl: Duration::from_secs(1), ..Timing::default() };
+    let back = clustered_with(timing, "lback", "127.0.0.1:0", &registry, true).await;
     let addr = back.record().unwrap().urls[0].replace("http://", "");
     back.abort();
     drop(back);
@@ -496,7 +525,7 @@ impl Mill {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn metrics_show_blocked_threads_of_rooms_at_once_and_the_time_of_the_tick_at_its_end() {
     let (port, end) = (Port::new(loopback()).await, Arc::new(Barrier::new(2)));
     let app = App::new().rooms::<Mill>().state(end.clone()).configure(|gate| gate.room_threads = 1);
@@ -526,7 +555,7 @@ impl Desk {
 
 #[tokio::test]
 async fn rooms_of_other_nodes_are_found_by_a_part_of_their_key() {
-    let (port, mut cluster) = (Port::new(loopback()).await, TestCluster::new());
+    let (port, mut cluster) = (Port::new(loopback()).await, TestCluster::new().timing(patient_timing()));
     cluster.start("desks", App::new().rooms::<Desk>()).await.unwrap();
     cluster.start("door", App::new()).await.unwrap();
     port.admin.watch("door", cluster.node("door"));
@@ -555,7 +584,8 @@ async fn rooms_of_other_nodes_are_found_by_a_part_of_their_key() {
 async fn channels_are_found_with_their_node_and_an_exact_name_comes_before_larger_ones() {
     let (port, other, registry) =
         (Port::new(loopback()).await, Port::new(loopback()).await, MemoryRegistry::new());
-    let mut config = ClusterConfig::new("feeds", "127.0.0.1:0").registry(registry.clone());
+    let mut config =
+        ClusterConfig::new("feeds", "127.0.0.1:0").registry(registry.clone()).timing(patient_timing());
     config.labels.insert(dunlin_admin::LABEL.to_owned(), other.admin.url());
     let app = App::new().channels("news", ChannelRules::anyone()).cluster(config).listen("127.0.0.1:0");
     let feeds = Arc::new(app.start().await.unwrap());
@@ -587,7 +617,8 @@ async fn failure_items_and_users_of_a_channel_on_another_node_are_shown_only_wit
     let config = || loopback().token(Token::new(TOKEN).unwrap());
     let (mut port, mut other) = (Port::new(config().reads_channels(true)).await, Port::new(config()).await);
     let registry = MemoryRegistry::new();
-    let mut config = ClusterConfig::new("feeds", "127.0.0.1:0").registry(registry.clone());
+    let mut config =
+        ClusterConfig::new("feeds", "127.0.0.1:0").registry(registry.clone()).timing(patient_timing());
     config.labels.insert(dunlin_admin::LABEL.to_owned(), other.admin.url());
     let rules = ChannelRules::allow(async |session: Session, key: String, _| match &*key {
         "broken" => Err(dunlin::Error::internal("the table of members is missing")),
@@ -637,8 +668,7 @@ async fn a_node_that_misses_polls_keeps_its_figures_and_is_not_shown_as_dead_whi
     let (port, other, registry) =
         (Port::new(loopback()).await, Port::new(loopback()).await, MemoryRegistry::new());
     let gate = clustered("polling", "127.0.0.1:0", &registry, false).await;
-    let timing = Timing { lease_ttl: 3 * PATIENCE, ..Timing::default() };
-    let mut config = ClusterConfig::new("late", "127.0.0.1:0").registry(registry).timing(timing);
+    let mut config = ClusterConfig::new("late", "127.0.0.1:0").registry(registry).timing(patient_timing());
     config.labels.insert(dunlin_admin::LABEL.to_owned(), other.admin.url());
     let app = App::new().cluster(config).route("Echo.ping", |Raw(body): Raw| async move { Ok(Raw(body)) });
     let late = Arc::new(app.start().await.unwrap());

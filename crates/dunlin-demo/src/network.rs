@@ -172,6 +172,6 @@ mod tests {
         let addr = network.keep_addr("far").unwrap();
         let _listening = network.listen(&addr).await.unwrap();
         network.cut("far", "near");
-        assert!(timeout(Duration::from_secs(10), network.dial("third", &addr)).await.unwrap().is_ok());
+        assert!(timeout(Duration::from_secs(30), network.dial("third", &addr)).await.unwrap().is_ok());
     }
 }

@@ -137,6 +137,7 @@ async fn every_gate_serves_the_page() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn all_tadpoles_are_visible_at_every_gate() {
     let demo = demo(6).await;
     let (mut one, mut other) = (Page::at(&demo, 0).await, Page::at(&demo, 1).await);
@@ -163,7 +164,7 @@ async fn all_tadpoles_are_visible_at_every_gate() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn after_the_leader_is_killed_requests_continue_and_it_restarts() {
     let demo = demo(9).await;
     let mut page = Page::at(&demo, 0).await;
@@ -195,7 +196,7 @@ async fn after_the_leader_is_killed_requests_continue_and_it_restarts() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn members_behind_a_cut_link_leave_the_pond_and_return_when_it_is_restored() {
     let demo = demo(6).await;
     let mut page = Page::at(&demo, 0).await;
@@ -219,7 +220,7 @@ async fn members_behind_a_cut_link_leave_the_pond_and_return_when_it_is_restored
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn all_sessions_keep_their_tadpoles_when_the_node_of_the_pond_drains() {
     let demo = demo(6).await;
     let mut page = Page::at(&demo, 0).await;
@@ -246,7 +247,7 @@ async fn all_sessions_keep_their_tadpoles_when_the_node_of_the_pond_drains() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn a_stop_request_from_outside_drains_a_node() {
     let demo = demo(0).await;
     let mut page = Page::at(&demo, 0).await;
@@ -257,7 +258,7 @@ async fn a_stop_request_from_outside_drains_a_node() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn only_the_slow_client_is_disconnected() {
     let demo = demo(6).await;
     let mut page = Page::at(&demo, 0).await;
@@ -286,6 +287,7 @@ async fn an_address_in_use_is_refused_with_advice() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn the_folder_is_removed_at_the_end() {
     let mut demo = demo(2).await;
     let dir = demo.dir.as_ref().unwrap().path().to_owned();

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "measures: runs in CI"]
+    #[ignore = "measures: runs alone"]
     fn cost_of_a_removal_does_not_grow_with_the_size() {
         let grown = growth([1_000, 100_000], |count| {
             let mut set = set(count);

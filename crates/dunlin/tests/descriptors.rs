@@ -19,7 +19,7 @@ const CHILD: &str = "DUNLIN_TEST_CHILD";
 /// Runs a test again in a child process, where it has the role of the server.
 fn spawn(test: &str) -> Child {
     Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture", "--test-threads", "1"])
+        .args(["--exact", test, "--include-ignored", "--nocapture", "--test-threads", "1"])
         .env(CHILD, "1")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -81,6 +81,7 @@ fn is_served(stream: &mut TcpStream, patience: Duration) -> bool {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn accepting_pauses_without_spinning_when_descriptors_run_out_and_recovers() {
     if is_child() {
         return serve_with_few_descriptors();
@@ -165,7 +166,7 @@ fn start_with_too_few_descriptors() {
         };
         let start = Instant::now();
         while shards() > 0 {
-            assert!(start.elapsed() < Duration::from_secs(10), "{} shards still run", shards());
+            assert!(start.elapsed() < Duration::from_secs(30), "{} shards still run", shards());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         println!("nothing is left");

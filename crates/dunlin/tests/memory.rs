@@ -74,7 +74,7 @@ fn come_and_go(addr: SocketAddr) {
     reason = "the lock keeps the other tests of this binary waiting, which is its use"
 )]
 #[tokio::test]
-#[ignore = "measures: runs in CI"]
+#[ignore = "measures: runs alone"]
 async fn ten_thousand_connections_that_come_and_go_leave_memory_as_it_was() {
     let _alone = alone();
     let (node, addr) =
@@ -103,7 +103,7 @@ async fn ten_thousand_connections_that_come_and_go_leave_memory_as_it_was() {
     reason = "the lock keeps the other tests of this binary waiting, which is its use"
 )]
 #[tokio::test]
-#[ignore = "measures: runs in CI"]
+#[ignore = "measures: runs alone"]
 async fn a_client_that_never_reads_costs_no_more_than_its_bound() {
     let _alone = alone();
     let (sessions, mut opened) = mpsc::unbounded_channel::<Session>();
@@ -137,7 +137,7 @@ async fn a_client_that_never_reads_costs_no_more_than_its_bound() {
     reason = "the lock keeps the other tests of this binary waiting, which is its use"
 )]
 #[tokio::test]
-#[ignore = "measures: runs in CI"]
+#[ignore = "measures: runs alone"]
 async fn clients_that_read_nothing_share_what_is_broadcast() {
     const CLIENTS: u64 = 100;
     let _alone = alone();
@@ -192,7 +192,7 @@ async fn vanish(node: &Node, count: u64) {
     reason = "the lock keeps the other tests of this binary waiting, which is its use"
 )]
 #[tokio::test(start_paused = true)]
-#[ignore = "measures: runs in CI"]
+#[ignore = "measures: runs alone"]
 async fn sessions_that_wait_for_their_clients_are_small_and_end_in_time() {
     const SESSIONS: u64 = 20_000;
     let _alone = alone();

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use dunlin::service::RouteOptions;
-use dunlin::{App, Groups, LocalClient, Msg, Session, TestCluster};
+use dunlin::{App, Groups, LocalClient, Msg, Session, TestCluster, Timing};
 use dunlin_api::{Api, ApiConfig, ServerApi as _, add_key};
 use dunlin_http::{RequestBody, Transport};
 use http_body_util::BodyExt as _;
@@ -43,12 +43,18 @@ pub(crate) async fn pass(time: Duration) {
     tokio::time::resume();
 }
 
+/// Cluster timeouts so long that a busy machine costs no node its links or its lease.
+fn patient_timing() -> Timing {
+    Timing { silence_max: Duration::from_secs(30), lease_ttl: Duration::from_secs(60), ..Timing::default() }
+}
+
 impl Rig {
     /// Starts nodes with these names.
     pub(crate) async fn start(names: &[&str], app: impl Fn() -> App) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let key = add_key(&folder.path().join("keys.toml"), "root", &["*".to_owned()]).unwrap();
-        let (cluster, transport) = (TestCluster::new(), Transport::builder().build());
+        let (cluster, transport) =
+            (TestCluster::new().timing(patient_timing()), Transport::builder().build());
         let mut rig = Self { cluster, apis: Vec::new(), transport, folder, key };
         for name in names {
             rig.cluster.start(name, app().server_api()).await.unwrap();

@@ -157,7 +157,7 @@ async fn application_that_keeps_failing_gets_no_further_subscriptions_for_a_whil
 #[tokio::test]
 async fn items_of_replies_reach_subscribers_of_all_gates_in_order_and_an_id_once() {
     let app = application().await;
-    let mut cluster = TestCluster::new();
+    let mut cluster = TestCluster::new().timing(crate::rig::patient_timing());
     cluster.start("one", gate(&app)).await.unwrap();
     cluster.start("two", gate(&app)).await.unwrap();
     cluster.start("without channels", app.gate()).await.unwrap();
@@ -314,7 +314,7 @@ async fn each_change_of_a_channel_in_a_cluster_is_reported_once_and_only_if_it_i
     let app = application().await;
     let (hooks, others) =
         (WebApp::start(|_| async { StatusCode::NO_CONTENT }).await, WebApp::start(|_| async {}).await);
-    let mut cluster = TestCluster::new();
+    let mut cluster = TestCluster::new().timing(crate::rig::patient_timing());
     for name in ["one", "two", "three"] {
         let webhooks = [
             ("all".to_owned(), Webhook::new(hooks.service())),

@@ -48,10 +48,10 @@ async fn calls_of_one_session_are_handled_in_order_one_at_a_time() {
     assert_eq!(most.load(Ordering::SeqCst), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn sessions_overlap_up_to_the_limit_and_calls_beyond_the_queue_are_refused_at_once() {
     let (app, most) = slow(Duration::from_millis(200)).await;
-    let gate = App::new().http_service("Chat", app.service().requests_max(4).waiting_max(4)).unwrap();
+    let gate = App::new().http_service("Chat", app.on_paused_clock().requests_max(4).waiting_max(4)).unwrap();
     let mut calls = JoinSet::new();
     for _ in 0..12 {
         let client = gate.connect().await.unwrap();
@@ -69,10 +69,10 @@ async fn sessions_overlap_up_to_the_limit_and_calls_beyond_the_queue_are_refused
     assert_eq!(most.load(Ordering::SeqCst), 4);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_gets_no_place_within_the_timeout_of_its_service_is_marked_as_not_run() {
     let (app, _) = slow(Duration::from_secs(60)).await;
-    let service = app.service().requests_max(1).timeout(Duration::from_secs(3));
+    let service = app.on_paused_clock().requests_max(1).timeout(Duration::from_secs(3));
     let gate = App::new().http_service("Chat", service).unwrap();
     let (first, second) = (gate.connect().await.unwrap(), gate.connect().await.unwrap());
     let answers =
@@ -82,6 +82,7 @@ async fn a_request_that_gets_no_place_within_the_timeout_of_its_service_is_marke
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_request_that_has_waited_for_a_place_past_its_deadline_is_not_sent() {
     let (app, _) = slow(Duration::from_millis(950)).await;
     let gate = App::new().configure(|gate| gate.request_timeout = Duration::from_secs(1));

@@ -9,7 +9,7 @@ use dunlin_bridge::{HttpServices as _, REQUESTS_MAX_DEFAULT, TIMEOUT_DEFAULT, WA
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::yield_now;
-use tokio::time::{Instant, advance, sleep};
+use tokio::time::{Instant, advance};
 
 use crate::rig::{WebApp, code, hold_clock};
 
@@ -53,8 +53,9 @@ async fn hanging_application_costs_its_callers_the_timeout_and_others_no_time() 
     assert_eq!(app.received().len(), REQUESTS_MAX_DEFAULT);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn circuit_opens_after_ten_failures_and_closes_when_the_application_is_back() {
+    let _clock = hold_clock();
     let addr = dunlin_test_ports::reserve().unwrap();
     let app = WebApp::own(addr);
     let gate = app.gate();
@@ -67,7 +68,7 @@ async fn circuit_opens_after_ten_failures_and_closes_when_the_application_is_bac
     tokio::spawn(async move { axum::serve(listener, router).await });
     // The circuit is open: the application is not asked, although it is there again.
     assert_eq!(code(&client.request::<Value>("Chat.say", 1).await.unwrap_err()), Error::UNAVAILABLE);
-    sleep(Duration::from_millis(1_050)).await;
+    advance(Duration::from_millis(1_050)).await;
     assert_eq!(client.request::<String>("Chat.say", 1).await.unwrap(), "back");
     assert_eq!(client.request::<String>("Chat.say", 1).await.unwrap(), "back");
 }

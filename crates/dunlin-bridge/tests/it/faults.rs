@@ -167,7 +167,7 @@ async fn serve((mut stream, _open): (TcpStream, Open), arrived: Arrived) {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn each_of_10000_calls_has_one_answer_whatever_the_application_does() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let app = WebApp::own(listener.local_addr().unwrap());

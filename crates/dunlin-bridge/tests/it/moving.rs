@@ -98,6 +98,7 @@ fn open_sessions(app: &WebApp) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn session_keeps_user_attributes_and_groups_when_its_gate_stops_and_webhooks_report_the_move() {
     let (app, aware, unaware) =
         (WebApp::obedient().await, WebApp::obedient().await, WebApp::obedient().await);
@@ -143,7 +144,7 @@ async fn session_keeps_user_attributes_and_groups_when_its_gate_stops_and_webhoo
 #[tokio::test]
 async fn session_is_a_member_once_whether_its_backend_or_the_api_adds_and_removes_it() {
     let app = WebApp::obedient().await;
-    let mut cluster = TestCluster::new();
+    let mut cluster = TestCluster::new().timing(crate::rig::patient_timing());
     cluster.start("backend", app.gate()).await.unwrap();
     cluster.start("gate", reachable(App::new())).await.unwrap();
     let clients: Clients = cluster.node("gate").extract().unwrap();

@@ -9,7 +9,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
-use dunlin::{App, CallError};
+use dunlin::{App, CallError, Timing};
 use dunlin_bridge::{HttpService, HttpServices as _};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -110,6 +110,11 @@ impl WebApp {
     pub(crate) fn received(&self) -> Vec<Received> {
         self.received.lock().unwrap().clone()
     }
+}
+
+/// Cluster timeouts so long that a busy machine costs no node its links or its lease.
+pub(crate) fn patient_timing() -> Timing {
+    Timing { silence_max: Duration::from_secs(30), lease_ttl: Duration::from_secs(60), ..Timing::default() }
 }
 
 /// The code of an error that the gate has answered.

@@ -15,12 +15,20 @@ use crate::rig::WebApp;
 
 /// An application whose clients log in and join a group by themselves, and whose events go to `app`.
 fn gate(app: &WebApp) -> App {
+    gate_with(Webhook::new(app.service()))
+}
+
+/// Same as [`gate`], for a test on the paused clock.
+fn paused_gate(app: &WebApp) -> App {
+    gate_with(Webhook::new(app.on_paused_clock()))
+}
+
+fn gate_with(webhook: Webhook) -> App {
     let join = |session: Session, groups: Groups, Msg(name): Msg<String>| async move {
         session.bind(name).await?;
         groups.group("pond").add(&session)?;
         Ok(())
     };
-    let webhook = Webhook::new(app.service());
     App::new().route("Chat.join", join).webhooks("solo", [("app".to_owned(), webhook)]).unwrap()
 }
 
@@ -104,7 +112,7 @@ async fn all_events_arrive_in_order_after_a_minute_of_failures() {
         async move { if is_accepted { StatusCode::OK } else { StatusCode::BAD_GATEWAY } }
     })
     .await;
-    let gate = gate(&app);
+    let gate = paused_gate(&app);
     for _ in 0..300 {
         gate.connect().await.unwrap().close().await;
         sleep(Duration::from_millis(250)).await;
@@ -140,13 +148,14 @@ fn open_sessions(app: &WebApp) -> BTreeSet<String> {
     sessions.into_keys().collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn application_knows_the_live_sessions_after_a_gate_was_killed_and_started_again() {
     let app = WebApp::start(|_| async { StatusCode::OK }).await;
     let timing = Timing { lease_ttl: Duration::from_secs(1), ..Timing::default() };
     let mut cluster = TestCluster::new().timing(timing);
-    let gate =
-        || gate(&app).route("Me.session", |session: Session| async move { Ok(session.id().to_string()) });
+    let gate = || {
+        paused_gate(&app).route("Me.session", |session: Session| async move { Ok(session.id().to_string()) })
+    };
     let mut clients = Vec::new();
     for name in ["one", "two"] {
         cluster.start(name, gate()).await.unwrap();
@@ -168,14 +177,14 @@ async fn application_knows_the_live_sessions_after_a_gate_was_killed_and_started
     assert_eq!(open_sessions(&app), live);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn group_on_three_gates_is_reported_once_and_a_killed_gate_as_lost() {
     let app = WebApp::start(|_| async { StatusCode::OK }).await;
     let timing = Timing { lease_ttl: Duration::from_secs(1), ..Timing::default() };
     let mut cluster = TestCluster::new().timing(timing);
     let mut clients = Vec::new();
     for name in ["one", "two", "three"] {
-        cluster.start(name, gate(&app)).await.unwrap();
+        cluster.start(name, paused_gate(&app)).await.unwrap();
     }
     for name in ["one", "two", "three"] {
         let client = cluster.connect(name).await.unwrap();

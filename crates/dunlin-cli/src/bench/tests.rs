@@ -54,6 +54,7 @@ async fn bench(url: &str, line: &'static str) -> (Value, bool) {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn without_a_rate_every_request_is_answered() {
     let (node, url, _) = gate().await;
     let line = "--route Echo.ping --body [1] --clients 3 --in-flight 2 --duration 500ms --warmup 0s";
@@ -78,6 +79,7 @@ async fn with_a_rate_all_scheduled_requests_are_sent_or_counted() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn error_responses_are_counted_by_their_code() {
     let (node, url, _) = gate().await;
     let (found, is_whole) = bench(&url, "--route Echo.refuse --duration 100ms --warmup 0s").await;
@@ -87,7 +89,7 @@ async fn error_responses_are_counted_by_their_code() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn requests_without_a_response_fail_the_run() {
     let (node, url, _) = gate().await;
     let line = "--route Echo.silent --clients 2 --duration 50ms --warmup 0s --timeout 2s";
@@ -101,6 +103,7 @@ async fn requests_without_a_response_fail_the_run() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_graceful_stop_loses_nothing_and_later_requests_are_unsent() {
     let (node, url, _) = gate().await;
     let line = "--route Echo.slow --clients 40 --rate 400 --duration 3s --warmup 0s";

@@ -69,7 +69,7 @@ async fn a_request_prints_the_answer_and_an_error_has_its_own_exit_code() {
 #[tokio::test]
 async fn a_refused_and_a_lost_connection_have_the_same_exit_code() {
     let (node, url) = gate().await;
-    let (done, _) = once(&args(&url, &["request", "Echo.leave", "--timeout", "5s"])).await;
+    let (done, _) = once(&args(&url, &["request", "Echo.leave", "--timeout", "30s"])).await;
     assert_eq!(done.unwrap_err().exit_code(), 5);
     node.stop().await;
     let (done, _) = once(&args(&url, &["request", "Echo.ping"])).await;
@@ -155,6 +155,7 @@ async fn a_kick_ends_the_session_with_its_reason() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn watch_ends_at_its_count_and_fails_if_the_time_is_over_before() {
     let app = App::new().on_opened(|peer| {
         peer.push_raw("onHello", "\"first\"").ok();

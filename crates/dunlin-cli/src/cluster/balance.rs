@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test]
-    #[ignore = "slow: runs in CI"]
+    #[ignore = "real time: runs alone"]
     async fn the_command_moves_what_it_can_without_the_setting_and_says_why_the_rest_stays() {
         let registry = MemoryRegistry::new();
         let one = node("one", &registry).await;

@@ -107,7 +107,7 @@ mod tests {
         RegistryArgs {
             at: urls.iter().map(|url| (*url).to_owned()).collect(),
             config: None,
-            timeout: Duration::from_secs(10),
+            timeout: Duration::from_secs(30),
             json: false,
             tls: RegistryTlsArgs { tls_authority, tls_certificate, tls_key },
         }

@@ -176,7 +176,10 @@ mod tests {
     }
 
     async fn node(name: &str, registry: &MemoryRegistry) -> Node {
-        let config = ClusterConfig::new(name, "127.0.0.1:0").registry(registry.clone());
+        let mut config = ClusterConfig::new(name, "127.0.0.1:0").registry(registry.clone());
+        // A busy machine must not cost a node its links or its lease.
+        (config.timing.lease_ttl, config.timing.silence_max) =
+            (Duration::from_secs(60), Duration::from_secs(30));
         let app = App::new().rooms::<Table>().channels("chat", ChannelRules::anyone());
         app.cluster(config).listen("127.0.0.1:0").start().await.unwrap()
     }

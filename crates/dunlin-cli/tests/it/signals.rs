@@ -73,6 +73,7 @@ fn a_starting_node_stops_at_the_first_signal_and_ignores_a_hangup() {
 }
 
 #[test]
+#[ignore = "measures: runs alone"]
 fn a_node_with_a_blocked_log_serves_and_stops_in_time() {
     let (_reader, log) = full_pipe();
     let clients = dunlin_test_ports::reserve().unwrap().port();

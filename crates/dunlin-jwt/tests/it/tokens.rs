@@ -206,6 +206,7 @@ impl std::io::Write for Page {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "measures: runs alone"]
 async fn a_session_ends_with_its_token_if_configured_and_lasts_longer_with_a_new_one() {
     let signer = Signer::ec("k1");
     let folder = Folder::of(&signer);

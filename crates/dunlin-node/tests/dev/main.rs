@@ -45,10 +45,13 @@ fn main() -> ExitCode {
         safety::serve_has_no_playground,
     ];
     let trials = claims.map(|(name, claim)| {
+        // The reason to ignore the faults is "measures: runs alone". They last for a fixed real time, and the
+        // playground sums each one up after a short quiet period.
         Trial::test(name, move || {
             claim();
             Ok(())
         })
+        .with_ignored_flag(name.starts_with("faults"))
     });
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(THREADS);

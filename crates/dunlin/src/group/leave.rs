@@ -45,7 +45,7 @@ mod tests {
     use crate::session::{CloseReason, Session};
 
     #[test]
-    #[ignore = "measures: runs in CI"]
+    #[ignore = "measures: runs alone"]
     fn cost_of_leaving_a_group_does_not_grow_with_the_number_of_groups() {
         let grown = growth([1_000, 50_000], |count| {
             let app = App::new().into_shard().app.clone();

@@ -82,7 +82,7 @@ mod tests {
     use crate::growth::growth;
 
     #[test]
-    #[ignore = "measures: runs in CI"]
+    #[ignore = "measures: runs alone"]
     fn removing_a_session_takes_constant_time_in_the_sessions_of_its_uid() {
         let grown = growth([1_000, 50_000], |count| {
             let app = App::new().into_shard().app.clone();

@@ -68,7 +68,7 @@ fn publish(table: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn a_gate_with_its_defaults_holds_against_every_attack() {
     let mut rows = Vec::new();
     for attack in ALONE {

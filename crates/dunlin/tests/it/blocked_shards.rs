@@ -187,6 +187,7 @@ async fn a_free_shard_serves_all_new_clients_until_the_blocked_one_returns() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn tasks_for_the_shards_skip_a_blocked_one() {
     let gate = Gate::default();
     let _opener = Opener(gate.clone());

@@ -89,7 +89,7 @@ fn drench(addr: SocketAddr, clients: usize, is_over: &AtomicBool) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "measures: runs in CI"]
+#[ignore = "measures: runs alone"]
 async fn timers_of_a_shard_are_on_time_under_a_flood_of_a_thousand_connections() {
     let lateness = Lateness::default();
     let probe = lateness.clone();
@@ -147,7 +147,7 @@ impl Room {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn a_broadcast_to_a_thousand_reaches_all_but_the_one_that_does_not_read() {
     let (app, mut sessions) = observed(
         App::new().service(Room),
@@ -212,6 +212,7 @@ async fn fill(session: &Session) {
 async fn a_client_that_never_reads_its_socket_is_closed_at_the_bound() {
     let queue = SendQueue { bytes_max: 300_000, ..SendQueue::default() };
     let (app, mut sessions) = observed(echo(), queue);
+    let app = app.configure(|gate| gate.write_timeout = Duration::from_secs(3_600));
     let (node, addr) = serve(app).await;
     let mut wire = Wire::ws(addr).await;
     wire.shake_hands("{}").await;
@@ -226,7 +227,7 @@ async fn a_client_that_never_reads_its_socket_is_closed_at_the_bound() {
     }
     // The kernel's buffers hold a few megabytes.
     assert!(queued < 20_000_000, "{queued} bytes were queued for a client that reads nothing");
-    let reason = tokio::time::timeout(Duration::from_secs(5), is_closed.recv()).await;
+    let reason = tokio::time::timeout(PATIENCE, is_closed.recv()).await;
     assert_eq!(reason.unwrap(), Some(CloseReason::TooSlow), "at once, not after the write timeout");
     eventually("it is gone", || node.stats().connections() == 0).await;
     assert_eq!(node.stats().slow_clients, 1);

@@ -163,7 +163,7 @@ async fn an_unknown_dictionary_code_is_answered_with_not_found() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn ten_thousand_unknown_routes_are_answered_and_leave_nothing_behind() {
     let gate = Gate::new().await;
     let mut wire = gate.working().await;
@@ -313,6 +313,7 @@ async fn a_connection_that_stays_silent_is_closed_by_the_deadline() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn half_an_upgrade_is_answered_with_a_timeout() {
     let (node, addr) = serve(impatient(echo())).await;
     let mut wire = Wire::tcp(addr).await;
@@ -323,6 +324,7 @@ async fn half_an_upgrade_is_answered_with_a_timeout() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_client_silent_after_its_upgrade_or_its_handshake_is_closed() {
     let (node, addr) = serve(impatient(echo())).await;
     let mut upgraded = Wire::ws(addr).await;

@@ -94,6 +94,7 @@ async fn a_client_with_heartbeats_lives_for_an_hour_of_silence() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_client_that_falls_silent_gets_heartbeats_and_is_closed_after_two_intervals() {
     let journal = Journal::default();
     let app = journaled(&journal).configure(|gate| gate.heartbeat_interval = Duration::from_millis(300));

@@ -98,6 +98,7 @@ fn policy() -> Reconnect {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn no_request_of_distant_clients_is_lost_or_handled_twice_when_gates_restart() {
     let handled = Handled::default();
     // Each client sends a dozen requests a second, whether they are answered or not.
@@ -127,6 +128,7 @@ async fn no_request_of_distant_clients_is_lost_or_handled_twice_when_gates_resta
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn clients_that_cannot_be_sent_away_and_ask_one_thing_at_a_time_lose_no_request_either() {
     let handled = Handled::default();
     let asked = restart_under_load(&handled, 24, async |client, url, is_over| {

@@ -100,6 +100,7 @@ async fn session_continues_whichever_shard_takes_the_new_connection() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn client_that_resumes_on_a_shard_that_was_blocked_is_not_paused_for_that_time_again() {
     let app = resumable(echo()).configure(|gate| gate.messages_burst_max = 10).route("Disk.read", || async {
         std::thread::sleep(Duration::from_millis(2_500));

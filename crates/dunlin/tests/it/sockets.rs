@@ -29,7 +29,7 @@ async fn tcp_websocket_and_pages_share_one_address() {
 }
 
 #[tokio::test]
-#[ignore = "needs IPv6: runs in CI"]
+#[ignore = "needs IPv6: runs alone"]
 async fn ipv6_is_served() {
     let node = echo().listen("127.0.0.1:0").listen("[::1]:0").start().await.unwrap();
     for addr in node.addrs() {

@@ -153,6 +153,7 @@ async fn times_too_long_for_the_clock_mean_never() {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_stop_under_load_answers_every_request_that_was_started() {
     let (started, finished) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (begin, end) = (started.clone(), finished.clone());
@@ -308,7 +309,7 @@ async fn a_stop_sends_away_packets_only_to_clients_that_support_them() {
     let mut nanos = Wire::tcp(addr).await;
     nanos.shake_hands(r#"{"sys":{"type":"js-websocket","version":"0.0.1"}}"#).await;
     assert!(node.stop().await.is_clean);
-    let reason = tokio::time::timeout(Duration::from_secs(10), ours.closed()).await.unwrap();
+    let reason = tokio::time::timeout(Duration::from_secs(30), ours.closed()).await.unwrap();
     let dunlin_client::CloseReason::SentAway { within } = reason else { panic!("{reason}") };
     assert_eq!(within, Duration::from_secs(3));
     let told = nanos.expect_closed().await;

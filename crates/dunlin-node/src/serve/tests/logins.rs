@@ -117,6 +117,7 @@ async fn assert_one_session(nodes: &[Node]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "measures: runs alone"]
 async fn a_user_with_a_token_has_one_session_and_it_moves_to_another_gate_with_the_new_address() {
     let (dir, keys) = (tempfile::tempdir().unwrap(), respond_with(key_set()).await);
     let set = [

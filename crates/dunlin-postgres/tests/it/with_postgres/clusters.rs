@@ -85,7 +85,7 @@ async fn renewed(members: &[Member]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn ten_nodes_that_start_together_on_an_empty_database_form_one_cluster() {
     let server = Server::new(Way::Pooled);
     let url = server.url();
@@ -97,7 +97,7 @@ async fn ten_nodes_that_start_together_on_an_empty_database_form_one_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_database_that_is_stopped_frozen_read_only_or_out_of_connections_costs_no_lease_and_no_room() {
     type Step = fn(&mut Server);
     fn set_read_only(server: &Server, is_on: bool) {
@@ -163,7 +163,7 @@ async fn goes_back(url: &str, remember: impl AsyncFnOnce(), go_back: impl FnOnce
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn after_a_restored_dump_nodes_agree_tokens_grow_and_rooms_stay() {
     let server = Server::new(Way::Direct);
     let dump =
@@ -174,7 +174,7 @@ async fn after_a_restored_dump_nodes_agree_tokens_grow_and_rooms_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn after_a_failover_to_a_late_standby_nodes_agree_tokens_grow_and_rooms_stay() {
     let primary = Server::new(Way::Direct);
     let standby = primary.standby();

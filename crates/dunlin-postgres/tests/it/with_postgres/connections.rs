@@ -40,7 +40,7 @@ fn certificate(server: &Server, issuer: &Issuer<'_, KeyPair>, name: &str) -> Str
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn each_sslmode_checks_what_it_promises_and_wrong_logins_are_not_retried() {
     let mut server = Server::new(Way::Direct);
     let url = server.url();
@@ -82,7 +82,7 @@ async fn each_sslmode_checks_what_it_promises_and_wrong_logins_are_not_retried()
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn abandoned_statements_leave_no_process_on_the_server_and_a_node_has_eight_connections() {
     let server = Server::new(Way::Direct);
     let (store, admin) = (server.store().await, server.connect("postgres").await);

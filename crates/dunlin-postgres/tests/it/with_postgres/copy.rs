@@ -19,7 +19,7 @@ fn files_of(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn clients_recover_after_a_copy_which_can_be_repeated_and_replaces_nothing() {
     let [written, dir] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let app = App::new()
@@ -63,7 +63,7 @@ async fn clients_recover_after_a_copy_which_can_be_repeated_and_replaces_nothing
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_copied_room_keeps_its_wake_time() {
     let dir = tempfile::tempdir().unwrap();
     let (files, token) = (FileStore::open(dir.path()).unwrap(), RoomToken::new(1, 1));

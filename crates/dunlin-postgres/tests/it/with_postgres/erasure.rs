@@ -18,7 +18,7 @@ const BODIES: &str = "SELECT string_agg(convert_from(body, 'UTF8'), ' ' ORDER BY
     FROM dunlin.items WHERE event <> '$erased' AND channel NOT LIKE 'suite%'";
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn neither_a_table_nor_an_open_channel_has_an_erased_item() {
     let server = Server::new(Way::Direct);
     check_erasure(&server.store().await).await;
@@ -78,7 +78,7 @@ async fn neither_a_table_nor_an_open_channel_has_an_erased_item() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_removal_in_sql_ends_the_subscription() {
     let server = Server::new(Way::Pooled);
     let app = dunlin::App::new().channels("chat", ChannelRules::anyone()).history_store(server.store().await);
@@ -93,7 +93,7 @@ async fn a_removal_in_sql_ends_the_subscription() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_row_that_is_deleted_or_changed_by_hand_is_gone_and_stops_nothing() {
     let server = Server::new(Way::Direct);
     let store = server.store().await;

@@ -46,7 +46,7 @@ async fn expect_503(cluster: &TestCluster, reader: &Reader, number: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_killed_host_loses_no_answered_item_and_a_rolled_back_item_reaches_no_client() {
     let server = Server::new(Way::Direct);
     let (mut cluster, mut reader) = cluster(&server).await;
@@ -84,19 +84,19 @@ async fn outages(way: Way) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn calls_get_503_while_the_database_is_down_or_paused_and_open_channels_catch_up() {
     outages(Way::Direct).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn outages_behind_pgbouncer_lose_nothing() {
     outages(Way::Pooled).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn after_a_restore_on_a_new_server_a_client_is_reset_although_the_numbers_have_passed_its_own() {
     let mut server = Server::new(Way::Pooled);
     let (cluster, mut reader) = cluster(&server).await;
@@ -128,7 +128,7 @@ async fn after_a_restore_on_a_new_server_a_client_is_reset_although_the_numbers_
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_poll_notices_a_restore_or_restart_that_no_call_has_seen_and_too_many_changes() {
     let mut server = Server::new(Way::Direct);
     let store = server.store().await;
@@ -150,7 +150,7 @@ async fn a_poll_notices_a_restore_or_restart_that_no_call_has_seen_and_too_many_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_server_that_is_out_of_connections_gives_503_and_one_free_connection_is_enough() {
     let mut server = Server::new(Way::Direct);
     drop(server.store().await);

@@ -150,13 +150,13 @@ async fn freeze_at_each_statement(way: Way) {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_node_that_freezes_at_any_statement_holds_no_lock() {
     freeze_at_each_statement(Way::Direct).await;
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_node_that_freezes_behind_pgbouncer_holds_no_lock() {
     freeze_at_each_statement(Way::Pooled).await;
 }

@@ -22,7 +22,7 @@ pub(crate) fn grants(role: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_role_with_the_documented_grants_publishes_text_json_and_jsonb_and_can_do_nothing_else() {
     let server = Server::new(Way::Direct);
     let node = chat(server.store().await).local().await.unwrap();
@@ -68,7 +68,7 @@ async fn a_role_with_the_documented_grants_publishes_text_json_and_jsonb_and_can
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_function_refuses_the_same_names_and_sizes_as_a_node_with_the_same_words() {
     let server = Server::new(Way::Direct);
     let (store, client) = (server.store().await, server.connect("dunlin").await);
@@ -130,7 +130,7 @@ async fn the_function_refuses_the_same_names_and_sizes_as_a_node_with_the_same_w
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn no_function_runs_a_hostile_callers_code_with_other_rights() {
     let run = |server: &Server| {
         server.sql(&format!("CREATE ROLE web; {}\n{}", grants("web"), include_str!("hostile.sql")))
@@ -149,7 +149,7 @@ async fn no_function_runs_a_hostile_callers_code_with_other_rights() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_position_of_a_new_channel_writes_nothing_and_stays_valid_after_a_rollback() {
     let server = Server::new(Way::Direct);
     let node = chat(server.store().await).local().await.unwrap();
@@ -170,7 +170,7 @@ async fn a_position_of_a_new_channel_writes_nothing_and_stays_valid_after_a_roll
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn an_author_is_text_an_integer_or_a_uuid() {
     let server = Server::new(Way::Direct);
     drop(server.store().await);

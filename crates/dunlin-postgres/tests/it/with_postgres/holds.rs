@@ -47,7 +47,7 @@ async fn assert_refused(client: &LocalClient) {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_server_that_starts_before_the_first_one_stops_loses_no_call_and_names_it() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
@@ -73,7 +73,7 @@ async fn a_server_that_starts_before_the_first_one_stops_loses_no_call_and_names
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_room_is_free_when_it_has_ended_and_calls_wait_for_that_of_a_crashed_server() {
     let server = Server::new(Way::Direct);
     let (first, second) = (vaults(&server).await, vaults(&server).await);
@@ -92,7 +92,7 @@ async fn a_room_is_free_when_it_has_ended_and_calls_wait_for_that_of_a_crashed_s
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_cluster_keeps_its_rooms_from_another_one_while_they_move_and_reopen() {
     let server = Server::new(Way::Direct);
     let (mut cluster, mut other) = (TestCluster::new(), TestCluster::new());
@@ -116,7 +116,7 @@ async fn a_cluster_keeps_its_rooms_from_another_one_while_they_move_and_reopen()
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_role_that_could_save_rooms_can_hold_them_after_the_migration() {
     let server = Server::new(Way::Direct);
     server.sql(&format!(
@@ -132,7 +132,7 @@ async fn a_role_that_could_save_rooms_can_hold_them_after_the_migration() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_server_warns_of_a_running_one_outside_of_its_cluster() {
     let server = Server::new(Way::Pooled);
     let log = tempfile::NamedTempFile::new().unwrap();

@@ -24,7 +24,7 @@ fn url_of_both(first: &Server, second: &Server) -> String {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn new_connections_use_the_current_file_or_else_its_last_content() {
     let server = Server::new(Way::Direct);
     let store = Postgres::with_config(PostgresConfig::url_file(server.write("url", &server.url()))).unwrap();
@@ -39,7 +39,7 @@ async fn new_connections_use_the_current_file_or_else_its_last_content() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_standby_is_skipped_and_alone_it_is_no_store() {
     let primary = Server::new(Way::Direct);
     drop(primary.store().await);
@@ -75,7 +75,7 @@ impl Note {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn after_a_failover_from_a_frozen_host_an_open_room_saves_what_the_standby_lacks() {
     const HAS: &str = "SELECT substring(encode(value, 'escape') FROM 'first|second') FROM dunlin.rooms";
     let primary = Server::new(Way::Direct);
@@ -106,7 +106,7 @@ async fn after_a_failover_from_a_frozen_host_an_open_room_saves_what_the_standby
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_number_of_connections_is_a_setting_and_idle_ones_close() {
     let server = Server::new(Way::Direct);
     drop(server.store().await);
@@ -131,7 +131,7 @@ async fn the_number_of_connections_is_a_setting_and_idle_ones_close() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn after_a_failed_poll_only_the_channels_with_new_items_are_read() {
     let server = Server::new(Way::Direct);
     let node = chat(server.store().await);

@@ -23,7 +23,7 @@ const POLL_BLOCKS: &str = r#"
     COMMIT;"#;
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn an_idle_poll_reads_as_many_blocks_after_40_000_items_under_an_old_snapshot_as_after_4_000() {
     let server = Server::new(Way::Direct);
     drop(server.store().await);
@@ -45,7 +45,7 @@ async fn an_idle_poll_reads_as_many_blocks_after_40_000_items_under_an_old_snaps
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn an_idle_node_with_its_registry_sends_at_most_ten_statements_a_second_and_notices_work() {
     let server = Server::new(Way::Direct);
     let store = server.store().await;
@@ -72,7 +72,7 @@ async fn an_idle_node_with_its_registry_sends_at_most_ten_statements_a_second_an
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_backlog_has_the_capped_length_and_the_age_of_the_queue_and_the_orders() {
     let server = Server::new(Way::Direct);
     let store = server.store().await;

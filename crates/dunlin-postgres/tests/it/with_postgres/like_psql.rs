@@ -15,7 +15,7 @@ async fn expect(server: &Server, url: &str, connects: bool) {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn all_forms_of_a_url_reach_the_server() {
     let server = Server::new(Way::Direct);
     let (url, port, socket) = (server.url(), server.port(), server.socket());
@@ -37,7 +37,7 @@ async fn all_forms_of_a_url_reach_the_server() {
 
 /// The commands are those with which most servers got their certificates: without any extension.
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn certificates_of_plain_openssl_commands_are_checked() {
     let mut server = Server::new(Way::Direct);
     let openssl = |arguments: &str| server.tool("openssl", &arguments.split(' ').collect::<Vec<_>>());

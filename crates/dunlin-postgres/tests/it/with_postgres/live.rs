@@ -62,7 +62,7 @@ fn reload() -> Value {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn each_change_of_a_live_table_is_announced_and_leaves_no_old_text() {
     let server = board().await;
     let texts = "SELECT count(*) FROM dunlin.items WHERE convert_from(body, 'UTF8') LIKE '%old%'";
@@ -109,7 +109,7 @@ async fn each_change_of_a_live_table_is_announced_and_leaves_no_old_text() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn changes_whose_order_would_mislead_a_page_cause_a_reload() {
     let server = board().await;
     server.sql(
@@ -123,7 +123,7 @@ async fn changes_whose_order_would_mislead_a_page_cause_a_reload() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_function_that_changes_its_callers_row_again_causes_a_reload() {
     let server = board().await;
     server.sql(
@@ -146,7 +146,7 @@ async fn a_function_that_changes_its_callers_row_again_causes_a_reload() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_reload_follows_each_erasure_of_a_live_tables_item() {
     let server = board().await;
     let now = |kind, target| {
@@ -171,7 +171,7 @@ async fn a_reload_follows_each_erasure_of_a_live_tables_item() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn concurrent_writers_of_the_same_rows_leave_a_page_equal_to_the_table() {
     let server = board().await;
     let writers = join_all((0..4).map(|_| server.connect("writer"))).await;
@@ -206,7 +206,7 @@ async fn concurrent_writers_of_the_same_rows_leave_a_page_equal_to_the_table() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_first_round_after_any_bulk_delivers_another_tenants_item() {
     let server = board().await;
     let bulks = [

@@ -29,7 +29,7 @@ async fn history(node: &Node, channel: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn triggers_that_enqueue_harm_no_transaction_under_any_isolation_level() {
     let server = Server::new(Way::Pooled);
     server.sql("ALTER ROLE dunlin SET default_transaction_isolation = 'serializable'");
@@ -87,7 +87,7 @@ async fn triggers_that_enqueue_harm_no_transaction_under_any_isolation_level() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_bulk_arrives_once_in_order_and_waits_only_for_its_own_channel() {
     let server = Server::new(Way::Direct);
     let nodes = [
@@ -118,7 +118,7 @@ async fn a_bulk_arrives_once_in_order_and_waits_only_for_its_own_channel() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn an_open_channel_is_not_forgotten_however_quiet_it_is() {
     let server = Server::new(Way::Direct);
     let node = chat(server.store().await).local().await.unwrap();

@@ -76,19 +76,19 @@ async fn conforms(way: Way) {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_registry_conforms() {
     conforms(Way::Direct).await;
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_registry_conforms_behind_pgbouncer() {
     conforms(Way::Pooled).await;
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn with_cut_connections_each_command_is_applied_once_and_reads_are_linearizable() {
     let server = Server::new(Way::Direct);
     let (direct, traffic) = (registry(&server).await, watch::Sender::new(Traffic::IsCut));
@@ -121,7 +121,7 @@ async fn with_cut_connections_each_command_is_applied_once_and_reads_are_lineari
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_node_that_was_frozen_across_two_images_returns_and_other_clusters_keep_their_entries() {
     let server = Server::new(Way::Direct);
     let (busy, traffic) = (registry(&server).await, watch::Sender::new(Traffic::Passes));
@@ -153,7 +153,7 @@ async fn a_node_that_was_frozen_across_two_images_returns_and_other_clusters_kee
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_caller_that_holds_the_lock_gets_no_more_than_a_socket_can_buffer() {
     let server = Server::new(Way::Direct);
     drop(server.store().await);
@@ -166,7 +166,7 @@ async fn a_caller_that_holds_the_lock_gets_no_more_than_a_socket_can_buffer() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_store_whose_connections_are_all_busy_costs_no_lease() {
     const TTL: Duration = Duration::from_secs(5);
     let server = Server::new(Way::Direct);
@@ -185,7 +185,7 @@ async fn a_store_whose_connections_are_all_busy_costs_no_lease() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_role_of_nodes_can_use_the_registry_and_that_of_an_application_cannot() {
     let server = Server::new(Way::Direct);
     registry(&server).await.put("secret", "", 0).await.unwrap();

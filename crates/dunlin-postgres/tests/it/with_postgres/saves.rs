@@ -32,7 +32,7 @@ fn keys(count: usize) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn saves_share_transactions_behind_pgbouncer_and_each_has_its_own_result() {
     let server = Server::new(Way::Pooled);
     let (store, keys) = (server.store().await, keys(200));
@@ -46,7 +46,7 @@ async fn saves_share_transactions_behind_pgbouncer_and_each_has_its_own_result()
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_rejected_save_fails_alone() {
     let server = Server::new(Way::Direct);
     let (store, keys) = (server.store().await, keys(50));
@@ -58,7 +58,7 @@ async fn a_rejected_save_fails_alone() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_locked_room_delays_only_its_own_save() {
     let server = Server::new(Way::Direct);
     let (store, locker, keys) = (server.store().await, server.connect("postgres").await, keys(50));
@@ -73,7 +73,7 @@ async fn a_locked_room_delays_only_its_own_save() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn nodes_that_create_the_same_rooms_in_any_order_do_not_deadlock_and_the_latest_save_wins() {
     let server = Server::new(Way::Direct);
     server.sql("ALTER ROLE dunlin SET default_transaction_isolation = 'serializable'");
@@ -93,7 +93,7 @@ async fn nodes_that_create_the_same_rooms_in_any_order_do_not_deadlock_and_the_l
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_save_with_an_unchanged_deadline_does_not_rewrite_its_wake_time() {
     let server = Server::new(Way::Direct);
     let store = server.store().await;
@@ -105,7 +105,7 @@ async fn a_save_with_an_unchanged_deadline_does_not_rewrite_its_wake_time() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_room_that_an_older_node_has_closed_is_not_woken_and_loses_its_wake_time() {
     let server = Server::new(Way::Direct);
     let store = server.store().await;
@@ -121,7 +121,7 @@ async fn a_room_that_an_older_node_has_closed_is_not_woken_and_loses_its_wake_ti
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_migration_needs_no_lock_on_rooms_and_a_role_with_older_grants_keeps_deadlines() {
     let server = Server::new(Way::Direct);
     server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-4.sql")));

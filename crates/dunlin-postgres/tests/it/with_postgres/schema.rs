@@ -13,7 +13,7 @@ use super::server::{Server, Way};
 use super::support::{PATIENCE, eventually, line};
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn three_nodes_that_start_at_once_migrate_once() {
     let server = Server::new(Way::Pooled);
     for isolation in ["read committed", "serializable"] {
@@ -41,7 +41,7 @@ async fn three_nodes_that_start_at_once_migrate_once() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_node_that_may_not_migrate_runs_on_the_printed_schema_and_on_a_later_one() {
     let server = Server::new(Way::Direct);
     server.sql("CREATE ROLE node LOGIN PASSWORD 'hunter2'");
@@ -65,7 +65,7 @@ async fn a_node_that_may_not_migrate_runs_on_the_printed_schema_and_on_a_later_o
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_node_that_has_started_without_its_database_migrates_later() {
     let mut server = Server::new(Way::Direct);
     server.crash();
@@ -76,7 +76,7 @@ async fn a_node_that_has_started_without_its_database_migrates_later() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_database_of_schema_1_can_be_opened_and_written() {
     let server = Server::new(Way::Direct);
     server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-1.sql")));
@@ -101,7 +101,7 @@ async fn a_database_of_schema_1_can_be_opened_and_written() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn roles_with_the_grants_of_schema_1_work_on_and_a_publisher_cannot_erase() {
     let server = Server::new(Way::Direct);
     server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-1.sql")));
@@ -126,7 +126,7 @@ async fn roles_with_the_grants_of_schema_1_work_on_and_a_publisher_cannot_erase(
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn migrations_keep_the_columns_and_functions_that_nodes_of_schema_1_use() {
     const OBJECTS: &str = "SELECT concat_ws(' ', table_name, column_name, data_type, is_nullable, column_default)
         FROM information_schema.columns WHERE table_schema = 'dunlin'

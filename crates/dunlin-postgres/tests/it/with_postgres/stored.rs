@@ -17,7 +17,7 @@ async fn restored() -> (Server, Postgres) {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_database_of_schema_4_becomes_equal_to_a_new_one() {
     const OBJECTS: &str =
         "SELECT concat_ws(' ', table_name, column_name, data_type, is_nullable, column_default)
@@ -32,7 +32,7 @@ async fn a_database_of_schema_4_becomes_equal_to_a_new_one() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_stored_registry_has_the_keys_of_its_image_and_of_its_log() {
     let (_server, store) = restored().await;
     let registry = store.registry("dunlin").with_timeout(PATIENCE).without_expiry();
@@ -52,7 +52,7 @@ async fn a_stored_registry_has_the_keys_of_its_image_and_of_its_log() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_stored_hold_keeps_its_room_while_its_holder_is_live() {
     let (server, store) = restored().await;
     let hold = async || {
@@ -69,7 +69,7 @@ async fn a_stored_hold_keeps_its_room_while_its_holder_is_live() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_stored_queue_is_published_after_the_stored_items_and_erasures() {
     let (_server, store) = restored().await;
     store.poll().await.unwrap();
@@ -97,7 +97,7 @@ async fn a_stored_queue_is_published_after_the_stored_items_and_erasures() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_grants_and_node_statements_of_schema_4_keep_working() {
     let server = Server::new(Way::Direct);
     server.sql(&format!("SET ROLE dunlin;\n{}", include_str!("schema-4.sql")));

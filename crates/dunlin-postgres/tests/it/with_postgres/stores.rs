@@ -26,19 +26,19 @@ async fn suite(way: Way) {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn postgres_passes_the_suite() {
     suite(Way::Direct).await;
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn postgres_passes_the_suite_behind_pgbouncer() {
     suite(Way::Pooled).await;
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_long_statement_directly_after_a_refused_one_passes_pgbouncer() {
     let server = Server::new(Way::Pooled);
     let (store, token) = (server.store().await, RoomToken::new(1, 1));
@@ -57,7 +57,7 @@ async fn a_long_statement_directly_after_a_refused_one_passes_pgbouncer() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_long_transaction_delays_only_its_own_channels() {
     let server = Server::new(Way::Direct);
     let (store, application, item) = (server.store().await, server.connect("dunlin").await, line(1));
@@ -104,7 +104,7 @@ async fn a_long_transaction_delays_only_its_own_channels() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn items_share_transactions_and_a_refused_one_fails_alone() {
     let server = Server::new(Way::Direct);
     let (store, item) = (server.store().await, line(1));
@@ -122,7 +122,7 @@ async fn items_share_transactions_and_a_refused_one_fails_alone() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn polls_find_every_commit_of_nodes_and_applications_and_there_is_no_deadlock() {
     let server = Server::new(Way::Direct);
     let stores = [server.store().await, server.store().await, server.store().await];
@@ -161,7 +161,7 @@ async fn polls_find_every_commit_of_nodes_and_applications_and_there_is_no_deadl
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn expired_items_leave_their_last_position_and_unused_channels_and_closed_rooms_are_forgotten() {
     let server = Server::new(Way::Direct);
     let store = server.store().await;

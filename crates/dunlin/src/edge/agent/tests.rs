@@ -266,7 +266,7 @@ async fn payloads_of_waiting_calls_are_limited_in_bytes() {
 }
 
 #[test]
-#[ignore = "measures: runs in CI"]
+#[ignore = "measures: runs alone"]
 fn cost_of_a_handshake_hardly_grows_with_the_dictionary() {
     let grown = growth([10, 10_000], |routes| {
         let dictionary = (1..).take(routes).map(|code: u16| (format!("Room.route{code}"), code));

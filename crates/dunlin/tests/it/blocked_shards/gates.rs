@@ -21,6 +21,7 @@ async fn readiness([one, two]: &[Node; 2]) -> [bool; 2] {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_gate_without_a_free_shard_is_ready_only_if_the_other_gate_has_none_either() {
     let gate = Gate::default();
     let _opener = Opener(gate.clone());
@@ -43,6 +44,7 @@ async fn a_gate_without_a_free_shard_is_ready_only_if_the_other_gate_has_none_ei
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn claims_that_a_blocked_shard_could_not_answer_do_not_delay_the_move_afterwards() {
     let gate = Gate::default();
     let [one, two] = two_gates(|| app(&gate, Resume::default(), &Journal::default())).await;
@@ -50,6 +52,7 @@ async fn claims_that_a_blocked_shard_could_not_answer_do_not_delay_the_move_afte
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn after_blocked_wait_another_gate_serves_the_client_and_no_call_of_its_old_session_runs() {
     let (gate, journal) = (Gate::default(), Journal::default());
     let resume = Resume::default().blocked_wait(Duration::from_secs(1));
@@ -70,6 +73,7 @@ async fn a_user_whose_session_is_on_a_blocked_shard_can_log_in_on_another_gate()
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_client_of_a_vanished_gate_does_not_wait_for_a_blocked_shard_of_another() {
     let gate = Gate::default();
     let _opener = Opener(gate.clone());

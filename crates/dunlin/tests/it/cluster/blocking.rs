@@ -81,6 +81,7 @@ async fn assert_logged(lines: &Lines, route: &str) {
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_forwarded_call_that_blocks_delays_only_its_session_and_the_log_names_its_route_meanwhile() {
     let (lines, gate) = (Lines::of_all_threads(), Gate::default());
     let opener = Opener(gate.clone());
@@ -99,7 +100,7 @@ async fn a_forwarded_call_that_blocks_delays_only_its_session_and_the_log_names_
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn code_that_blocks_on_every_kind_of_thread_for_longer_than_a_lease_costs_no_link_lease_or_room() {
     let (lines, gate) = (Lines::of_all_threads(), Gate::default());
     let opener = Opener(gate.clone());

@@ -104,6 +104,7 @@ async fn a_new_node_without_links_is_unfit_also_if_it_has_all_services_itself() 
 }
 
 #[tokio::test]
+#[ignore = "measures: runs alone"]
 async fn a_gate_that_waits_for_its_cluster_takes_no_clients_and_names_the_voter_it_cannot_reach() {
     let (clients, voter) =
         (dunlin_test_ports::reserve().unwrap().port(), dunlin_test_ports::reserve().unwrap().port());

@@ -173,7 +173,7 @@ async fn rooms_move_when_their_node_stops_and_no_call_push_or_member_is_lost() {
 
 /// Threads let calls run between the steps of a move.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn calls_that_cross_the_move_of_their_room_on_other_threads_succeed() {
     let mut cluster = hosts(&["one"], &Journal::default()).await;
     let (is_over, mut players) = (Arc::new(AtomicBool::new(false)), Vec::new());

@@ -209,7 +209,7 @@ async fn the_log_says_that_all_threads_of_rooms_are_blocked_while_they_are() {
 
 #[cfg(feature = "cluster")]
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn a_node_whose_threads_of_rooms_are_blocked_gets_no_new_rooms() {
     use tokio::time::timeout;
 

@@ -95,7 +95,7 @@ async fn with_each(options: [&'static str; 3], check: fn(OpenSsl)) {
 }
 
 #[tokio::test]
-#[ignore = "needs OpenSSL: runs in CI"]
+#[ignore = "needs OpenSSL: runs alone"]
 async fn tls13_carries_data_across_key_updates_and_ends_with_close_notify() {
     with_each(TLS13, |mut client| {
         client.echo(1);
@@ -112,7 +112,7 @@ async fn tls13_carries_data_across_key_updates_and_ends_with_close_notify() {
 }
 
 #[tokio::test]
-#[ignore = "needs OpenSSL: runs in CI"]
+#[ignore = "needs OpenSSL: runs alone"]
 async fn tls12_carries_data_and_refuses_a_renegotiation_with_a_warning() {
     with_each(TLS12, |mut client| {
         client.echo(1);

@@ -125,7 +125,7 @@ async fn equal_nodes_that_stop_at_nearly_the_same_time_are_quick_and_clean() {
 }
 
 #[tokio::test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "real time: runs alone"]
 async fn voters_that_stop_stay_until_the_last_stopping_node_has_removed_its_record() {
     let (lines, _guard) = Lines::caught();
     let addrs = [(); 3].map(|()| dunlin_test_ports::reserve().unwrap().to_string());
