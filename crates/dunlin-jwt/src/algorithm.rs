@@ -88,17 +88,3 @@ impl Algorithm {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_those_of_rfc_7518_and_none_is_unknown() {
-        assert_eq!("ES256".parse(), Ok(Algorithm::Es256));
-        assert_eq!("EdDSA".parse(), Ok(Algorithm::EdDsa));
-        for wrong in ["none", "es256", "", "HS1"] {
-            assert!(wrong.parse::<Algorithm>().is_err(), "{wrong}");
-        }
-    }
-}

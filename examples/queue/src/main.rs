@@ -10,8 +10,8 @@ mod tests;
 
 use dunlin::{App, Msg, ServeError, Session};
 
-use crate::game::{Results, add_game};
-use crate::lobby::{Ratings, add_lobby};
+use self::game::{Results, add_game};
+use self::lobby::{Ratings, add_lobby};
 
 fn gate() -> App {
     // A real server would check a password or a token here.

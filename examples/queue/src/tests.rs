@@ -9,13 +9,13 @@ use dunlin_matchmaking::{Party, Status};
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use crate::game::Results;
-use crate::lobby::{Ratings, Wish};
+use super::game::Results;
+use super::lobby::{Ratings, Wish};
 
 /// Builds a server on which a user's numeric name is also their rating.
 fn app() -> App {
     let ratings = (0..1_000_u64).map(|rating| (rating.to_string(), rating)).collect();
-    crate::app(Ratings(ratings), Results::default())
+    super::app(Ratings(ratings), Results::default())
 }
 
 #[derive(Deserialize)]

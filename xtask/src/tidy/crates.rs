@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 44] = [
+const ARROWS: [Arrows; 45] = [
     Arrows::of(LOCK, &[], &[]),
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
@@ -213,6 +213,30 @@ const ARROWS: [Arrows; 44] = [
         &[],
     ),
     Arrows::of("dunlin-sim", &["dunlin-cluster", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry"], &[]),
+    Arrows::of(
+        "dunlin-tests",
+        &[],
+        &[
+            "dunlin",
+            "dunlin-admin",
+            "dunlin-api",
+            "dunlin-bridge",
+            "dunlin-channels",
+            "dunlin-client",
+            "dunlin-cluster",
+            "dunlin-entrances",
+            "dunlin-files",
+            "dunlin-http",
+            "dunlin-jwt",
+            "dunlin-matchmaking",
+            "dunlin-node",
+            "dunlin-postgres",
+            "dunlin-reach",
+            "dunlin-registry",
+            "dunlin-store-suite",
+            "dunlin-wire",
+        ],
+    ),
     Arrows::of("dunlin-ui-tests", &[], &["dunlin"]),
     Arrows::of(TEST_PORTS, &[], &[]),
     Arrows::of("dunlin-test-postgres", &[TEST_PORTS], &[]),

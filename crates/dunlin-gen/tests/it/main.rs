@@ -5,3 +5,4 @@
 mod hostile;
 mod libraries;
 mod nullable;
+mod stored;

@@ -13,9 +13,9 @@ use dunlin_matchmaking::{MatchInfo, Party, PartyStatus, Stage, Status};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
+use super::super::game::{Points, Results, Round};
+use super::super::lobby::{Ratings, Wish};
 use super::View;
-use crate::game::{Points, Results, Round};
-use crate::lobby::{Ratings, Wish};
 
 const USERS: [&str; 4] = ["ann", "bob", "cat", "dan"];
 const BACKENDS: [&str; 2] = ["a", "b"];
@@ -79,10 +79,10 @@ impl Site {
     async fn new() -> Self {
         let (mut cluster, store, results) = (TestCluster::new(), Store::default(), Results::default());
         for name in BACKENDS {
-            let app = crate::app(Ratings::default(), results.clone()).room_store(store.clone());
+            let app = super::super::app(Ratings::default(), results.clone()).room_store(store.clone());
             cluster.start(name, app).await.unwrap();
         }
-        cluster.start("gate", crate::gate()).await.unwrap();
+        cluster.start("gate", super::super::gate()).await.unwrap();
         pause(1.0).await;
         Self { cluster, store, results }
     }

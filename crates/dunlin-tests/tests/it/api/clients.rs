@@ -1,0 +1,235 @@
+//! What commands do to clients on any gate.
+
+use dunlin::service::RouteOptions;
+use dunlin::{App, Logins, Msg};
+use serde_json::{Value, json};
+
+use crate::api::rig::{Rig, gate};
+
+const GATES: [&str; 3] = ["one", "two", "three"];
+
+/// Sends events to users and groups through each node.
+async fn push_from_everywhere(app: impl Fn() -> App) {
+    let rig = Rig::start(&GATES, app).await;
+    let (ann, _) = rig.client("one", "ann").await;
+    let (bob, session) = rig.client("three", "bob").await;
+    for api in 0..GATES.len() {
+        let one = json!({ "queued": 1, "refused": 0 });
+        let two = json!({ "queued": 2, "refused": 0 });
+        let to_user = json!({ "event": "toUser", "body": [1], "user": "ann" });
+        assert_eq!(rig.post(api, "push", to_user).await, (200, one.clone()));
+        let to_users = json!({ "event": "toUsers", "users": ["ann", "bob", "eve"] });
+        assert_eq!(rig.post(api, "push", to_users).await, (200, two.clone()));
+        let to_group = json!({ "event": "toGroup", "group": "pond" });
+        assert_eq!(rig.post(api, "push", to_group).await, (200, two));
+        let to_session = json!({ "event": "toSession", "session": session });
+        assert_eq!(rig.post(api, "push", to_session).await, (200, one.clone()));
+        let to_others = json!({ "event": "toOthers", "group": "pond", "except": [session] });
+        assert_eq!(rig.post(api, "push", to_others).await, (200, one));
+        let to_offline = json!({ "event": "e", "user": "eve" });
+        assert_eq!(rig.post(api, "push", to_offline).await, (200, json!({ "queued": 0, "refused": 0 })));
+    }
+    let events = rig.events(&[&ann, &bob]).await;
+    assert_eq!(events[0], ["toUser", "toUsers", "toGroup", "toOthers"].repeat(3));
+    assert_eq!(events[1], ["toUsers", "toGroup", "toSession"].repeat(3));
+}
+
+#[tokio::test]
+async fn event_reaches_each_session_once_on_any_gate_whichever_node_is_asked() {
+    push_from_everywhere(gate).await;
+}
+
+#[tokio::test]
+async fn event_reaches_each_session_once_when_the_directory_of_logins_finds_users() {
+    push_from_everywhere(|| gate().logins(Logins::newest_wins())).await;
+}
+
+#[tokio::test]
+async fn clients_are_counted_listed_grouped_and_kicked() {
+    let rig = Rig::start(&["one", "two"], gate).await;
+    let (ann, first) = rig.client("one", "ann").await;
+    let (_bob, second) = rig.client("two", "bob").await;
+    let online = rig.post(0, "online", json!({ "users": ["ann", "eve"] })).await;
+    assert_eq!(online, (200, json!({ "users": { "ann": 1, "eve": 0 } })));
+
+    let page = rig.post(0, "members", json!({ "group": "pond", "limit": 1 })).await.1;
+    assert_eq!(page, json!({ "users": ["ann"], "next": "ann" }));
+    let page = rig.post(1, "members", json!({ "group": "pond", "after": "ann" })).await.1;
+    assert_eq!(page, json!({ "users": ["bob"] }));
+
+    let mut ids = [first.clone(), second];
+    ids.sort_unstable_by_key(|id| id.parse::<u64>().unwrap());
+    let page = rig.post(1, "sessions", json!({ "limit": 1 })).await.1;
+    assert_eq!((&page["sessions"][0]["session"], &page["next"]), (&json!(ids[0]), &json!(ids[0])));
+    let page = rig.post(0, "sessions", json!({ "after": ids[0] })).await.1;
+    assert_eq!(page["sessions"].as_array().unwrap().len(), 1, "{page}");
+    let of_ann = rig.post(1, "sessions", json!({ "user": "ann" })).await.1;
+    assert_eq!(
+        (&of_ann["sessions"][0]["uid"], &of_ann["sessions"][0]["session"]),
+        (&json!("ann"), &json!(first))
+    );
+
+    let one = (200, json!({ "count": 1 }));
+    for _ in 0..2 {
+        assert_eq!(
+            rig.post(1, "join", json!({ "group": "lake", "user": "ann" })).await,
+            one,
+            "no error twice"
+        );
+    }
+    assert_eq!(rig.post(0, "members", json!({ "group": "lake" })).await.1["users"], json!(["ann"]));
+    assert_eq!(rig.post(1, "leave", json!({ "group": "lake", "session": first })).await, one);
+    assert_eq!(rig.post(0, "members", json!({ "group": "lake" })).await.1["users"], json!([]));
+    assert_eq!(rig.post(1, "kick", json!({ "user": "ann", "reason": "spam" })).await, one);
+    assert!(ann.next_push().await.is_none());
+}
+
+#[tokio::test]
+async fn routes_are_called_without_a_client_and_a_batch_has_a_result_for_each_command() {
+    let rig = Rig::start(&["one"], gate).await;
+    assert_eq!(rig.post(0, "call", json!({ "route": "Shop.twice", "body": 4 })).await, (200, json!(8)));
+    let secret = rig.post(0, "call", json!({ "route": "Shop.secret" })).await;
+    assert_eq!(secret, (200, json!("secret")), "only clients cannot call an internal route");
+    for route in ["Shop.none", "$http.push", "$api.run"] {
+        assert_eq!(rig.post(0, "call", json!({ "route": route })).await.0, 404, "{route}");
+    }
+    let (ann, _) = rig.client("one", "ann").await;
+    let commands = json!({ "commands": [
+        { "push": { "event": "first", "user": "ann" } },
+        { "push": { "event": "nowhere" } },
+        { "call": { "route": "Shop.twice", "body": 1 } },
+        { "push": { "event": "last", "user": "ann" } },
+    ] });
+    let (status, body) = rig.post(0, "batch", commands).await;
+    assert_eq!((status, &body["results"][0]["queued"], &body["results"][2]), (200, &json!(1), &json!(2)));
+    assert_eq!(body["results"][1]["error"]["code"], 400);
+    assert_eq!(rig.events(&[&ann]).await, [["first", "last"]]);
+}
+
+#[tokio::test]
+async fn same_id_at_two_nodes_acts_once() {
+    let rig = Rig::start(&GATES, gate).await;
+    let (ann, _) = rig.client("two", "ann").await;
+    let push = |event: &str| json!({ "event": event, "user": "ann", "id": "order-7" });
+    let first = rig.post(0, "push", push("paid")).await;
+    assert_eq!(first, (200, json!({ "queued": 1, "refused": 0 })));
+    for api in [1, 2, 0] {
+        assert_eq!(rig.post(api, "push", push("paid")).await, first);
+    }
+    assert_eq!(rig.post(1, "push", push("cancelled")).await.0, 409);
+    assert_eq!(rig.events(&[&ann]).await, [["paid"]]);
+}
+
+#[tokio::test]
+async fn gate_without_the_api_is_named_as_missing() {
+    let mut rig = Rig::start(&["one"], gate).await;
+    rig.cluster.start("old", gate()).await.unwrap();
+    let (_, body) = rig.post(0, "push", json!({ "event": "e", "group": "pond" })).await;
+    assert_eq!(body, json!({ "queued": 0, "refused": 0, "missing": ["old"] }));
+}
+
+#[tokio::test]
+async fn event_for_several_groups_or_all_clients_reaches_each_session_once() {
+    let rig = Rig::start(&["one", "two"], gate).await;
+    let ((ann, _), (bob, of_bob)) = (rig.client("one", "ann").await, rig.client("two", "bob").await);
+    let guest = rig.cluster.connect("two").await.unwrap();
+    rig.post(0, "join", json!({ "group": "lake", "user": "bob" })).await;
+    for (mut push, queued) in [
+        (json!({ "event": "both", "groups": ["lake", "pond", "sea"] }), 2),
+        (json!({ "event": "lake", "groups": ["sea", "lake"] }), 1),
+        (json!({ "event": "all", "all": true }), 3),
+        (json!({ "event": "others", "all": true, "except": [of_bob] }), 2),
+    ] {
+        push["id"] = push["event"].clone();
+        assert_eq!(rig.post(0, "push", push).await, (200, json!({ "queued": queued, "refused": 0 })));
+    }
+    assert_eq!(rig.events(&[&ann, &bob]).await, [["both", "all", "others"], ["both", "lake", "all"]]);
+    assert_eq!(guest.next_push().await.unwrap().route, "all");
+}
+
+#[tokio::test]
+async fn groups_of_all_nodes_are_listed_in_pages_with_their_sessions() {
+    let rig = Rig::start(&["one", "two"], gate).await;
+    let _clients = (rig.client("one", "ann").await, rig.client("two", "bob").await);
+    let _without_members = rig.cluster.node("one").groups().group("empty");
+    for (group, user) in [("room:b", "ann"), ("room:a", "bob"), ("room:c", "bob")] {
+        rig.post(0, "join", json!({ "group": group, "user": user })).await;
+    }
+    for (list, page) in [
+        (json!({ "limit": 2 }), json!({ "groups": { "pond": 2, "room:a": 1 }, "next": "room:a" })),
+        (json!({ "after": "room:a" }), json!({ "groups": { "room:b": 1, "room:c": 1 } })),
+        (json!({ "prefix": "po" }), json!({ "groups": { "pond": 2 } })),
+    ] {
+        assert_eq!(rig.post(0, "groups", list).await, (200, page));
+    }
+}
+
+#[tokio::test]
+async fn session_gets_all_attributes_of_a_command_or_none() {
+    let rig = Rig::start(&["one", "two"], gate).await;
+    let (ann, _) = rig.client("two", "ann").await;
+    let set = async |attributes: Value| {
+        let (status, _) = rig.post(0, "set", json!({ "user": "ann", "attributes": attributes })).await;
+        (status, ann.request::<Value>("Me.attributes", &()).await.unwrap())
+    };
+    let long = "x".repeat(10_000);
+    let first = json!({ "role": "guest", "z": long });
+    assert_eq!(set(first.clone()).await, (200, first.clone()));
+    assert_eq!(set(json!({ "role": null, "a": 1, "b": long })).await, (400, first));
+    let second = json!({ "b": long, "z": 1 });
+    assert_eq!(set(json!({ "role": null, "b": long, "z": 1 })).await, (200, second));
+}
+
+#[tokio::test]
+async fn node_of_a_version_without_a_command_is_named_as_missing() {
+    let mut rig = Rig::start(&["one"], gate).await;
+    // It reads pushes as earlier versions do, and lacks the other routes.
+    let push = |Msg(_): Msg<dunlin_reach::Push>| async { Ok(json!({ "queued": 0, "refused": 0 })) };
+    let old = gate().route_with("$http.push", RouteOptions::default().internal(), push);
+    rig.cluster.start("old", old).await.unwrap();
+    for (method, body, missing) in [
+        ("push", json!({ "event": "e", "group": "pond" }), json!(null)),
+        ("push", json!({ "event": "e", "groups": ["pond"] }), json!(["old"])),
+        ("push", json!({ "event": "e", "all": true }), json!(["old"])),
+        ("set", json!({ "user": "ann", "attributes": {} }), json!(["old"])),
+        ("groups", json!({}), json!(["old"])),
+    ] {
+        let (status, answer) = rig.post(0, method, body).await;
+        assert_eq!((status, &answer["missing"]), (200, &missing), "{method}");
+    }
+}
+
+#[tokio::test]
+async fn events_of_a_batch_reach_each_client_in_their_order() {
+    for app in [gate, || gate().logins(Logins::newest_wins())] {
+        let rig = Rig::start(&GATES, app).await;
+        let ((ann, _), (bob, _)) = (rig.client("two", "ann").await, rig.client("three", "bob").await);
+        let events: Vec<String> = (0..120).map(|number| format!("on{number}")).collect();
+        let (to_group, to_users) = events.split_at(110);
+        let to_users = to_users
+            .iter()
+            .flat_map(|event| ["ann", "bob"].map(|user| json!({ "event": event, "user": user })));
+        let to_group = to_group.iter().map(|event| json!({ "event": event, "group": "pond" }));
+        let commands: Vec<Value> = to_group.chain(to_users).map(|push| json!({ "push": push })).collect();
+        let results = rig.post(0, "batch", json!({ "commands": commands })).await.1;
+        assert_eq!(results["results"].as_array().unwrap().len(), 130);
+        assert_eq!(rig.events(&[&ann, &bob]).await, [&*events; 2]);
+    }
+}
+
+#[tokio::test]
+async fn user_and_groups_of_a_call_without_a_client_end_with_the_call() {
+    let rig = Rig::start(&["one"], gate).await;
+    assert_eq!(rig.post(0, "call", json!({ "route": "Me.login", "body": "ann" })).await.0, 200);
+    assert_eq!(rig.post(0, "online", json!({ "users": ["ann"] })).await.1, json!({ "users": { "ann": 0 } }));
+    assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
+}
+
+#[tokio::test]
+async fn user_and_groups_of_a_call_from_another_node_end_with_the_call() {
+    let mut rig = Rig::start(&["one"], App::new).await;
+    rig.cluster.start("back", dunlin_api::ServerApi::server_api(gate())).await.unwrap();
+    assert_eq!(rig.post(0, "call", json!({ "route": "Me.login", "body": "ann" })).await.0, 200);
+    assert_eq!(rig.post(0, "online", json!({ "users": ["ann"] })).await.1, json!({ "users": { "ann": 0 } }));
+    assert_eq!(rig.post(0, "groups", json!({})).await.1, json!({ "groups": {} }));
+}

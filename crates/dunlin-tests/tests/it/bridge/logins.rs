@@ -1,0 +1,196 @@
+//! Logins that an application checks, their expiry, and logouts.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use axum::Json;
+use axum::http::StatusCode;
+use dunlin::{App, ClientConfig, ConnectError, Error, LocalClient, LocalEnd, Logins};
+use dunlin_bridge::{HttpServices as _, NullUid, WEBHOOK_EVENTS, Webhook, Webhooks as _};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use crate::bridge::rig::{Log, WebApp, code};
+
+/// Settings of a client that sends this in its handshake.
+fn with_user(user: Value) -> ClientConfig {
+    ClientConfig { user, ..ClientConfig::default() }
+}
+
+#[tokio::test]
+async fn cookie_of_the_application_logs_its_player_in() {
+    let app = WebApp::start(|request| async move {
+        let cookie = request.call["headers"]["cookie"].as_str().unwrap_or_default().to_owned();
+        Json(json!({ "uid": cookie.strip_prefix("player=") }))
+    })
+    .await;
+    let gate = App::new().http_login(app.service().login_headers(["Cookie:player"])).unwrap();
+    let gate = gate.route("Me.uid", |dunlin::Uid(uid): dunlin::Uid| async move { Ok(uid.to_string()) });
+    let node = gate.listen("127.0.0.1:0").start().await.unwrap();
+    let client = dunlin_client::Client::builder(&format!("ws://{}/", node.addrs()[0]));
+    let client =
+        client.header("cookie", &format!("ads={}; player=ann", "x".repeat(20_000))).connect().await.unwrap();
+    assert_eq!(client.request::<_, String>("Me.uid", &()).await.unwrap(), "ann");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn application_lets_clients_in_or_refuses_them_with_its_own_code() {
+    let app = WebApp::start(|request| async move {
+        match request.call["body"]["name"].as_str() {
+            Some(name) => Ok(Json(json!({ "uid": name, "body": { "coins": 7 } }))),
+            None => Err((StatusCode::UNAUTHORIZED, Json(json!({ "message": "log in first" })))),
+        }
+    })
+    .await;
+    let gate = App::new().http_login(app.service()).unwrap();
+    let gate = gate.route("Me.uid", |dunlin::Uid(uid): dunlin::Uid| async move { Ok(uid.to_string()) });
+    let client = gate.connect_with(with_user(json!({ "name": "ann" }))).await.unwrap();
+    assert_eq!(client.request::<String>("Me.uid", ()).await.unwrap(), "ann");
+    let request = &app.received()[0];
+    assert_eq!((&*request.path, &request.call["kind"]), ("/chat", &"login".into()));
+    let refused = gate.connect_with(with_user(json!({}))).await.unwrap_err();
+    assert_eq!(refused, ConnectError::Refused { code: 401, message: Some("log in first".to_owned()) });
+}
+
+#[tokio::test]
+async fn refusal_without_a_message_has_its_status_so_that_clients_do_not_retry() {
+    let app = WebApp::start(|_| async { StatusCode::FORBIDDEN }).await;
+    let refused = App::new().http_login(app.service()).unwrap().connect().await.unwrap_err();
+    assert_eq!(refused, ConnectError::Refused { code: 403, message: Some("Forbidden".to_owned()) });
+}
+
+#[tokio::test]
+async fn later_login_of_a_user_ends_the_earlier_session() {
+    let app = WebApp::obedient().await;
+    let gate = App::new().logins(Logins::newest_wins()).http_login(app.service()).unwrap();
+    let earlier = gate.connect_with(with_user(json!({ "uid": 7 }))).await.unwrap();
+    let _later = gate.connect_with(with_user(json!({ "uid": "7" }))).await.unwrap();
+    assert_eq!(earlier.closed().await, LocalEnd::Kicked { reason: "logged in elsewhere".to_owned() });
+}
+
+#[tokio::test(start_paused = true)]
+async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when_it_refuses() {
+    let count = Arc::new(AtomicUsize::new(0));
+    let app = WebApp::start(move |_| {
+        let number = count.fetch_add(1, Ordering::SeqCst);
+        async move {
+            match number {
+                0 | 3 => Ok(Json(json!({ "uid": "ann", "expires_in": 600 }))),
+                1 => std::future::pending().await,
+                2 => Err(StatusCode::INTERNAL_SERVER_ERROR),
+                _ => Err(StatusCode::UNAUTHORIZED),
+            }
+        }
+    })
+    .await;
+    let node = App::new().http_login(app.on_paused_clock()).unwrap().local().await.unwrap();
+    let begin = Instant::now();
+    let client = dunlin_client::Client::builder("tcp://gate:3250").user_with(|| async { Ok(json!({})) });
+    let client = client.connect_over(node.connect_stream().unwrap()).await.unwrap();
+    client.closed().await;
+    assert_eq!(client.kick_code().as_deref(), Some("expired"));
+    assert!((900..1_200).contains(&begin.elapsed().as_secs()), "{:?}", begin.elapsed());
+    let uids: Vec<Value> = app.received().iter().map(|request| request.call["uid"].clone()).collect();
+    assert_eq!(Value::from(uids), json!([null, "ann", "ann", "ann", "ann"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_that_does_not_name_the_user_does_not_renew_the_login() {
+    let app = WebApp::obedient().await;
+    let gate = App::new().http_login(app.on_paused_clock().null_uid(NullUid::Ignore)).unwrap();
+    let client = gate.connect_with(with_user(json!({ "uid": "ann", "expires_in": 60 }))).await.unwrap();
+    let begin = Instant::now();
+    sleep(Duration::from_secs(30)).await;
+    let renew = async |uid: Value| {
+        client.request::<Value>("$login.refresh", json!({ "user": { "uid": uid, "expires_in": 600 } })).await
+    };
+    renew(Value::Null).await.unwrap();
+    assert_eq!(code(&renew("bob".into()).await.unwrap_err()), Error::CONFLICT);
+    assert_eq!(client.closed().await, LocalEnd::Kicked { reason: "the login has expired".to_owned() });
+    assert!(begin.elapsed() < Duration::from_secs(70), "{:?}", begin.elapsed());
+}
+
+/// Logs a client in, with an attribute and a group, and applies a reply. Returns user and attributes
+/// afterwards, and whether it is still a member.
+async fn after(client: &LocalClient, reply: &Value) -> Value {
+    let login = json!({ "logout": true, "uid": "ann", "set": { "role": "admin" }, "join": ["staff"] });
+    for reply in [&login, reply, &json!({ "push": [{ "group": "staff", "event": "onSecret" }] })] {
+        client.request::<Value>("Chat.do", reply).await.unwrap();
+    }
+    let me: Value = client.request("Chat.me", ()).await.unwrap();
+    json!([me["uid"], me["attributes"], client.try_push().is_some()])
+}
+
+#[tokio::test]
+async fn logout_takes_the_groups_of_the_user_and_an_unset_uid_logs_no_user_out() {
+    let app = WebApp::obedient().await;
+    let unchanged = json!(["ann", { "role": "admin" }, true]);
+    for (null_uid, after_null) in
+        [(NullUid::Auto, json!([null, { "role": "admin" }, false])), (NullUid::Ignore, unchanged.clone())]
+    {
+        let gate = App::new().http_service("Chat", app.service().null_uid(null_uid)).unwrap();
+        let client = gate.connect().await.unwrap();
+        for (reply, expected) in [
+            (json!({ "uid": null, "body": "hi" }), &after_null),
+            (json!({ "uid": null, "body": "hi", "kick": null }), &unchanged),
+            (json!({ "uid": null, "logout": false }), &unchanged),
+            (json!({ "uid": "", "kick": "" }), &unchanged),
+            (json!({ "uid": null, "logout": true, "kick": null }), &json!([null, {}, false])),
+            (json!({ "uid": "bob", "logout": true }), &json!(["bob", {}, false])),
+        ] {
+            assert_eq!(after(&client, &reply).await, *expected, "{null_uid:?}: {reply}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn each_logout_is_in_the_audit_log_and_the_setting_is_named_once() {
+    let (log, app) = (Log::begin(), WebApp::obedient().await);
+    let gate = app.gate();
+    let client = gate.connect().await.unwrap();
+    for logout in [json!({ "uid": null }), json!({ "logout": true }), json!({ "uid": null })] {
+        // The second logout is that of a guest.
+        for reply in [&json!({ "uid": "ann" }), &logout, &logout] {
+            client.request::<Value>("Chat.do", reply).await.unwrap();
+        }
+    }
+    let lines = log.lines("dunlin::audit: logout");
+    assert!(lines.len() == 3 && lines.iter().all(|line| line.contains(r#"uid="ann""#)), "{lines:#?}");
+    assert_eq!(log.lines("null_uid = \"ignore\"").len(), 1);
+}
+
+#[tokio::test]
+async fn null_uid_that_is_set_to_logout_always_logs_out_and_a_setting_keeps_the_groups() {
+    let app = WebApp::obedient().await;
+    for keeps_groups in [false, true] {
+        let service = app.service().null_uid(NullUid::Logout).logout_keeps_groups(keeps_groups);
+        let gate = App::new().http_service("Chat", service).unwrap();
+        let client = gate.connect().await.unwrap();
+        for reply in [
+            json!({ "uid": null }),
+            json!({ "uid": null, "kick": null }),
+            json!({ "uid": null, "logout": false }),
+        ] {
+            assert_eq!(
+                after(&client, &reply).await,
+                json!([null, { "role": "admin" }, keeps_groups]),
+                "{reply}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn webhook_that_names_the_events_of_an_earlier_release_gets_no_logout() {
+    for (events, gets_logout) in [(&[][..], true), (&WEBHOOK_EVENTS[..], false)] {
+        let app = WebApp::obedient().await;
+        let webhook = Webhook::new(app.at_path("/events")).events(events.iter().copied());
+        let gate = app.gate().webhooks("solo", [("app".to_owned(), webhook)]).unwrap();
+        after(&gate.connect().await.unwrap(), &json!({ "uid": null })).await;
+        gate.local().await.unwrap().stop().await;
+        let got = |name| app.received().iter().any(|request| request.call.to_string().contains(name));
+        assert_eq!([got("session.login"), got("session.logout")], [true, gets_logout]);
+    }
+}

@@ -1,0 +1,22 @@
+//! Channels as clients and applications use them, on paused time. The clients use only requests and pushes,
+//! as those of nano do.
+
+#![expect(clippy::unwrap_used, clippy::panic, reason = "a failed test panics")]
+
+mod access;
+mod balance;
+mod cluster;
+mod database;
+mod erasure;
+mod gathering;
+mod items;
+mod logins;
+mod order;
+mod overlap;
+mod pages;
+mod passing;
+mod permission;
+mod presence;
+mod saved;
+mod subscriptions;
+mod support;

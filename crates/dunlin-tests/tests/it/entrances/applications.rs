@@ -1,0 +1,212 @@
+//! Several applications of Pusher's protocol in one cluster, their secrets and limits, and what teams from
+//! Reverb and Soketi expect.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use dunlin::{App, ClusterConfig, Node, OriginPolicy, TestCluster};
+use dunlin_cluster::MemoryNetwork;
+use dunlin_entrances::{Pusher, PusherLimits};
+use dunlin_registry::MemoryRegistry;
+use serde_json::{Value, json};
+
+use crate::entrances::socket::{Socket, ask, query, request, sign, trigger};
+use crate::entrances::support::{Nodes, SECRET, Wire, app, app_with, pause, publish, pusher};
+
+const NOTHING: [&str; 0] = [];
+
+/// Even its secret is that of the first application, so only the namespaces keep them apart.
+fn blog() -> Pusher {
+    Pusher::new("8", "blog", SECRET).named("blog")
+}
+
+async fn connect(node: &Node, path: &str) -> Socket {
+    Socket::over(Wire::open(node).unwrap(), path, &[]).await
+}
+
+/// A request to the second application without a body. The parameters are sorted, and begin with `&`.
+async fn ask_blog(node: &Node, method: &str, path: &str, parameters: &str) -> (u16, Value) {
+    let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let query = format!("auth_key=blog&auth_timestamp={time}{parameters}");
+    let signature = sign(&format!("{method}\n/apps/8{path}\n{}", query.to_lowercase()));
+    ask(node, &format!("{method} /apps/8{path}?{query}&auth_signature={signature} HTTP/1.1\r\n\r\n")).await
+}
+
+/// Subscribes to `presence-a` with the signature of an application, and returns the data of the response.
+async fn join(socket: &mut Socket, key: &str, user: Value) -> Value {
+    let (data, channel) = (user.to_string(), "presence-a");
+    let auth = format!("{key}:{}", sign(&format!("{}:{channel}:{data}", socket.id)));
+    let data = json!({"channel": channel, "auth": auth, "channel_data": data});
+    socket.send(json!({"event": "pusher:subscribe", "data": data})).await;
+    socket.wire.read().await;
+    socket.take().await[0]["data"].clone()
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_applications_share_no_event_member_list_count_or_ban() {
+    let nodes = Nodes::start(|| {
+        let first = app_with(pusher().terminate_presence_users(true));
+        blog().terminate_presence_users(true).add_to(first).unwrap()
+    })
+    .await;
+    let [a, b, c] = ["a", "b", "c"].map(|name| nodes.node(name));
+    let (mut shopper, mut reader) = (Socket::connect(&a).await, connect(&b, "/app/blog").await);
+    assert_eq!(join(&mut reader, "key", json!({"user_id": 2})).await["status"], 401);
+    for (socket, key) in [(&mut shopper, "key"), (&mut reader, "blog")] {
+        let info = json!({"user_id": 2, "user_info": key});
+        assert_eq!(join(socket, key, info).await["presence"]["hash"], json!({"2": key}));
+        socket.subscribe(key, None).await;
+    }
+    trigger(&c, json!({"name": "n", "channels": ["presence-a", "blog"], "data": "1"})).await;
+    let event = "&channels[]=key&channels[]=presence-a&data=2&Name=n";
+    assert_eq!(ask_blog(&c, "POST", "/events", event).await, (200, json!({})));
+    publish(&c, "pusher_blog:blog", "n", 3).await;
+    assert_eq!(shopper.shown().await, ["n=1"]);
+    assert_eq!(reader.shown().await, ["n=2", "n=3"]);
+    assert_eq!(query(&c, "/channels", "").await["channels"], json!({"key": {}, "presence-a": {}}));
+    assert_eq!(
+        ask_blog(&c, "GET", "/channels", "").await.1["channels"],
+        json!({"blog": {}, "presence-a": {}})
+    );
+    assert_eq!(query(&c, "/connections", "").await, json!({"connections": 1}));
+
+    assert_eq!(ask_blog(&c, "POST", "/users/2/terminate_connections", "").await.0, 200);
+    reader.take().await;
+    assert_eq!(shopper.shown().await, NOTHING);
+    assert_eq!((shopper.close_code, reader.close_code), (None, Some(4009)));
+    drop(reader);
+    pause(30.0).await;
+    assert_eq!(ask_blog(&c, "GET", "/connections", "").await.1, json!({"connections": 0}));
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_application_has_its_own_origins_and_two_with_one_key_do_not_start() {
+    let both = blog().add_to(app_with(pusher().origin(OriginPolicy::SameHost))).unwrap();
+    let node = both.local().await.unwrap();
+    for (path, code) in [("/app/key", Some(4009)), ("/app/key/", Some(4009)), ("/app/blog?protocol=4", None)]
+    {
+        let mut socket = connect(&node, path).await;
+        socket.take().await;
+        assert_eq!(socket.close_code, code, "{path}");
+    }
+    let twice = Pusher::new("8", "key", SECRET).named("blog").add_to(app()).unwrap();
+    assert!(twice.local().await.err().unwrap().to_string().contains("the key `key`"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_another_application_under_the_same_name_does_not_start() {
+    let mut cluster = TestCluster::new();
+    cluster.start("a", app()).await.unwrap();
+    for (other, cause) in [
+        (Pusher::new("8", "key", SECRET), "pusher.app_id is `8` here and `7` on a"),
+        (Pusher::new("7", "staging", SECRET), "pusher.key is `staging` here and `key` on a"),
+        (pusher().named("shop"), "`pusher_apps.shop` here and `pusher` on a"),
+    ] {
+        let error = cluster.start("b", app_with(other)).await.unwrap_err();
+        assert!(format!("{error:?}").contains(cause), "{error:?}");
+        pause(1.0).await;
+        assert_eq!(cluster.node("a").cluster().nodes().iter().count(), 1);
+    }
+    cluster.start("b", blog().add_to(app()).unwrap()).await.unwrap();
+    assert!(!cluster.node("a").is_stopping());
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_applications_that_start_at_the_same_moment_at_most_one_runs() {
+    let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
+    let [one, other] = ["a", "b"].map(|name| {
+        let config = ClusterConfig::new(name, network.addr_of(name))
+            .registry(registry.clone())
+            .network(network.clone());
+        Pusher::new("7", name, SECRET).add_to(App::new()).unwrap().cluster(config)
+    });
+    let (one, other) = tokio::join!(one.local(), other.local());
+    let errors = format!("{:?} {:?}", one.err(), other.err());
+    assert!(errors.contains("pusher.key is"), "{errors}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gate_subscribes_on_nodes_that_have_another_secret_and_other_clients_do_not() {
+    let mut cluster = TestCluster::new();
+    cluster.start("old", app()).await.unwrap();
+    cluster.start("new", app_with(Pusher::new("7", "key", "the next secret"))).await.unwrap();
+    pause(1.0).await;
+    let mut socket = Socket::connect(cluster.node("old")).await;
+    for number in 0..40 {
+        socket.subscribe(&format!("private-{number}"), None).await;
+    }
+    let key = cluster.node("new").open_rooms()[0].key().to_owned();
+    let forged = json!({"key": key, "data": {"ticket": sign("ticket of the session 1"), "socket": "1.1"}});
+    let native = cluster.connect("old").await.unwrap();
+    let error = native.request::<Value>("$channel:pusher.subscribe", forged).await.unwrap_err();
+    assert!(error.to_string().contains("403"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn limits_follow_the_settings_and_escapes_do_not_count() {
+    let mut limits = PusherLimits::default();
+    (limits.event_data_len_max, limits.user_info_len_max, limits.presence_users_max) = (72_000, 2_000, 1);
+    (limits.subscriptions_max, limits.client_events_per_second_max, limits.events_per_request_max) =
+        (1, 3, 2);
+    limits.connections_max = Some(1);
+    let nodes = Nodes::start(move || app_with(pusher().limits(limits))).await;
+    let [a, b] = ["a", "b"].map(|name| nodes.node(name));
+    let (mut ann, mut bob) = (Socket::connect(&a).await, Socket::connect(&b).await);
+    assert_eq!(Socket::connect(&a).await.take().await[0]["data"]["code"], 4100);
+
+    let user = |id: &str, len: usize| json!({"user_id": id, "user_info": "x".repeat(len)});
+    assert_eq!(join(&mut ann, "key", user("ann", 1_999)).await["status"], 413);
+    assert_eq!(join(&mut ann, "key", user("ann", 1_998)).await["presence"]["count"], 1);
+    assert_eq!(join(&mut bob, "key", user("bob", 1)).await["status"], 403);
+    ann.ask("second", None).await;
+    assert_eq!(ann.take().await[0]["data"]["status"], 409);
+    for _ in 0..4 {
+        ann.send(json!({"event": "client-n", "channel": "presence-a"})).await;
+    }
+    let errors = ann.take().await;
+    assert_eq!((errors.len(), &errors[0]["channel"]), (1, &json!("presence-a")));
+
+    // PHP escapes each letter in the data, and then each backslash in the body.
+    let (name, data) = ("n".repeat(200), "\\u0434".repeat(12_000));
+    for node in [&a, &b] {
+        trigger(node, json!({"name": name, "channel": "presence-a", "data": data})).await;
+        assert_eq!(ann.take().await, [json!({"event": name, "channel": "presence-a", "data": data})]);
+    }
+    for (event, status) in [
+        (json!({"name": "n", "channel": "a", "data": format!("{data}x")}), 413),
+        (json!({"name": format!("{name}n"), "channel": "a", "data": "1"}), 400),
+        (json!({"name": "n", "channels": ["a", "b", "c"], "data": "1"}), 400),
+    ] {
+        assert_eq!(ask(&a, &request("POST", "/events", "", &event.to_string())).await.0, status);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn info_returns_the_cached_event_and_rejects_what_a_channel_does_not_have() {
+    let app = app();
+    let node = app.local().await.unwrap();
+    let empty = json!({"occupied": false, "cache": null});
+    assert_eq!(query(&node, "/channels/cache-a", "&info=cache").await, empty);
+    trigger(&node, json!({"name": "n", "channel": "cache-a", "data": "{\"a\":1}"})).await;
+    let cache = query(&node, "/channels/cache-a", "&info=cache").await["cache"].clone();
+    assert!(
+        cache["data"] == "{\"a\":1}" && (1_700..=1_800).contains(&cache["ttl"].as_u64().unwrap()),
+        "{cache}"
+    );
+    for (path, info) in [("/channels/a", "cache"), ("/channels/a", "other"), ("/channels", "cache")] {
+        assert_eq!(ask(&node, &request("GET", path, &format!("&info={info}"), "")).await.0, 400);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_health_checks_of_reverb_and_soketi_follow_readiness() {
+    let app = app().defer_readiness();
+    let node = app.local().await.unwrap();
+    for expected in [["503", "503", "503", "200"], ["200"; 4]] {
+        for (path, status) in ["/up", "/ready", "/accept-traffic", "/"].into_iter().zip(expected) {
+            let mut wire = Wire::open(&node).unwrap();
+            wire.send(format!("GET {path} HTTP/1.1\r\n\r\n")).await;
+            assert!(wire.text().await.starts_with(&format!("HTTP/1.1 {status}")), "{path}");
+        }
+        node.mark_ready();
+    }
+}

@@ -1,0 +1,14 @@
+//! The examples, with the tests that each has in its own folder.
+
+#![expect(dead_code, reason = "no test runs an example's `main`")]
+
+#[path = "../../../../examples/chat/src/main.rs"]
+mod chat;
+#[path = "../../../../examples/queue/src/main.rs"]
+mod queue;
+#[path = "../../../../examples/shared-room/src/main.rs"]
+mod shared_room;
+#[path = "../../../../examples/tables/src/main.rs"]
+mod tables;
+#[path = "../../../../examples/turns/src/main.rs"]
+mod turns;

@@ -1,0 +1,15 @@
+//! Integration tests of the libraries and examples that build on `dunlin`, one module for each.
+//!
+//! They share one program, which compiles their generic code and links `dunlin` once, and overlaps their
+//! waits.
+
+mod admin;
+mod api;
+mod bridge;
+mod channels;
+mod entrances;
+mod examples;
+mod jwt;
+mod matchmaking;
+mod postgres;
+mod store_suite;
