@@ -86,7 +86,7 @@ fn a_seed_gives_the_same_trace_twice() {
 }
 
 #[test]
-#[ignore = "slow: runs in CI"]
+#[ignore = "needs minutes: runs alone"]
 fn a_hundred_seeds_give_the_same_trace_twice() {
     assert_repeated(0..100);
 }

@@ -108,8 +108,11 @@ fn refused_name(file: &Source) -> Option<Finding> {
 /// Whether the line leaves a test out of `cargo test` for an accepted reason. `.ci/run` runs such tests.
 fn is_left_to_ci(line: &str) -> bool {
     let rest = line.trim().strip_prefix(concat!("#[ign", r#"ore = ""#));
-    let reason = rest.and_then(|rest| rest.strip_suffix(r#": runs in CI"]"#));
-    reason.is_some_and(|reason| matches!(reason, "slow" | "measures") || reason.starts_with("needs "))
+    match rest.and_then(|rest| rest.strip_suffix(r#""]"#)?.split_once(": ")) {
+        Some(("slow", "runs in CI") | ("measures" | "real time", "runs alone")) => true,
+        Some((reason, "runs alone")) => reason.starts_with("needs "),
+        _ => false,
+    }
 }
 
 fn unfinished(file: &Source) -> Vec<Finding> {

@@ -68,6 +68,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn a_voter_that_lost_its_directory_is_refused_and_no_acknowledged_write_is_lost() {
     let dir = tempfile::tempdir().unwrap();
     let configs = &configs(dir.path(), None)[..3];
@@ -90,6 +91,7 @@ async fn a_voter_that_lost_its_directory_is_refused_and_no_acknowledged_write_is
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn voters_of_a_new_group_may_start_at_different_times() {
     let dir = tempfile::tempdir().unwrap();
     let configs = &configs(dir.path(), None)[..3];

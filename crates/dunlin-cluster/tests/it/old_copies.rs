@@ -66,6 +66,7 @@ async fn with_copy(configs: &[ClusterConfig]) -> (Vec<Node>, PathBuf) {
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn an_old_copy_beside_two_healthy_voters_stops_and_does_not_start_again() {
     let dir = tempfile::tempdir().unwrap();
     let configs = &configs(dir.path(), None)[..3];
@@ -81,6 +82,7 @@ async fn an_old_copy_beside_two_healthy_voters_stops_and_does_not_start_again() 
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn an_old_copy_and_a_voter_that_lags_elect_no_leader_and_no_acknowledged_write_is_lost() {
     let dir = tempfile::tempdir().unwrap();
     let configs = &configs(dir.path(), None)[..3];

@@ -8,6 +8,7 @@ use crate::rig::{Node, Rig};
 use crate::voters::{addrs, ask, configs, start};
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn a_gate_that_runs_during_a_restore_finds_old_and_new_backends_after_it() {
     let (dir, rig, [addr]) = (tempfile::tempdir().unwrap(), Rig::new(), addrs());
     let url = format!("http://{addr}");

@@ -81,6 +81,7 @@ pub(crate) async fn ask(gate: &Node, backend: &Node) {
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn one_port_serves_raft_the_registry_and_links_and_one_voter_may_crash() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = start(&configs(dir.path(), None)).await;

@@ -238,6 +238,7 @@ fn changed(fault: Option<Fault>, mut message: KeyMessage, own_view: u64) -> KeyM
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn while_nodes_start_and_stop_each_key_has_one_node_and_every_search_finds_it() {
     for seed in 0..10 {
         let (found, unknown) =
@@ -247,6 +248,7 @@ fn while_nodes_start_and_stop_each_key_has_one_node_and_every_search_finds_it() 
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn after_crashes_no_two_nodes_keep_the_same_key() {
     for seed in 0..10 {
         let (found, _) =

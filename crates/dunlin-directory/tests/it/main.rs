@@ -29,16 +29,19 @@ fn run(trouble: Trouble, seeds: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn while_nodes_join_each_user_always_has_one_session_and_no_table_needs_a_repair() {
     assert!(run(Trouble::Joins, 40) > 1_000);
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn after_crashes_each_user_has_one_session_and_no_table_has_old_ones() {
     assert!(run(Trouble::Crashes, 25) > 1_000);
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn after_network_partitions_each_user_has_one_session_and_no_table_has_old_ones() {
     assert!(run(Trouble::Splits, 25) > 1_000);
 }

@@ -36,6 +36,7 @@ fn run(trouble: Trouble, seeds: u64) -> Tally {
 
 /// Of a thousand keys and more, each is entered on several nodes at once.
 #[test]
+#[ignore = "slow: runs in CI"]
 fn while_nodes_start_stop_and_crash_there_are_never_two_rooms_with_one_key_and_none_loses_a_call() {
     for trouble in [Trouble::Stops, Trouble::Crashes] {
         let tally = run(trouble, 15);
@@ -49,11 +50,13 @@ fn a_pause_of_a_node_leads_to_no_second_room() {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn after_stalls_and_broken_links_one_room_with_each_key_remains() {
     assert!(run(Trouble::Stalls, 20).calls > 10_000);
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn two_strict_rooms_with_one_key_never_run_at_the_same_time() {
     assert!(run(Trouble::Leases, 30).calls > 10_000);
 }

@@ -19,6 +19,7 @@ const SEEDS: u64 = 500;
 type Verdict<T = ()> = Result<T, String>;
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn nothing_is_lost_or_doubled_and_calls_keep_their_order_while_links_hold() {
     let mut moves = 0;
     for seed in 0..SEEDS {
@@ -29,6 +30,7 @@ fn nothing_is_lost_or_doubled_and_calls_keep_their_order_while_links_hold() {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn one_copy_remains_and_no_call_runs_twice_when_links_are_lost() {
     let mut ended = 0;
     for seed in 0..SEEDS {
@@ -39,6 +41,7 @@ fn one_copy_remains_and_no_call_runs_twice_when_links_are_lost() {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn each_injected_fault_is_found() {
     for fault in Fault::ALL {
         let is_found = |seed: u64| World::new(seed, fault.trouble(), Some(fault)).run().is_err();

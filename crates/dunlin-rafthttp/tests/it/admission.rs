@@ -200,6 +200,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
+    #[ignore = "slow: runs in CI"]
     fn what_is_admitted_of_arbitrary_messages_is_safe_for_raft(
         (node, message) in any_case(),
         other in prop_oneof![3 => Just(None), 1 => (0..7_u64).prop_map(Some)],
@@ -214,6 +215,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow: runs in CI"]
     fn what_was_admitted_is_admitted_again((node, message) in near_case()) {
         let view = node.view(message.from);
         if let Some(taken) = delivered(&view, &message) {

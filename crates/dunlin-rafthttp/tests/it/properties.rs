@@ -154,6 +154,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow: runs in CI"]
     fn appends_survive_a_round_trip_however_the_stream_is_split(
         messages in any_appends(),
         piece_lens in vec(1..90_usize, 1..8),
@@ -169,6 +170,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow: runs in CI"]
     fn shared_data_and_copied_data_are_the_same_bytes(
         messages in any_appends(),
         lens in vec(prop_oneof![0..20_usize, 8_190..8_195_usize], 1..8),
@@ -211,6 +213,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow: runs in CI"]
     fn encoders_and_decoders_have_the_same_limits(messages in any_appends()) {
         let mut encoder = MsgAppEncoder::new(ENDS, LIMITS);
         let (mut appends, mut stream) = (BytesMut::new(), BytesMut::new());

@@ -36,6 +36,7 @@ async fn two_registries_on_a_shared_log_conform() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "real time: runs alone"]
 async fn a_member_alone_conforms() {
     let group = Group::of(1).await;
     let registry = group.registry(1).with_timeout(PATIENCE);

@@ -273,6 +273,7 @@ async fn a_request_to_stop_is_noticed_after_all_members_started_again_from_snaps
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn a_revision_that_is_longer_than_a_message_is_compacted_and_the_watch_can_begin_after_it() {
     let served = Served::of(1).await;
     let client = served.client();

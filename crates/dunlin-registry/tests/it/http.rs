@@ -84,6 +84,7 @@ async fn members_can_be_added_and_removed_through_any_member() {
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn without_a_quorum_a_put_fails() {
     let mut group = Group::of(3).await;
     let routes = Routes::serve(group.registry(1).with_timeout(Duration::from_secs(1))).await;

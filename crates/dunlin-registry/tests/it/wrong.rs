@@ -259,6 +259,7 @@ impl WatchSource for FaultySource {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn each_fault_is_detected_by_a_claim_of_its_family() {
     for (fault, family) in FAULTS {
         let right = MemoryRegistry::new();

@@ -134,6 +134,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow: runs in CI"]
     fn a_data_frame_is_a_data_packet_in_one_binary_message(
         head in any_head(),
         is_compressed in any::<bool>(),

@@ -204,6 +204,7 @@ async fn tasks_for_the_shards_skip_a_blocked_one() {
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn a_client_that_returns_to_its_blocked_shard_gets_503_and_keeps_its_session() {
     let gate = Gate::default();
     let (node, _) = serve(app(&gate, Resume::default(), &Journal::default())).await;
@@ -211,6 +212,7 @@ async fn a_client_that_returns_to_its_blocked_shard_gets_503_and_keeps_its_sessi
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn by_default_a_client_waits_for_a_blocked_shard_only_as_long_as_a_silent_client_keeps_its_session() {
     let (gate, journal) = (Gate::default(), Journal::default());
     let app = app(&gate, Resume::default().grace(Duration::from_secs(2)), &journal);

@@ -270,6 +270,7 @@ async fn an_error_body_is_readable_by_a_client_that_takes_compressed_answers() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn many_clients_are_drained_in_batches_after_their_requests_are_answered() {
     let gone: Arc<std::sync::Mutex<Vec<Instant>>> = Arc::default();
     let noted = gone.clone();

@@ -60,6 +60,7 @@ impl Network for Tap {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn idle_links_take_two_writes_per_heartbeat_and_all_at_the_same_moment() {
     for count in [2, 11, 47] {
         let rig = Rig::new();

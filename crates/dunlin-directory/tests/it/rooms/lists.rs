@@ -205,6 +205,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn a_second_after_any_change_death_or_split_each_list_equals_the_rooms_that_exist() {
     let mut changes = 0;
     for seed in 0..40 {

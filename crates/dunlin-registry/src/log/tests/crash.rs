@@ -78,6 +78,7 @@ fn assert_found(disk: &MemDisk, acknowledged: &Model, attempted: &Model) -> Reco
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn crash_at_any_call_loses_nothing_acknowledged_and_invents_nothing() {
     let script = script();
     let (mut tried, mut torn) = (0, 0);
@@ -110,6 +111,7 @@ fn a_crash_of_the_process_alone_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn crash_while_opening_after_a_crash_loses_nothing_acknowledged() {
     let script = script();
     let mut tried = 0;

@@ -87,6 +87,7 @@ fn open_with_room(disk: &MemDisk, is_full: &mut bool) -> Log<MemDisk> {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn a_log_on_a_full_disk_is_unchanged_and_usable_when_there_is_space() {
     let script = script();
     for free_len in 0.. {

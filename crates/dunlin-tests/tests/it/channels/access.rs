@@ -144,6 +144,7 @@ async fn a_logout_holds_that_the_node_of_the_channel_has_missed() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_logout_holds_at_each_moment_of_a_deployment() {
     for (stops_host, delay_ms) in
         [false, true].into_iter().flat_map(|host| [0, 1, 2, 5, 50, 500].map(|ms| (host, ms)))

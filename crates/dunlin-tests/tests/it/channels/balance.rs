@@ -233,6 +233,7 @@ async fn behind_a_balancer_that_picks_one_node_clients_come_to_rest_and_rooms_ar
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn clients_that_cannot_resume_and_sessions_with_values_stay() {
     let mut world = World::of(&["a"], 6).await;
     for player in &world.players[..4] {
@@ -247,6 +248,7 @@ async fn clients_that_cannot_resume_and_sessions_with_values_stay() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn no_client_is_asked_to_leave_while_a_gate_could_not_continue_its_session() {
     let mut world = World::of(&["a"], 12).await;
     world.start_app("b", world.app().configure(|gate| gate.resume = None)).await;

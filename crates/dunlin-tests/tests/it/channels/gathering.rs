@@ -102,6 +102,7 @@ async fn join(client: &Client, service: &str, key: &str) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_session_with_a_lobby_and_twenty_channels_switches_once_for_each_match_and_keeps_its_presence() {
     let mut world = World::default();
     world.start(&["a", "b", "c"]).await;
@@ -133,6 +134,7 @@ async fn a_session_with_a_lobby_and_twenty_channels_switches_once_for_each_match
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_new_node_gets_its_share_of_rooms_with_their_players_and_then_no_session_moves() {
     let (mut world, mut clients) = (World::default(), Vec::new());
     world.start(&["a"]).await;

@@ -221,6 +221,7 @@ async fn denial(node: &Arc<Node>, claims: Value) -> Option<u32> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_removal_denies_older_tokens_on_all_nodes_even_after_a_deployment() {
     let app = || chat(ChannelRules::users().removal_lasts(HOUR));
     let (mut cluster, nodes) = three(app).await;
@@ -245,6 +246,7 @@ async fn a_removal_denies_older_tokens_on_all_nodes_even_after_a_deployment() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_removal_denies_a_login_without_iat_for_its_time_and_by_default_not_at_all() {
     for (time, expected) in [(HOUR, Some(403)), (Duration::ZERO, None)] {
         let node = chat(ChannelRules::users().removal_lasts(time)).local().await.unwrap();

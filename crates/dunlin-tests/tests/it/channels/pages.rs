@@ -9,6 +9,7 @@ use crate::channels::cluster::{NAMES, three};
 use crate::channels::support::{HOUR, Line, Member, bodies, bodies_of, channels, chat, pause, publish};
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn fifteen_thousand_pieces_are_recovered_after_their_node_has_stopped() {
     let (mut cluster, nodes) = three(|| chat(ChannelRules::anyone().history(20_000, HOUR))).await;
     let start = channels(&nodes[0]).position("chat:pond").await.unwrap();
@@ -60,6 +61,7 @@ async fn a_history_that_lacks_its_beginning_says_so() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn an_empty_channel_keeps_its_position_for_the_age_of_its_history() {
     let (mut cluster, nodes) = three(|| chat(ChannelRules::anyone().history(9, HOUR))).await;
     let ann = Member::connect(&nodes[2], "", false).await;

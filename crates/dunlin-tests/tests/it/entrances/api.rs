@@ -78,6 +78,7 @@ async fn the_signature_is_checked_before_the_body_is_asked_for_and_the_body_has_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn requests_in_pieces_of_any_size_are_answered_in_order_and_an_upgrade_may_follow() {
     let nodes = Nodes::start(app).await;
     let mut socket = Socket::connect(&nodes.node("a")).await;

@@ -54,6 +54,7 @@ fn numbers(log: &Log<Value>, channel: &str) -> Vec<Option<u64>> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn replacing_all_nodes_loses_and_repeats_no_event_and_changes_no_presence() {
     for seed in 0..6 {
         let (hooks, mut random, mut clients) = (Log::default(), Rng::with_seed(seed), JoinSet::new());

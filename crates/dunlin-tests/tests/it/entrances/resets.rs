@@ -55,6 +55,7 @@ async fn single() -> Arc<Node> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_client_that_was_dropped_as_too_slow_gets_one_reset_unless_bookmarks_are_off() {
     for (pusher, expected) in [(pusher(), &RESET[..]), (pusher().bookmarks(false), &[])] {
         let node = app_with(pusher).local().await.unwrap();

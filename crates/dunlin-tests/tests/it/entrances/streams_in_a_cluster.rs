@@ -68,6 +68,7 @@ async fn run(
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn readers_get_each_item_once_and_in_order_while_all_nodes_are_replaced() {
     for seed in 0..4 {
         for (index, got) in
@@ -79,6 +80,7 @@ async fn readers_get_each_item_once_and_in_order_while_all_nodes_are_replaced() 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn after_a_kill_or_a_split_readers_get_the_rest_or_a_reset() {
     let mut resets = 0;
     for seed in 0..9 {

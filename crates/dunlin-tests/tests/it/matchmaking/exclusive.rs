@@ -167,6 +167,7 @@ async fn a_user_who_is_taken_in_another_queue_does_not_hold_up_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn the_current_match_survives_idle_minutes_and_a_restart_of_all_nodes_even_for_a_long_name() {
     let (mut site, long) = (Site::new(app).await, "x".repeat(200));
     let (_ann, _other, key) = started(&site, ["ann", &long]).await;
@@ -196,6 +197,7 @@ async fn a_match_that_ends_or_is_lost_without_notice_locks_no_user_out() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn no_room_is_left_after_an_abandoned_match() {
     let site = Site::new(app).await;
     let (ann, bob, _) = started(&site, ["ann", "bob"]).await;

@@ -104,6 +104,7 @@ async fn two_hundred_players_with_three_filters_leave_one_table_of_each_incomple
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn two_hundred_players_fill_fifty_tables_while_the_node_of_the_matchmaker_stops() {
     let mut site = Site::new(app).await;
     let players = crowd(&site, "player", 200).await;

@@ -76,11 +76,13 @@ fn compare<T: Serialize + Default>(change: impl Fn(&mut T, &mut Dice)) {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn structs_with_fields_of_all_kinds_get_the_ops_of_maps() {
     compare(change_entity);
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn structs_of_two_numbers_get_the_ops_of_maps() {
     compare(|point: &mut Point, dice| match dice.below(2) {
         0 => point.x += 0.37,

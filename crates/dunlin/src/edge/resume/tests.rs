@@ -112,6 +112,7 @@ fn counts_that_cannot_be_and_lost_answers_end_the_session() {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn simulated_sessions_lose_nothing_and_repeat_nothing() {
     let mut returns = 0;
     for seed in 0..300 {

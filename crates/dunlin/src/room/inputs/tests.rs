@@ -120,6 +120,7 @@ fn a_backlog_shrinks_to_the_buffer_after_a_stall_of_any_length() {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn shrinking_a_backlog_never_leaves_a_tick_without_an_input_under_jitter() {
     for (seed, period) in (0..30).flat_map(|seed| [16, 33, 50].map(|period| (seed, period))) {
         let mut random = fastrand::Rng::with_seed(seed);

@@ -61,6 +61,7 @@ async fn after_blocked_wait_another_gate_serves_the_client_and_no_call_of_its_ol
 }
 
 #[tokio::test]
+#[ignore = "real time: runs alone"]
 async fn a_user_whose_session_is_on_a_blocked_shard_can_log_in_on_another_gate() {
     let gate = Gate::default();
     let _opener = Opener(gate.clone());

@@ -55,6 +55,7 @@ impl World {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn nothing_moves_while_a_node_starts_stops_or_has_an_earlier_release_and_the_log_says_so() {
     for (state, reason) in
         [(NodeState::Joining, "rollout"), (NodeState::Draining, "rollout"), (NodeState::Up, "mixed")]

@@ -177,6 +177,7 @@ async fn a_new_node_with_a_wrong_address_is_not_ready_and_takes_no_part() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_node_that_loses_its_links_stops_owning_and_returns_after_them() {
     for others in [&["one", "two"][..], &["one"]] {
         let three = Three::start().await;
@@ -303,6 +304,7 @@ async fn a_room_that_one_node_cannot_load_opens_on_another_before_the_fault_is_k
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_store_that_fails_and_returns_for_all_nodes_changes_no_readiness_and_moves_no_room() {
     for (mood, has_registry) in [(Mood::Fails, true), (Mood::Hangs, true), (Mood::Fails, false)] {
         let three = Three::start().await;

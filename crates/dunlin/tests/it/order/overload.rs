@@ -110,6 +110,7 @@ async fn burst(clients: &[LocalClient], route: &str, ms: u64, runs: &Runs) -> u6
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_burst_ends_within_the_request_timeout_and_its_late_requests_do_not_run() {
     // The queues are those of sessions, mailboxes, and sockets beyond `unanswered_max`.
     let cases = [
@@ -133,6 +134,7 @@ async fn a_burst_ends_within_the_request_timeout_and_its_late_requests_do_not_ru
 
 #[cfg(feature = "cluster")]
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_burst_ends_as_soon_on_a_backend_and_on_equal_nodes() {
     for (is_equal, route, ms) in
         [(true, "Table.work", 150), (false, "Table.work", 150), (false, "Plain.work", 40)]

@@ -197,6 +197,7 @@ mod in_a_cluster {
     }
 
     #[tokio::test(start_paused = true)]
+    #[ignore = "slow: runs in CI"]
     async fn a_room_that_ends_instead_of_moving_is_a_loss_only_if_there_was_another_node() {
         for (others, lost) in [(0, "nothing was lost"), (1, "rooms not moved or saved: 1")] {
             let mut cluster = TestCluster::new();

@@ -206,6 +206,7 @@ async fn a_member_that_holds_inputs_back_makes_one_step_in_each_tick_and_loses_n
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn each_tick_of_60_hz_has_a_push_whose_time_does_not_drift() {
     let app = App::new().rooms::<Level>();
     let ann = app.connect().await.unwrap();

@@ -117,6 +117,7 @@ fn sessions_are_even_in_time_behind_load_balancers_that_use_all_nodes() {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn moves_end_wherever_the_things_arrive() {
     for seed in 0..SEEDS {
         let some = [1, 2, 3, 6, usize::MAX].map(Arrival::Among);

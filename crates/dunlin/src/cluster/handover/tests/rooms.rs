@@ -270,6 +270,7 @@ async fn play(number: usize, gates: Arc<Mutex<Vec<Arc<Node>>>>, is_over: Arc<Ato
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn twelve_players_keep_session_login_and_seat_while_equal_nodes_are_restarted() {
     let (mut cluster, leavers) = equal_nodes().await;
     let gates = Arc::new(Mutex::new(NODES.map(|name| cluster.node(name).clone()).to_vec()));

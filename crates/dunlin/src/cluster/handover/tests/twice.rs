@@ -147,6 +147,7 @@ async fn wander(seed: u64) {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn pushes_arrive_once_and_in_order_however_the_client_wanders() {
     // In the last seeds the session moves on from the node that pushes, before its move there is complete.
     for seed in (0..60).chain([131, 846, 902, 1116, 1166, 1279, 1316]) {

@@ -185,6 +185,7 @@ async fn simulated_clients_of_a_shard_lose_nothing_and_get_nothing_twice() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn stream_that_is_cut_at_any_byte_arrives_whole() {
     for is_from_gate in [true, false] {
         for cut in 0..600 {

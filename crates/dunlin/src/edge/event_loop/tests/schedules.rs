@@ -201,6 +201,7 @@ fn check(asked: &Asked, received: &[Received]) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
+    #[ignore = "slow: runs in CI"]
     fn any_schedule_delivers_the_same_bytes_in_order_and_one_answer_for_each_request(
         steps in proptest::collection::vec(step(), 0..60),
     ) {

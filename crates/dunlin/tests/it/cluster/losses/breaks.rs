@@ -72,6 +72,7 @@ async fn a_client_whose_notifications_find_no_link_gets_one_gap_for_them() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn a_thousand_resets_remove_no_node() {
     let (lines, _guard) = Lines::caught();
     let (mut cluster, _) = with_gates(&["gate"]).await;

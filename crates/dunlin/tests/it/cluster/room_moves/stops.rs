@@ -92,6 +92,7 @@ async fn a_stop_continues_beyond_half_of_its_time_while_a_room_moves_each_second
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs in CI"]
 async fn equal_nodes_that_stop_at_nearly_the_same_time_are_quick_and_clean() {
     for skew_ms in [0, 1, 30, 150, 250] {
         let (mut cluster, names, mut players) = (TestCluster::new(), ["a", "b", "c"], Vec::new());
