@@ -41,7 +41,7 @@ impl Port {
 
     async fn ask(&self, method: &str, path: &str, headers: &[(&str, &str)], body: Value) -> (u16, String) {
         let mut request =
-            axum::http::Request::builder().method(method).uri(format!("http://{}{path}", self.admin.addr()));
+            http::Request::builder().method(method).uri(format!("http://{}{path}", self.admin.addr()));
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
@@ -162,7 +162,7 @@ async fn with_tls_plain_text_is_refused_and_a_renewed_certificate_is_used() {
             rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = versions.unwrap().with_root_certificates(roots).with_no_client_auth();
         let transport = Transport::builder().tls(Arc::new(config)).build();
-        let request = axum::http::Request::get(url).body(RequestBody::empty()).unwrap();
+        let request = http::Request::get(url).body(RequestBody::empty()).unwrap();
         transport.round_trip(request).await.map(|response| response.status().as_u16())
     };
     assert_eq!(ask(&first, &url).await.unwrap(), 200);
@@ -757,7 +757,7 @@ async fn readiness_metrics_and_the_page_show_why_a_node_is_unfit() {
 #[tokio::test]
 async fn the_stream_of_states_ends_when_the_port_stops() {
     let port = Port::new(loopback()).await;
-    let request = axum::http::Request::get(format!("http://{}/admin/api/events", port.admin.addr()));
+    let request = http::Request::get(format!("http://{}/admin/api/events", port.admin.addr()));
     let response = port.transport.round_trip(request.body(RequestBody::empty()).unwrap()).await.unwrap();
     let mut body = response.into_body();
     let first = tokio::time::timeout(PATIENCE, body.frame()).await.unwrap().unwrap().unwrap();

@@ -124,7 +124,7 @@ async fn client_certificate_stands_for_the_key_of_its_name() {
     let url = api.url().replace("127.0.0.1", "localhost") + "/v1/online";
     for (name, status) in [("root", 200), ("stranger", 401)] {
         let client = with_certificate(name, &issuer, server.cert.der().clone());
-        let request = axum::http::Request::post(&url).body(RequestBody::from(r#"{"users":[]}"#)).unwrap();
+        let request = http::Request::post(&url).body(RequestBody::from(r#"{"users":[]}"#)).unwrap();
         assert_eq!(client.round_trip(request).await.unwrap().status(), status, "{name}");
     }
 }

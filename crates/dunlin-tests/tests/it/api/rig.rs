@@ -93,7 +93,7 @@ impl Rig {
         headers: &[(&str, &str)],
         body: Value,
     ) -> (u16, Value) {
-        let mut request = axum::http::Request::post(format!("{}/v1/{method}", self.apis[api].url()));
+        let mut request = http::Request::post(format!("{}/v1/{method}", self.apis[api].url()));
         for (name, value) in headers {
             request = request.header(*name, *value);
         }

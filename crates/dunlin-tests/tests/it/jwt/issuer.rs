@@ -19,7 +19,7 @@ pub(crate) struct Issuer {
 
 impl Issuer {
     /// Starts a server that hangs.
-    pub(crate) async fn start(tls: Option<tokio_rustls::rustls::ServerConfig>) -> Self {
+    pub(crate) async fn start(tls: Option<rustls::ServerConfig>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let issuer = Self { port, response: watch::Sender::default(), requests: watch::Sender::default() };
