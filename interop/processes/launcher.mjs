@@ -54,7 +54,7 @@ export class Launcher extends EventEmitter {
   describe = () => ({});
   /** Whether named nodes run in network namespaces, which requires the sandbox of network.mjs. */
   hasNamespaces = false;
-  /** The nodes that haven't been told to exit, in the order in which they became ready. @type {Set<Id>} */
+  /** The nodes that haven't been asked to exit, in the order in which they became ready. @type {Set<Id>} */
   serving = new Set();
   /** @type {Record<string, { address: string, command: string[] }>} */
   #hosts = {};
