@@ -17,7 +17,7 @@
 //! some hash maps. Replay a seed before you rebuild; `RUST_LOG` adds logs without changing the run.
 //!
 //! A new feature gets a service in `application`, its calls in `player`, its promises in `checker`, and a
-//! planted `bug` that breaks them.
+//! planted `bug` that breaks them. A new operation on sessions also gets a row in the `grid`.
 
 mod application;
 mod balancer;
@@ -27,6 +27,7 @@ mod contender;
 mod death;
 mod diary;
 mod fighter;
+mod grid;
 mod kiosk;
 mod log;
 mod machine;
@@ -52,5 +53,6 @@ mod world;
 
 pub use bug::Bug;
 pub use checker::{MatchTotals, Totals};
+pub use grid::{Cell, CellJob, Sabotage, Violation};
 pub use run::{Job, Report};
 pub use worker::{check_repeatable, run_in_worker, work};

@@ -5,12 +5,14 @@
 use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
-use std::{env, io, thread};
+use std::{env, io, iter, thread};
 
 use clap::{Parser, ValueEnum as _};
-use dunlin_sim_stack::{Bug, Job, Report, Totals, check_repeatable, run_in_worker, work};
+use dunlin_sim_stack::{
+    Bug, Cell, CellJob, Job, Report, Sabotage, Totals, check_repeatable, run_in_worker, work,
+};
 
 /// Simulate clusters with sessions, logins, rooms and channels.
 #[derive(Debug, Parser)]
@@ -36,6 +38,13 @@ struct Arguments {
     /// Search for each bug of the catalogue.
     #[arg(long, conflicts_with_all = ["seeds", "seed", "bug", "errors", "threads", "troubles"])]
     catalogue: bool,
+    /// Run the grid's cells whose names contain one of these texts, or all. For a single cell, also print the
+    /// histories of the clients that failed.
+    #[arg(long, num_args = 0.., value_name = "TEXT", conflicts_with_all = ["seeds", "seed", "bug", "catalogue"])]
+    grid: Option<Vec<String>>,
+    /// Plant this bug in the grid.
+    #[arg(long, requires = "grid")]
+    sabotage: Option<Sabotage>,
     /// Stop after this many seeds with an error.
     #[arg(long, default_value_t = 1)]
     errors: u64,
@@ -63,6 +72,9 @@ fn execute(arguments: &Arguments) -> io::Result<bool> {
         eprintln!("warning: seeds do not repeat here: cannot turn off address randomization: {error}");
     }
     let program = env::current_exe()?;
+    if let Some(texts) = &arguments.grid {
+        return Ok(run_grid(&program, texts, arguments));
+    }
     match arguments.seed {
         Some(seed) => replay(&program, Job::new(seed).with_bug(arguments.bug).traced()),
         None if arguments.catalogue => run_catalogue(&program, arguments.from),
@@ -117,17 +129,11 @@ fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
         }
         (count, totals)
     };
-    let cores = || thread::available_parallelism().map_or(1, usize::from);
     let (mut count, mut totals) = (0, Totals::default());
-    thread::scope(|scope| {
-        let threads: Vec<_> =
-            (0..arguments.threads.unwrap_or_else(cores)).map(|_| scope.spawn(work)).collect();
-        for thread in threads {
-            let done = thread.join().expect("the simulation itself does not panic");
-            count += done.0;
-            totals += done.1;
-        }
-    });
+    for done in on_threads(arguments, &work) {
+        count += done.0;
+        totals += done.1;
+    }
     let (errors, Totals { answers, pushes, resumes, notices, saves, values, items, resets, .. }) =
         (errors.into_inner(), totals);
     let Totals { appends, sent_items, logouts, probes, visits, events, .. } = totals;
@@ -139,6 +145,41 @@ fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
     );
     println!("ranked matches: {}", totals.matches);
     errors == 0
+}
+
+fn run_grid(program: &Path, texts: &[String], arguments: &Arguments) -> bool {
+    let mut names: Vec<_> = Cell::all().iter().map(Cell::to_string).collect();
+    names.retain(|name| texts.is_empty() || texts.iter().any(|text| name.contains(text)));
+    let (begin, next) = (Instant::now(), AtomicUsize::new(0));
+    let fails = |name: &&String| {
+        let result = CellJob { name: (*name).clone(), sabotage: arguments.sabotage }.run(program);
+        let Ok(violations) = result.inspect_err(|error| println!("{name}: {error}")) else { return true };
+        for violation in &violations {
+            print!(
+                "{name}: {}\n{}",
+                violation.summary,
+                if names.len() == 1 { &violation.history } else { "" }
+            );
+        }
+        !violations.is_empty()
+    };
+    let work = || iter::from_fn(|| names.get(next.fetch_add(1, Ordering::Relaxed))).filter(fails).count();
+    let failed: usize = on_threads(arguments, &work).into_iter().sum();
+    println!("{} cells in {:.1} s, {failed} with an error", names.len(), begin.elapsed().as_secs_f64());
+    failed == 0 && !names.is_empty()
+}
+
+/// Runs `work` on each of the requested threads, and returns their results.
+fn on_threads<T: Send>(arguments: &Arguments, work: &(impl Fn() -> T + Sync)) -> Vec<T> {
+    let cores = || thread::available_parallelism().map_or(1, usize::from);
+    thread::scope(|scope| {
+        let threads: Vec<_> =
+            (0..arguments.threads.unwrap_or_else(cores)).map(|_| scope.spawn(work)).collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().expect("the simulation itself does not panic"))
+            .collect()
+    })
 }
 
 /// Writes a trace to a file, and returns a sentence that names it.

@@ -1,6 +1,6 @@
 //! One process for each run, so that no counter or address of an earlier run affects it.
 //!
-//! A worker is this crate's program with `--worker`. It reads a [`Job`] and writes a [`Report`] as JSON.
+//! A worker is this crate's program with `--worker`. It reads a [`Task`] and writes its result as JSON.
 
 use std::hint::black_box;
 use std::io::{self, Write as _};
@@ -10,6 +10,10 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::grid::{self, CellJob};
 use crate::run::{Job, Report, run};
 use crate::system;
 
@@ -17,6 +21,12 @@ use crate::system;
 const RUN_TIME_MAX: Duration = Duration::from_secs(300);
 
 const STACK_LEN: usize = 8 << 20;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Task {
+    Seed(Job),
+    Cell(CellJob),
+}
 
 /// Checks that a seed gives the same run each time on this system.
 ///
@@ -33,10 +43,14 @@ pub fn check_repeatable() -> io::Result<()> {
 ///
 /// When the process cannot start, or ends without a report.
 pub fn run_in_worker(program: &Path, job: Job) -> io::Result<Report> {
+    ask_worker(program, &Task::Seed(job))
+}
+
+pub(crate) fn ask_worker<T: DeserializeOwned>(program: &Path, task: &Task) -> io::Result<T> {
     // `check_repeatable` reports a refusal.
     system::fix_addresses().ok();
     let (input, mut writer) = io::pipe()?;
-    serde_json::to_writer(&mut writer, &job)?;
+    serde_json::to_writer(&mut writer, task)?;
     drop(writer);
     let output = Command::new(program).arg("--worker").stdin(input).stderr(Stdio::inherit()).output()?;
     if !output.status.success() {
@@ -56,14 +70,18 @@ pub fn work() -> io::Result<()> {
     thread::Builder::new().stack_size(STACK_LEN).spawn(move || done.send(run_input()).ok())?;
     let report = report.recv_timeout(RUN_TIME_MAX);
     let report = report.map_err(|error| io::Error::other(format!("the run has no result: {error}")))??;
-    io::stdout().write_all(&serde_json::to_vec(&report)?)
+    io::stdout().write_all(&report)
 }
 
-fn run_input() -> io::Result<Report> {
+fn run_input() -> io::Result<Vec<u8>> {
     draw_seed_of_hashes();
-    let job: Job = serde_json::from_reader(io::stdin())?;
-    system::simulate(job.seed);
-    Ok(run(job))
+    Ok(match serde_json::from_reader(io::stdin())? {
+        Task::Seed(job) => {
+            system::simulate(job.seed);
+            serde_json::to_vec(&run(job))?
+        }
+        Task::Cell(job) => serde_json::to_vec(&grid::run(&job)?)?,
+    })
 }
 
 /// `foldhash` makes its seed of the time and of the address of a new box. So it has to do that before the job

@@ -208,6 +208,7 @@ const ARROWS: [Arrows; 45] = [
             "dunlin-entrances",
             "dunlin-jwt",
             "dunlin-matchmaking",
+            "dunlin-reach",
             "dunlin-registry",
         ],
         &[],

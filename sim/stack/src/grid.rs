@@ -1,0 +1,57 @@
+//! The grid: every operation on a session, crossed with every link fault and every way to change gates.
+//!
+//! Random seeds rarely stall the right link at the right moment, so the grid tries them all. A [`Cell`] is one
+//! cluster with one fault and one script of moves. All operations run in each cell, with their own clients.
+//!
+//! - To add an operation, add a row to `operations.rs`. To add a fault or a move, add one to `cells.rs`.
+//! - `scene.rs` runs a cell, with the application in `services.rs` and the clients in `client.rs`.
+//! - `history.rs` records what happens to each client, and `invariants.rs` checks it.
+//! - `sabotage.rs` plants bugs, to show that these checks can fail.
+
+mod cells;
+mod client;
+mod history;
+mod invariants;
+mod operations;
+mod sabotage;
+mod scene;
+mod services;
+
+use std::io;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::cells::Cell;
+pub use self::sabotage::Sabotage;
+pub(crate) use self::scene::run;
+use crate::worker::{Task, ask_worker};
+
+/// A request to run one cell.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct CellJob {
+    /// The cell's name, as it is displayed.
+    pub name: String,
+    /// A bug to plant in the links.
+    pub sabotage: Option<Sabotage>,
+}
+
+/// An invariant that didn't hold for one client.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Violation {
+    /// The client's operation and server, and what went wrong.
+    pub summary: String,
+    /// Everything that happened to the client, one event per line.
+    pub history: String,
+}
+
+impl CellJob {
+    /// Runs the cell in a new process of `program`.
+    ///
+    /// # Errors
+    ///
+    /// If the process can't start, no cell has this name, or a node panics.
+    pub fn run(self, program: &Path) -> io::Result<Vec<Violation>> {
+        ask_worker(program, &Task::Cell(self))
+    }
+}

@@ -1,0 +1,130 @@
+//! The invariants of `docs/design/008-moving-sessions.md`, checked for one client once the cluster is at rest.
+
+use dunlin::{Claims, Session};
+use serde_json::{Value, json};
+
+use super::history::Event;
+
+/// Describes the first violation.
+pub(crate) type Verdict = Result<(), String>;
+
+/// A call runs once, and never as a user who had logged out or whom a later call logged in.
+pub(crate) fn check_users(events: &[Event]) -> Verdict {
+    let mut calls = Vec::new();
+    for event in events {
+        let Event::Ran { session, call, user } = *event else { continue };
+        if calls.contains(&call) {
+            return Err(format!("call {call} ran twice"));
+        }
+        calls.push(call);
+        let sent_after = events.iter().take_while(|event| **event != Event::Called(call));
+        let earlier = sent_after.filter_map(|event| match *event {
+            Event::Switched { session: of, call: switch, has_user } if of == session => {
+                Some((switch, has_user))
+            }
+            _ => None,
+        });
+        let (switch, has_user) = earlier.max().unwrap_or((0, true));
+        // A switch that has failed, or is still running, may have logged the user out.
+        let may_have_switched =
+            || events.iter().any(|event| matches!(event, Event::Switching(other) if *other > switch));
+        match user {
+            Some(user) if user > call => return Err(format!("call {call} ran as the later user {user}")),
+            Some(user) if user < switch => {
+                return Err(format!("call {call} ran as the logged-out user {user}"));
+            }
+            None if has_user && !may_have_switched() => {
+                return Err(format!("call {call} ran without user {switch}"));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// One gate holds the session, all copies equal that gate's, and no overwritten value has returned.
+pub(crate) fn check_copies(events: &[Event], copies: &[(&str, Session)]) -> Verdict {
+    let holders: Vec<_> = copies.iter().filter(|(_, copy)| !copy.is_remote()).collect();
+    let [(gate, original)] = holders[..] else {
+        return Err(format!("{} gates hold the session", holders.len()));
+    };
+    let expected = state_of(original);
+    if let Some((node, copy)) = copies.iter().find(|(_, copy)| state_of(copy) != expected) {
+        return Err(format!(
+            "the copies differ: {node} has {}, but the gate {gate} has {expected}",
+            state_of(copy)
+        ));
+    }
+    // A write can be lost with its link, but only if the client is notified.
+    for event in events.iter().rev().take_while(|event| !matches!(event, Event::Notice(_))) {
+        if let Event::Overwritten(old) = event
+            && original.shared_values().values().any(|value| value == old)
+        {
+            return Err(format!("the overwritten value `{old}` has returned"));
+        }
+    }
+    Ok(())
+}
+
+fn state_of(session: &Session) -> Value {
+    json!({
+        "uid": session.uid().as_deref(),
+        "token": session.login_token().map(|token| format!("{token:?}")),
+        "claims": session.get::<Claims>(),
+        "values": session.shared_values(),
+        "is_detached": session.is_detached(),
+    })
+}
+
+/// An accepted push arrives once and in order. Otherwise a notice precedes the next one, or arrives at last.
+pub(crate) fn check_pushes(events: &[Event]) -> Verdict {
+    for (sent_at, event) in events.iter().enumerate() {
+        let Event::Sent(push) = *event else { continue };
+        let mut arrivals = (0..events.len()).filter(|at| events[*at] == Event::Received(push));
+        let next_at = events.iter().position(|event| matches!(event, Event::Received(next) if *next > push));
+        let next_at = next_at.unwrap_or(events.len());
+        let (fault, noticeable_at) = match (arrivals.next(), arrivals.next()) {
+            (_, Some(again_at)) => ("arrived twice", again_at),
+            _ if events.contains(&Event::Failed(push)) => continue,
+            (None, _) => ("was lost", next_at),
+            (Some(at), _) if at > next_at => ("was overtaken", next_at),
+            _ => continue,
+        };
+        // A notice covers only what was sent before the client's next call reached its server.
+        let notices =
+            events[..noticeable_at].iter().filter(|event| matches!(event, Event::Notice(_))).count();
+        let is_handled = |event: &Event| matches!(event, Event::Rejoined(handled) if *handled >= notices);
+        if notices == 0 || events[..sent_at].iter().any(is_handled) {
+            return Err(format!("push {push} {fault} without a notice"));
+        }
+    }
+    Ok(())
+}
+
+/// The client received no notice, and no operation failed.
+pub(super) fn check_undisturbed(events: &[Event]) -> Verdict {
+    match events
+        .iter()
+        .find(|event| matches!(event, Event::Notice(_) | Event::Failed(_) | Event::CallFailed(..)))
+    {
+        Some(event) => Err(format!("no link was down, but the client was disturbed: {event:?}")),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Event::{Notice, Received, Rejoined, Sent};
+    use super::*;
+
+    #[test]
+    fn a_notice_excuses_a_loss_only_before_the_next_push_and_until_the_client_has_rejoined() {
+        let notice = || Notice(String::new());
+        assert_eq!(check_pushes(&[Sent(1), Sent(2), notice(), Rejoined(1), Received(2)]), Ok(()));
+        assert_eq!(check_pushes(&[notice(), Sent(1), Rejoined(1)]), Ok(()));
+        assert!(check_pushes(&[Sent(1), Sent(2), Received(2), notice()]).is_err());
+        assert!(check_pushes(&[notice(), Rejoined(1), Sent(1)]).is_err());
+        assert!(check_pushes(&[Sent(1), Received(1), Received(1)]).is_err());
+        assert!(check_pushes(&[Sent(1), Sent(2), Received(2), Received(1)]).is_err());
+    }
+}

@@ -1,0 +1,275 @@
+//! Runs one cell: starts its cluster and clients, plays its script while the link stalls, and checks the result.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin::{ClusterConfig, Node, SessionId};
+use dunlin_cluster::MemoryNetwork;
+use dunlin_lock::Mutex;
+use dunlin_registry::MemoryRegistry;
+use futures_util::future::join_all;
+use tokio::task::{JoinSet, LocalSet, spawn_local};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::cells::{BACKEND, Cell, GATES, Step};
+use super::client::{GridClient, Uplink};
+use super::history::{Event, History};
+use super::invariants::{Verdict, check_copies, check_pushes, check_undisturbed, check_users};
+use super::operations::{Joins, OPERATIONS, Work};
+use super::sabotage::{Sabotage, SabotagedNetwork};
+use super::services::{Action, Observer, app};
+use super::{CellJob, Violation};
+use crate::system;
+
+/// Long enough for frames to cross several working links, and for a client to reconnect.
+const MOMENT: Duration = Duration::from_millis(15);
+
+/// Long enough for links to return and for every timeout of a move to expire.
+const RECOVERY: Duration = Duration::from_secs(7);
+
+const FORTH: Link = (GATES[0], GATES[1]);
+const BACK: Link = (GATES[1], GATES[0]);
+
+type Link = (&'static str, &'static str);
+
+/// Runs a cell on this thread, which must be a worker's.
+pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
+    // The seed decides which nodes own the users and channels, so each cell has its own.
+    system::simulate(job.name.bytes().fold(0, |hash: u64, byte| hash.wrapping_mul(31) ^ u64::from(byte)));
+    let cell = Cell::all().into_iter().find(|cell| cell.to_string() == job.name);
+    let cell = cell.ok_or_else(|| io::Error::other(format!("no cell is named {}", job.name)))?;
+    // The framework and tokio catch the panics of tasks, so only the hook sees them all.
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::abort();
+    }));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
+    Ok(LocalSet::new().block_on(&runtime, async {
+        spawn_local(advance_system_clock());
+        Scene::start(cell, job.sabotage).await.play().await
+    }))
+}
+
+async fn advance_system_clock() {
+    let began = Instant::now();
+    loop {
+        sleep(MOMENT).await;
+        system::set_time(began.elapsed());
+    }
+}
+
+struct Scene {
+    cell: Cell,
+    network: MemoryNetwork,
+    nodes: BTreeMap<&'static str, Arc<Node>>,
+    uplink: Arc<Mutex<Uplink>>,
+    clients: Vec<Rc<GridClient>>,
+    /// The key of the room that gathers its members on the second gate.
+    magnet: String,
+    /// The directions that the cell's fault stalls now, and those that its script does.
+    stalled: RefCell<[Vec<Link>; 2]>,
+    round: std::cell::Cell<u64>,
+}
+
+impl Scene {
+    async fn start(cell: Cell, sabotage: Option<Sabotage>) -> Self {
+        // With a backend, two clients per operation make it likely that a user's owner is behind the fault.
+        let servers: &[&str] = if cell.is_equal { &GATES } else { &[BACKEND; 2] };
+        let roles: Vec<_> =
+            OPERATIONS.iter().flat_map(|row| servers.iter().map(move |server| (row, *server))).collect();
+        let histories: Arc<[_]> = roles.iter().map(|_| Arc::new(History::new())).collect();
+        let (network, registry, mut nodes) = (MemoryNetwork::new(), MemoryRegistry::new(), BTreeMap::new());
+        for node in cell.nodes() {
+            let config = ClusterConfig::new(node, network.addr_of(node))
+                .registry(network.registry_of(node, registry.clone()))
+                .network(SabotagedNetwork { network: network.clone(), sabotage });
+            let app = app(Observer { node, histories: histories.clone() }, cell.is_equal || node == BACKEND);
+            nodes.insert(node, app.cluster(config).local().await.expect("the node starts"));
+        }
+        sleep(Duration::from_secs(2)).await;
+        let uplink = Uplink { gate: nodes[GATES[0]].clone(), is_deaf: false, connections: JoinSet::new() };
+        let (uplink, mut clients) = (Arc::new(Mutex::new(uplink)), Vec::new());
+        // Only WebSocket clients gather, and only TCP clients send their handshake without hearing from the gate.
+        let gathers = cell.steps.contains(&Step::Gather);
+        let url = if gathers { "ws://grid/" } else { "tcp://grid:1" };
+        for (index, (operation, server)) in roles.into_iter().enumerate() {
+            let has_room = matches!(operation.joins, Joins::Room | Joins::Part);
+            let room =
+                if has_room { open_room(&nodes[server], server, "Pond.join").await } else { String::new() };
+            let (connection, pushes) = Uplink::connect(uplink.clone(), url, index).await;
+            let client = Rc::new(GridClient {
+                index,
+                operation,
+                servers: [server, servers[servers.len() - 1]].map(|name| (name, nodes[name].clone())),
+                room,
+                connection,
+                history: histories[index].clone(),
+                sending: tokio::sync::Mutex::default(),
+                last_call: 0.into(),
+                session: SessionId::of(0).into(),
+                notices: tokio::sync::watch::Sender::new(0),
+            });
+            client.start(pushes);
+            clients.push(client);
+        }
+        let magnet =
+            if gathers { open_room(&nodes[GATES[1]], GATES[1], "Magnet.join").await } else { String::new() };
+        sleep(10 * MOMENT).await;
+        Self { cell, network, nodes, uplink, clients, magnet, stalled: RefCell::default(), round: 0.into() }
+    }
+
+    async fn play(&self) -> Vec<Violation> {
+        self.act(true).await;
+        let healed_at = Instant::now() + self.cell.stall;
+        let fault = async {
+            self.stall(0, &[self.cell.link]);
+            sleep_until(healed_at - MOMENT).await;
+            self.act(false).await;
+            self.stall(0, &[]);
+            self.act(false).await;
+        };
+        let script = async {
+            for step in self.cell.steps {
+                self.step(*step, healed_at).await;
+            }
+            self.stall(1, &[]);
+        };
+        tokio::join!(biased; fault, script);
+        // Pushes continue while the links return. Changes don't, because they could repair a stale copy.
+        for _ in 0..2 {
+            sleep(RECOVERY / 7).await;
+            self.act(false).await;
+        }
+        sleep(RECOVERY).await;
+        join_all(self.clients.iter().map(|client| client.call("Here", Action::Touch))).await;
+        let check = |client: &Rc<GridClient>| {
+            (check_copies(&client.history.events(), &client.copies()), client.history.events().len())
+        };
+        let at_rest: Vec<_> = self.clients.iter().map(check).collect();
+        self.act(true).await;
+        sleep(10 * MOMENT).await;
+        let violation = |(client, (copies, rest_at)): (&Rc<GridClient>, (Verdict, usize))| {
+            let error = self.check(client, rest_at).and(copies).err()?;
+            let summary = format!(
+                "{} (client {} of {}): {error}",
+                client.operation.name, client.index, client.servers[0].0
+            );
+            Some(Violation { summary, history: client.history.to_string() })
+        };
+        self.clients.iter().zip(at_rest).filter_map(violation).collect()
+    }
+
+    /// `rest_at` is the number of the client's events before the last round.
+    fn check(&self, client: &GridClient, rest_at: usize) -> Verdict {
+        let events = client.history.events();
+        check_users(&events)?;
+        check_pushes(&events)?;
+        check_undisturbed(
+            &events[if self.cell.is_harmless_for(client.servers[0].0) { 0 } else { rest_at }..],
+        )?;
+        let has_worked = match client.operation.work {
+            Work::Push(_) => events.contains(&Event::Received(self.round.get())),
+            Work::Calls(_) => events[rest_at..].iter().any(|event| matches!(event, Event::Switched { .. })),
+            Work::Change(_) => true,
+        };
+        if !has_worked {
+            return Err("the operation has no effect at rest".to_owned());
+        }
+        let is_on_last_gate = |(node, copy): &(&str, dunlin::Session)| {
+            !copy.is_remote() && Arc::ptr_eq(&self.nodes[node], &self.uplink.lock().gate)
+        };
+        let must_move = self.cell.is_harmless_for(client.servers[0].0);
+        if must_move && !client.copies().iter().any(is_on_last_gate) {
+            return Err("the session hasn't moved".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Starts a round of all operations, or only of the pushes.
+    async fn act(&self, is_all: bool) {
+        let round = self.round.get() + 1;
+        self.round.set(round);
+        for client in
+            self.clients.iter().filter(|client| is_all || matches!(client.operation.work, Work::Push(_)))
+        {
+            let client = client.clone();
+            spawn_local(async move { client.operation.work.perform(&client, round).await });
+        }
+        sleep(MOMENT).await;
+    }
+
+    /// Replaces one of the two lists of stalled directions.
+    fn stall(&self, list: usize, links: &[Link]) {
+        self.stalled.borrow_mut()[list] = links.to_vec();
+        self.network.heal();
+        self.stalled.borrow().iter().flatten().for_each(|(from, to)| self.network.cut_one_way(from, to));
+    }
+
+    fn direct_to(&self, gate: &str) {
+        self.uplink.lock().gate = self.nodes[gate].clone();
+    }
+
+    async fn reconnect_to(&self, gate: &str) {
+        self.direct_to(gate);
+        self.uplink.lock().connections.abort_all();
+        sleep(MOMENT).await;
+    }
+
+    async fn step(&self, step: Step, healed_at: Instant) {
+        match step {
+            Step::Act => self.act(true).await,
+            Step::Wait(ms) => sleep(Duration::from_millis(ms)).await,
+            Step::AwaitFault => sleep_until(healed_at - 4 * MOMENT).await,
+            Step::Move(gate) => {
+                self.uplink.lock().is_deaf = false;
+                self.reconnect_to(gate).await;
+            }
+            Step::Stop => {
+                self.direct_to(GATES[1]);
+                let gate = self.nodes[GATES[0]].clone();
+                spawn_local(async move { gate.stop().await });
+                // Their pushes come from another node from now on, which they have yet to call.
+                let abandoned = self.clients.iter().filter(|client| client.servers[0].0 == GATES[0]);
+                abandoned.for_each(|client| client.notice("new server"));
+                sleep(MOMENT).await;
+            }
+            Step::Gather => {
+                self.direct_to(GATES[1]);
+                for client in &self.clients {
+                    let (connection, key) = (client.connection.clone(), self.magnet.clone());
+                    spawn_local(async move { connection.request::<_, String>("Magnet.join", &key).await });
+                }
+            }
+            Step::StallInstalled => {
+                // The claims pass, and their responses wait until the other direction has stalled.
+                self.stall(1, &[FORTH]);
+                self.reconnect_to(GATES[1]).await;
+                self.stall(1, &[BACK]);
+                sleep(MOMENT).await;
+            }
+            Step::LoseClaimer => {
+                self.stall(1, &[FORTH, BACK]);
+                self.network.reset(GATES[0], GATES[1]);
+            }
+            Step::MissResponse => self.uplink.lock().is_deaf = true,
+        }
+    }
+}
+
+/// Opens rooms until one is on `host`, and returns its key. It stays open long enough for others to enter.
+async fn open_room(node: &Node, host: &str, route: &str) -> String {
+    let scout = node.connect_with(dunlin::ClientConfig::default()).await.expect("the node accepts clients");
+    for attempt in 1.. {
+        let key = fastrand::u32(..).to_string();
+        if scout.request::<String>(route, &key).await.expect("the room opens") == host {
+            return key;
+        }
+        assert!(attempt < 100, "no room opens on {host}");
+    }
+    unreachable!("the attempts are limited")
+}

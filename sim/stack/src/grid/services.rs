@@ -1,0 +1,167 @@
+//! The grid's application. `Here` runs on the client's gate, and `There` on the node that a call names.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin::{
+    Admitted, App, Claims, Event, Groups, HandshakeRequest, Logins, Msg, Result, Resume, Room, Session,
+    State, service,
+};
+use dunlin_channels::{ChannelRules, WithChannels as _};
+use serde::{Deserialize, Serialize};
+
+use super::history::{self, History};
+
+/// A numbered push.
+#[derive(Serialize, Deserialize, Event)]
+#[event("onNumber")]
+pub(super) struct Number(pub(super) u64);
+
+/// The payload of `run`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Request {
+    pub(super) server: String,
+    pub(super) call: u64,
+    pub(super) action: Action,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Action {
+    /// Does nothing, but gives the node a copy of the session.
+    Touch,
+    /// Joins the client's two groups on this node.
+    Join,
+    /// Records the user as whom it runs.
+    Identify,
+    /// Keeps later calls to this node waiting for a moment.
+    Doze,
+    LogOut,
+    /// Logs out, and logs in as a user who is named after this call.
+    LogIn,
+}
+
+/// A node's name, and the histories of all clients.
+#[derive(Clone)]
+pub(super) struct Observer {
+    pub(super) node: &'static str,
+    pub(super) histories: Arc<[Arc<History>]>,
+}
+
+impl Observer {
+    /// Records this node's copy, and returns the index of its client.
+    fn observe(&self, session: &Session) -> usize {
+        let client: usize = session.shared("client").expect("the validator shares the client's index");
+        self.histories[client].add_copy(self.node, session);
+        client
+    }
+}
+
+pub(super) fn uid(client: usize, call: u64) -> String {
+    format!("{client}-{call}")
+}
+
+pub(super) fn groups_of(client: usize) -> [String; 2] {
+    ["first", "second"].map(|name| format!("{name}-{client}"))
+}
+
+/// Returns the session's ID.
+async fn run(
+    session: Session,
+    groups: Groups,
+    State(observer): State<Observer>,
+    Msg(request): Msg<Request>,
+) -> Result<u64> {
+    let (client, Request { call, action, .. }) = (observer.observe(&session), request);
+    match action {
+        Action::Touch => {}
+        // After a gap, the session may still be a member.
+        Action::Join => {
+            groups_of(client).iter().for_each(|name| groups.group(name).add(&session).unwrap_or(()))
+        }
+        Action::Identify => {
+            let user = session.uid().and_then(|uid| uid.split_once('-')?.1.parse().ok());
+            observer.histories[client].record(history::Event::Ran { session: session.id(), call, user });
+        }
+        Action::Doze => tokio::time::sleep(Duration::from_millis(5)).await,
+        Action::LogOut => drop(session.unbind()),
+        Action::LogIn => {
+            session.unbind();
+            session.bind(uid(client, call)).await?;
+        }
+    }
+    Ok(session.id().get())
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Pond {
+    last: u64,
+}
+
+#[service(room, moves)]
+impl Pond {
+    /// Returns the room's host.
+    #[request(enter)]
+    async fn join(&mut self, State(observer): State<Observer>, Msg(_key): Msg<String>) -> Result<String> {
+        Ok(observer.node.to_owned())
+    }
+
+    #[request(internal)]
+    async fn say(&mut self, room: Room, Msg(number): Msg<u64>) -> Result<()> {
+        self.last = number;
+        room.broadcast(&Number(number))?;
+        Ok(())
+    }
+
+    #[synced]
+    fn last(&self) -> u64 {
+        self.last
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Magnet {}
+
+#[service(room, moves, gathers)]
+impl Magnet {
+    /// Returns the room's host.
+    #[request(enter)]
+    async fn join(&mut self, State(observer): State<Observer>, Msg(_key): Msg<String>) -> Result<String> {
+        Ok(observer.node.to_owned())
+    }
+}
+
+pub(super) fn app(observer: Observer, is_backend: bool) -> App {
+    let validate = |session: Session, handshake: HandshakeRequest| async move {
+        if let Ok(client) = usize::deserialize(&handshake.user["client"]) {
+            session.share("client", &client).ok();
+            session.bind(uid(client, 0)).await?;
+        }
+        session.set(Claims::from(handshake.user.as_object().cloned().unwrap_or_default()));
+        Ok(Admitted::new())
+    };
+    let moved = observer.clone();
+    let app = dunlin_reach::reachable(App::new())
+        .configure(|gate| {
+            gate.resume = Some(Resume::default());
+            (gate.drain_window, gate.rooms_per_minute_max) = (Duration::ZERO, usize::MAX);
+        })
+        .state(observer)
+        .validate(validate)
+        .logins(Logins::newest_wins())
+        .on_moved(move |session, _| _ = moved.observe(session))
+        .route("Here.run", run)
+        .dispatch_with("There", |call, nodes| {
+            let Request { server, .. } = serde_json::from_slice(call.body()).ok()?;
+            nodes.iter().find(|node| node.name == server).map(|node| node.id)
+        });
+    if !is_backend {
+        return app;
+    }
+    let rules = ChannelRules::anyone().history(100, Duration::from_secs(600));
+    app.route("There.run", run)
+        .route("Keyed.run", run)
+        .dispatch_by("Keyed", |call| call.session().id().get().to_be_bytes().into())
+        .rooms::<Pond>()
+        .rooms::<Magnet>()
+        .channels("feed", rules)
+}
