@@ -27,15 +27,16 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 
 pub use self::calls::{
     Alive, Altered, Answer, Attributes, Call, Client, Close, Ended, Hurry, Outcome, Push, Refusal, Reply,
+    Version, Versions,
 };
 pub use self::handover::{
-    Claim, ClaimStatus, Claimed, Installed, Late, QueuedPacket, Rehome, Revoke, SessionOffer, SessionState,
-    UnconfirmedResume,
+    Claim, ClaimStatus, Claimed, Installed, Late, QueuedPacket, Rehome, Revoke, SeenNumbers, SeenPushes,
+    SessionOffer, SessionState, UnconfirmedResume,
 };
 pub use self::keys::{ClaimKey, KeyClaimed, KeyStatus, Keys, KeysState};
 pub use self::logins::{
     Bind, BindResult, BindStatus, Check, Displace, Displaced, Login, LoginResult, LoginStatus, Logout,
-    Owners, PartitionSum, Report, ToUser, ToUserResult,
+    Owners, PartitionSum, Report, ToUser, ToUserResult, UserPush, UserPushStatus, UserPushed,
 };
 pub use self::replay::{Draining, Gap, Parting, Position};
 pub use self::rooms::{
@@ -85,7 +86,7 @@ pub struct Frame {
     /// The message. `None` means a type from a newer version; it is ignored.
     #[prost(
         oneof = "Said",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 65"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67"
     )]
     pub said: Option<Said>,
 }
@@ -235,6 +236,12 @@ pub enum Said {
     /// The sender has begun to stop.
     #[prost(message, tag = "65")]
     Draining(Draining),
+    /// Pushes from a user's owner.
+    #[prost(message, tag = "66")]
+    UserPush(UserPush),
+    /// The response to [`UserPush`].
+    #[prost(message, tag = "67")]
+    UserPushed(UserPushed),
 }
 
 impl From<Said> for Frame {
@@ -253,7 +260,7 @@ macro_rules! said {
     };
 }
 said!(Hello, Call, Answer, Push, Close, Ended, Altered, Ping, Alive, Pong, Hurry);
-said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, BindResult);
+said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, BindResult, UserPush, UserPushed);
 said!(Claim, Claimed, Installed, Late, Rehome, Revoke, SessionOffer);
 said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, Carried, List, Listed);
 said!(ClaimKey, KeyClaimed, Keys);
@@ -274,9 +281,9 @@ impl Frame {
             Some(Said::Alive(alive)) => 8 * alive.sessions.len(),
             Some(Said::Gap(gap)) => 8 * gap.sessions.len(),
             Some(Said::Close(close)) => close.reason.len(),
-            Some(Said::Altered(altered)) => {
-                altered.attributes.iter().chain(&altered.claims).map(Bytes::len).sum()
-            }
+            Some(Said::Altered(altered)) => altered.encoded_len(),
+            Some(Said::UserPush(batch)) => batch.encoded_len(),
+            Some(Said::UserPushed(response)) => response.encoded_len(),
             Some(Said::Ended(ended)) => ended.detail.len(),
             Some(Said::Report(report)) => report.encoded_len(),
             Some(Said::Check(check)) => check.encoded_len(),
@@ -338,6 +345,7 @@ impl Frame {
                     | Said::Displaced(_)
                     | Said::Logout(_)
                     | Said::Report(_)
+                    | Said::UserPushed(_)
                     | Said::Installed(_)
                     | Said::Late(_)
                     | Said::Rehome(_)

@@ -288,6 +288,15 @@ impl Owner {
         let partition = Partition::of(&login.key.uid);
         let slot = self.slots.entry(partition).or_default().entry(login.key.clone()).or_default();
         let token = match &slot.occupant {
+            // A gate that the session has left can repeat its request on a new link.
+            Some(occupant)
+                if occupant.session == login.session
+                    && occupant.gate != gate
+                    && occupant.is_after(since_ms) =>
+            {
+                let token = occupant.token;
+                return self.answer(gate, request.id, LoginStatus::Ok(token));
+            }
             Some(occupant) if occupant.session == login.session => occupant.token,
             Some(occupant) if occupant.stays(login, since_ms) => {
                 return self.answer(gate, request.id, LoginStatus::Replaced);

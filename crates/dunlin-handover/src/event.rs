@@ -37,8 +37,11 @@ pub enum Event {
     Called(NodeId),
     /// A gate announces its move, and the session has come here since.
     Overtaken(NodeId, Epoch, Announcement),
-    /// The confirmation of a node has arrived, behind all pushes that it has sent the old way.
-    Confirmed(NodeId),
+    /// The confirmation of a node has arrived, behind all pushes that it has sent the old way. It names
+    /// the epoch of its move, or 0 for any.
+    Confirmed(NodeId, Epoch),
+    /// This gate has taken the session back from a claimer, which may have continued without it if `true`.
+    TakenBack(NodeId, bool),
     /// The client was notified that pushes of a node may be missing.
     GapReported(NodeId),
     /// The next gate does not reach this node.
@@ -60,8 +63,8 @@ pub enum Event {
     Timer,
     /// From [`Effect::Then`]: the session has its groups and its notices, so the move can be announced.
     Arrived,
-    /// From [`Effect::Then`]: a node that has missed the announcement can get it now.
-    Reached(NodeId),
+    /// From [`Effect::Then`]: the client was notified, so these nodes can get their late announcement.
+    Reached(Vec<NodeId>),
     /// From [`Effect::Then`]: the client was notified that pushes on the detour may be missing.
     DetourLost,
     /// The part of a [`Step::Announce`] that links have accepted.
@@ -119,6 +122,8 @@ pub enum Step {
         node: NodeId,
         /// The receiving gate.
         through: NodeId,
+        /// The move that is confirmed.
+        epoch: Epoch,
     },
     /// Send the pushes of this node through this gate.
     Detour(NodeId),
@@ -195,6 +200,8 @@ pub trait Facts {
     fn confirms(&self, node: NodeId) -> bool;
     /// Whether a node has stopped in order a short time ago.
     fn has_stopped(&self, node: NodeId) -> bool;
+    /// Whether a link to a node accepts frames.
+    fn is_linked(&self, node: NodeId) -> bool;
     /// Whether no link to a node exists or may be continued.
     fn is_lost(&self, node: NodeId) -> bool;
 }

@@ -25,6 +25,12 @@ impl KnownGate {
         self.gate
     }
 
+    /// The epoch of the gate's last announcement, or 0.
+    #[must_use]
+    pub const fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
     /// Decides what follows when a gate announces that it has the session since `epoch`.
     pub fn follow(&mut self, gate: NodeId, epoch: Epoch, announcement: Announcement) -> Vec<CopyEffect> {
         use CopyEffect::{ChangeGate, Confirm, HoldPushes, ReleasePushes};

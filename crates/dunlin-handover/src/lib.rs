@@ -9,13 +9,16 @@
 //! Each claim gets the next **epoch**. Of two copies of a session the one with the smaller epoch is stale, so the later connection of a client wins.
 //!
 //! This crate has only state machines, without IO, clock or randomness: [`Residence`] is a session at one gate, [`KnownGate`] is its gate as another node
-//! knows it, and [`Search`] is the way of a claim from gate to gate. `limits.rs` has every time and bound.
+//! knows it, and [`Search`] is the way of a claim from gate to gate.
+//! `replica.rs` merges a session's state, and `limits.rs` has every time and bound.
 //!
 //! Invariants: at most one gate serves a session, unless gates cannot reach each other; a gate that has given a session away never serves that epoch again.
 
 pub mod event;
 mod known_gate;
 pub mod limits;
+#[doc(hidden)] // Hidden because it is internal to dunlin, and can change.
+pub mod replica;
 mod residence;
 mod search;
 

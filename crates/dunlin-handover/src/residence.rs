@@ -24,6 +24,8 @@ pub struct Residence {
     epoch: Epoch,
     /// The epoch since which this gate had the session.
     installed: Epoch,
+    /// The epoch of its move here. It is less than `installed` once this gate has taken the session back.
+    arrived: Epoch,
     arrival: Arrival,
     departure: Departure,
     /// The gates that had the session before, the latest one last.
@@ -42,6 +44,10 @@ pub struct Residence {
     overtaken: Epoch,
     /// This node had ended its copy before the session came, which the previous gate did not know yet.
     has_lost_copy: bool,
+    /// The previous gate was lost before it was done.
+    has_lost_previous: bool,
+    /// A gate from which the session was taken back without a gap notice, because it seemed not to have it.
+    doubted: Option<NodeId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -169,6 +175,7 @@ impl Residence {
         Self {
             epoch,
             installed: epoch,
+            arrived: epoch,
             arrival,
             departure: Departure::Here,
             before: Vec::new(),
@@ -179,6 +186,8 @@ impl Residence {
             detour: None,
             overtaken: 0,
             has_lost_copy: false,
+            has_lost_previous: false,
+            doubted: None,
         }
     }
 
@@ -345,7 +354,7 @@ impl Residence {
     /// Whether this gate has the session, and no call of an earlier gate runs.
     #[must_use]
     pub const fn is_settled(&self) -> bool {
-        !matches!(self.arrival, Arrival::AwaitingPrevious(_)) && self.moved_to().is_none()
+        !self.is_arriving() && self.moved_to().is_none()
     }
 
     /// Whether the session has left, and this gate still has its calls or relays its pushes. If it returned
@@ -359,6 +368,24 @@ impl Residence {
     #[must_use]
     pub fn is_unannounced(&self, node: NodeId) -> bool {
         self.is_settled() && self.uninformed.contains(&node)
+    }
+
+    /// The nodes with copies that don't know yet that the session came here.
+    #[must_use]
+    pub fn uninformed_nodes(&self) -> &[NodeId] {
+        &self.uninformed
+    }
+
+    /// Whether calls that began at earlier gates may still run.
+    #[must_use]
+    pub const fn is_arriving(&self) -> bool {
+        matches!(self.arrival, Arrival::AwaitingPrevious(_))
+    }
+
+    /// Whether the session has continued without this gate, so that the packets which it still has are stale.
+    #[must_use]
+    pub fn has_abandoned(&self, gate: NodeId) -> bool {
+        self.has_lost_previous && self.before.last() == Some(&gate) && self.moved_to() != Some(gate)
     }
 
     /// Whether the pushes of a node are not relayed, because the next gate does not reach it.

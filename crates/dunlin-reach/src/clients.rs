@@ -50,7 +50,7 @@ impl Clients {
     /// Code 500 if the event cannot be encoded, and 503 when the node has stopped.
     pub fn broadcast<E: Event>(&self, group: &str, event: &E) -> Result<()> {
         let push = self.0.cluster.encode_push(event, Audience::Group(group.to_owned()))?;
-        let (clients, push) = (self.clone(), NumberedPush::for_group(group, push));
+        let (clients, push) = (self.clone(), NumberedPush::for_group(&self.0, group, push));
         send_without_waiting(async move { clients.on_all_nodes(&push).await.map(drop) });
         Ok(())
     }
@@ -69,12 +69,12 @@ impl Clients {
             return Ok(Reached { answer: delivery?, missing: Vec::new() });
         }
         let Reached { answer, missing } =
-            self.on_all_nodes(&NumberedPush::new(push, Target::Recipients)).await?;
+            self.on_all_nodes(&NumberedPush::new(&self.0, push, Target::Recipients)).await?;
         Ok(Reached { answer: answer.into(), missing })
     }
 
-    /// Like [`push`](Self::push), for all clients or several groups. A session that moves to another gate at that moment may get the event twice, or miss
-    /// one for all clients. Nodes of versions without this function are `missing`.
+    /// Like [`push`](Self::push), for all clients or several groups.
+    /// Nodes of versions without this function are `missing`.
     ///
     /// # Errors
     ///
@@ -84,7 +84,8 @@ impl Clients {
     ///
     /// As for [`push`](Self::push).
     pub async fn push_to_scope(&self, push: &Push<Scope>) -> Result<Reached<Delivery>> {
-        let Reached { answer, missing } = self.on_all_nodes(&NumberedPush::new(push, Target::Scope)).await?;
+        let Reached { answer, missing } =
+            self.on_all_nodes(&NumberedPush::new(&self.0, push, Target::Scope)).await?;
         Ok(Reached { answer: answer.into(), missing })
     }
 

@@ -22,8 +22,9 @@
 //! A group is the group of its name on every node, also if services have made it. Users are found by the directory of logins
 //! ([`App::logins`]) where the nodes have one, and by asking all nodes otherwise.
 //!
-//! Invariants: an event reaches each session once, also while it moves to another gate, unless [`dunlin::Group::add`] has added it on several nodes or
-//! the event is for a [`Scope`]; a node that does not answer within [`ANSWER_TIMEOUT`], or whose version lacks the request, is named in the result.
+//! Invariants: an event reaches each session once, also while it moves to another gate, unless
+//! [`dunlin::Group::add`] has added it on several nodes; a node that does not answer within
+//! [`ANSWER_TIMEOUT`], or whose version lacks the request, is named in the result.
 
 mod base64;
 mod change;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use dunlin::service::{AppParts, Call, Extract, FromApp, Needs};
 use dunlin::{Cluster, Groups, NodeId, Result, Session, State, Users};
@@ -18,13 +19,25 @@ struct Inner {
     by_id: Mutex<BTreeMap<u64, Session>>,
     /// ID of the process, for a node without a cluster.
     process: NodeId,
+    /// The number of pushes that this node has sent to all nodes.
+    pushes: AtomicU64,
     warnings: LogLimit,
 }
 
 impl Sessions {
     pub(crate) fn new() -> Self {
         let process = NodeId(fastrand::u64(1..));
-        Self(Arc::new(Inner { by_id: Mutex::default(), process, warnings: LogLimit::default() }))
+        Self(Arc::new(Inner {
+            by_id: Mutex::default(),
+            process,
+            pushes: AtomicU64::new(0),
+            warnings: LogLimit::default(),
+        }))
+    }
+
+    /// Returns this sender's ID, and the number for its next push.
+    pub(crate) fn next_push(&self) -> (u64, u64) {
+        (self.0.process.0, self.0.pushes.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
     /// Whether to log a warning about other nodes now.

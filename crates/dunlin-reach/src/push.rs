@@ -1,6 +1,6 @@
 //! Events for clients.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use dunlin::{Audience, ClusterPush, Delivery, Event as _, SessionGap, SessionId};
@@ -73,7 +73,7 @@ impl Push {
     }
 }
 
-/// A [`Push`] on its way between nodes. Earlier versions neither send nor read the last three fields.
+/// A [`Push`] on its way between nodes. Older versions neither send nor read the fields with defaults.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct NumberedPush {
     event: String,
@@ -85,6 +85,9 @@ pub(crate) struct NumberedPush {
     /// See [`ClusterPush::id`].
     #[serde(default)]
     id: u64,
+    /// See [`ClusterPush::sender`] and [`ClusterPush::number`].
+    #[serde(default)]
+    series: (u64, u64),
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_text: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -92,7 +95,7 @@ pub(crate) struct NumberedPush {
 }
 
 impl NumberedPush {
-    pub(crate) fn new<To: Clone>(push: &Push<To>, target: fn(To) -> Target) -> Self {
+    pub(crate) fn new<To: Clone>(local: &LocalClients, push: &Push<To>, target: fn(To) -> Target) -> Self {
         let Push { event, body, body_base64, to, except } = push.clone();
         Self {
             event,
@@ -101,13 +104,14 @@ impl NumberedPush {
             to: target(to),
             except,
             id: fastrand::u64(1..),
+            series: local.sessions.next_push(),
             is_text: false,
             coalesce_key: None,
         }
     }
 
     /// An encoded event for the members of a group.
-    pub(crate) fn for_group(group: &str, push: ClusterPush) -> Self {
+    pub(crate) fn for_group(local: &LocalClients, group: &str, push: ClusterPush) -> Self {
         let ClusterPush { id, route: event, body, is_text, coalesce_key, except, .. } = push;
         let (body, body_base64) = (RawValue::NULL.to_owned(), Some(Base64(body)));
         Self {
@@ -117,6 +121,7 @@ impl NumberedPush {
             to: Target::Recipients(Recipients::Group(group.to_owned())),
             except,
             id,
+            series: local.sessions.next_push(),
             is_text,
             coalesce_key,
         }
@@ -126,23 +131,9 @@ impl NumberedPush {
     fn for_audience(&self, to: Audience, body: Bytes) -> ClusterPush {
         let mut push = ClusterPush::raw(self.event.clone(), body, to);
         (push.id, push.is_text, push.coalesce_key) = (self.id, self.is_text, self.coalesce_key);
+        (push.sender, push.number) = self.series;
         push.except.clone_from(&self.except);
         push
-    }
-
-    /// Sends the event to one group after another, without the members of earlier ones.
-    fn send_to_groups(&self, local: &LocalClients, names: &[String], body: &Bytes) -> Sent {
-        let (mut sum, mut reached) = (Sent::default(), HashSet::new());
-        for (name, place) in names.iter().zip(1_u64..) {
-            let mut push = self.for_audience(Audience::Group(name.clone()), body.clone());
-            // Each group needs an ID of its own that is the same on all nodes. 0 stays 0.
-            push.id = self.id.wrapping_mul(2 * place + 1);
-            let members = local.groups.get(name).map(|group| group.members()).unwrap_or_default();
-            push.except
-                .extend(members.iter().map(|member| member.id().get()).filter(|id| !reached.insert(*id)));
-            self.add(&mut sum, local.cluster.push_here(push, |_| None).into());
-        }
-        sum
     }
 
     /// Sends the event to all clients of this node.
@@ -180,13 +171,14 @@ impl Request for NumberedPush {
             Target::Recipients(Recipients::Group(name)) => Audience::Group(name.clone()),
             Target::Recipients(Recipients::Users(uids)) => Audience::Users(uids.clone()),
             Target::Recipients(Recipients::Session(id)) => Audience::Session(SessionId::of(*id)),
-            Target::Scope(Scope::Groups(names)) => return self.send_to_groups(local, names, &body),
+            Target::Scope(Scope::Groups(names)) => Audience::Groups(names.clone()),
             Target::Scope(Scope::All) => return self.send_to_all(local, &body),
         };
         local.cluster.push_here(self.for_audience(to, body), |id| local.sessions.find(id.get())).into()
     }
 
-    /// `$session.gap` for the same clients. It has no ID, so that the notices of several pushes are equal.
+    /// `$session.gap` for the same clients. It has no ID or number, so that the notices of several pushes are
+    /// equal.
     fn notice(&self) -> Option<Self> {
         Some(Self {
             event: SessionGap::ROUTE.to_owned(),
@@ -195,6 +187,7 @@ impl Request for NumberedPush {
             to: self.to.clone(),
             except: BTreeSet::new(),
             id: 0,
+            series: (self.series.0, 0),
             is_text: false,
             coalesce_key: None,
         })

@@ -1,7 +1,8 @@
 //! The grid: every operation on a session, crossed with every link fault and every way to change gates.
 //!
-//! Random seeds rarely stall the right link at the right moment, so the grid tries them all. A [`Cell`] is one
-//! cluster with one fault and one script of moves. All operations run in each cell, with their own clients.
+//! Random seeds rarely stall the right link at the right moment, so the grid tries them all. A [`Cell`] is
+//! one cluster with one fault and one script of moves. All operations run in each cell, with their own
+//! clients.
 //!
 //! - To add an operation, add a row to `operations.rs`. To add a fault or a move, add one to `cells.rs`.
 //! - `scene.rs` runs a cell, with the application in `services.rs` and the clients in `client.rs`.

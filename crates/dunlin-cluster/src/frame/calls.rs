@@ -101,6 +101,55 @@ pub struct Client {
     /// How often a user has logged out of the session. A copy with a smaller number has missed a logout.
     #[prost(uint32, tag = "11")]
     pub logouts: u32,
+    /// Orders this state against the receiver's. Unset if the sender lacks `move/3`.
+    #[prost(message, optional, boxed, tag = "12")]
+    pub versions: Option<Box<Versions>>,
+}
+
+/// The versions of a [`Client`]'s fields. An unset one precedes all others.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Versions {
+    /// The epoch in which the sender last became the session's gate, or 0.
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    /// The version of `uid`.
+    #[prost(message, optional, tag = "2")]
+    pub user: Option<Version>,
+    /// The version of the login's token, class and start.
+    #[prost(message, optional, tag = "3")]
+    pub token: Option<Version>,
+    /// The version of the claims.
+    #[prost(message, optional, tag = "4")]
+    pub claims: Option<Version>,
+    /// The client's last renewal.
+    #[prost(message, optional, tag = "5")]
+    pub renewal: Option<Version>,
+    /// The version of `is_detached`.
+    #[prost(message, optional, tag = "6")]
+    pub presence: Option<Version>,
+    /// The version of every name that isn't in `values`.
+    #[prost(message, optional, tag = "7")]
+    pub forgotten: Option<Version>,
+    /// The shared values' versions. A name that the attributes lack was removed.
+    #[prost(btree_map = "string, message", tag = "8")]
+    pub values: BTreeMap<String, Version>,
+    /// Whether the client is disconnected and may still resume.
+    #[prost(bool, tag = "9")]
+    pub is_detached: bool,
+}
+
+/// The version of one write. Versions compare field by field.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Version {
+    /// The latest move that the writer knew of.
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    /// At least the writer's Unix time in microseconds, and greater than all counters that it had seen.
+    #[prost(uint64, tag = "2")]
+    pub counter: u64,
+    /// The writer's node ID.
+    #[prost(fixed64, tag = "3")]
+    pub writer: u64,
 }
 
 /// The answer to a call.
@@ -231,6 +280,9 @@ pub struct Altered {
     /// Whether the client has renewed its login, so that permissions have to be checked again.
     #[prost(bool, tag = "9")]
     pub is_renewed: bool,
+    /// The whole state with its versions. A node with `move/3` merges it, and ignores the other fields.
+    #[prost(message, optional, boxed, tag = "10")]
+    pub client: Option<Box<Client>>,
 }
 
 /// Attributes of a session that are shared between nodes.

@@ -260,6 +260,34 @@ pub struct Late {
     /// With `ends_ordered_call`: IDs of the latest broadcasts to all nodes that the sender has delivered to the session.
     #[prost(fixed64, repeated, tag = "7")]
     pub delivered: Vec<u64>,
+    /// With `passed_by`: the move that is confirmed. Older nodes send 0, which matches any move.
+    #[prost(uint64, tag = "8")]
+    pub epoch: u64,
+    /// With `ends_ordered_call`: the numbered pushes to all nodes that the sender has seen.
+    #[prost(message, optional, boxed, tag = "9")]
+    pub seen: Option<Box<SeenPushes>>,
+}
+
+/// The pushes to all nodes that a gate had seen when it stopped delivering them to a session.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct SeenPushes {
+    /// Each recent sender once.
+    #[prost(message, repeated, tag = "1")]
+    pub senders: Vec<SeenNumbers>,
+    /// How long the gate had had the session at the claim.
+    #[prost(uint64, tag = "2")]
+    pub stay_ms: u64,
+}
+
+/// The numbers of one sender's pushes.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct SeenNumbers {
+    /// The sender's random ID.
+    #[prost(fixed64, tag = "1")]
+    pub sender: u64,
+    /// The first and last number of each range.
+    #[prost(uint64, repeated, tag = "2")]
+    pub bounds: Vec<u64>,
 }
 
 /// A session of the sender's clients came from another gate.

@@ -224,6 +224,60 @@ pub struct ToUserResult {
     pub refused: u32,
 }
 
+/// A batch of pushes from a user's owner. The gate accepts it only if it holds the session.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct UserPush {
+    /// The batch's ID.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// The receiving session.
+    #[prost(fixed64, tag = "2")]
+    pub session: u64,
+    /// The user that the session must have.
+    #[prost(string, tag = "3")]
+    pub uid: String,
+    /// The pushes in order, without their sessions.
+    #[prost(message, repeated, tag = "4")]
+    pub pushes: Vec<Push>,
+}
+
+/// The response to [`UserPush`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct UserPushed {
+    /// The batch's ID.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// The receiving session.
+    #[prost(fixed64, tag = "2")]
+    pub session: u64,
+    /// The user that the session must have.
+    #[prost(string, tag = "3")]
+    pub uid: String,
+    /// After an unknown status, the owner doesn't retry.
+    #[prost(enumeration = "UserPushStatus", tag = "4")]
+    pub status: i32,
+    /// The gate to which the session has moved.
+    #[prost(fixed64, tag = "5")]
+    pub gate: u64,
+    /// For each push of an accepted batch, whether it fit the session's queue.
+    #[prost(bool, repeated, tag = "6")]
+    pub queued: Vec<bool>,
+}
+
+/// The gate's decision on a [`UserPush`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum UserPushStatus {
+    /// The gate holds the session.
+    Accepted = 0,
+    /// Another gate has claimed the session, and hasn't confirmed that it has it.
+    Frozen = 1,
+    /// Another gate has the session.
+    Moved = 2,
+    /// The gate has no such session with this user.
+    Absent = 3,
+}
+
 /// The nodes that decide on logins, as the value of the key `directory/owners` in the registry.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Owners {

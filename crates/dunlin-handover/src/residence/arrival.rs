@@ -1,7 +1,7 @@
 //! The new gate waits for the previous one, announces the move, and collects the confirmations.
 //!
 //! Invariants: a node whose confirmation is missing is released only after the client was notified of a gap;
-//! a gate collects the confirmations of its move also if the session has moved on.
+//! a gate announces its move and collects the confirmations even if the session has moved on.
 
 use dunlin_ids::NodeId;
 
@@ -14,7 +14,17 @@ use crate::limits::CONFIRM_TIMEOUT;
 /// From `AwaitingPrevious` to `Settled`.
 impl Transition<'_> {
     pub(super) fn handle_done(&mut self, gate: NodeId, nodes: &[NodeId]) {
-        self.state.add_uninformed(gate, nodes);
+        // After a loss of that gate, the move was announced without waiting for this list.
+        let mut informed = if self.state.is_arriving() { Vec::new() } else { self.facts.copies() };
+        informed.push(self.facts.own());
+        self.state.add_uninformed(
+            gate,
+            &Vec::from_iter(nodes.iter().copied().filter(|node| !informed.contains(node))),
+        );
+        // This gate forgets a copy along with its link, but a frozen gate keeps its own.
+        if self.state.has_abandoned(gate) && !self.state.uninformed.contains(&gate) {
+            self.state.uninformed.push(gate);
+        }
         self.end_previous(gate, false);
     }
 
@@ -27,6 +37,7 @@ impl Transition<'_> {
             self.effect(Effect::ReportCopyLost(self.facts.own()));
         }
         if is_lost {
+            self.state.has_lost_previous = true;
             self.step(Step::EnterClaimedRooms);
             self.effect(Effect::ContinueWithout(gate));
             // Pushes of any node may have been on their way through that gate.
@@ -37,18 +48,13 @@ impl Transition<'_> {
 
     pub(super) fn announce(&mut self) {
         let Arrival::Announcing { is_in_order } = self.state.arrival else { return };
-        if self.state.moved_to().is_some() {
-            // The next gate announces both moves as one.
-            self.end_detour();
-            return self.settle();
-        }
         let (facts, own) = (self.facts, self.facts.own());
         self.step(Step::TakeOver);
         match self.state.detour.filter(|_| is_in_order) {
             Some(through) => {
                 self.state.awaited.push(own);
                 self.step(Step::HoldPushes);
-                self.step(Step::Confirm { node: own, through });
+                self.step(Step::Confirm { node: own, through, epoch: self.state.installed });
             }
             None => self.end_detour(),
         }
@@ -62,9 +68,48 @@ impl Transition<'_> {
         self.step(Step::Announce(self.state.uninformed.iter().map(announcement).collect()));
     }
 
-    pub(super) fn announce_late(&mut self, node: NodeId) {
-        if self.state.is_unannounced(node) {
-            self.step(Step::Announce(vec![(node, Announcement::Release)]));
+    /// Runs after each event: finds the reachable nodes that have missed the announcement.
+    pub(super) fn inform_others(&mut self) {
+        if !self.has_announced() {
+            return;
+        }
+        let mut nodes = self.state.uninformed.clone();
+        nodes.retain(|node| self.facts.is_linked(*node));
+        for &node in &nodes {
+            if self.facts.may_push(node) {
+                // Its pushes may overtake those that it has sent through the previous gate.
+                self.effect(Effect::ReportGap(Some(node)));
+            }
+        }
+        if !nodes.is_empty() {
+            self.effect(Effect::Then(Event::Reached(nodes)));
+        }
+    }
+
+    pub(super) fn handle_reached(&mut self, mut nodes: Vec<NodeId>) {
+        nodes.retain(|node| self.state.is_unannounced(*node));
+        self.step(Step::Announce(nodes.into_iter().map(|node| (node, Announcement::Release)).collect()));
+    }
+
+    /// Whether the session is here, and its move was announced to the nodes that were reachable.
+    pub(super) const fn has_announced(&self) -> bool {
+        self.state.is_settled() && !matches!(self.state.arrival, Arrival::Announcing { .. })
+    }
+
+    pub(super) fn handle_confirmed(&mut self, node: NodeId, epoch: Epoch) {
+        let next = self.state.moved_to();
+        let is_own = match epoch {
+            0 => next.is_none() || self.state.awaited.contains(&node),
+            _ => (self.state.arrived..=self.state.installed).contains(&epoch),
+        };
+        match next {
+            _ if is_own => self.release(node),
+            Some(next) if epoch == 0 || epoch > self.state.installed => {
+                self.relay_confirmation(node, next, epoch)
+            }
+            // The session has come back since, so later pushes may have overtaken those that were relayed.
+            // The gate that waits for this confirmation reports a gap.
+            _ => {}
         }
     }
 
@@ -160,7 +205,7 @@ impl Transition<'_> {
             self.step(Step::HoldPushes);
             self.lead_detour(gate);
         }
-        self.step(Step::Confirm { node: self.facts.own(), through: earlier.unwrap_or(gate) });
+        self.step(Step::Confirm { node: self.facts.own(), through: earlier.unwrap_or(gate), epoch });
     }
 
     pub(super) fn handle_gate_lost(&mut self, gate: NodeId) {

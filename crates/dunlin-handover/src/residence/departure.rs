@@ -8,16 +8,44 @@ use dunlin_ids::NodeId;
 use super::transition::Transition;
 use super::{Departure, Installation};
 use crate::Epoch;
-use crate::event::{Effect, Event, Step};
+use crate::event::{Announcement, Effect, Event, Step};
 use crate::limits::PASS_TIMEOUT;
 
 /// From `Frozen` to `Gone`.
 impl Transition<'_> {
     pub(super) fn handle_installed(&mut self, gate: NodeId, epoch: Epoch) {
         match self.state.handle_installed(gate, epoch) {
-            Installation::Complete => self.effect(Effect::Leave(gate)),
+            Installation::Complete => {
+                self.state.doubted.take_if(|doubted| *doubted == gate);
+                self.effect(Effect::Leave(gate));
+            }
             Installation::Known => {}
-            Installation::Stale(revoked) => self.effect(Effect::Revoke(revoked)),
+            Installation::Stale(revoked) => {
+                self.effect(Effect::Revoke(revoked));
+                if self.state.doubted.take_if(|doubted| *doubted == gate).is_some() {
+                    self.effect(Effect::ReportGap(None));
+                }
+            }
+        }
+    }
+
+    /// Starts a new epoch, because nodes may have followed the claimer, and sent it pushes.
+    pub(super) fn handle_taken_back(&mut self, claimer: NodeId, may_have_continued: bool) {
+        if may_have_continued {
+            self.effect(Effect::ReportGap(None));
+        } else {
+            self.state.doubted = Some(claimer);
+        }
+        // If another gate has claimed the session, that one announces the epoch.
+        if self.state.departure != Departure::Here {
+            return;
+        }
+        self.state.installed = self.state.epoch;
+        // All other nodes have yet to get an announcement or a release, which will name this epoch.
+        for node in self.facts.copies() {
+            if self.has_announced() && !self.state.awaited.contains(&node) {
+                self.step(Step::RepeatAnnouncement(node, Announcement::Release));
+            }
         }
     }
 
@@ -57,8 +85,8 @@ impl Transition<'_> {
         self.effect(Effect::Then(Event::Timer));
     }
 
-    pub(super) fn relay_confirmation(&mut self, node: NodeId, next: NodeId) {
-        self.step(Step::Confirm { node, through: next });
+    pub(super) fn relay_confirmation(&mut self, node: NodeId, next: NodeId, epoch: Epoch) {
+        self.step(Step::Confirm { node, through: next, epoch });
         self.state.relayed.retain(|other| *other != node);
         self.finish_relaying();
     }

@@ -2,7 +2,7 @@
 
 use dunlin_ids::NodeId;
 
-use super::{Arrival, Residence};
+use super::Residence;
 use crate::Time;
 use crate::event::{Announcement, Damage, Effect, Event, Facts, Output, Step};
 
@@ -18,6 +18,7 @@ impl Residence {
     /// Decides what follows from an event.
     pub fn handle(&mut self, now: Time, event: Event, facts: &dyn Facts) -> Output {
         let mut transition = Transition { state: self, now, facts, output: Output::default() };
+        let is_announcing = matches!(event, Event::Reached(_) | Event::Announced(_));
         match event {
             Event::Installed(gate, epoch) => transition.handle_installed(gate, epoch),
             Event::Revoked(gate, epoch, reason) => transition.handle_revoked(gate, epoch, reason),
@@ -27,12 +28,10 @@ impl Residence {
             Event::Called(gate) => transition.handle_called(gate),
             Event::Overtaken(gate, epoch, Announcement::Hold) => transition.handle_overtaken(gate, epoch),
             Event::Overtaken(_, _, Announcement::Release) => {}
-            Event::Confirmed(node) => match transition.state.moved_to() {
-                Some(next) if !transition.state.awaited.contains(&node) => {
-                    transition.relay_confirmation(node, next);
-                }
-                _ => transition.release(node),
-            },
+            Event::Confirmed(node, epoch) => transition.handle_confirmed(node, epoch),
+            Event::TakenBack(claimer, may_have_continued) => {
+                transition.handle_taken_back(claimer, may_have_continued)
+            }
             Event::GapReported(node) => transition.stop_awaiting(node),
             Event::Unreached(node) => transition.handle_unreached(node),
             Event::Linked(node) => transition.handle_linked(node),
@@ -46,9 +45,12 @@ impl Residence {
                 transition.finish_relaying();
             }
             Event::Arrived => transition.announce(),
-            Event::Reached(node) => transition.announce_late(node),
+            Event::Reached(nodes) => transition.handle_reached(nodes),
             Event::DetourLost => transition.end_detour(),
             Event::Announced(sent) => transition.handle_announced(&sent),
+        }
+        if !is_announcing {
+            transition.inform_others();
         }
         transition.output
     }
@@ -68,20 +70,10 @@ impl Transition<'_> {
         if self.state.before.contains(&node) {
             self.step(Step::RepeatInstalled(node));
         }
-        if !self.state.is_settled() || matches!(self.state.arrival, Arrival::Announcing { .. }) {
-            return;
-        }
-        if self.facts.copies().contains(&node) {
+        if self.has_announced() && self.facts.copies().contains(&node) {
             let is_awaited = self.state.awaited.contains(&node);
             let announcement = if is_awaited { Announcement::Hold } else { Announcement::Release };
             self.step(Step::RepeatAnnouncement(node, announcement));
-        }
-        if self.state.uninformed.contains(&node) {
-            if self.facts.may_push(node) {
-                // Its pushes may overtake those that it has sent through the previous gate.
-                self.effect(Effect::ReportGap(Some(node)));
-            }
-            self.effect(Effect::Then(Event::Reached(node)));
         }
     }
 

@@ -44,7 +44,7 @@ pub(crate) enum Frame {
     Push { session: usize, packet: Packet },
     Late { session: usize, packet: Packet },
     Done { session: usize, nodes: Vec<NodeId> },
-    Confirmation { session: usize, node: NodeId },
+    Confirmation { session: usize, node: NodeId, epoch: Epoch },
     Unreached { session: usize, node: NodeId },
     Revoke { session: usize, epoch: Epoch },
     Rehome { session: usize, epoch: Epoch, announcement: Announcement },

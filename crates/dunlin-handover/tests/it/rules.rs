@@ -46,6 +46,10 @@ impl Facts for Cluster {
         node == STOPPED
     }
 
+    fn is_linked(&self, node: NodeId) -> bool {
+        node != STOPPED
+    }
+
     fn is_lost(&self, node: NodeId) -> bool {
         node == STOPPED
     }
@@ -73,8 +77,8 @@ fn rooms_stay_while_they_are_held_and_the_gate_relays_until_the_last_confirmatio
     assert_eq!(handle(&mut session, Event::RoomsReleased).steps[0], Step::SendRooms(NEXT));
     assert!(session.is_departing());
     assert_eq!(
-        handle(&mut session, Event::Confirmed(BACKEND)).steps,
-        [Step::Confirm { node: BACKEND, through: NEXT }]
+        handle(&mut session, Event::Confirmed(BACKEND, 2)).steps,
+        [Step::Confirm { node: BACKEND, through: NEXT, epoch: 2 }]
     );
     assert!(!session.is_departing());
 }
@@ -101,7 +105,7 @@ fn a_call_of_the_previous_gate_begins_a_detour_that_keeps_the_session_here() {
 #[test]
 fn an_overtaken_announcement_is_confirmed_once_and_the_old_way() {
     let (mut session, event) = (arriving(PREVIOUS, Some(FIRST)), Event::Overtaken(PREVIOUS, 2, Hold));
-    let confirm = Step::Confirm { node: OWN, through: FIRST };
+    let confirm = Step::Confirm { node: OWN, through: FIRST, epoch: 2 };
     assert_eq!(
         handle(&mut session, event.clone()).steps,
         [Step::HoldPushes, Step::Detour(PREVIOUS), confirm]

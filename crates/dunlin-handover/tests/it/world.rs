@@ -56,8 +56,6 @@ struct Client {
     was_late: bool,
     /// Nodes whose copies an old gate has ended.
     ended_copies: BTreeSet<NodeId>,
-    /// Pushes that may be out of order, see [`World::note_shortcut`].
-    shortcuts: BTreeSet<Packet>,
 }
 
 /// What happened to the sessions.
@@ -118,7 +116,6 @@ impl World {
                 was_split: false,
                 was_late: false,
                 ended_copies: BTreeSet::new(),
-                shortcuts: BTreeSet::new(),
             });
         }
         let (rng, network) = (Rng::with_seed(seed), Network::default());
@@ -316,6 +313,9 @@ impl World {
             copy.state.packets.extend(waiting.into_iter().map(Packet::Answer));
         }
         self.revoke(gate, session, revoked);
+        if let Some(revoked) = revoked {
+            self.handle(gate, session, Move::TakenBack(revoked.gate, !has_waiting_calls));
+        }
         true
     }
 
@@ -344,7 +344,9 @@ impl World {
             Frame::Push { session, packet } => self.handle_push(way, session, packet),
             Frame::Late { session, packet } => self.handle_packet(gate, session, packet),
             Frame::Done { session, nodes } => self.handle(gate, session, Move::Done(from, nodes)),
-            Frame::Confirmation { session, node } => self.handle_confirmation(gate, session, node),
+            Frame::Confirmation { session, node, epoch } => {
+                self.handle_confirmation(gate, session, node, epoch)
+            }
             Frame::Unreached { session, node } => self.handle(gate, session, Move::Unreached(node)),
             Frame::Revoke { session, epoch } => self.handle(gate, session, Move::Revoked(from, epoch, None)),
             Frame::Rehome { session, epoch, announcement } => {
@@ -427,7 +429,6 @@ impl World {
     /// A packet for a client arrives at a gate, or is made there.
     fn handle_packet(&mut self, gate: NodeId, session: usize, packet: Packet) {
         if let Some(known) = self.outlet(gate, session).known {
-            self.note_shortcut(gate, session, packet);
             return self.send(Way { from: gate, to: known.gate() }, Frame::Late { session, packet });
         }
         let copy = self.copy(gate, session);

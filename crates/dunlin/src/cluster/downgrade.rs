@@ -1,13 +1,218 @@
-//! Downgrades frames for older nodes that can't read format 2 (see `serializer/exact.rs`).
+//! Everything that older nodes need. Wherever one takes part, a cluster has only that release's guarantees.
 //!
-//! `session/copies.rs` does the same for the calls and changes that a gate sends to session copies.
+//! - Without `move/3` (up to 0.1.3), a node exchanges a session's changed fields instead of its versioned
+//!   state, doesn't confirm pushes to users, and matches pushes to all nodes by their IDs.
+//! - Without `groups/1`, it also can't read format 2 of `serializer/exact.rs`.
 
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::time::Duration;
+
+use bytes::Bytes;
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Altered, Claimed, Frame, Rehome, Said};
+use dunlin_cluster::frame::{Altered, Attributes, Claimed, Client, Frame, Push, Said};
+use dunlin_cluster::limits::SHARED_ATTRIBUTES_LEN_MAX;
+use dunlin_handover::replica::{Changes, Version, Versioned};
+use prost::Message as _;
+use tokio::time::Instant;
 
+use super::calls::gate_link::GateLink;
+use super::{Audience, ClusterHost, ClusterPush};
 use crate::room::downgrade_room;
-use crate::serializer::exact::{downgrade_or_hide, is_tagged, reads_format_2};
-use crate::session::downgrade_shared;
+use crate::serializer::exact::{UNREADABLE, downgrade_or_hide, is_tagged, reads_format_2};
+use crate::session::{Replica, Session, SessionId, Source, Update, login_of};
+
+/// Feature flag of nodes that merge versioned state, confirm pushes to users, and number pushes to all nodes.
+pub(crate) const VERSIONS_FEATURE: &str = "move/3";
+
+/// A push without a number is matched only if it reaches two gates within this time.
+pub(super) const ID_SKEW_MAX: Duration = Duration::from_secs(1);
+
+/// Builds the frames for an update. They always have the state, because a node whose record is missing only
+/// seems to be older.
+pub(super) fn frames_of(update: &Update, has_versions: bool, is_for_gate: bool) -> Vec<Altered> {
+    let Update { session, client, changes, source } = update;
+    let state =
+        Altered { session: session.get(), client: Some(Box::new(client.clone())), ..Altered::default() };
+    // An older node can't tell that a change is stale, so it hears of a gate's changes only from that gate.
+    if has_versions || matches!(source, Source::Gate(_)) {
+        return vec![state];
+    }
+    let logout = changes.logout.then(|| Altered { uid: Some(String::new()), ..state.clone() });
+    let presence = client.versions.as_ref().filter(|_| changes.presence && !is_for_gate);
+    let mut change = Altered {
+        uid: client.uid.clone().filter(|_| changes.login),
+        attributes: changes.values.then(|| client.attributes.clone()),
+        claims: (changes.claims || changes.renewal).then(|| client.claims.clone()),
+        is_renewed: changes.renewal,
+        is_detached: presence.map(|versions| versions.is_detached),
+        ..state
+    };
+    if changes.token && !is_for_gate {
+        (change.login_token, change.login_class) = (client.login_token.clone(), client.login_class.clone());
+        change.login_since_us = client.login_since_us;
+    }
+    logout.into_iter().chain([change]).collect()
+}
+
+impl ClusterHost {
+    /// Sends a session's full state to a node with `send`, in a form that the node reads.
+    pub(crate) fn send_client<R>(
+        &self,
+        peer: &Peer,
+        id: SessionId,
+        mut client: Client,
+        send: impl FnOnce(Client) -> R,
+    ) -> R {
+        let record = peer.record();
+        if !reads_format_2(&record) {
+            downgrade_shared(&mut client.attributes);
+        }
+        let presence = client.versions.as_ref().filter(|versions| versions.presence.is_some());
+        let is_detached =
+            presence.filter(|_| !record.can(VERSIONS_FEATURE)).map(|versions| versions.is_detached);
+        let sent = send(client);
+        if is_detached.is_some() {
+            // Otherwise the copy could stay detached, and its rooms would skip it forever.
+            peer.send(Altered { session: id.get(), is_detached, ..Altered::default() }).ok();
+        }
+        sent
+    }
+}
+
+/// Applies an older node's change as this node's own write. `is_from_home` means that the session's gate sent
+/// it.
+pub(super) fn apply_change(session: &Session, change: &Altered, source: Source, is_from_home: bool) {
+    let source = if matches!(source, Source::Gate(_)) { Source::OlderGate } else { source };
+    let is_copy = session.is_remote();
+    session.update(source, &mut |replica, version| {
+        match change.uid.as_deref() {
+            // On the gate, that also withdraws a pending login.
+            Some("") if !is_copy => replica.log_out(version),
+            Some(uid) => write_user(replica, Some(uid).filter(|uid| !uid.is_empty()), version),
+            None => {}
+        }
+        // On the gate, only the login directory sets the token.
+        let token = login_of(&change.login_token, &change.login_class, change.login_since_us);
+        if token.is_some() && is_copy && replica.login.user.0.is_some() {
+            replica.login.token = Versioned(token, version);
+        }
+        if let Some(claims) = &change.claims {
+            replica.login.claims = Versioned(Bytes::copy_from_slice(claims), version);
+        }
+        if change.is_renewed {
+            replica.login.renewal = version;
+        }
+        // A previous gate can report a disconnect after the client has resumed elsewhere.
+        if let Some(is_detached) =
+            change.is_detached.filter(|is_detached| is_copy && (is_from_home || !is_detached))
+        {
+            replica.is_detached = Versioned(is_detached, version);
+        }
+        change.attributes.iter().for_each(|values| write_values(replica, values, version));
+    });
+}
+
+/// Applies an older gate's full state as this node's own write. With `keeps_login`, a login that the gate may
+/// not have seen yet stays. On a new gate, these writes have the new epoch, so they beat all earlier
+/// versions.
+pub(super) fn apply_client(session: &Session, client: &Client, keeps_login: bool) -> Changes {
+    let is_gate = !session.is_remote();
+    session.update(Source::OlderGate, &mut |replica, version| {
+        if replica.login.logouts < client.logouts {
+            replica.log_out(version);
+        }
+        if client.uid.is_some() || !keeps_login {
+            write_user(replica, client.uid.as_deref(), version);
+            replica.login.token =
+                Versioned(login_of(&client.login_token, &client.login_class, client.login_since_us), version);
+        }
+        (replica.login.logouts, replica.login.user.1) = (replica.login.logouts.max(client.logouts), version);
+        replica.login.claims = Versioned(Bytes::copy_from_slice(&client.claims), version);
+        write_values(replica, &client.attributes, version);
+        if is_gate {
+            let later = replica.next_version(version);
+            (replica.is_detached, replica.forgotten) = (Versioned(true, version), version);
+            replica.values.values_mut().for_each(|value| value.1 = later);
+        }
+    })
+}
+
+/// Applies the state in a call from an older gate. Returns `false` if the copy can't serve that call.
+pub(super) fn apply_call(gate: &GateLink, session: &Session, client: &Client) -> bool {
+    if gate.is_home_of(session) {
+        apply_client(session, client, true);
+        if let Some(uid) = session.uid().filter(|_| client.uid.is_none()) {
+            // The gate may have missed this login.
+            gate.send(Altered {
+                session: session.id().get(),
+                uid: Some(uid.to_string()),
+                ..Altered::default()
+            })
+            .ok();
+        }
+    } else if session.is_remote()
+        && (session.uid().as_deref() != client.uid.as_deref() || session.logouts() < client.logouts)
+    {
+        // Nothing shows which login is newer, and the copy may contain the other one's values and rooms.
+        gate.forget_session(session.id());
+        session.app().cluster.get().iter().for_each(|host| host.end_copy(session));
+        return false;
+    }
+    true
+}
+
+fn write_user(replica: &mut Replica, uid: Option<&str>, version: Version) {
+    if replica.login.user.0.as_deref().is_some_and(|before| Some(before) != uid) {
+        replica.log_out(version);
+    }
+    if replica.login.user.0.as_deref() != uid {
+        replica.login.user = Versioned(uid.map(Into::into), version);
+    }
+}
+
+/// Replaces all shared values.
+fn write_values(replica: &mut Replica, encoded: &Bytes, version: Version) {
+    let mut values = match Attributes::read(encoded) {
+        Ok(attributes) => attributes.values,
+        Err(error) => return tracing::warn!(%error, "ignored malformed shared values of a session"),
+    };
+    let own = replica.live_values();
+    restore_exact(&mut values, &own);
+    for name in own.keys().chain(values.keys()).filter(|name| own.get(*name) != values.get(*name)) {
+        replica.set_value(name, values.get(name).cloned(), replica.next_version(version));
+    }
+}
+
+/// Sends a user's push as a plain one, which a previous gate relays. Returns whether the link took it.
+pub(super) fn push_unconfirmed(gate: &GateLink, session: SessionId, push: Push) -> bool {
+    gate.send(Push { sessions: vec![session.get()], ..push }).is_ok()
+}
+
+/// Returns a push's IDs. Older gates deliver to several groups one by one, each under its own ID.
+pub(super) fn push_ids(push: &ClusterPush) -> impl Iterator<Item = u64> {
+    let places = if let Audience::Groups(names) = &push.to { 1..=names.len() as u64 } else { 0..=0 };
+    places.map(|place| push.id.wrapping_mul(2 * place + 1)).filter(|id| *id != 0)
+}
+
+/// The IDs of pushes that haven't arrived yet, with the sessions that received them from their previous
+/// gates.
+#[derive(Default)]
+pub(super) struct DeliveredIds(HashMap<u64, (Instant, Vec<SessionId>)>);
+
+impl DeliveredIds {
+    pub(super) fn insert(&mut self, now: Instant, session: SessionId, ids: HashSet<u64>) {
+        self.0.retain(|_, (at, _)| now < *at + 2 * ID_SKEW_MAX);
+        ids.into_iter().for_each(|id| self.0.entry(id).or_insert_with(|| (now, Vec::new())).1.push(session));
+    }
+
+    pub(super) fn take(&mut self, push: &ClusterPush) -> HashSet<SessionId> {
+        push_ids(push).filter_map(|id| self.0.remove(&id)).flat_map(|(_, sessions)| sessions).collect()
+    }
+
+    pub(super) fn of(&self, session: SessionId) -> impl Iterator<Item = u64> {
+        self.0.iter().filter(move |(_, (_, sessions))| sessions.contains(&session)).map(|(id, _)| *id)
+    }
+}
 
 pub(super) fn for_peer(peer: &Peer, frame: impl Into<Frame>) -> Frame {
     for_node(frame.into(), || reads_format_2(&peer.record()))
@@ -18,9 +223,6 @@ pub(super) fn for_node(mut frame: Frame, has_format_2: impl Fn() -> bool) -> Fra
     match &mut frame.said {
         Some(Said::Altered(Altered { attributes: Some(values), .. })) if !has_format_2() => {
             downgrade_shared(values);
-        }
-        Some(Said::Rehome(Rehome { client: Some(client), .. })) if !has_format_2() => {
-            downgrade_shared(&mut client.attributes);
         }
         Some(Said::Claimed(Claimed { state: Some(state), .. })) if !has_format_2() => {
             state.client.iter_mut().for_each(|client| downgrade_shared(&mut client.attributes));
@@ -39,4 +241,34 @@ pub(super) fn for_node(mut frame: Frame, has_format_2: impl Fn() -> bool) -> Fra
         _ => {}
     }
     frame
+}
+
+/// Converts encoded [`Attributes`] to format 1.
+fn downgrade_shared(encoded: &mut Bytes) {
+    let Ok(exact) = Attributes::read(encoded) else { return };
+    let convert = |convert_one: fn(&[u8]) -> String| {
+        let mut attributes = exact.clone();
+        for value in attributes.values.values_mut().filter(|value| is_tagged(value)) {
+            *value = convert_one(value).into();
+        }
+        Bytes::from(attributes.encode_to_vec())
+    };
+    *encoded = convert(downgrade_or_hide);
+    // Quoting numeric keys can exceed the size limit, and the receiver would then reject all values.
+    if encoded.len() > SHARED_ATTRIBUTES_LEN_MAX {
+        *encoded = convert(|_| UNREADABLE.to_owned());
+    }
+}
+
+/// Restores each received value that is just the downgraded form of a local one. An older node sends all
+/// values back when it changes one.
+fn restore_exact(received: &mut BTreeMap<String, Bytes>, own: &BTreeMap<String, Bytes>) {
+    for (name, exact) in own.iter().filter(|(_, value)| is_tagged(value)) {
+        if let Some(value) = received.get_mut(name)
+            && !is_tagged(value)
+            && (*value == UNREADABLE || *value == downgrade_or_hide(exact))
+        {
+            value.clone_from(exact);
+        }
+    }
 }

@@ -17,6 +17,7 @@ mod frames;
 mod gather;
 mod groups;
 mod journal;
+mod numbers;
 mod offers;
 mod pushes;
 mod subsystem;
@@ -48,12 +49,14 @@ pub(crate) use self::offers::{OFFERS_FEATURE, has_taker, offer};
 use self::pushes::Transits;
 pub use self::pushes::{Audience, ClusterPush};
 use self::timers::Timers;
-use super::ClusterHost;
 use super::calls::convert::reason_text;
 use super::calls::requests::Requests;
+use super::{ClusterHost, downgrade};
 use crate::edge::{Inbox, MoveEvent, ShardHandle, ShardMessage, SlotKey, Token};
 use crate::room::with_session_rooms;
-use crate::session::{ClientId, CloseReason, Copies, Home, Session, SessionId, SessionSeed, Transport};
+use crate::session::{
+    ClientId, CloseReason, Copies, Home, Session, SessionId, SessionSeed, Source, Transport,
+};
 
 /// This node's sessions that have moved or are about to.
 pub(crate) struct Handovers {
@@ -81,7 +84,7 @@ struct Entry {
     agent: AgentPlace,
     /// The session's rooms when this gate claimed it, as a fallback if the previous gate is lost.
     claimed_rooms: Vec<RoomState>,
-    /// The user and shared values that were sent to the next gate when its claim was granted.
+    /// The state that was sent to the next gate when its claim was granted.
     granted: Option<Client>,
 }
 
@@ -155,6 +158,42 @@ impl Handovers {
     }
 }
 
+/// Where a session is, for frames that have raced with its move.
+impl Handovers {
+    /// Returns the gate that holds a session which is or was here.
+    pub(super) fn holder(&self, id: SessionId) -> SessionGate {
+        match self.sessions.lock().get(&id) {
+            Some(entry) if entry.residence.is_frozen() => SessionGate::Changing,
+            entry => entry
+                .and_then(|entry| entry.residence.moved_to())
+                .map_or(SessionGate::Own, SessionGate::Other),
+        }
+    }
+
+    pub(super) fn frozen_session(&self, id: SessionId) -> Option<Session> {
+        self.session_if(id, Residence::is_frozen)
+    }
+
+    /// Whether a call comes from a gate that the session has left, given that the gate has no entry for it
+    /// here. `client` is the state in that call. Without one, the gate relies on an entry that a move has
+    /// removed.
+    pub(super) fn has_left(&self, host: &ClusterHost, id: SessionId, client: Option<&Client>) -> bool {
+        let own = match self.sessions.lock().get(&id) {
+            Some(entry) if entry.residence.is_arriving() => return false,
+            entry => entry.map(|entry| entry.residence.installed_since()),
+        };
+        let known = host
+            .gates
+            .lock()
+            .values()
+            .filter_map(|gate| Some(gate.sessions.lock().get(&id)?.known.epoch()))
+            .max();
+        let is_before =
+            |epoch, client: &Client| client.versions.as_ref().is_some_and(|versions| versions.epoch < epoch);
+        own.max(known).is_some_and(|epoch| client.is_none_or(|client| is_before(epoch, client)))
+    }
+}
+
 /// On the gate that a session is leaving.
 impl Handovers {
     /// Takes a session back from the gate that claimed it, because its client has reconnected here.
@@ -168,10 +207,12 @@ impl Handovers {
         match reclaim {
             Reclaim::Here { revoked } => {
                 self.transits.set_leaving(id, false);
-                revoke(host, id, revoked, None);
-                if let Some(Revocation { gate, .. }) = revoked {
+                if let Some(revoked) = revoked {
+                    session.begin_epoch(revoked.epoch);
+                    take_back(host, id, revoked, may_start);
                     // That gate may have reported the session as its own.
-                    session.app().hooks.moved(&session, gate);
+                    session.register_login();
+                    session.app().hooks.moved(&session, revoked.gate);
                 }
                 Reclaimed::Here { may_start }
             }
@@ -201,6 +242,13 @@ impl Handovers {
         revoke(host, session.id(), revoked, Some(reason));
         self.changed.notify_waiters();
     }
+}
+
+/// Revokes a claim. `has_kept_link` means that the claimer's link hasn't ended since.
+fn take_back(host: &ClusterHost, id: SessionId, revoked: Revocation, has_kept_link: bool) {
+    revoke(host, id, Some(revoked), None);
+    let is_connected = has_kept_link && host.gate(revoked.gate).is_some_and(|gate| gate.is_connected());
+    handle(host, id, Event::TakenBack(revoked.gate, !is_connected));
 }
 
 fn revoke(host: &ClusterHost, id: SessionId, revoked: Option<Revocation>, reason: Option<&CloseReason>) {
@@ -236,9 +284,10 @@ impl Handovers {
         session.make_resumable();
         session.expect_answers(state.running.clone(), state.dropped);
         replace_copies(host, &session, Copies::moved(state.bound.clone()));
-        // A previous stay may have left another `Session` under this ID, and `add_copy` would keep it.
+        // A previous stay may have left another `Session` under this ID, and `add` would keep it.
         host.copied.end(id);
-        add_copy(host, &session, from);
+        session.add_copy(from);
+        host.copied.add(&session, from.node_id());
         let mut sessions = self.sessions.lock();
         let origin = Origin {
             copies: state.known_to.iter().copied().map(NodeId).collect(),
@@ -253,28 +302,11 @@ impl Handovers {
         drop((sessions, creating));
         let connection = u32::try_from(state.connection).unwrap_or(u32::MAX);
         session.set_client_id(ClientId { client: state.client_object, connection });
-        session.set_expires_ms(state.expires_ms);
+        session.begin_epoch(state.epoch);
         if let Some(client) = &state.client {
-            // A request that is still running may have logged this copy in since the claim. Keep that login.
-            if client.uid.is_some() || state.running.is_empty() {
-                session.drop_earlier_user(client);
-            }
-            session.restore(client);
+            restore(&session, client, arrival);
         }
         session
-    }
-
-    /// Records that the previous gate has a copy of the session. If their link was lost during the move, this
-    /// gate has forgotten that copy, which would then never learn of the session's end.
-    fn remember_copy(&self, host: &ClusterHost, id: SessionId, previous: &Arc<Peer>) {
-        // While the entry exists, the session's end has not been reported to its copies.
-        let sessions = self.sessions.lock();
-        let Some(Entry { session, .. }) = sessions.get(&id) else { return };
-        let is_listed = |copies: &Copies| copies.peers().any(|peer| peer.node_id() == previous.node_id());
-        if session.with_copies(is_listed) != Some(true) {
-            add_copy(host, session, previous);
-            session.outdate_copy(previous.node_id());
-        }
     }
 
     /// Runs the application's move hooks, and confirms the arrival to the previous gate.
@@ -286,6 +318,26 @@ impl Handovers {
         from.send(Installed { session: id.get(), epoch }).ok();
         if from.is_lost() {
             handle(host, id, Event::Lost(from.node_id()));
+        }
+    }
+}
+
+/// Merges a claimed session's state, and registers its login here.
+fn restore(session: &Session, client: &Client, Arrival { state, from, .. }: &Arrival) {
+    // A moved session's login doesn't count as a new login.
+    session.set_manual(client.is_manual && client.uid.is_none());
+    let changes = session.merge(client, Source::Gate(from.node_id()));
+    // A request that is still running may have logged this copy in since the claim.
+    let changes =
+        changes.unwrap_or_else(|| downgrade::apply_client(session, client, !state.running.is_empty()));
+    if !changes.login {
+        session.register_login();
+    }
+    // These belong to the claimed login, which this copy may have ended.
+    if session.uid().as_deref() == client.uid.as_deref() {
+        session.set_expires_ms(state.expires_ms);
+        if client.uid.is_some() && !client.is_bound_by_handler {
+            session.note_admitted_user();
         }
     }
 }
@@ -314,11 +366,6 @@ fn take_copy(
     let is_websocket = state.client.as_ref().is_some_and(|client| client.is_websocket);
     let transport = if is_websocket { Transport::WebSocket } else { Transport::Tcp };
     Session::since(began, SessionSeed { id, home, remote_addr, transport, abilities, is_pitaya: false })
-}
-
-fn add_copy(host: &ClusterHost, session: &Session, peer: &Arc<Peer>) {
-    session.add_copy(peer);
-    host.copied.add(session, peer.node_id());
 }
 
 fn replace_copies(host: &ClusterHost, session: &Session, copies: Copies) {

@@ -27,7 +27,7 @@ use super::calls::copied_sessions::CopiedSessions;
 use super::calls::dispatch::Dispatch;
 use super::calls::gate_link::GateLink;
 use super::calls::{forward, incoming};
-use super::downgrade::for_peer;
+use super::downgrade::{VERSIONS_FEATURE, for_peer, frames_of};
 use super::handover::Handovers;
 use super::keys::Keys;
 use super::kicks::Kicks;
@@ -39,7 +39,7 @@ use super::threads::{Lane, LinkThreads};
 use crate::context::{AppContext, Directory as _};
 use crate::error::Error;
 use crate::service::{RouteEntry, Router, is_ack_route, service_name};
-use crate::session::{CloseReason, Session, SessionChange, SessionId, altered};
+use crate::session::{CloseReason, Session, SessionId, Update};
 
 /// Capacity of the forwarded route cache. Clients can invent route names, so a full cache is cleared.
 const ROUTES_MAX: usize = 4_096;
@@ -264,9 +264,12 @@ impl ClusterHost {
         }
     }
 
-    /// Sends a local session's change to every node with a copy.
-    pub(crate) fn handle_change(&self, session: &Session, change: SessionChange<'_>) {
-        session.forward_change(&altered(session, change), None);
+    /// Sends a session's changed state to a node with a copy.
+    pub(crate) fn update_copy(&self, peer: &Peer, update: &Update) {
+        for frame in frames_of(update, peer.record().can(VERSIONS_FEATURE), false) {
+            // An unreachable node receives the full state with the session's next call.
+            peer.send(for_peer(peer, frame)).ok();
+        }
     }
 
     /// Reports a local session's end to every node with a copy.

@@ -1,17 +1,19 @@
 //! Cluster-wide logins: one login per user across all gates.
 //!
 //! This file connects the login directory to the cluster. `logins/frames.rs` encodes its messages,
-//! `logins/users.rs` reaches users on any gate, and `logins/binds.rs` logs in remote sessions.
+//! `logins/users.rs` reaches users on any gate, `logins/pushes.rs` delivers their pushes, and
+//! `logins/binds.rs` logs in remote sessions.
 
 mod binds;
 mod frames;
+mod pushes;
 mod users;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{self, Said};
+use dunlin_cluster::frame::Said;
 use dunlin_directory::{Message, Placement, Raise, Time, View};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
@@ -19,9 +21,8 @@ use tokio::time::Instant;
 
 use self::binds::handle_bind;
 use self::frames::{frame_of, message_of};
-use self::users::{REACH_USER, answer_reach};
+use self::pushes::{UserPushes, handle_batch};
 use super::ClusterHost;
-use super::calls::gate_link::GateLink;
 use super::lease::{self, Leased};
 use super::owners::HasOwners;
 use super::subsystem::{Sender, Subsystem};
@@ -29,19 +30,22 @@ use crate::cluster::owners;
 use crate::context::{AppContext, Directory as _};
 use crate::error::Result;
 use crate::login::{LoginCluster, LoginDirectory};
-use crate::service::{BoxFuture, Reply};
+use crate::service::{BoxFuture, RouteEntry, Router};
 use crate::session::{ReachedUser, UserAction};
 
-pub(super) struct UserLogins(Option<Arc<LoginDirectory>>);
+pub(super) struct UserLogins {
+    directory: Option<Arc<LoginDirectory>>,
+    pushes: UserPushes,
+}
 
 impl UserLogins {
     pub(super) fn new(app: &AppContext) -> Self {
-        Self(app.logins.clone())
+        Self { directory: app.logins.clone(), pushes: UserPushes::default() }
     }
 
     /// Returns the login directory, or `None` if the application doesn't use one.
     pub(super) fn directory(&self) -> Option<Arc<LoginDirectory>> {
-        self.0.clone()
+        self.directory.clone()
     }
 }
 
@@ -61,8 +65,9 @@ impl Subsystem for UserLogins {
     }
 
     fn handle_gate_link(&self, host: &ClusterHost, gate: NodeId, is_up: bool) {
-        if let Some(gate) = host.gate(gate).filter(|_| !is_up) {
-            gate.binds().clear();
+        if !is_up {
+            host.gate(gate).iter().for_each(|gate| gate.binds().clear());
+            self.pushes.handle_unlinked(host, gate);
         }
         if let Some(logins) = self.directory() {
             logins.with(|state, now| LoginDirectory::handle_gate_link(state, now, gate, is_up));
@@ -79,6 +84,8 @@ impl Subsystem for UserLogins {
         match (sender, said, self.directory()) {
             (Sender::Peer(peer), Said::Bind(bind), _) => handle_bind(host, peer, bind),
             (Sender::Gate(gate), Said::BindResult(result), _) => gate.binds().finish(result.id, result),
+            (Sender::Peer(owner), Said::UserPush(batch), _) => handle_batch(host, owner, batch),
+            (Sender::Gate(_), Said::UserPushed(response), _) => self.pushes.handle_response(host, response),
             (_, said, Some(logins)) => match message_of(said) {
                 Ok(message) => {
                     logins.with(|state, now| state.directory.handle_message(now, sender.node(), message));
@@ -90,14 +97,8 @@ impl Subsystem for UserLogins {
         None
     }
 
-    fn answer_at_once(
-        &self,
-        host: &ClusterHost,
-        _: &Arc<GateLink>,
-        call: &frame::Call,
-    ) -> Option<Result<Reply>> {
-        let logins = (call.route == REACH_USER && call.session == 0).then(|| self.directory())??;
-        Some(answer_reach(host, &logins, call.body.clone()))
+    fn built_in_route(&self, router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
+        users::built_in_route(router, route)
     }
 }
 

@@ -8,7 +8,7 @@
 //!   `rooms/` distributes rooms, `keys/` ties call keys to nodes, and `logins/` enforces one login per user.
 //!   `balance.rs` evens out load, and `kicks.rs` retries kicks that a gate missed.
 //! - `owners.rs` maintains the owner lists for rooms, keys and logins, and `lease.rs` passes on the lease.
-//! - `operators.rs` handles operator requests, and `downgrade.rs` converts values for older nodes.
+//! - `operators.rs` handles operator requests, and `downgrade.rs` has what older nodes need.
 //!
 //! `dunlin-cluster` implements the links between nodes, and tracks cluster membership.
 //!
@@ -36,6 +36,7 @@ mod threads;
 pub(crate) use balance::BALANCE_FEATURE;
 pub use balance::LoadShare;
 pub(crate) use calls::dispatch::Dispatch;
+pub(crate) use downgrade::VERSIONS_FEATURE;
 pub(crate) use handover::{
     Arrival, ClaimDecision, ClaimOutcome, Departure, GROUPS_FEATURE, GateClaim, OFFERS_FEATURE, Reclaimed,
     SessionGate, can_hand_over, claim, has_taker, offer,

@@ -40,11 +40,11 @@ pub(crate) use self::login::{ClientId, SessionLogin};
 use self::output::Out;
 pub(crate) use self::trial::Occasion;
 use super::attributes::Attributes;
-#[cfg(feature = "cluster")]
-use super::copies::Copies;
 use super::home::{Home, HomeRef, SessionChange};
 use super::outgoing::{Outgoing, PushError};
 use super::{CloseReason, Pushed, SessionId};
+#[cfg(feature = "cluster")]
+use super::{copies::Copies, replication::Replication};
 use crate::context::AppContext;
 use crate::error::Error;
 use crate::event::Event;
@@ -116,8 +116,6 @@ pub(super) struct State {
     pub(super) uid: Option<Arc<str>>,
     /// When this node learned the uid. A logout doesn't clear it.
     pub(super) bound_at: Option<Instant>,
-    /// The number of logouts. A copy with a lower count has missed one.
-    pub(super) logouts: u32,
     /// Only with [`App::logins`](crate::App::logins). Boxed, because most applications don't use it.
     pub(super) login: Option<Box<SessionLogin>>,
     /// Only with [`App::logins`](crate::App::logins).
@@ -138,6 +136,8 @@ pub(super) struct State {
     pub(super) shared: BTreeMap<String, Bytes>,
     #[cfg(feature = "cluster")]
     pub(super) copies: Option<Box<Copies>>,
+    #[cfg(feature = "cluster")]
+    pub(super) replication: Option<Box<Replication>>,
     /// Teardown has begun: the session can't join groups, and its close callbacks run.
     pub(super) is_over: bool,
     /// Teardown is complete: the values are dropped, and new ones aren't stored.
@@ -452,21 +452,17 @@ impl Session {
 
     /// Sends a local change to the session's other nodes.
     pub(crate) fn announce(&self, change: SessionChange<'_>) {
-        match &*self.home() {
-            Home::Shard { .. } =>
-            {
-                #[cfg(feature = "cluster")]
-                if let Some(cluster) = self.app().cluster.get() {
-                    cluster.handle_change(self, change);
-                }
-            }
-            Home::Gate(gate) => gate.change(self, change),
-            Home::NoClient(_) => {}
+        if let Some(state) = self.state().as_mut() {
+            self.replicate(state, change);
         }
-        if matches!(change, SessionChange::SharedValues | SessionChange::Claims | SessionChange::Renewed) {
+        if matches!(change, SessionChange::Claims | SessionChange::Renewed) {
             self.report_login_change(matches!(change, SessionChange::Renewed));
         }
     }
+
+    /// Without a cluster, there is no other node.
+    #[cfg(not(feature = "cluster"))]
+    pub(super) fn replicate(&self, _: &mut State, _: SessionChange<'_>) {}
 
     /// The optional protocol features that the client supports.
     pub(crate) fn abilities(&self) -> ClientAbilities {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dunlin_ids::NodeId;
 
-use super::{BindError, CloseReason, PushContent, PushError, Session, SessionId, SessionLogin};
+use super::{BindError, CloseReason, PushContent, PushError, Session, SessionId};
 use crate::context::AppContext;
 use crate::edge::{ShardHandle, SlotKey};
 use crate::service::BoxFuture;
@@ -21,7 +21,7 @@ pub(crate) enum Home {
         slot: SlotKey,
     },
     /// Connected to another gate, which forwards the session's calls to this node.
-    #[cfg_attr(not(any(test, feature = "cluster")), expect(dead_code, reason = "there is no other gate"))]
+    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "there is no other gate"))]
     Gate(Arc<dyn RemoteGate>),
     /// Not connected: the session belongs to a server-side call.
     NoClient(Arc<AppContext>),
@@ -63,8 +63,9 @@ pub(crate) trait RemoteGate: Send + Sync {
     /// Sends a push to at most [`REMOTE_SESSIONS_MAX`] of the gate's sessions.
     fn push(&self, push: &PushContent<'_>, sessions: Vec<SessionId>) -> Result<(), PushError>;
 
-    /// Reports a change that this node has made.
-    fn change(&self, session: &Session, change: SessionChange<'_>);
+    /// Sends the state of this node's copy. The session is locked meanwhile.
+    #[cfg(feature = "cluster")]
+    fn update(&self, update: &super::Update);
 
     /// Forwards an encoded packet for a session that has moved from this node to the gate.
     fn forward(&self, session: SessionId, packet: Bytes);
@@ -85,13 +86,12 @@ pub(crate) trait RemoteGate: Send + Sync {
 #[derive(Debug, Clone, Copy)]
 #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "there is no other node"))]
 pub(crate) enum SessionChange<'a> {
-    /// The session was bound to a user. The login is set if the cluster has a login directory.
-    Bound(&'a str, Option<&'a SessionLogin>),
+    Bound,
     Unbound,
     /// The login's token changed.
-    Login(&'a SessionLogin),
-    /// The [`Session::share`] values changed.
-    SharedValues,
+    Token,
+    /// These [`Session::share`] values were set or removed.
+    SharedValues(&'a [(&'a str, Option<Bytes>)]),
     Claims,
     /// The validators have admitted the client again, with a renewed login.
     Renewed,
@@ -99,7 +99,7 @@ pub(crate) enum SessionChange<'a> {
     Detached(bool),
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "cluster"))]
 mod tests {
     use std::sync::Mutex;
 
@@ -107,7 +107,7 @@ mod tests {
 
     use super::*;
     use crate::app::App;
-    use crate::session::{SessionSeed, Transport};
+    use crate::session::{SessionSeed, Transport, Update};
 
     /// A gate that records its messages.
     struct Recorder {
@@ -136,8 +136,8 @@ mod tests {
             Ok(())
         }
 
-        fn change(&self, _: &Session, change: SessionChange<'_>) {
-            self.record(format!("{change:?}"));
+        fn update(&self, Update { client, changes, .. }: &Update) {
+            self.record(format!("user {:?}, new values: {}", client.uid, changes.values));
         }
 
         fn forward(&self, session: SessionId, packet: Bytes) {
@@ -189,9 +189,9 @@ mod tests {
         assert_eq!(session.push_raw("onLine", "late"), Err(PushError::Closed));
         let messages = [
             "push onLine to [SessionId(7)]",
-            "Bound(\"ann\", None)",
-            "SharedValues",
-            "Unbound",
+            "user Some(\"ann\"), new values: false",
+            "user Some(\"ann\"), new values: true",
+            "user None, new values: false",
             "end 7: kicked: enough",
         ];
         assert_eq!(*gate.messages.lock().unwrap(), messages);

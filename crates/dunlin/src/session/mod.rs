@@ -5,7 +5,8 @@
 //!
 //! - Start with `handle.rs` and its folder.
 //! - Sending: `outgoing.rs` encodes a push for many clients, and `outbox.rs` is the bounded send queue.
-//! - Clusters: `home.rs` locates the client, and `copies.rs` replicates `shared_values.rs` and `claims.rs`.
+//! - Clusters: `home.rs` locates the client, `copies.rs` tracks the other nodes, and `replication.rs` sends
+//!   them the login, `shared_values.rs` and `claims.rs`.
 //! - Lookup by uid: `by_uid.rs` for this node, and `users.rs` for the whole cluster.
 
 mod attributes;
@@ -15,23 +16,23 @@ mod close;
 #[cfg(feature = "cluster")]
 mod copies;
 #[cfg(feature = "cluster")]
-mod downgrade;
-#[cfg(feature = "cluster")]
 mod frames;
 mod handle;
 mod home;
 mod id;
 pub(crate) mod outbox;
 mod outgoing;
+#[cfg(feature = "cluster")]
+mod replication;
 mod shared_values;
 mod users;
 
 #[cfg(feature = "cluster")]
 pub(crate) use self::{
     copies::{Copies, CopyState},
-    downgrade::downgrade_shared,
-    frames::{altered, token_bytes, token_of},
+    frames::{login_of, token_bytes, token_of},
     outbox::{Outbox, Queued, QueuedKind},
+    replication::{Replica, Source, Update},
 };
 pub use by_uid::Sessions;
 pub use claims::Claims;

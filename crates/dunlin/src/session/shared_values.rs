@@ -1,4 +1,4 @@
-//! Shared values: named JSON values that follow a session to other nodes. `copies.rs` replicates them.
+//! Shared values: named JSON values that follow a session to other nodes. `replication.rs` sends them.
 
 use serde::de::DeserializeOwned;
 use serde::ser::{Error as _, SerializeMap as _};
@@ -86,11 +86,19 @@ impl Session {
             }
             Ok(())
         };
-        if self.state().get_or_insert_default().is_forgotten {
+        let mut guard = self.state();
+        let state = guard.get_or_insert_default();
+        if state.is_forgotten {
             return Err(ShareError::Closed);
         }
-        self.with_shared(change).ok_or(ShareError::Closed)??;
-        self.announce_shared();
+        if let Some(trial) = self.trial() {
+            drop(guard);
+            return change(&mut trial.staged.lock().shared);
+        }
+        change(&mut state.shared)?;
+        self.replicate(state, SessionChange::SharedValues(changes));
+        drop(guard);
+        self.report_login_change(false);
         Ok(())
     }
 
@@ -100,12 +108,6 @@ impl Session {
         match self.trial() {
             Some(trial) => Some(work(&mut trial.staged.lock().shared)),
             None => self.state().as_mut().map(|state| work(&mut state.shared)),
-        }
-    }
-
-    fn announce_shared(&self) {
-        if self.trial().is_none() {
-            self.announce(SessionChange::SharedValues);
         }
     }
 
@@ -150,9 +152,16 @@ impl Session {
 
     /// Removes a shared value. Returns whether there was one.
     pub fn unshare(&self, name: &str) -> bool {
-        let was_there = self.with_shared(|values| values.remove(name)).flatten().is_some();
+        if let Some(trial) = self.trial() {
+            return trial.staged.lock().shared.remove(name).is_some();
+        }
+        let was_there = self.state().as_mut().is_some_and(|state| {
+            // Even if the value isn't here, another node's write may be on its way.
+            self.replicate(state, SessionChange::SharedValues(&[(name, None)]));
+            state.shared.remove(name).is_some()
+        });
         if was_there {
-            self.announce_shared();
+            self.report_login_change(false);
         }
         was_there
     }

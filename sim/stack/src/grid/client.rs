@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use super::history::{Event, History};
 use super::operations::{Joins, Operation};
-use super::services::{Action, Number, Request};
+use super::services::{Action, Number, Request, groups_of};
 
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
@@ -81,6 +81,10 @@ impl GridClient {
         self.servers[usize::from(self.servers[0].1.is_stopping())].clone()
     }
 
+    pub(super) fn groups(&self) -> [String; 2] {
+        groups_of(self.index, self.server().0)
+    }
+
     pub(super) fn channel(&self) -> String {
         format!("feed:{}", self.index)
     }
@@ -113,7 +117,8 @@ impl GridClient {
                 }
             }
             // That is the right response to a call whose user has changed while it waited.
-            Err(RequestError::Server(ref error)) if error.code == 409 && action == Action::Identify => {}
+            Err(RequestError::Server(ref error))
+                if error.code == 409 && matches!(action, Action::Identify | Action::Doze) => {}
             Err(ref error) => self.history.record(Event::CallFailed(call, format!("{error:?}"))),
         }
         response.is_ok()

@@ -35,8 +35,8 @@ pub(crate) enum Event {
         has_user: bool,
     },
     CallFailed(u64, String),
-    /// A node replaced or removed this value.
-    Overwritten(String),
+    /// A node replaced or removed this value of the shared `role`.
+    Overwritten(u64),
 }
 
 pub(crate) struct History {

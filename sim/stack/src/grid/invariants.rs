@@ -1,4 +1,5 @@
-//! The invariants of `docs/design/008-moving-sessions.md`, checked for one client once the cluster is at rest.
+//! The invariants of `docs/design/008-moving-sessions.md`, checked for one client once the cluster is at
+//! rest.
 
 use dunlin::{Claims, Session};
 use serde_json::{Value, json};
@@ -58,7 +59,7 @@ pub(crate) fn check_copies(events: &[Event], copies: &[(&str, Session)]) -> Verd
     // A write can be lost with its link, but only if the client is notified.
     for event in events.iter().rev().take_while(|event| !matches!(event, Event::Notice(_))) {
         if let Event::Overwritten(old) = event
-            && original.shared_values().values().any(|value| value == old)
+            && original.shared("role") == Some(*old)
         {
             return Err(format!("the overwritten value `{old}` has returned"));
         }

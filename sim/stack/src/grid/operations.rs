@@ -1,17 +1,20 @@
 //! The grid's rows: what an application does with a session. Each runs several times in a cell.
 
 use std::collections::BTreeSet;
+use std::future::ready;
+use std::rc::Rc;
 
 use dunlin::{CallOptions, Claims, Event as _, Groups, Node, Result, Session};
 use dunlin_channels::Channels;
 use dunlin_reach::{Clients, Push, Scope};
 use futures_util::future::{LocalBoxFuture, join_all};
 use serde_json::json;
+use tokio::task::spawn_local;
 
 use super::client::GridClient;
 use super::history::Event;
 use super::services::Action::{Doze, Identify, LogIn, LogOut};
-use super::services::{Action, Number, groups_of, uid};
+use super::services::{Action, Number, uid};
 
 /// What a client joins at the start, and again after each notice.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,10 +33,15 @@ pub(super) enum Work {
     /// The client makes these calls, without waiting for a response in between.
     Calls(&'static [(&'static str, Action)]),
     /// Changes the session's state in the numbered round.
-    Change(fn(&GridClient, u64) -> LocalBoxFuture<'_, ()>),
-    /// The client's server sends a numbered push, after the previous one. Returns whether it was accepted.
-    Push(for<'a> fn(&'a GridClient, &'a Node, u64) -> LocalBoxFuture<'a, Result<bool>>),
+    Change(fn(&Rc<GridClient>, u64)),
+    /// The client's server sends a numbered push, after the previous one.
+    Push(Sender),
 }
+
+type Sender = for<'a> fn(&'a GridClient, &'a Node, u64) -> Sending<'a>;
+
+/// Resolves to whether the push was accepted.
+type Sending<'a> = LocalBoxFuture<'a, Result<bool>>;
 
 pub(super) struct Operation {
     pub(super) name: &'static str,
@@ -41,158 +49,78 @@ pub(super) struct Operation {
     pub(super) work: Work,
 }
 
-macro_rules! row {
-    ($name:literal, calls $calls:expr) => {
-        Operation { name: $name, joins: Joins::Nothing, work: Work::Calls(&$calls) }
-    };
-    ($name:literal, $joins:expr, $kind:ident |$($argument:pat_param),+| $body:expr) => {
-        Operation { name: $name, joins: $joins, work: Work::$kind(|$($argument),+| Box::pin(async move { $body })) }
-    };
+const fn calls(name: &'static str, calls: &'static [(&'static str, Action)]) -> Operation {
+    Operation { name, joins: Joins::Nothing, work: Work::Calls(calls) }
+}
+
+const fn change(name: &'static str, change: fn(&Rc<GridClient>, u64)) -> Operation {
+    Operation { name, joins: Joins::Nothing, work: Work::Change(change) }
+}
+
+const fn push(name: &'static str, joins: Joins, send: Sender) -> Operation {
+    Operation { name, joins, work: Work::Push(send) }
 }
 
 pub(super) static OPERATIONS: &[Operation] = &[
-    row!("call by key", calls [("Keyed", Identify), ("Here", LogIn), ("Keyed", Identify)]),
-    row!("login on the gate", calls [("There", Identify), ("Here", LogIn), ("There", Identify)]),
-    row!("login on the server", calls [("There", LogIn), ("There", Identify), ("Here", Identify)]),
-    row!("logout on the server", calls [("Here", Identify), ("There", LogIn), ("There", LogOut)]),
-    row!("login behind a waiting call", calls [("There", Doze), ("There", Identify), ("Here", LogIn)]),
-    // An acknowledgment is the only call to another node that later calls don't wait for.
-    row!(
-        "login or logout behind an acknowledgment",
-        Joins::Room,
-        Change | client,
-        round | {
-            client.connection.notify("Pond.$ack", &json!({})).await.ok();
-            client.call("Here", if round % 2 == 0 { LogIn } else { LogOut }).await;
-        }
-    ),
-    row!(
-        "renewal",
-        Joins::Nothing,
-        Change | client,
-        round | {
-            let renewal = json!({ "sys": {}, "user": { "round": round } });
-            client.connection.request_raw("$login.refresh", renewal.to_string()).await.ok();
-        }
-    ),
-    row!(
-        "crossing logins",
-        Joins::Nothing,
-        Change | client,
-        round | {
-            let (Some(gate), Some(copy)) = (client.on_gate(), client.on_server()) else { return };
-            copy.unbind();
-            gate.set(Claims::from(serde_json::Map::from_iter([("round".to_owned(), round.into())])));
-            gate.bind(uid(client.index, round)).await.ok();
-        }
-    ),
-    row!(
-        "value on the gate",
-        Joins::Nothing,
-        Change | client,
-        round | {
-            write(client, client.on_gate(), Some(format!("gate {round}")));
-        }
-    ),
-    row!(
-        "value on the server",
-        Joins::Nothing,
-        Change | client,
-        round | {
-            write(client, client.on_server(), Some(format!("server {round}")));
-        }
-    ),
-    row!(
-        "crossing values",
-        Joins::Nothing,
-        Change | client,
-        round | {
-            write(client, client.on_server(), Some(format!("server {round}")));
-            write(client, client.on_gate(), (round % 2 == 0).then(|| format!("gate {round}")));
-        }
-    ),
+    calls("call by key", &[("Keyed", Identify), ("Here", LogIn), ("Keyed", Identify)]),
+    calls("login on the gate", &[("There", Identify), ("Here", LogIn), ("There", Identify)]),
+    calls("login on the server", &[("There", LogIn), ("There", Identify), ("Here", Identify)]),
+    calls("logout on the server", &[("Here", Identify), ("There", LogIn), ("There", LogOut)]),
+    calls("login behind a waiting call", &[("There", Doze), ("There", Identify), ("Here", LogIn)]),
+    Operation { joins: Joins::Room, ..change("login behind an acknowledgment", switch_behind_ack) },
+    change("renewal", |client, round| {
+        let (connection, renewal) = (client.connection.clone(), json!({ "user": { "round": round } }));
+        spawn_local(async move { connection.request_raw("$login.refresh", renewal.to_string()).await });
+    }),
+    change("crossing logins", |client, round| {
+        let (Some(gate), Some(copy)) = (client.on_gate(), client.on_server()) else { return };
+        copy.unbind();
+        gate.set(Claims::from(serde_json::Map::from_iter([("round".to_owned(), round.into())])));
+        let next = uid(client.index, round);
+        spawn_local(async move { gate.bind(next).await });
+    }),
+    change("value on the gate", |client, round| write(client, client.on_gate(), Some(round))),
+    change("value on the server", |client, round| write(client, client.on_server(), Some(round))),
+    change("crossing values", |client, round| {
+        write(client, client.on_server(), Some(2 * round));
+        write(client, client.on_gate(), (round % 2 == 0).then_some(2 * round + 1));
+    }),
     // These senders count every push as accepted, because the client must be notified of each loss.
-    row!(
-        "push",
-        Joins::Nothing,
-        Push | client,
-        _,
-        number | {
-            client.on_server().and_then(|session| session.push(&Number(number)).ok());
+    push("push", Joins::Nothing, |client, _, number| {
+        client.on_server().and_then(|session| session.push(&Number(number)).ok());
+        Box::pin(ready(Ok(true)))
+    }),
+    push("group", Joins::Groups("There"), |client, server, number| {
+        Box::pin(async move {
+            server.extract::<Groups>()?.group(&client.groups()[0]).broadcast(&Number(number))?;
             Ok(true)
-        }
-    ),
-    row!(
-        "group",
-        Joins::Groups("There"),
-        Push | client,
-        server,
-        number | {
-            server.extract::<Groups>()?.group(&groups_of(client.index)[0]).broadcast(&Number(number))?;
-            Ok(true)
-        }
-    ),
-    row!(
-        "group on all nodes",
-        Joins::Groups("Here"),
-        Push | client,
-        server,
-        number | {
-            server
-                .extract::<Clients>()?
-                .broadcast(&groups_of(client.index)[0], &Number(number))
-                .map(|()| true)
-        }
-    ),
-    row!(
-        "server's group on all nodes",
-        Joins::Groups("There"),
-        Push | client,
-        server,
-        number | {
-            server
-                .extract::<Clients>()?
-                .broadcast(&groups_of(client.index)[0], &Number(number))
-                .map(|()| true)
-        }
-    ),
-    row!(
-        "two groups on all nodes",
-        Joins::Groups("Here"),
-        Push | client,
-        server,
-        number | {
-            let push = push_to(Scope::Groups(groups_of(client.index).into()), number);
-            server.extract::<Clients>()?.push_to_scope(&push).await.map(|_| true)
-        }
-    ),
-    row!(
-        "user",
-        Joins::Nothing,
-        Push | client,
-        server,
-        number | { Ok(server.users().push(&uid(client.index, 0), &Number(number)).await?.queued > 0) }
-    ),
-    row!("room", Joins::Room, Push | client, server, number | say(client, server, number).await),
-    row!("part", Joins::Part, Push | client, server, number | say(client, server, number).await),
-    row!(
-        "channel",
-        Joins::Channel,
-        Push | client,
-        server,
-        number | {
-            server.extract::<Channels>()?.publish(&client.channel(), &Number(number)).await.map(|_| true)
-        }
-    ),
+        })
+    }),
+    push("group on all nodes", Joins::Groups("Here"), broadcast),
+    push("server's group on all nodes", Joins::Groups("There"), broadcast),
+    push("two groups on all nodes", Joins::Groups("Here"), |client, server, number| {
+        let push = push_to(Scope::Groups(client.groups().into()), number);
+        Box::pin(async move { server.extract::<Clients>()?.push_to_scope(&push).await.map(|_| true) })
+    }),
+    push("user", Joins::Nothing, |client, server, number| {
+        let (users, uid) = (server.users(), uid(client.index, 0));
+        Box::pin(async move { Ok(users.push(&uid, &Number(number)).await?.queued > 0) })
+    }),
+    push("room", Joins::Room, say),
+    push("part", Joins::Part, say),
+    push("channel", Joins::Channel, |client, server, number| {
+        let (name, item) = (client.channel(), Number(number));
+        Box::pin(async move { server.extract::<Channels>()?.publish(&name, &item).await.map(|_| true) })
+    }),
 ];
 
 impl Work {
-    pub(super) async fn perform(self, client: &GridClient, round: u64) {
+    pub(super) async fn perform(self, client: &Rc<GridClient>, round: u64) {
         match self {
             Self::Calls(calls) => {
                 join_all(calls.iter().map(|(service, action)| client.call(service, *action))).await;
             }
-            Self::Change(change) => change(client, round).await,
+            Self::Change(change) => change(client, round),
             Self::Push(push) => {
                 let _previous = client.sending.lock().await;
                 let (_, server) = client.server();
@@ -206,7 +134,7 @@ impl Work {
 }
 
 /// Sets or removes a shared value on one copy, if that exists.
-fn write(client: &GridClient, session: Option<Session>, value: Option<String>) {
+fn write(client: &GridClient, session: Option<Session>, value: Option<u64>) {
     let Some(session) = session else { return };
     if let Some(old) = session.shared("role") {
         client.history.record(Event::Overwritten(old));
@@ -222,7 +150,21 @@ fn push_to(to: Scope, number: u64) -> Push<Scope> {
     Push { event: Number::ROUTE.to_owned(), body, body_base64: None, to, except: BTreeSet::new() }
 }
 
-async fn say(client: &GridClient, server: &Node, number: u64) -> Result<bool> {
+/// Logs in or out behind an acknowledgment, the only forwarded call that a move doesn't wait for.
+fn switch_behind_ack(client: &Rc<GridClient>, round: u64) {
+    let client = client.clone();
+    spawn_local(async move {
+        client.connection.notify("Pond.$ack", &json!({})).await.ok();
+        client.call("Here", if round.is_multiple_of(2) { LogIn } else { LogOut }).await
+    });
+}
+
+fn broadcast<'a>(client: &'a GridClient, server: &'a Node, number: u64) -> Sending<'a> {
+    let [group, _] = client.groups();
+    Box::pin(async move { server.extract::<Clients>()?.broadcast(&group, &Number(number)).map(|()| true) })
+}
+
+fn say<'a>(client: &'a GridClient, server: &'a Node, number: u64) -> Sending<'a> {
     let options = CallOptions::default().key(client.room.as_str());
-    server.cluster().call_with("Pond.say", &number, &options).await.map(|()| true)
+    Box::pin(async move { server.cluster().call_with("Pond.say", &number, &options).await.map(|()| true) })
 }

@@ -3,7 +3,7 @@
 use std::io;
 
 use clap::ValueEnum;
-use dunlin_cluster::frame::{Batch, Said};
+use dunlin_cluster::frame::{Batch, Client, Said, UserPushStatus, Versions};
 use dunlin_cluster::{Io, Listening, MemoryNetwork, Network};
 use futures_util::future::BoxFuture;
 use prost::Message as _;
@@ -13,14 +13,49 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, du
 /// A bug that breaks one rule of `docs/design/008-moving-sessions.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 pub enum Sabotage {
+    /// A changed state always wins, whatever its versions.
+    StateNotMerged,
+    /// A call from a gate that the session has left runs on its copy.
+    LateCallAccepted,
     /// A gate that takes a session back announces the old epoch.
     EpochNotAnnounced,
+    /// A gate that doesn't hold a session confirms pushes to its user.
+    PushAcceptedAnywhere,
+    /// A gate doesn't tell the next one which numbers it has seen.
+    NumbersNotSent,
 }
 
 impl Sabotage {
+    /// Returns a cell that finds this bug, and a part of the violation there.
+    #[must_use]
+    pub const fn symptom(self) -> (&'static str, &'static str) {
+        match self {
+            Self::StateNotMerged => ("gates/stay/back-to-one/110ms", "the copies differ"),
+            Self::LateCallAccepted => ("gates/split/one-to-back/1500ms", "ran as the later user"),
+            Self::EpochNotAnnounced => ("gates/missed/back-to-one/110ms", "lost without a notice"),
+            Self::PushAcceptedAnywhere => ("equal/move/three-to-one/110ms", "lost without a notice"),
+            Self::NumbersNotSent => ("gates/late/back-to-one/1500ms", "lost without a notice"),
+        }
+    }
+
     fn apply(self, said: &mut Said) {
         match (self, said) {
+            (Self::StateNotMerged, Said::Altered(change)) => {
+                let client = change.client.take().unwrap_or_default();
+                (change.uid, change.attributes) =
+                    (Some(client.uid.unwrap_or_default()), Some(client.attributes));
+                (change.login_token, change.claims) = (client.login_token, Some(client.claims));
+            }
+            (Self::LateCallAccepted, Said::Call(call)) if call.session != 0 && call.client.is_none() => {
+                // An empty state changes no copy, but this one seems to come from the session's latest gate.
+                let versions = Some(Box::new(Versions { epoch: u64::MAX, ..Versions::default() }));
+                call.client = Some(Client { versions, ..Client::default() });
+            }
             (Self::EpochNotAnnounced, Said::Rehome(rehome)) => rehome.epoch = rehome.epoch.min(2),
+            (Self::PushAcceptedAnywhere, Said::UserPushed(response)) => {
+                (response.status, response.queued) = (UserPushStatus::Accepted.into(), vec![true]);
+            }
+            (Self::NumbersNotSent, Said::Late(done)) => done.seen = None,
             _ => {}
         }
     }

@@ -1,4 +1,5 @@
-//! Runs one cell: starts its cluster and clients, plays its script while the link stalls, and checks the result.
+//! Runs one cell: starts its cluster and clients, plays its script while the link stalls, and checks the
+//! result.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -94,7 +95,8 @@ impl Scene {
         sleep(Duration::from_secs(2)).await;
         let uplink = Uplink { gate: nodes[GATES[0]].clone(), is_deaf: false, connections: JoinSet::new() };
         let (uplink, mut clients) = (Arc::new(Mutex::new(uplink)), Vec::new());
-        // Only WebSocket clients gather, and only TCP clients send their handshake without hearing from the gate.
+        // Only WebSocket clients gather, and only TCP clients send their handshake without hearing from the
+        // gate.
         let gathers = cell.steps.contains(&Step::Gather);
         let url = if gathers { "ws://grid/" } else { "tcp://grid:1" };
         for (index, (operation, server)) in roles.into_iter().enumerate() {

@@ -60,8 +60,8 @@ pub(super) fn uid(client: usize, call: u64) -> String {
     format!("{client}-{call}")
 }
 
-pub(super) fn groups_of(client: usize) -> [String; 2] {
-    ["first", "second"].map(|name| format!("{name}-{client}"))
+pub(super) fn groups_of(client: usize, server: &str) -> [String; 2] {
+    ["first", "second"].map(|name| format!("{name}-{client}-{server}"))
 }
 
 /// Returns the session's ID.
@@ -71,12 +71,12 @@ async fn run(
     State(observer): State<Observer>,
     Msg(request): Msg<Request>,
 ) -> Result<u64> {
-    let (client, Request { call, action, .. }) = (observer.observe(&session), request);
+    let (client, Request { server, call, action }) = (observer.observe(&session), request);
     match action {
         Action::Touch => {}
         // After a gap, the session may still be a member.
         Action::Join => {
-            groups_of(client).iter().for_each(|name| groups.group(name).add(&session).unwrap_or(()))
+            groups_of(client, &server).iter().for_each(|name| groups.group(name).add(&session).unwrap_or(()))
         }
         Action::Identify => {
             let user = session.uid().and_then(|uid| uid.split_once('-')?.1.parse().ok());

@@ -73,27 +73,17 @@ impl World {
         if copy.is_here() {
             self.handle_packet(way.to, session, packet);
         } else if !copy.residence.drops_pushes_of(way.from) {
-            self.note_shortcut(way.to, session, packet);
             self.offer(way.to, session, packet);
         }
     }
 
-    /// The limit that the design page describes: an old gate that has followed a later move relays a push on
-    /// another way than the confirmation behind it.
-    pub(super) fn note_shortcut(&mut self, gate: NodeId, session: usize, packet: Packet) {
-        let known = self.outlet(gate, session).known.map(|known| known.gate());
-        if known != self.copy(gate, session).residence.moved_to() {
-            self.clients[session].shortcuts.insert(packet);
-        }
-    }
-
-    pub(super) fn handle_confirmation(&mut self, gate: NodeId, session: usize, node: NodeId) {
+    pub(super) fn handle_confirmation(&mut self, gate: NodeId, session: usize, node: NodeId, epoch: Epoch) {
         let now = self.time();
         let is_late = self.outlet(gate, session).done_at.is_some_and(|done| done + PASS_TIMEOUT <= now);
         let residence = &self.copy(gate, session).residence;
         let has_returned = !residence.may_claim() && !residence.awaited_nodes().contains(&node);
         self.clients[session].was_late |= is_late && has_returned;
-        self.handle(gate, session, Event::Confirmed(node));
+        self.handle(gate, session, Event::Confirmed(node, epoch));
     }
 
     pub(super) fn handle_rehome(
@@ -125,7 +115,7 @@ impl World {
                         through = way.back();
                         self.send(through, Frame::Late { session, packet: Packet::Gap });
                     }
-                    self.send(through, Frame::Confirmation { session, node });
+                    self.send(through, Frame::Confirmation { session, node, epoch });
                 }
                 CopyEffect::ReleasePushes => self.release(node, session),
             }
@@ -147,7 +137,6 @@ impl World {
             if !pushes.contains(&Packet::Push(node, client.pushed)) && !client.ended_copies.contains(&node) {
                 return Err(format!("the pushes for client {session} end with {:?}", pushes.last()));
             }
-            pushes.retain(|push| !client.shortcuts.contains(push));
             let swapped = pushes.windows(2).find(|pair| pair[0] > pair[1]);
             if (!is_complete || swapped.is_some()) && !has_gap && !client.was_split {
                 return Err(format!("client {session} has lost pushes of {node}, or got {swapped:?}"));

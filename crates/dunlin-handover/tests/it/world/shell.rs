@@ -43,6 +43,10 @@ impl Facts for View<'_> {
         false
     }
 
+    fn is_linked(&self, node: NodeId) -> bool {
+        !self.is_lost(node)
+    }
+
     fn is_lost(&self, node: NodeId) -> bool {
         !self.network.is_up(Way { from: self.own, to: node })
     }
@@ -83,7 +87,9 @@ impl World {
             }
             Step::RepeatAnnouncement(node, announcement) => self.send(to(node), rehome(announcement)),
             Step::Release(node) => self.send(to(node), rehome(Announcement::Release)),
-            Step::Confirm { node, through } => self.send(to(through), Frame::Confirmation { session, node }),
+            Step::Confirm { node, through, epoch } => {
+                self.send(to(through), Frame::Confirmation { session, node, epoch })
+            }
             Step::Detour(through) => self.outlet(gate, session).detour = Some(through),
             Step::HoldPushes => self.outlet(gate, session).hold(),
             Step::EndDetour => {

@@ -13,7 +13,7 @@ use dunlin_registry::nodes::{NodeRecord, RoomService};
 use crate::app::{App, StartError};
 use crate::cluster::{
     BALANCE_FEATURE, ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, KICKS_FEATURE, LinkThreads,
-    OFFERS_FEATURE, distributes_by_key, logout_feature, order_feature,
+    OFFERS_FEATURE, VERSIONS_FEATURE, distributes_by_key, logout_feature, order_feature,
 };
 use crate::context::AppContext;
 use crate::edge::Listen;
@@ -210,7 +210,7 @@ fn offer(routes: &[Arc<RouteInfo>], is_gate: bool, has_logins: bool) -> Offer {
     let features =
         [NodeRecord::MOVE, NodeRecord::MOVE_IN_ORDER, NodeRecord::KEYS, GROUPS_FEATURE, KICKS_FEATURE]
             .into_iter()
-            .chain([BALANCE_FEATURE])
+            .chain([BALANCE_FEATURE, VERSIONS_FEATURE])
             .chain(logins.into_iter().flatten())
             .chain(rooms_feature.into_iter().flatten());
     Offer {

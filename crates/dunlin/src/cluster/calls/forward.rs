@@ -15,12 +15,12 @@ use super::dispatch::{Dispatch, KeyedCall};
 use super::reroutes::Position;
 use super::target::{Target, takes_calls};
 use crate::cluster::subsystem::Sender;
-use crate::cluster::{ClusterHost, keys};
+use crate::cluster::{ClusterHost, downgrade, keys};
 use crate::error::{Error, Result};
 use crate::group::deliver;
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, CallKind, Reply, service_name, traceparent};
-use crate::session::{CloseReason, CopyState, Outgoing, Session, SessionId};
+use crate::session::{CloseReason, CopyState, Outgoing, Session, SessionId, Source};
 
 /// Returns the handler for routes that only other nodes serve.
 pub(in crate::cluster) fn forward_fn(host: &Arc<ClusterHost>) -> Arc<dyn RouteFn> {
@@ -262,17 +262,11 @@ impl ClusterHost {
                 }
             }
             Some(Said::Altered(change)) => {
-                if let Some(session) = self.copied.get(SessionId::of(change.session)) {
-                    if change.attributes.is_some() {
-                        // Apply first, so that other nodes receive the merged values.
-                        session.apply_change(&change);
-                        session.forward_change(&change, Some(peer.node_id()));
-                    } else {
-                        // Forward first, so that other nodes see a logout before the calls that it triggers.
-                        session.forward_change(&change, Some(peer.node_id()));
-                        session.apply_change(&change);
-                    }
-                    session.relay_change(&change);
+                let Some(session) = self.copied.get(SessionId::of(change.session)) else { return };
+                let source = Source::Copy(peer.node_id());
+                match &change.client {
+                    Some(client) => _ = session.merge(client, source),
+                    None => downgrade::apply_change(&session, &change, source, false),
                 }
             }
             Some(said) => self.handle_feature_frame(Sender::Peer(peer), said),

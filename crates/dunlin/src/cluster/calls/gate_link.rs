@@ -19,14 +19,14 @@ use tokio::time::Instant;
 use super::convert;
 use super::remote_calls::RemoteSession;
 use super::requests::Requests;
-use crate::cluster::downgrade::for_node;
+use crate::cluster::downgrade::{self, VERSIONS_FEATURE, for_node, frames_of};
 use crate::context::{AppContext, contain, ms};
 use crate::error::{Error, Result};
 use crate::serializer::exact::reads_format_2;
 use crate::service::{BoxFuture, Reply};
 use crate::session::{
     BindError, CloseReason, Home, PushContent, PushError, REMOTE_SESSIONS_MAX, RemoteGate, Session,
-    SessionChange, SessionId, SessionSeed, Transport, altered,
+    SessionId, SessionSeed, Source, Transport, Update,
 };
 
 const _: () = assert!(REMOTE_SESSIONS_MAX <= FRAME_SESSIONS_MAX, "a push to many sessions is one frame");
@@ -185,8 +185,7 @@ impl GateLink {
     }
 
     /// Returns this node's copy of a session, creating it if needed. `client` is the full state, if the gate
-    /// sent it. Fails if the gate relies on a copy that has closed, or if another gate's copy has a different
-    /// login.
+    /// sent it. Fails if the gate relies on a copy that has closed, or if the session has left the gate.
     pub(in crate::cluster) fn session(
         self: &Arc<Self>,
         id: SessionId,
@@ -206,22 +205,38 @@ impl GateLink {
         let session = known.or_else(|| self.first_session(id, client));
         let session = session.ok_or_else(copy_lost)?;
         let Some(client) = client else { return Ok(session) };
-        if self.is_home_of(&session) {
-            session.refresh(client);
-        } else if session.gate().is_some() && session.has_other_login(client) {
-            // Either this call raced with a move, or this node missed the move. The copy may contain another
-            // login's values and rooms, so the call must not run on it.
+        let is_usable = if self.merge_state(&session, client) {
+            // A call that has raced with a move must not run as the user of a later login.
+            self.is_home_of(&session) || client.uid.is_none() || session.logouts() == client.logouts
+        } else {
+            downgrade::apply_call(self, &session, client)
+        };
+        if !is_usable {
             self.forget_session(id);
-            self.app.cluster.get().iter().for_each(|cluster| cluster.end_copy(&session));
             return Err(copy_lost());
         }
         Ok(session)
+    }
+
+    /// Merges the gate's full state, and sends it what it has missed. Returns `false` if it sent no versions.
+    pub(in crate::cluster) fn merge_state(&self, session: &Session, client: &Client) -> bool {
+        let has_versions = session.merge(client, Source::Gate(self.node)).is_some();
+        if self.is_home_of(session) {
+            session.send_if_ahead_of(client);
+            if let Some(reason) = session.close_reason() {
+                self.request_end(session.id(), &reason);
+            }
+        }
+        has_versions
     }
 
     /// Finds or creates the copy for a session's first call from this gate.
     fn first_session(self: &Arc<Self>, id: SessionId, client: Option<&Client>) -> Option<Session> {
         let cluster = self.app.cluster.get();
         let _creating = cluster.map(|cluster| cluster.creating.lock());
+        if cluster.is_some_and(|cluster| cluster.handovers.has_left(cluster, id, client)) {
+            return None;
+        }
         let session = cluster.and_then(|cluster| cluster.session_elsewhere(id, self)).or_else(|| {
             // An older gate would never resend the state, so create the copy without it.
             let is_possible = client.is_some() || !self.link().is_resumable();
@@ -337,9 +352,11 @@ impl RemoteGate for GateLink {
         })
     }
 
-    fn change(&self, session: &Session, change: SessionChange<'_>) {
-        // If the gate misses this, `Session::refresh` resends the change when the full state next arrives.
-        self.send(altered(session, change)).ok();
+    fn update(&self, update: &Update) {
+        for frame in frames_of(update, self.can(VERSIONS_FEATURE), true) {
+            // If the gate misses this, either the copy ends, or `merge_state` sends it to the next gate.
+            self.send(frame).ok();
+        }
     }
 
     fn forward(&self, session: SessionId, packet: Bytes) {

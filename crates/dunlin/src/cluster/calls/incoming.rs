@@ -4,17 +4,18 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use dunlin_cluster::frame::{self, Alive, Frame, Said};
+use dunlin_cluster::frame::{self, Alive, Altered, Frame, Said};
 use dunlin_cluster::{IncomingLink, LinkHandler};
 use dunlin_lock::Mutex;
 
 use super::convert;
 use super::gate_link::GateLink;
 use super::remote_calls::Runner;
+use crate::cluster::downgrade;
 use crate::cluster::subsystem::Sender;
 use crate::cluster::threads::Lane;
 use crate::service::{Router, Starters};
-use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
+use crate::session::{CloseReason, RemoteGate as _, Session, SessionId, Source};
 
 /// Passes one link's frames to its lane. Dropping the handler marks the link as closed.
 pub(in crate::cluster) struct Handler {
@@ -77,19 +78,17 @@ impl Incoming {
         match frame.said {
             Some(Said::Call(call)) => self.handle_call(call),
             Some(Said::Ended(ended)) => {
-                let session = SessionId::of(ended.session);
+                let Some(session) = gate.known_session(SessionId::of(ended.session)) else { return };
                 if convert::has_client_left(&ended) {
-                    gate.known_session(session).iter().for_each(Session::set_client_left);
+                    session.set_client_left();
                 }
-                gate.end_session(session, &convert::reason(ended), true);
-            }
-            Some(Said::Altered(mut change)) => {
-                if let Some(session) = gate.known_session(SessionId::of(change.session)) {
-                    // A previous gate can report a disconnect after the client has resumed elsewhere.
-                    change.is_detached.take_if(|is_detached| *is_detached && !gate.is_home_of(&session));
-                    session.apply_change(&change);
+                let reason = convert::reason(ended);
+                gate.end_session(session.id(), &reason, true);
+                if let Some(cluster) = gate.app().cluster.get().filter(|_| reason == CloseReason::GateLost) {
+                    cluster.report_to_other_gates(&session);
                 }
             }
+            Some(Said::Altered(change)) => self.handle_change(&change),
             Some(Said::Alive(alive)) => self.handle_alive(&alive),
             Some(said) => {
                 if let Some(cluster) = gate.app().cluster.get() {
@@ -97,6 +96,20 @@ impl Incoming {
                 }
             }
             None => {}
+        }
+    }
+
+    fn handle_change(&self, change: &Altered) {
+        let (gate, id) = (&self.runner.gate, SessionId::of(change.session));
+        // A new gate's hooks can change the session before it confirms that it has it.
+        let frozen = || change.client.as_ref().and(gate.app().cluster.get())?.handovers.frozen_session(id);
+        let (Some(session), source) = (gate.known_session(id).or_else(frozen), Source::Gate(gate.node()))
+        else {
+            return;
+        };
+        match &change.client {
+            Some(client) => _ = session.merge(client, source),
+            None => downgrade::apply_change(&session, change, source, gate.is_home_of(&session)),
         }
     }
 

@@ -49,6 +49,8 @@ struct JobContext {
     is_followed: bool,
     /// Whether the response may be delayed and batched with other frames.
     is_patient: bool,
+    /// [`Session::remote_logouts`] when the call was queued.
+    logouts: u32,
 }
 
 impl RemoteSession {
@@ -148,10 +150,7 @@ impl Runner {
         } else {
             match self.gate.session(session, client.as_ref()) {
                 Ok(session) => session,
-                Err(error) => {
-                    self.gate.send_state_lost([session]);
-                    return self.gate.answer(id, Err(error));
-                }
+                Err(error) => return self.reject_without_copy(session, &entry, id, error),
             }
         };
         if !is_of_node && session.is_outdated() {
@@ -170,13 +169,24 @@ impl Runner {
         let timeout = Duration::from_millis(timeout_ms.into());
         let wait = Wait::within(timeout).of_kind(kind).plus(waited_ms);
         let per_room = if is_of_node { None } else { PerRoomCall::of(&entry, &body) };
-        let context = JobContext { arrival: Instant::now(), timeout, trace, is_followed, is_patient };
+        let context =
+            JobContext { arrival: Instant::now(), timeout, trace, is_followed, is_patient, logouts: 0 };
         let job = Job { entry, reply_to: ReplyTo { kind, id }, body, per_room, wait, context };
         self.start_or_queue(&session, job, starters);
     }
 
+    fn reject_without_copy(&self, session: SessionId, entry: &RouteEntry, call: u64, error: Error) {
+        // A move doesn't wait for concurrent calls, so a late one doesn't mean that anything was lost.
+        let has_moved =
+            || self.gate.app().cluster.get().is_some_and(|host| host.handovers.has_left(host, session, None));
+        if !entry.is_concurrent() || !has_moved() {
+            self.gate.send_state_lost([session]);
+        }
+        self.gate.answer(call, Err(error));
+    }
+
     /// Starts a job if the call order allows it. Otherwise queues it, or rejects it if the queue is full.
-    fn start_or_queue(&self, session: &Session, job: Job, starters: &mut Starters) {
+    fn start_or_queue(&self, session: &Session, mut job: Job, starters: &mut Starters) {
         if session.id() == SessionId::NONE || job.entry.is_concurrent() {
             return self.start(session, job, false, starters);
         }
@@ -190,6 +200,7 @@ impl Runner {
             drop(sessions);
             self.start(session, job, true, starters);
         } else if remote.waiting.load().waiting() < WAITING_MAX {
+            job.context.logouts = session.remote_logouts();
             remote.waiting.push(job);
             self.gate.begin_call();
             let ready = self.take_ready(remote);
@@ -245,6 +256,8 @@ impl Runner {
     async fn run_waiting(&self, session: &Session, mut next: Option<Job>) {
         while let Some(job) = next {
             let waited = job.context.arrival.elapsed();
+            // The gate doesn't wait for this call before it runs a later logout and login.
+            let has_next_user = job.context.logouts != session.remote_logouts() && session.uid().is_some();
             let (mut label, mut call, trace) = Label::of(session, job);
             if label.reply_to.kind == CallKind::Notify {
                 // No client is waiting, so the handler gets the full timeout.
@@ -252,6 +265,11 @@ impl Runner {
             }
             if let Err(error) = call.end_wait(waited) {
                 self.gate.answer(label.reply_to.id, Err(error));
+            } else if has_next_user {
+                self.gate.answer(
+                    label.reply_to.id,
+                    Err(Error::conflict("the user changed while the call was waiting")),
+                );
             } else {
                 if let Some(per_room) = label.per_room {
                     session.begin_room_call(per_room, &label.entry);

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::super::ClusterHost;
 use super::frames::{Arrival, Departure};
-use super::{AgentPlace, Entry, Handovers, revoke};
+use super::{AgentPlace, Entry, Handovers, take_back};
 use crate::cluster::calls::gate_link::GateLink;
 use crate::context::ShardBlocked;
 use crate::edge::{Ending, ResumeClaim, ShardHandle, ShardMessage, Token};
@@ -28,7 +28,7 @@ use crate::session::{RemoteGate as _, Session, SessionId};
 pub(crate) enum SessionGate {
     Own,
     Other(NodeId),
-    /// The session has left and can't return yet: its calls still run here, or its pushes are relayed here.
+    /// The session is in the middle of leaving this gate.
     Changing,
 }
 
@@ -278,7 +278,9 @@ impl Handovers {
             Decision::Moved { to } => ClaimDecision::Moved(to),
             Decision::Granted { epoch, revoked } => {
                 self.transits.set_leaving(session.id(), claim.answer.takes_groups);
-                revoke(host, session.id(), revoked, None);
+                if let Some(revoked) = revoked {
+                    take_back(host, session.id(), revoked, may_start);
+                }
                 ClaimDecision::Granted { epoch, may_start }
             }
         }

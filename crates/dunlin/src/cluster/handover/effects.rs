@@ -6,22 +6,21 @@
 use std::sync::Arc;
 
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Client, Frame, Gap, Installed, Late, Rehome};
+use dunlin_cluster::frame::{Frame, Gap, Installed, Late, Rehome};
 use dunlin_handover::event::{Announcement, Effect, Event, Facts, Step};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 
 use super::frames::confirmation;
 use super::groups::moving_groups;
-use super::{AgentPlace, Entry, add_copy, replace_copies, revoke};
+use super::{AgentPlace, Entry, revoke};
 use crate::cluster::calls::convert::{ended, reason_of_text};
 use crate::cluster::calls::forward::lost;
 use crate::cluster::calls::gate_link::GateLink;
-use crate::cluster::downgrade::for_peer;
 use crate::cluster::rooms::RoomsPin;
 use crate::cluster::{ClusterHost, rooms};
 use crate::edge::MoveEvent;
-use crate::session::{CloseReason, Copies, RemoteGate as _, Session, SessionChange, SessionId};
+use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
 
 /// Handles an event. Does nothing if the session has no entry.
 pub(super) fn handle(host: &ClusterHost, id: SessionId, event: Event) {
@@ -64,25 +63,36 @@ impl Shell<'_> {
             client,
             waits: announcement == Announcement::Hold,
         };
+        let announce = |node, announcement| {
+            let Some(peer) = self.peer(node) else { return false };
+            let is_sent =
+                session.announce_to(&peer, |client| peer.send(rehome(Some(client), announcement)).is_ok());
+            if is_sent {
+                host.copied.add(session, node);
+            }
+            is_sent
+        };
         match step {
-            Step::RepeatInstalled(gate) => drop(self.send(gate, Installed { session: id.get(), epoch })),
+            Step::RepeatInstalled(gate) => self.send(gate, Installed { session: id.get(), epoch }),
             Step::EnterClaimedRooms => rooms::enter_rooms(host, session, &entry.claimed_rooms),
             Step::TakeOver => {
                 entry.claimed_rooms = Vec::new();
-                host.gates.lock().values().for_each(|gate| gate.forget_session(id));
+                let next = entry.residence.moved_to();
+                host.gates
+                    .lock()
+                    .values()
+                    .filter(|gate| Some(gate.node()) != next)
+                    .for_each(|gate| gate.forget_session(id));
             }
             Step::Announce(mut nodes) => {
-                nodes.retain(|&(node, announcement)| {
-                    let sent = self.send(node, rehome(Some(session.description()), announcement));
-                    sent.inspect(|peer| add_copy(host, session, peer)).is_some()
-                });
+                nodes.retain(|&(node, announcement)| announce(node, announcement));
                 return Some(Event::Announced(nodes));
             }
-            Step::RepeatAnnouncement(node, announcement) => {
-                self.send(node, rehome(Some(session.description()), announcement));
+            Step::RepeatAnnouncement(node, announcement) => _ = announce(node, announcement),
+            Step::Release(node) => self.send(node, rehome(None, Announcement::Release)),
+            Step::Confirm { node, through, epoch } => {
+                self.gate(through)?.send(confirmation(id, node, epoch)).ok()?
             }
-            Step::Release(node) => drop(self.send(node, rehome(None, Announcement::Release))),
-            Step::Confirm { node, through } => self.gate(through)?.send(confirmation(id, node)).ok()?,
             Step::Detour(gate) => session.set_detour(Some(self.gate(gate)?)),
             Step::HoldPushes => session.buffer_for_move(),
             Step::EndDetour => {
@@ -104,7 +114,11 @@ impl Shell<'_> {
             Effect::Revoke(revoked) => revoke(host, id, Some(revoked), None),
             Effect::Discard => {
                 self.forget_login();
-                replace_copies(host, session, Copies::default());
+                // The gates that have called this node lose their copy with it.
+                for gate in host.gates.lock().values().filter(|gate| gate.known_session(id).is_some()) {
+                    gate.forget_session(id);
+                    gate.send_state_lost([id]);
+                }
                 self.agent.send(MoveEvent::Revoked);
             }
             // The session may already be closed.
@@ -130,9 +144,9 @@ impl Shell<'_> {
         }
     }
 
-    /// Sends a frame on the link that this node opened. Returns the peer if the link accepted the frame.
-    fn send(&self, node: NodeId, frame: impl Into<Frame>) -> Option<Arc<Peer>> {
-        self.peer(node).filter(|peer| peer.send(for_peer(peer, frame)).is_ok())
+    /// Sends a frame on the link that this node opened.
+    fn send(&self, node: NodeId, frame: impl Into<Frame>) {
+        self.peer(node).and_then(|peer| peer.send(frame).ok());
     }
 
     /// Includes a node whose record has expired, because it still pushes for as long as its link lasts.
@@ -154,22 +168,23 @@ impl Shell<'_> {
     fn leave(&self, to: NodeId) {
         let Self { host, session, .. } = self;
         let Some(gate) = self.gate(to) else { return };
-        self.forget_login();
         gate.add_session(session.clone());
-        session.leave_for(gate.clone());
+        session.leave_for(gate);
         let granted =
             host.handovers.sessions.lock().get_mut(&session.id()).and_then(|entry| entry.granted.take());
         if let Some(granted) = granted {
-            send_changes(session, &granted, &gate);
+            session.send_if_ahead_of(&granted);
         }
+        // A pending login now starts again on the next gate, behind any logout that preceded it.
+        self.forget_login();
         self.agent.send(MoveEvent::Left);
     }
 
     fn send_done(&self, to: NodeId, nodes: &[NodeId]) {
         let Self { host, session, .. } = self;
-        let (groups, delivered) = host.handovers.transits.depart(session, &moving_groups(host, session, to));
+        let pushes = host.handovers.transits.depart(session, &moving_groups(host, session, to));
         let (session, known_to) = (session.id().get(), nodes.iter().map(|node| node.0).collect());
-        let done = Late { session, ends_ordered_call: true, known_to, groups, delivered, ..Late::default() };
+        let done = Late { session, ends_ordered_call: true, known_to, ..pushes };
         if let Some(gate) = self.gate(to) {
             gate.send(done).ok();
         }
@@ -221,22 +236,11 @@ impl Facts for Shell<'_> {
         self.host.handovers.stopped.lock().contains(&node)
     }
 
+    fn is_linked(&self, node: NodeId) -> bool {
+        self.peer(node).is_some_and(|peer| peer.has_link())
+    }
+
     fn is_lost(&self, node: NodeId) -> bool {
         self.host.links().is_some_and(|links| links.is_lost(node))
-    }
-}
-
-/// Sends the next gate the changes that running calls have made since it claimed the session.
-fn send_changes(session: &Session, claimed: &Client, gate: &GateLink) {
-    let current = session.description();
-    if current.attributes != claimed.attributes {
-        gate.change(session, SessionChange::SharedValues);
-    }
-    if current.uid != claimed.uid {
-        let bound = current.uid.as_deref().map(|uid| SessionChange::Bound(uid, None));
-        gate.change(session, bound.unwrap_or(SessionChange::Unbound));
-    }
-    if current.claims != claimed.claims {
-        gate.change(session, SessionChange::Claims);
     }
 }

@@ -44,15 +44,15 @@ pub(crate) struct Arrival {
     pub(crate) abilities: ClientAbilities,
 }
 
-pub(super) fn confirmation(id: SessionId, node: NodeId) -> Late {
-    Late { session: id.get(), passed_by: node.0, ..Late::default() }
+pub(super) fn confirmation(id: SessionId, node: NodeId, epoch: u64) -> Late {
+    Late { session: id.get(), passed_by: node.0, epoch, ..Late::default() }
 }
 
 impl Departure<'_> {
     /// `groups_to` is the next gate, if it takes over groups.
     pub(super) fn frame(&self, groups_to: Option<NodeId>) -> SessionState {
         let Self { session, moved, .. } = self;
-        let (known_to, bound) = session
+        let (mut known_to, bound): (Vec<_>, _) = session
             .with_copies(|copies| {
                 (copies.peers().map(|peer| peer.node_id().0).collect(), copies.bound_nodes().collect())
             })
@@ -79,6 +79,11 @@ impl Departure<'_> {
             QueuedPacket { packet: queued.packet.clone(), coalesce_key, is_answer, number: 0 }
         };
         let cluster = session.app().cluster.get();
+        if let Some(cluster) = cluster
+            && let Some(entry) = cluster.handovers.sessions.lock().get(&session.id())
+        {
+            known_to.extend(entry.residence.uninformed_nodes().iter().map(|node| node.0));
+        }
         let groups = cluster.zip(groups_to).map(|(cluster, next)| moving_groups(cluster, session, next));
         SessionState {
             session: session.id().get(),

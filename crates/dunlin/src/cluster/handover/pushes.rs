@@ -14,11 +14,12 @@ use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
 use tokio::time::Instant;
 
-use super::journal::Journal;
+use super::journal::{Journal, Received};
 use super::offers::OFFERS_FEATURE;
+use crate::cluster::host::notify;
 use crate::context::{AppContext, Cluster};
 use crate::error::Result;
-use crate::event::Event;
+use crate::event::{Event, SessionGap};
 use crate::group::{Delivery, Group, deliver};
 use crate::session::{Outgoing, PushContent, Session, SessionId};
 
@@ -27,9 +28,15 @@ use crate::session::{Outgoing, PushContent, Session, SessionId};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterPush {
-    /// A random ID, the same on all nodes. If it is 0, a session that is moving to another gate may miss the
-    /// push or receive it twice.
+    /// A random ID, the same on all nodes. It lets a session that is moving to another gate receive the push
+    /// once, if the push reaches both gates within a second. If it is 0, the session may miss the push or
+    /// receive it twice.
     pub id: u64,
+    /// A random ID for the series of pushes that `number` counts, or 0. A moving session receives a numbered
+    /// push once, or a gap notice, however long the push is delayed.
+    pub sender: u64,
+    /// Counts the sender's pushes from 1. A gap notice that stands in for some of them has 0.
+    pub number: u64,
     /// The event's name.
     pub route: String,
     /// Encoded payload.
@@ -56,28 +63,58 @@ pub enum Audience {
     Session(SessionId),
     /// All clients. Deliver it with [`Cluster::push_among`].
     All,
+    /// The members of these groups. A session that is in several receives the push once.
+    Groups(Vec<String>),
 }
+
+/// A moving session, with the groups that move along.
+pub(super) struct Recipient {
+    pub(super) id: SessionId,
+    pub(super) uid: Option<Arc<str>>,
+    pub(super) groups: HashSet<String>,
+    pub(super) connected_at: Instant,
+}
+
+impl Recipient {
+    fn new<'a>(session: &Session, groups: impl IntoIterator<Item = &'a Group>) -> Self {
+        let groups = groups.into_iter().map(|group| group.name().to_owned()).collect();
+        Self { id: session.id(), uid: session.uid(), groups, connected_at: session.connected_at() }
+    }
+}
+
+/// When a session's last move to this gate was complete.
+struct CameAt(Instant);
 
 impl ClusterPush {
     /// Creates a push with a new ID. The payload is sent unchanged.
     #[must_use]
     pub fn raw(route: impl Into<String>, body: impl Into<Bytes>, to: Audience) -> Self {
         let (id, route, body) = (fastrand::u64(1..), route.into(), body.into());
-        Self { id, route, body, is_text: false, coalesce_key: None, to, except: BTreeSet::new() }
+        Self {
+            id,
+            sender: 0,
+            number: 0,
+            route,
+            body,
+            is_text: false,
+            coalesce_key: None,
+            to,
+            except: BTreeSet::new(),
+        }
     }
 
-    /// Whether the push is addressed to a session with this ID, user and groups.
-    fn is_for(&self, id: SessionId, uid: Option<&str>, groups: &BTreeSet<&str>) -> bool {
+    pub(super) fn is_for(&self, Recipient { id, uid, groups, .. }: &Recipient) -> bool {
         let is_named = match &self.to {
-            Audience::Group(name) => groups.contains(&**name),
-            Audience::Users(uids) => uid.is_some_and(|uid| uids.iter().any(|named| named == uid)),
-            Audience::Session(named) => *named == id,
+            Audience::Group(name) => groups.contains(name),
+            Audience::Groups(names) => names.iter().any(|name| groups.contains(name)),
+            Audience::Users(uids) => uid.as_deref().is_some_and(|uid| uids.iter().any(|named| named == uid)),
+            Audience::Session(named) => named == id,
             Audience::All => true,
         };
         is_named && !self.except.contains(&id.get())
     }
 
-    fn send(&self, app: &AppContext, sessions: &[Session], have_it: &[SessionId]) -> Delivery {
+    fn send(&self, app: &AppContext, sessions: &[Session], have_it: &HashSet<SessionId>) -> Delivery {
         let (body, is_text, coalesce_key) = (self.body.clone(), self.is_text, self.coalesce_key);
         let content = PushContent { route: self.route.as_str().into(), body, is_text, coalesce_key };
         let lacks_it = |session: &Session| {
@@ -123,8 +160,17 @@ impl Cluster {
             Some(state) => state.delivers_to(session),
             None => !session.is_remote(),
         };
+        let members = |name: &String| app.groups.get(name).map(|group| group.snapshot()).unwrap_or_default();
         let sessions: Arc<[Session]> = match &push.to {
-            Audience::Group(name) => app.groups.get(name).map(|group| group.snapshot()).unwrap_or_default(),
+            Audience::Group(name) => members(name),
+            Audience::Groups(names) => {
+                let mut reached = HashSet::new();
+                names
+                    .iter()
+                    .flat_map(|name| members(name).to_vec())
+                    .filter(|member| reached.insert(member.id()))
+                    .collect()
+            }
             Audience::Users(uids) => {
                 uids.iter().flat_map(|uid| app.sessions.of_uid(uid)).filter(is_own).collect()
             }
@@ -133,8 +179,11 @@ impl Cluster {
             }
             Audience::All => known.iter().filter(|session| is_own(session)).cloned().collect(),
         };
-        let have_it =
-            state.as_mut().filter(|_| push.id != 0).map(|state| state.add(&push)).unwrap_or_default();
+        let have_it = state
+            .as_mut()
+            .filter(|_| push.id != 0 || push.sender != 0)
+            .map(|state| state.add(&push))
+            .unwrap_or_default();
         drop(state);
         push.send(&app, &sessions, &have_it)
     }
@@ -170,7 +219,7 @@ impl State {
         !self.arriving.contains_key(&id) && (!session.is_remote() || self.leaving.contains_key(&id))
     }
 
-    fn add(&mut self, push: &Arc<ClusterPush>) -> Vec<SessionId> {
+    fn add(&mut self, push: &Arc<ClusterPush>) -> HashSet<SessionId> {
         let is_in_use = !self.leaving.is_empty() || !self.arriving.is_empty();
         self.journal.add(Instant::now(), push.clone(), is_in_use)
     }
@@ -187,18 +236,18 @@ impl Transits {
         }
     }
 
-    /// Removes a departed session from `groups`. Returns their names and the IDs of the pushes it received.
-    pub(super) fn depart(&self, session: &Session, groups: &[Group]) -> (Vec<String>, Vec<u64>) {
-        let (id, uid) = (session.id(), session.uid());
+    /// Removes a departed session from `groups`. Returns a frame with their names and the pushes it received.
+    pub(super) fn depart(&self, session: &Session, groups: &[Group]) -> Late {
+        let came_at = session.take_scratch().map_or(session.connected_at(), |CameAt(at)| at);
         let mut state = self.0.lock();
-        let Some(began) = state.leaving.remove(&id) else { return Default::default() };
+        let Some(began) = state.leaving.remove(&session.id()) else { return Late::default() };
         let left: Vec<_> =
             groups.iter().filter_map(|group| Some((group, group.release(session).ok()?))).collect();
-        let names: BTreeSet<&str> = left.iter().map(|(group, _)| group.name()).collect();
-        let seen = state.journal.seen(began, id, |push| push.is_for(id, uid.as_deref(), &names));
+        let recipient = Recipient::new(session, left.iter().map(|(group, _)| *group));
+        let received = state.journal.depart(&recipient, came_at, began);
         drop(state);
         left.iter().filter(|(_, was_last)| *was_last).for_each(|(group, _)| group.run_hooks());
-        (names.into_iter().map(str::to_owned).collect(), seen)
+        Late { groups: left.iter().map(|(group, _)| group.name().to_owned()).collect(), ..received }
     }
 
     pub(super) fn expect(&self, session: &SessionState, from: &Peer) {
@@ -224,46 +273,43 @@ impl Transits {
     /// Replays the pushes that a session missed, then adds it to the groups that it brings from `from`. If
     /// `late` is `None`, that gate is lost and its deliveries are unknown, so nothing is replayed.
     pub(super) fn arrive(&self, session: &Session, from: NodeId, late: Option<&Late>) {
-        let (id, uid, app) = (session.id(), session.uid(), session.app());
+        let (id, app) = (session.id(), session.app());
         let mut state = self.0.lock();
         let Some(arriving) = state.arriving.get(&id).filter(|arriving| arriving.from == from) else { return };
         let names = late.map_or(&arriving.claimed, |late| &late.groups);
         let mut groups: Vec<Group> = names.iter().map(|name| app.groups.group(name)).collect();
         // A group that the session has already joined here has been delivering to it, so don't replay.
         groups.retain(|group| !group.contains(session));
-        let seen: HashSet<u64> = late.iter().flat_map(|late| &late.delivered).copied().collect();
+        let received = late.map(|done| Received::new(done, arriving.began, arriving.names_pushes_to_all));
+        let mut has_gap = received.as_ref().is_some_and(|received| state.journal.has_gap(received));
         // More pushes can arrive during a replay, so loop until a pass under the lock finds none.
         let mut position = 0;
-        loop {
+        let recipient = loop {
             // The session may have closed while the lock was released.
-            let Some(Arriving { began, left, names_pushes_to_all, .. }) = state.arriving.get(&id) else {
-                return;
-            };
+            let Some(Arriving { left, .. }) = state.arriving.get(&id) else { return };
             groups.retain(|group| left.iter().all(|left| **left != *group.name()));
-            let names: BTreeSet<&str> = groups.iter().map(Group::name).collect();
-            let is_missed = |push: &&Arc<ClusterPush>| {
-                let is_tracked = *names_pushes_to_all || push.to != Audience::All;
-                late.is_some()
-                    && is_tracked
-                    && !seen.contains(&push.id)
-                    && push.is_for(id, uid.as_deref(), &names)
-            };
-            let missed: Vec<_> = state.journal.recent(*began, position).filter(is_missed).cloned().collect();
-            if missed.is_empty() {
-                break;
-            }
+            let recipient = Recipient::new(session, &groups);
+            let missed =
+                received.as_ref().map(|received| state.journal.missed(&recipient, received, position));
+            let Some(missed) = missed.filter(|missed| has_gap || !missed.is_empty()) else { break recipient };
             // Remember where to continue, and send outside the lock, as `push_among` does.
             position = state.journal.end();
             drop(state);
+            if std::mem::take(&mut has_gap) {
+                notify(session, &SessionGap::counted(SessionGap::LINK));
+            }
             for push in missed {
-                push.send(app, std::slice::from_ref(session), &[]);
+                push.send(app, std::slice::from_ref(session), &HashSet::new());
             }
             state = self.0.lock();
-        }
+        };
         // Keep the lock from the last pass until the session has joined, or a push in between would be lost.
         state.arriving.remove(&id);
         // Some pushes that the previous gate delivered have yet to arrive here. Skip them when they do.
-        state.journal.expect(Instant::now(), id, seen);
+        if let Some(received) = received {
+            state.journal.expect(Instant::now(), recipient, received);
+        }
+        session.with_scratch(|| CameAt(Instant::now()), |_| ());
         let occupied: Vec<&Group> = groups.iter().filter(|group| group.admit(session) == Ok(true)).collect();
         drop(state);
         // Hooks are application code, so they run after unlocking.
@@ -274,5 +320,6 @@ impl Transits {
         let mut state = self.0.lock();
         state.leaving.remove(&id);
         state.arriving.remove(&id);
+        state.journal.remove(id);
     }
 }

@@ -143,14 +143,16 @@ fn handle_all(host: &ClusterHost, event: &Event) {
 fn handle_late(host: &ClusterHost, peer: &Arc<Peer>, late: &Late) {
     let (id, from) = (SessionId::of(late.session), peer.node_id());
     if late.passed_by != 0 {
-        return handle(host, id, Event::Confirmed(NodeId(late.passed_by)));
+        return handle(host, id, Event::Confirmed(NodeId(late.passed_by), late.epoch));
     }
     let Some(session) = host.handovers.session_if(id, |_| true) else { return };
-    if !late.packet.is_empty() {
+    // A frozen gate goes on queuing pushes to all nodes, which this gate has delivered too.
+    if !late.packet.is_empty()
+        && host.handovers.session_if(id, |residence| residence.has_abandoned(from)).is_none()
+    {
         session.take_late(late.packet.clone());
     }
     if late.ends_ordered_call {
-        host.handovers.remember_copy(host, id, peer);
         host.handovers.transits.arrive(&session, from, Some(late));
         handle(host, id, Event::Done(from, late.known_to.iter().copied().map(NodeId).collect()));
     }

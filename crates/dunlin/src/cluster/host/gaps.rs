@@ -238,18 +238,22 @@ impl ClusterHost {
     }
 
     fn report_ended_copies(&self, sessions: &[Session]) {
-        let others: Vec<Arc<GateLink>> = self.gates.lock().values().cloned().collect();
         for session in sessions {
             self.kicks.handle_lost_copy(session);
-            // The session's next gate may have called this node before announcing the move.
-            let has_copy = |other: &&Arc<GateLink>| {
-                session.is_closed()
-                    && other.known_session(session.id()).is_some_and(|known| known.is_same(session))
-            };
-            for other in others.iter().filter(has_copy) {
-                other.forget_session(session.id());
-                other.send_state_lost([session.id()]);
-            }
+            self.report_to_other_gates(session);
+        }
+    }
+
+    /// Reports the end of a copy to the session's next gate, if that has called before announcing the move.
+    pub(in crate::cluster) fn report_to_other_gates(&self, session: &Session) {
+        let has_copy = |other: &&Arc<GateLink>| {
+            session.is_closed()
+                && other.known_session(session.id()).is_some_and(|known| known.is_same(session))
+        };
+        let others: Vec<Arc<GateLink>> = self.gates.lock().values().filter(has_copy).cloned().collect();
+        for other in others {
+            other.forget_session(session.id());
+            other.send_state_lost([session.id()]);
         }
     }
 }

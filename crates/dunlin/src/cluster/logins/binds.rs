@@ -8,13 +8,15 @@ use dunlin_registry::nodes::NodeRecord;
 
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::gate_link::GateLink;
-use crate::session::{BindError, RemoteGate as _, Session, SessionChange, SessionId};
+use crate::session::{BindError, RemoteGate as _, Session, SessionId, Source};
 
 /// A pending login request. Dropping it before the result arrives withdraws the login.
 struct Request<'a> {
     gate: &'a GateLink,
     session: &'a Session,
     id: u64,
+    /// The session's logouts at the time of the request.
+    logouts: u32,
     has_result: bool,
 }
 
@@ -22,7 +24,11 @@ impl Drop for Request<'_> {
     fn drop(&mut self) {
         if !self.has_result {
             self.gate.binds().cancel(self.id);
-            self.gate.change(self.session, SessionChange::Unbound);
+            // A logout beats this login wherever it has arrived, but must not end one on the session's next
+            // gate.
+            if self.gate.is_home_of(self.session) && self.session.logouts() == self.logouts {
+                self.session.update(Source::Local, &mut |replica, version| replica.log_out(version));
+            }
         }
     }
 }
@@ -50,7 +56,7 @@ impl GateLink {
             return Ok(());
         }
         let (id, result) = self.binds().begin();
-        let mut request = Request { gate: self, session, id, has_result: false };
+        let mut request = Request { gate: self, session, id, logouts: session.logouts(), has_result: false };
         let bind = Bind { id, session: session.id().get(), uid: uid.to_string() };
         self.send(bind).map_err(|_| BindError::Unavailable)?;
         let result = result.await.map_err(|_| BindError::Unavailable)?;
@@ -73,6 +79,8 @@ pub(in crate::cluster) fn handle_bind(host: &ClusterHost, peer: &Arc<Peer>, bind
     let (session, peer) = (host.session(SessionId::of(bind.session)), peer.clone());
     tokio::spawn(async move {
         let bound = match session {
+            // The call that asks has failed with its link, and a later one may have logged out since.
+            Some(session) if !session.has_copy_on(peer.node_id()) => Err(BindError::Unavailable),
             Some(session) => session.bind(bind.uid).await,
             None => Err(BindError::Closed),
         };

@@ -1,29 +1,27 @@
 //! Reaches users on any gate. Pushes, kicks and lookups go to the user's owner, which knows the sessions.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use dunlin_cluster::frame::{self, Push, ToUser, ToUserResult};
+use dunlin_cluster::frame::{self, ToUser, ToUserResult};
 use dunlin_directory::{Located, Place};
 use dunlin_ids::NodeId;
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 
 use super::UserLogins;
+use super::pushes::Outcome;
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::own::{self, Sent};
 use crate::cluster::calls::{convert, forward};
-use crate::context::AppContext;
 use crate::error::{Error, Result};
-use crate::group::deliver;
 use crate::login::LoginDirectory;
-use crate::service::Reply;
-use crate::session::{CloseReason, Outgoing, ReachedUser, RemoteGate as _, Session, SessionId, UserAction};
+use crate::service::codegen::route_fn;
+use crate::service::{Call, Reply, RouteEntry, Router};
+use crate::session::{CloseReason, ReachedUser, RemoteGate as _, SessionId, UserAction};
 
 /// Route with which a node asks a user's owner to reach the user's sessions.
-pub(in crate::cluster) const REACH_USER: &str = "$users.reach";
+const REACH_USER: &str = "$users.reach";
 
 /// How long a node keeps trying to reach a user while the owners change.
 const TIME_MAX: Duration = Duration::from_secs(3);
@@ -37,7 +35,7 @@ impl UserLogins {
         uid: &str,
         action: UserAction<'_>,
     ) -> Result<ReachedUser> {
-        let (Some(app), Some(logins)) = (host.app.upgrade(), self.directory()) else {
+        let Some(logins) = self.directory() else {
             return Err(Error::unavailable("the node is stopping"));
         };
         let mut request = ToUser { uid: uid.to_owned(), ..ToUser::default() };
@@ -46,7 +44,7 @@ impl UserLogins {
             UserAction::Push(content) => request.push = Some(convert::push(content, Vec::new())),
             UserAction::Kick(reason) => request.kick = Some(reason.to_owned()),
         }
-        let result = reach(host, &app, &logins, &request).await?;
+        let result = reach(host, &logins, &request).await?;
         let missing = match &request.kick {
             Some(reason) => Box::pin(host.kicks.complete_kick(host, uid, reason)).await,
             None => Vec::new(),
@@ -59,23 +57,17 @@ impl UserLogins {
     }
 }
 
-async fn reach(
-    host: &ClusterHost,
-    app: &Arc<AppContext>,
-    logins: &LoginDirectory,
-    request: &ToUser,
-) -> Result<ToUserResult> {
+async fn reach(host: &ClusterHost, logins: &LoginDirectory, request: &ToUser) -> Result<ToUserResult> {
     let deadline = Instant::now() + TIME_MAX;
     let uid: Arc<str> = request.uid.as_str().into();
     loop {
-        match logins.locate(&uid) {
-            Located::Here(places) => return reach_all(host, app, &places, request),
-            Located::At(node) => {
-                if let Some(result) = ask_owner(host, node, request, deadline).await? {
-                    return Ok(result);
-                }
-            }
-            Located::Nowhere => {}
+        let result = match logins.locate(&uid) {
+            Located::Here(places) => reach_all(host, &uid, &places, request).await?,
+            Located::At(node) => ask_owner(host, node, request, deadline).await?,
+            Located::Nowhere => None,
+        };
+        if let Some(result) = result {
+            return Ok(result);
         }
         if Instant::now() >= deadline {
             return Err(Error::unavailable("no node that decides on the user's logins can be reached"));
@@ -107,70 +99,58 @@ async fn ask_owner(
     Ok(Some(result).filter(|result| result.is_owner))
 }
 
-/// Handles [`REACH_USER`] on the user's owner.
-pub(in crate::cluster) fn answer_reach(
-    host: &ClusterHost,
-    logins: &LoginDirectory,
-    body: Bytes,
-) -> Result<Reply> {
-    let app = host.app.upgrade().ok_or_else(|| Error::unavailable("the node is stopping"))?;
-    let request = ToUser::decode(body).map_err(|error| Error::bad_request(error.to_string()))?;
-    // A parting node can no longer push to clients, so the caller has to wait for the next owner.
-    let can_serve = request.push.is_none() || !host.is_parting();
-    let result = match logins.locate(&request.uid.as_str().into()) {
-        Located::Here(places) if can_serve => reach_all(host, &app, &places, &request)?,
-        Located::Here(_) | Located::At(_) | Located::Nowhere => ToUserResult::default(),
-    };
-    Ok(Reply::raw(result.encode_to_vec()))
+pub(super) fn built_in_route(router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
+    (route == REACH_USER).then(|| router.built_in(REACH_USER, route_fn(serve)))
 }
 
-fn reach_all(
+/// Handles [`REACH_USER`] on the user's owner.
+async fn serve(call: Call) -> Result<Reply> {
+    let app = call.session().app();
+    // Only nodes may call this route.
+    let (Some(host), Some(logins), SessionId::NONE) = (app.cluster.get(), &app.logins, call.session().id())
+    else {
+        return Err(Error::unknown_route());
+    };
+    let request =
+        ToUser::decode(call.body().clone()).map_err(|error| Error::bad_request(error.to_string()))?;
+    let uid = request.uid.as_str().into();
+    let result = match logins.locate(&uid) {
+        Located::Here(places) => reach_all(host, &uid, &places, &request).await?,
+        Located::At(_) | Located::Nowhere => None,
+    };
+    Ok(Reply::raw(result.unwrap_or_default().encode_to_vec()))
+}
+
+/// Kicks or pushes to the user's sessions on the first poll. Returns `None` if the next owner must do that.
+async fn reach_all(
     host: &ClusterHost,
-    app: &AppContext,
+    uid: &Arc<str>,
     places: &[Place],
     request: &ToUser,
-) -> Result<ToUserResult> {
-    let mut by_gate: BTreeMap<NodeId, Vec<SessionId>> = BTreeMap::new();
-    for Place { gate, session } in places {
-        by_gate.entry(*gate).or_default().push(*session);
+) -> Result<Option<ToUserResult>> {
+    let mut pushes = Vec::new();
+    for &place in places {
+        if let Some(reason) = &request.kick {
+            host.logins.pushes.flush(host, uid, place);
+            kick(host, place, CloseReason::Kicked { reason: reason.clone() });
+        }
+        pushes.extend(request.push.clone().map(|push| host.logins.pushes.push(host, uid, place, push)));
     }
-    let mut refused = 0;
-    for (gate, sessions) in by_gate {
-        refused += if gate == host.id() {
-            let sessions: Vec<Session> = sessions.iter().filter_map(|id| host.session(*id)).collect();
-            reach_here(app, &sessions, request)?
-        } else {
-            reach_gate(host, gate, &sessions, request)
-        };
+    let (mut refused, mut is_owner) = (0, pushes.is_empty());
+    for push in pushes {
+        let outcome = push.await?;
+        refused += u32::from(outcome != Outcome::Queued);
+        is_owner |= outcome != Outcome::NotOwner;
     }
     let sessions = places.iter().map(|place| place.session.get()).collect();
-    Ok(ToUserResult { is_owner: true, sessions, refused: u32::try_from(refused).unwrap_or(u32::MAX) })
+    Ok(is_owner.then_some(ToUserResult { is_owner, sessions, refused }))
 }
 
-/// Kicks or pushes to another gate's sessions. Returns how many missed the push.
-fn reach_gate(host: &ClusterHost, gate: NodeId, sessions: &[SessionId], request: &ToUser) -> usize {
-    let Some(gate) = host.gate(gate) else { return sessions.len() };
-    if let Some(reason) = &request.kick {
-        let reason = CloseReason::Kicked { reason: reason.clone() };
-        for session in sessions {
-            gate.request_end(*session, &reason);
-        }
+fn kick(host: &ClusterHost, Place { gate, session }: Place, reason: CloseReason) {
+    if let Some(gate) = host.gate(gate) {
+        gate.request_end(session, &reason);
+    } else if let Some(session) = host.session(session).filter(|_| gate == host.id()) {
+        // The session may already be closed.
+        session.end(reason).ok();
     }
-    let Some(push) = &request.push else { return 0 };
-    let ids = sessions.iter().map(|session| session.get()).collect();
-    let sent = gate.send(Push { sessions: ids, ..push.clone() });
-    if sent.is_ok() { 0 } else { sessions.len() }
-}
-
-/// Kicks or pushes to local sessions. Returns how many rejected the push.
-fn reach_here(app: &AppContext, sessions: &[Session], request: &ToUser) -> Result<usize> {
-    if let Some(reason) = &request.kick {
-        for session in sessions {
-            // The session may already be closed.
-            session.end(CloseReason::Kicked { reason: reason.clone() }).ok();
-        }
-    }
-    let Some(push) = &request.push else { return Ok(0) };
-    let mut outgoing = Outgoing::new(app, convert::content(push));
-    Ok(deliver(app, sessions, &mut outgoing, |_| true)?.refused)
 }

@@ -31,6 +31,13 @@ impl LoginDirectory {
         self.shell.read(|state, _| state.session(id))
     }
 
+    /// Returns the session if it is logged in, or is logging in, as this user.
+    pub(crate) fn session_of_user(&self, id: SessionId, uid: &str) -> Option<Session> {
+        self.shell.read(|state, _| {
+            Some(state.sessions.get(&id).filter(|entry| *entry.key.uid == *uid)?.session.clone())
+        })
+    }
+
     /// Drops the login of a session that has moved to another gate.
     pub(crate) fn forget(&self, session: SessionId) {
         let removed = self.with(|state, _| {

@@ -97,12 +97,6 @@ impl Session {
         self.out().resumable.get_or_insert_default().is_detached = is_detached;
     }
 
-    /// Whether the client has ever resumed this session.
-    #[cfg(feature = "cluster")]
-    pub(crate) fn has_returned(&self) -> bool {
-        self.out().resumable.as_ref().is_some_and(|resumable| resumable.returned.is_some())
-    }
-
     pub(crate) fn make_resumable(&self) {
         self.out().resumable = Some(Resumable::default());
     }

@@ -108,7 +108,11 @@ impl Session {
                 return trial.bind(uid);
             }
             if let Some(logins) = self.own_logins() {
-                return logins.log_in(self, uid).await;
+                match logins.log_in(self, uid.clone()).await {
+                    // The session has moved during the login, so its new gate must log it in.
+                    Err(BindError::Closed) if self.is_remote() => {}
+                    result => return result,
+                }
             }
             if let Home::Gate(gate) = &*self.home()
                 && let Some(login) = gate.log_in(self, &uid)
@@ -134,9 +138,9 @@ impl Session {
             (state.uid, state.bound_at) = (Some(uid.clone()), Some(Instant::now()));
             state.login = login.cloned().map(Box::new);
             self.app().sessions.insert(uid.clone(), self.clone());
+            self.replicate(state, SessionChange::Bound);
         }
         self.app().hooks.bound(self);
-        self.announce(SessionChange::Bound(uid, login));
         Ok(())
     }
 
@@ -157,24 +161,28 @@ impl Session {
         let uid = {
             let mut guard = self.state();
             let state = guard.as_mut()?;
-            let uid = state.uid.take()?;
-            state.login = None;
-            self.app().sessions.remove(&uid, self.id());
+            let uid = state.uid.clone()?;
+            self.clear_user(state);
+            self.replicate(state, SessionChange::Unbound);
             uid
         };
-        self.clear_login();
-        self.announce(SessionChange::Unbound);
-        self.log_out_of_rooms();
+        self.revoke_access();
         Some(uid)
     }
 
-    /// Drops the previous user's login state. Each node calls this when it learns of the logout.
-    pub(in crate::session) fn clear_login(&self) {
-        if let Some(state) = self.state().as_mut() {
-            state.attributes.remove::<Claims>();
-            (state.is_bound_by_validator, state.logouts) = (false, state.logouts.saturating_add(1));
+    /// The part of a logout that needs the session's lock. Each node does this when it learns of the logout.
+    pub(in crate::session) fn clear_user(&self, state: &mut State) {
+        if let Some(uid) = state.uid.take() {
+            self.app().sessions.remove(&uid, self.id());
         }
+        state.attributes.remove::<Claims>();
+        (state.login, state.is_bound_by_validator) = (None, false);
+    }
+
+    /// The rest of a logout.
+    pub(in crate::session) fn revoke_access(&self) {
         self.clear_expiry();
+        self.log_out_of_rooms();
     }
 
     /// Returns the login's fencing token, which is greater than those of the user's previous logins. A
@@ -191,22 +199,14 @@ impl Session {
         self.state().as_ref()?.login.as_deref().cloned()
     }
 
-    /// Sets a bound session's login. Returns `false` if the session is unbound or already has this login.
-    pub(crate) fn set_login(&self, login: &SessionLogin) -> bool {
-        let mut guard = self.state();
-        let Some(state) = guard.as_mut().filter(|state| state.uid.is_some()) else { return false };
-        let is_known = |known: &SessionLogin| known == login || login.token.is_none();
-        if state.login.as_deref().is_some_and(is_known) {
-            return false;
-        }
-        state.login = Some(Box::new(login.clone()));
-        true
-    }
-
-    /// Sets the login on the client's gate, and sends the change to other nodes.
+    /// Sets a bound session's login on its gate, and sends the change to other nodes.
     pub(crate) fn renew_login(&self, login: &SessionLogin) {
-        if self.set_login(login) {
-            self.announce(SessionChange::Login(login));
+        let mut guard = self.state();
+        let Some(state) = guard.as_mut().filter(|state| state.uid.is_some()) else { return };
+        let is_known = |known: &SessionLogin| known == login || login.token.is_none();
+        if !state.login.as_deref().is_some_and(is_known) {
+            state.login = Some(Box::new(login.clone()));
+            self.replicate(state, SessionChange::Token);
         }
     }
 

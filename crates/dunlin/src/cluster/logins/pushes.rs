@@ -1,0 +1,305 @@
+//! Delivers pushes from a user's owner to the gate that holds each of the user's sessions.
+//!
+//! The owner has no copy of a session, so it takes no part in its moves. Instead, only the holder accepts a
+//! push, and says so. A frozen or previous gate rejects it, and the owner retries.
+//!
+//! Invariant: at most one batch per session is in flight, so a retry can't be overtaken.
+
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin_cluster::Peer;
+use dunlin_cluster::frame::{Gap, Push, UserPush, UserPushStatus, UserPushed};
+use dunlin_directory::{Located, Place};
+use dunlin_ids::NodeId;
+use dunlin_lock::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::cluster::calls::convert;
+use crate::cluster::downgrade::{VERSIONS_FEATURE, push_unconfirmed};
+use crate::cluster::{ClusterHost, SessionGate};
+use crate::error::{Error, Result};
+use crate::group::deliver;
+use crate::session::{Outgoing, SessionId};
+
+/// How long a push waits for its holder: longer than a move can freeze a session, and less than its sender
+/// waits.
+const TIME_MAX: Duration = Duration::from_millis(2_500);
+/// A session is normally frozen for one round trip.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
+/// Pushes that may wait for one session.
+const WAITING_MAX: usize = 16_384;
+/// Bytes after which a batch takes no further push.
+const BATCH_LEN: usize = 256 * 1024;
+
+/// What became of a push to one session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Queued,
+    /// The gate rejected it, or didn't confirm it in time.
+    Refused,
+    /// It wasn't delivered, and the user's next owner must try.
+    NotOwner,
+}
+
+/// A session, and the user as whom it receives the pushes.
+type Key = (SessionId, Arc<str>);
+
+/// On the owner: the pushes that no gate has accepted yet. A session has an entry only while there are some.
+#[derive(Default)]
+pub(super) struct UserPushes(Mutex<HashMap<Key, Queue>>);
+
+struct Queue {
+    /// The presumed holder.
+    gate: NodeId,
+    pushes: VecDeque<Pending>,
+    /// The ID and the length of the batch in flight, which is at the front of `pushes`.
+    sent: Option<(u64, usize)>,
+}
+
+struct Pending {
+    push: Push,
+    deadline: Instant,
+    outcome: oneshot::Sender<Result<Outcome>>,
+}
+
+/// What the owner learns about a batch.
+enum Response {
+    /// One result per push.
+    Accepted(Vec<Result<Outcome>>),
+    Frozen,
+    Moved(NodeId),
+    /// The gate has no such session, or no link.
+    Absent,
+    /// The batch may have been delivered, so it can't be retried.
+    Lost,
+}
+
+impl UserPushes {
+    /// Queues a push, and sends it before returning if no earlier one is waiting.
+    pub(super) fn push(
+        &self,
+        host: &ClusterHost,
+        uid: &Arc<str>,
+        place: Place,
+        push: Push,
+    ) -> impl Future<Output = Result<Outcome>> + use<> {
+        let (key, deadline) = ((place.session, uid.clone()), Instant::now() + TIME_MAX);
+        let (outcome, decided) = oneshot::channel();
+        let mut queues = self.0.lock();
+        let is_idle = !queues.contains_key(&key);
+        let queue = queues.entry(key.clone()).or_insert_with(|| Queue {
+            gate: place.gate,
+            pushes: VecDeque::new(),
+            sent: None,
+        });
+        if queue.pushes.len() < WAITING_MAX {
+            queue.pushes.push_back(Pending { push, deadline, outcome });
+        }
+        drop(queues);
+        if is_idle {
+            self.advance(host, &key);
+        }
+        async move {
+            timeout_at(deadline, decided).await.ok().and_then(Result::ok).unwrap_or(Ok(Outcome::Refused))
+        }
+    }
+
+    /// Sends the waiting pushes without asking for a confirmation, so that a kick doesn't overtake them.
+    pub(super) fn flush(&self, host: &ClusterHost, uid: &Arc<str>, place: Place) {
+        let mut queues = self.0.lock();
+        let (Some(queue), Some(gate)) =
+            (queues.get_mut(&(place.session, uid.clone())), host.gate(place.gate))
+        else {
+            return;
+        };
+        for Pending { push, outcome, .. } in queue.pushes.drain(queue.sent.map_or(0, |(_, len)| len)..) {
+            if push_unconfirmed(&gate, place.session, push) {
+                outcome.send(Ok(Outcome::Queued)).ok();
+            }
+        }
+    }
+
+    /// Sends batches until one has to wait for a response or a retry.
+    fn advance(&self, host: &ClusterHost, key: &Key) {
+        while let Some((gate, batch)) = self.next_batch(key) {
+            let id = batch.id;
+            if !send(host, gate, batch).is_some_and(|response| self.finish_batch(host, key, id, response)) {
+                return;
+            }
+        }
+    }
+
+    fn next_batch(&self, key: &Key) -> Option<(NodeId, UserPush)> {
+        let mut queues = self.0.lock();
+        let Entry::Occupied(mut entry) = queues.entry(key.clone()) else { return None };
+        let queue = entry.get_mut();
+        debug_assert!(queue.sent.is_none(), "two batches are in flight");
+        if queue.pushes.is_empty() {
+            entry.remove();
+            return None;
+        }
+        let (mut pushes, mut len) = (Vec::new(), 0);
+        while let Some(Pending { push, .. }) = queue.pushes.get(pushes.len()).filter(|_| len < BATCH_LEN) {
+            len += push.route.len() + push.body.len();
+            pushes.push(push.clone());
+        }
+        let id = fastrand::u64(..);
+        queue.sent = Some((id, pushes.len()));
+        Some((queue.gate, UserPush { id, session: key.0.get(), uid: key.1.to_string(), pushes }))
+    }
+
+    /// Returns whether the next batch can follow immediately.
+    fn finish_batch(&self, host: &ClusterHost, key: &Key, id: u64, response: Response) -> bool {
+        let listed = if matches!(response, Response::Accepted(_)) {
+            Err(Outcome::Refused)
+        } else {
+            listed_gate(host, key)
+        };
+        let mut queues = self.0.lock();
+        let Some(queue) = queues.get_mut(key) else { return false };
+        let Some((_, len)) = queue.sent.take_if(|(sent, _)| *sent == id) else { return false };
+        let has_moved = listed.is_ok_and(|gate| gate != queue.gate);
+        queue.gate = if let Response::Moved(next) = response { next } else { listed.unwrap_or(queue.gate) };
+        let (abandoned, is_retry) = match response {
+            Response::Accepted(results) => {
+                queue
+                    .pushes
+                    .drain(..len)
+                    .zip(results)
+                    .for_each(|(push, result)| drop(push.outcome.send(result)));
+                return true;
+            }
+            Response::Absent if !has_moved => {
+                let outcome = listed.err().unwrap_or(Outcome::Refused);
+                queue.pushes.drain(..).for_each(|push| drop(push.outcome.send(Ok(outcome))));
+                return true;
+            }
+            Response::Lost => (len, false),
+            Response::Frozen | Response::Moved(_) | Response::Absent => {
+                (queue.pushes.partition_point(|push| push.deadline <= Instant::now()), true)
+            }
+        };
+        queue.pushes.drain(..abandoned);
+        let gate = queue.gate;
+        drop(queues);
+        if abandoned > 0 {
+            report_gap(host, gate, key.0);
+        }
+        if is_retry {
+            let (app, key) = (host.app.clone(), key.clone());
+            tokio::spawn(async move {
+                sleep(RETRY_DELAY).await;
+                if let Some(host) = app.upgrade().and_then(|app| app.cluster.get().cloned()) {
+                    host.logins.pushes.advance(&host, &key);
+                }
+            });
+        }
+        !is_retry
+    }
+
+    pub(super) fn handle_response(&self, host: &ClusterHost, frame: UserPushed) {
+        let outcome = |is_queued: &bool| Ok(if *is_queued { Outcome::Queued } else { Outcome::Refused });
+        let response = match UserPushStatus::try_from(frame.status) {
+            Ok(UserPushStatus::Accepted) => Response::Accepted(frame.queued.iter().map(outcome).collect()),
+            Ok(UserPushStatus::Frozen) => Response::Frozen,
+            Ok(UserPushStatus::Moved) => Response::Moved(NodeId(frame.gate)),
+            Ok(UserPushStatus::Absent) => Response::Absent,
+            Err(_) => Response::Lost,
+        };
+        let key = (SessionId::of(frame.session), frame.uid.into());
+        if self.finish_batch(host, &key, frame.id, response) {
+            self.advance(host, &key);
+        }
+    }
+
+    /// Gives up the batches on a link that has ended.
+    pub(super) fn handle_unlinked(&self, host: &ClusterHost, gate: NodeId) {
+        let in_flight =
+            |(key, queue): (&Key, &Queue)| Some((key.clone(), queue.sent.filter(|_| queue.gate == gate)?.0));
+        let batches: Vec<_> = self.0.lock().iter().filter_map(in_flight).collect();
+        for (key, id) in batches {
+            if self.finish_batch(host, &key, id, Response::Lost) {
+                self.advance(host, &key);
+            }
+        }
+    }
+}
+
+/// Returns the session's gate according to the directory, or else what becomes of pushes that find no holder.
+fn listed_gate(host: &ClusterHost, (session, uid): &Key) -> Result<NodeId, Outcome> {
+    match host.logins.directory().map(|logins| logins.locate(uid)) {
+        Some(Located::Here(places)) if !host.is_parting() => places
+            .iter()
+            .find(|place| place.session == *session)
+            .map(|place| place.gate)
+            .ok_or(Outcome::Refused),
+        _ => Err(Outcome::NotOwner),
+    }
+}
+
+/// Returns `None` if the gate will respond.
+fn send(host: &ClusterHost, gate: NodeId, batch: UserPush) -> Option<Response> {
+    if gate == host.id() {
+        return Some(accept(host, &batch));
+    }
+    // A parting node closes its links without waiting for a response.
+    let Some(gate) = host.gate(gate).filter(|gate| gate.is_linked() && !host.is_parting()) else {
+        return Some(Response::Absent);
+    };
+    if gate.can(VERSIONS_FEATURE) {
+        return gate.send(batch).err().map(|_| Response::Lost);
+    }
+    let session = SessionId::of(batch.session);
+    let send =
+        |push| Ok(if push_unconfirmed(&gate, session, push) { Outcome::Queued } else { Outcome::Refused });
+    Some(Response::Accepted(batch.pushes.into_iter().map(send).collect()))
+}
+
+/// Tells the client about abandoned pushes. A gate that has lost its link to the owner does that itself.
+fn report_gap(host: &ClusterHost, gate: NodeId, id: SessionId) {
+    if let Some(gate) = host.gate(gate) {
+        gate.send(Gap { sessions: vec![id.get()], ..Gap::default() }).ok();
+    } else if let Some(session) = host.session(id).filter(|_| gate == host.id()) {
+        host.report_missed(&session, Some(gate));
+    }
+}
+
+/// On the gate: queues a batch if the session is here and still has that user.
+fn accept(host: &ClusterHost, batch: &UserPush) -> Response {
+    let id = SessionId::of(batch.session);
+    // Look the login up first. In the other order, a session that leaves in between would seem to have ended.
+    let session = host.logins.directory().and_then(|logins| logins.session_of_user(id, &batch.uid));
+    let session = match (host.handovers.holder(id), session) {
+        (SessionGate::Other(gate), _) => return Response::Moved(gate),
+        (SessionGate::Changing, _) => return Response::Frozen,
+        (SessionGate::Own, None) => return Response::Absent,
+        (SessionGate::Own, Some(session)) => [session],
+    };
+    let app = session[0].app();
+    let queue = |push| {
+        let delivery = deliver(app, &session, &mut Outgoing::relayed(app, convert::content(push)), |_| true);
+        Ok(if delivery.map_err(Error::from)?.queued > 0 { Outcome::Queued } else { Outcome::Refused })
+    };
+    Response::Accepted(batch.pushes.iter().map(queue).collect())
+}
+
+/// On the gate: responds to another owner's batch.
+pub(super) fn handle_batch(host: &ClusterHost, owner: &Peer, batch: UserPush) {
+    let (status, gate, results) = match accept(host, &batch) {
+        Response::Accepted(results) => (UserPushStatus::Accepted, 0, results),
+        Response::Frozen => (UserPushStatus::Frozen, 0, Vec::new()),
+        Response::Moved(next) => (UserPushStatus::Moved, next.0, Vec::new()),
+        Response::Absent | Response::Lost => (UserPushStatus::Absent, 0, Vec::new()),
+    };
+    if let Some(Err(error)) = results.iter().find(|result| result.is_err()) {
+        tracing::warn!(%error, "dropped a push of another node");
+    }
+    let queued = results.iter().map(|result| matches!(result, Ok(Outcome::Queued))).collect();
+    let UserPush { id, session, uid, .. } = batch;
+    // If the link has closed, the owner has given the batch up.
+    owner.send(UserPushed { id, session, uid, status: status.into(), gate, queued }).ok();
+}

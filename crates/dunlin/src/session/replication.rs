@@ -1,0 +1,269 @@
+//! Keeps a session's login, presence and shared values equal on all of its nodes.
+//!
+//! Each node records its writes in a versioned [`Replica`], and sends the whole state. The receiver merges
+//! it, and passes on what was new: a gate to its copies, and a copy to its gate. A session has no replica
+//! until another node needs its state.
+//!
+//! Invariant: a change is on the links before the session's lock is released, so no later call overtakes it.
+
+use bytes::Bytes;
+use dunlin_cluster::frame::Client;
+use dunlin_handover::Epoch;
+use dunlin_handover::replica::{self, Changes, Version, Versioned};
+use dunlin_ids::NodeId;
+use tokio::time::Instant;
+
+use super::frames::{client_of, replica_of};
+use super::handle::State;
+use super::{Claims, Home, Session, SessionChange, SessionId, SessionLogin, Transport};
+use crate::context::unix_us;
+
+pub(crate) type Replica = replica::Replica<Bytes, Option<SessionLogin>>;
+
+#[derive(Default)]
+pub(super) struct Replication {
+    pub(super) replica: Replica,
+    /// The epoch in which this node last became the session's gate, or 0.
+    epoch: Epoch,
+    /// How often another node has logged the user out.
+    remote_logouts: u32,
+}
+
+/// Where a change comes from. It isn't sent back there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Local,
+    /// A node that has a copy from this gate.
+    Copy(NodeId),
+    /// A gate that has, or had, the session.
+    Gate(NodeId),
+    /// A gate that sends no versions. Its change may be stale, so it isn't passed on.
+    OlderGate,
+}
+
+/// A session's state on its way to another node.
+pub(crate) struct Update {
+    pub(crate) session: SessionId,
+    pub(crate) client: Client,
+    pub(crate) changes: Changes,
+    pub(crate) source: Source,
+}
+
+impl Session {
+    fn clock(&self, epoch: Epoch) -> Version {
+        let writer = self.app().cluster.get().map(|cluster| cluster.id()).unwrap_or_default();
+        Version { epoch, counter: unix_us(), writer }
+    }
+
+    /// Creates the replica on first use. Only fields that are set get a version, so a new copy has none.
+    fn replication<'a>(&self, state: &'a mut State) -> &'a mut Replication {
+        let State { replication, uid, login, attributes, shared, .. } = state;
+        replication.get_or_insert_with(|| {
+            let (mut replica, version) = (Replica::default(), self.clock(0));
+            if uid.is_some() {
+                replica.login.user = Versioned(uid.clone(), version);
+                replica.login.token = Versioned(login.as_deref().cloned(), version);
+            }
+            if let claims @ Some(_) = attributes.get() {
+                replica.login.claims = Versioned(Claims::encode(claims), version);
+            }
+            if self.is_detached() {
+                replica.is_detached = Versioned(true, version);
+            }
+            replica.values.extend(
+                shared.iter().map(|(name, value)| (name.clone(), Versioned(Some(value.clone()), version))),
+            );
+            Box::new(Replication { replica, ..Replication::default() })
+        })
+    }
+
+    /// Returns the session's full state, to send to another node.
+    pub(crate) fn description(&self) -> Client {
+        self.describe(self.state().get_or_insert_default())
+    }
+
+    pub(super) fn describe(&self, state: &mut State) -> Client {
+        let Replication { replica, epoch, .. } = self.replication(state);
+        let client = client_of(replica, *epoch);
+        Client {
+            remote_addr: self.remote_addr().map(|addr| addr.to_string()).unwrap_or_default(),
+            is_websocket: self.transport() == Transport::WebSocket,
+            is_bound_by_handler: state.uid.is_some() && !state.is_bound_by_validator,
+            is_manual: state.is_manual,
+            ..client
+        }
+    }
+
+    /// Records a change that this node has just made to `state`, and sends it to the session's other nodes.
+    pub(super) fn replicate(&self, state: &mut State, change: SessionChange<'_>) {
+        if state.is_over || (state.replication.is_none() && !self.is_remote()) {
+            return;
+        }
+        let Replication { replica, epoch, .. } = &mut **state.replication.get_or_insert_default();
+        let (before, version) = (replica.clone(), replica.next_version(self.clock(*epoch)));
+        let token = Versioned(state.login.as_deref().cloned(), version);
+        match change {
+            SessionChange::Bound => {
+                (replica.login.user, replica.login.token) = (Versioned(state.uid.clone(), version), token)
+            }
+            SessionChange::Unbound => replica.log_out(version),
+            SessionChange::Token => replica.login.token = token,
+            SessionChange::Claims => {
+                replica.login.claims = Versioned(Claims::encode(state.attributes.get()), version)
+            }
+            SessionChange::Renewed => replica.login.renewal = version,
+            SessionChange::Detached(is_detached) => replica.is_detached = Versioned(is_detached, version),
+            SessionChange::SharedValues(values) => {
+                for (name, value) in values {
+                    // A value that shared its version with a forgotten removal would count as removed.
+                    replica.set_value(name, value.clone(), replica.next_version(version));
+                }
+            }
+        }
+        let changes = replica.changes_since(&before);
+        self.pass_on(state, changes, Source::Local);
+    }
+
+    fn pass_on(&self, state: &mut State, changes: Changes, source: Source) {
+        let sender = match source {
+            Source::Local => None,
+            Source::Copy(node) | Source::Gate(node) => Some(node),
+            Source::OlderGate => return,
+        };
+        let gate = self.gate();
+        let peers = state.copies.iter().flat_map(|copies| copies.peers());
+        let peers: Vec<_> =
+            peers.filter(|peer| ![sender, gate].contains(&Some(peer.node_id()))).cloned().collect();
+        if peers.is_empty() && (gate.is_none() || gate == sender) {
+            return;
+        }
+        let update = Update { session: self.id(), client: self.describe(state), changes, source };
+        if let Some(cluster) = self.app().cluster.get() {
+            peers.iter().for_each(|peer| cluster.update_copy(peer, &update));
+        }
+        if let Home::Gate(gate) = &*self.home()
+            && Some(gate.node()) != sender
+        {
+            gate.update(&update);
+        }
+    }
+
+    /// Changes the replica and passes on what was new. `change` receives the version for any write of its
+    /// own.
+    pub(crate) fn update(&self, source: Source, change: &mut dyn FnMut(&mut Replica, Version)) -> Changes {
+        let mut guard = self.state();
+        let state = guard.get_or_insert_default();
+        if state.is_over {
+            return Changes::default();
+        }
+        let Replication { replica, epoch, remote_logouts } = self.replication(state);
+        let before = replica.clone();
+        change(replica, replica.next_version(self.clock(*epoch)));
+        if *replica == before {
+            return Changes::default();
+        }
+        let (changes, after) = (replica.changes_since(&before), replica.clone());
+        let has_user_left = changes.logout && before.login.user.0.is_some();
+        *remote_logouts = remote_logouts.wrapping_add(u32::from(has_user_left && source != Source::Local));
+        self.show(state, &after, changes);
+        self.pass_on(state, changes, source);
+        drop(guard);
+        // The login directory and rooms lock the session themselves.
+        if let Some(logins) = self.own_logins().filter(|_| changes.logout) {
+            logins.log_out(self.id());
+        }
+        if has_user_left {
+            self.revoke_access();
+        }
+        if changes.login {
+            self.register_login();
+        }
+        if changes.presence && !after.is_detached.0 && self.is_remote() {
+            self.report_resume();
+        }
+        if changes.values || changes.claims || changes.renewal {
+            self.report_login_change(changes.renewal);
+        }
+        changes
+    }
+
+    /// Copies the changed fields to where handlers read them.
+    fn show(&self, state: &mut State, replica: &Replica, changes: Changes) {
+        let login = &replica.login;
+        if changes.logout {
+            self.clear_user(state);
+        }
+        if let Some(uid) = login.user.0.as_ref().filter(|_| changes.login) {
+            (state.uid, state.bound_at) = (Some(uid.clone()), Some(Instant::now()));
+            self.app().sessions.insert(uid.clone(), self.clone());
+        }
+        if changes.token {
+            state.login = login.token.0.clone().map(Box::new);
+        }
+        if changes.claims {
+            match Claims::decode(&login.claims.0) {
+                Some(claims) => state.attributes.set(claims),
+                None => state.attributes.remove::<Claims>(),
+            };
+        }
+        if changes.values {
+            state.shared = replica.live_values();
+        }
+        // A gate knows better than any frame whether its client is connected.
+        if changes.presence && self.is_remote() {
+            self.set_detached(replica.is_detached.0);
+        }
+    }
+
+    /// Merges another node's state. Returns `None` if it has no versions, because that node is older.
+    pub(crate) fn merge(&self, client: &Client, source: Source) -> Option<Changes> {
+        let mut other = replica_of(client)?;
+        Some(self.update(source, &mut |replica, _| replica.merge(std::mem::take(&mut other))))
+    }
+
+    /// Sends this copy's state to its gate, if that adds anything to the state that the gate is known to
+    /// have.
+    pub(crate) fn send_if_ahead_of(&self, known: &Client) {
+        let mut guard = self.state();
+        let (Some(known), Some(state), Home::Gate(gate)) = (replica_of(known), guard.as_mut(), &*self.home())
+        else {
+            return;
+        };
+        let own = &self.replication(state).replica;
+        if *own != known {
+            let changes = own.changes_since(&known);
+            gate.update(&Update {
+                session: self.id(),
+                client: self.describe(state),
+                changes,
+                source: Source::Local,
+            });
+        }
+    }
+
+    /// Records that this node is the session's gate from this epoch on.
+    pub(crate) fn begin_epoch(&self, epoch: Epoch) {
+        self.replication(self.state().get_or_insert_default()).epoch = epoch;
+    }
+
+    /// Tells the user's owner that the session is on this gate. Does nothing on other nodes.
+    pub(crate) fn register_login(&self) {
+        if let (Some(logins), Some(uid)) = (self.own_logins(), self.uid()) {
+            logins.adopt(self, uid);
+        }
+    }
+
+    fn read_replication(&self, read: fn(&Replication) -> u32) -> u32 {
+        self.state().as_ref().and_then(|state| state.replication.as_deref()).map_or(0, read)
+    }
+
+    pub(crate) fn logouts(&self) -> u32 {
+        self.read_replication(|replication| replication.replica.login.logouts)
+    }
+
+    /// Counts the logouts that other nodes made, and that therefore aren't ordered with the calls on this
+    /// one.
+    pub(crate) fn remote_logouts(&self) -> u32 {
+        self.read_replication(|replication| replication.remote_logouts)
+    }
+}
