@@ -84,12 +84,13 @@ impl ClusterHost {
 pub(super) fn apply_change(session: &Session, change: &Altered, source: Source, is_from_home: bool) {
     let source = if matches!(source, Source::Gate(_)) { Source::OlderGate } else { source };
     let is_copy = session.is_remote();
+    if let (Some(logins), Some("")) = (&session.app().logins, change.uid.as_deref()) {
+        // A logout also withdraws a pending login.
+        logins.log_out(session.id());
+    }
     session.update(source, &mut |replica, version| {
-        match change.uid.as_deref() {
-            // On the gate, that also withdraws a pending login.
-            Some("") if !is_copy => replica.log_out(version),
-            Some(uid) => write_user(replica, Some(uid).filter(|uid| !uid.is_empty()), version),
-            None => {}
+        if let Some(uid) = change.uid.as_deref() {
+            write_user(replica, Some(uid).filter(|uid| !uid.is_empty()), version);
         }
         // On the gate, only the login directory sets the token.
         let token = login_of(&change.login_token, &change.login_class, change.login_since_us);

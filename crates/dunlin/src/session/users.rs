@@ -76,7 +76,9 @@ impl Users {
         logins.is_some_and(|logins| logins.cluster().is_some())
     }
 
-    /// Sends an event to all of a user's sessions. If there are none, both counts in the result are 0.
+    /// Sends an event to all of a user's sessions. If there are none, both counts in the result are 0. In a
+    /// cluster, a session counts as `refused` if its gate doesn't confirm the push within 2.5 s. The push may
+    /// then still arrive.
     ///
     /// # Errors
     ///

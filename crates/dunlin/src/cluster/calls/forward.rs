@@ -88,7 +88,7 @@ impl ClusterHost {
         let mut is_counted = here.is_none();
         let (mut avoided, mut is_retry) = (Vec::new(), false);
         let (kept, mut ticket) = (self.keys.kept_key(&self, &call), None);
-        let mut position = Position::of(&call);
+        let (mut position, user) = (Position::of(&call), call.session().uid());
         loop {
             let choice = Choice { avoided: &avoided, is_here: here.is_some() };
             let (target, key) = match kept {
@@ -101,6 +101,10 @@ impl ClusterHost {
                 ticket = None;
                 position.wait().await;
                 continue;
+            }
+            // Later calls don't wait while this one is delayed or retried.
+            if user.is_some() && call.session().uid().is_some_and(|uid| Some(uid) != user) {
+                return Err(user_changed());
             }
             let peer = match (target, &here) {
                 (Target::Peer(peer), _) => peer,
@@ -310,6 +314,10 @@ pub(in crate::cluster) fn unreached() -> Error {
 
 pub(in crate::cluster) fn lost() -> Error {
     Error::unavailable("the connection to the node was lost before it answered").undelivered()
+}
+
+pub(super) fn user_changed() -> Error {
+    Error::conflict("the user changed while the call was waiting")
 }
 
 pub(in crate::cluster) fn overloaded() -> Error {

@@ -10,6 +10,7 @@ use dunlin_wire::{Millis, RouteBytes};
 use tokio::time::{Instant, sleep};
 use tracing::Instrument as _;
 
+use super::forward::user_changed;
 use super::gate_link::{GateLink, copy_lost};
 use crate::cluster::rooms::TakesAddress;
 use crate::cluster::threads::Lane;
@@ -266,10 +267,7 @@ impl Runner {
             if let Err(error) = call.end_wait(waited) {
                 self.gate.answer(label.reply_to.id, Err(error));
             } else if has_next_user {
-                self.gate.answer(
-                    label.reply_to.id,
-                    Err(Error::conflict("the user changed while the call was waiting")),
-                );
+                self.gate.answer(label.reply_to.id, Err(user_changed()));
             } else {
                 if let Some(per_room) = label.per_room {
                     session.begin_room_call(per_room, &label.entry);

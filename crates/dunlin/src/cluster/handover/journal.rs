@@ -149,8 +149,7 @@ impl Journal {
     pub(super) fn depart(&mut self, recipient: &Recipient, came_at: Instant, claimed_at: Instant) -> Late {
         self.senders.retain(|_, sender| claimed_at < sender.used_at + SENDER_TIME);
         let senders = self.senders.iter_mut().map(|(id, sender)| {
-            let ahead =
-                sender.ahead.remove(&recipient.id).filter(|(at, ..)| claimed_at < *at + EXPECTED_TIME);
+            let ahead = sender.ahead.remove(&recipient.id);
             let mut numbers = ahead.map(|(_, _, ahead)| ahead).unwrap_or_default();
             numbers.insert_bounds(&sender.seen.bounds());
             SeenNumbers { sender: *id, bounds: numbers.bounds() }

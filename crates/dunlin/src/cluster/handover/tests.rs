@@ -8,6 +8,7 @@ mod player;
 mod races;
 mod rooms;
 mod twice;
+mod users;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Bind, BindResult, BindStatus};
+use dunlin_cluster::frame::{Altered, Bind, BindResult, BindStatus};
 use dunlin_registry::nodes::NodeRecord;
 
 use crate::cluster::ClusterHost;
@@ -28,6 +28,14 @@ impl Drop for Request<'_> {
             // gate.
             if self.gate.is_home_of(self.session) && self.session.logouts() == self.logouts {
                 self.session.update(Source::Local, &mut |replica, version| replica.log_out(version));
+                // If the session has moved, the login has an epoch that only the gate knows. A change without
+                // versions becomes the gate's own write.
+                let logout = Altered {
+                    session: self.session.id().get(),
+                    uid: Some(String::new()),
+                    ..Altered::default()
+                };
+                self.gate.send(logout).ok();
             }
         }
     }

@@ -15,7 +15,7 @@ use dunlin_cluster::frame::{Gap, Push, UserPush, UserPushStatus, UserPushed};
 use dunlin_directory::{Located, Place};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::cluster::calls::convert;
@@ -30,8 +30,8 @@ use crate::session::{Outgoing, SessionId};
 const TIME_MAX: Duration = Duration::from_millis(2_500);
 /// A session is normally frozen for one round trip.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
-/// Pushes that may wait for one session.
-const WAITING_MAX: usize = 16_384;
+/// Bytes that may wait for all sessions together: as much as two links buffer.
+const WAITING_LEN_MAX: usize = 32 << 20;
 /// Bytes after which a batch takes no further push.
 const BATCH_LEN: usize = 256 * 1024;
 
@@ -49,8 +49,17 @@ pub(super) enum Outcome {
 type Key = (SessionId, Arc<str>);
 
 /// On the owner: the pushes that no gate has accepted yet. A session has an entry only while there are some.
-#[derive(Default)]
-pub(super) struct UserPushes(Mutex<HashMap<Key, Queue>>);
+pub(super) struct UserPushes {
+    queues: Mutex<HashMap<Key, Queue>>,
+    /// One permit per byte that may still wait.
+    budget: Arc<Semaphore>,
+}
+
+impl Default for UserPushes {
+    fn default() -> Self {
+        Self { queues: Mutex::default(), budget: Arc::new(Semaphore::new(WAITING_LEN_MAX)) }
+    }
+}
 
 struct Queue {
     /// The presumed holder.
@@ -58,12 +67,16 @@ struct Queue {
     pushes: VecDeque<Pending>,
     /// The ID and the length of the batch in flight, which is at the front of `pushes`.
     sent: Option<(u64, usize)>,
+    /// Whether a push didn't fit. Later ones are refused too, until a gap notice has followed the queue.
+    has_overflowed: bool,
 }
 
 struct Pending {
     push: Push,
     deadline: Instant,
     outcome: oneshot::Sender<Result<Outcome>>,
+    /// A session's first push needs none, so that a stalled gate can't fail pushes to the others.
+    _bytes: Option<OwnedSemaphorePermit>,
 }
 
 /// What the owner learns about a batch.
@@ -89,15 +102,20 @@ impl UserPushes {
     ) -> impl Future<Output = Result<Outcome>> + use<> {
         let (key, deadline) = ((place.session, uid.clone()), Instant::now() + TIME_MAX);
         let (outcome, decided) = oneshot::channel();
-        let mut queues = self.0.lock();
+        let mut queues = self.queues.lock();
         let is_idle = !queues.contains_key(&key);
         let queue = queues.entry(key.clone()).or_insert_with(|| Queue {
             gate: place.gate,
             pushes: VecDeque::new(),
             sent: None,
+            has_overflowed: false,
         });
-        if queue.pushes.len() < WAITING_MAX {
-            queue.pushes.push_back(Pending { push, deadline, outcome });
+        let len =
+            u32::try_from(push.route.len() + push.body.len() + size_of::<Pending>()).unwrap_or(u32::MAX);
+        let bytes = self.budget.clone().try_acquire_many_owned(len).ok();
+        queue.has_overflowed |= bytes.is_none() && !is_idle;
+        if !queue.has_overflowed {
+            queue.pushes.push_back(Pending { push, deadline, outcome, _bytes: bytes });
         }
         drop(queues);
         if is_idle {
@@ -110,7 +128,7 @@ impl UserPushes {
 
     /// Sends the waiting pushes without asking for a confirmation, so that a kick doesn't overtake them.
     pub(super) fn flush(&self, host: &ClusterHost, uid: &Arc<str>, place: Place) {
-        let mut queues = self.0.lock();
+        let mut queues = self.queues.lock();
         let (Some(queue), Some(gate)) =
             (queues.get_mut(&(place.session, uid.clone())), host.gate(place.gate))
         else {
@@ -125,7 +143,7 @@ impl UserPushes {
 
     /// Sends batches until one has to wait for a response or a retry.
     fn advance(&self, host: &ClusterHost, key: &Key) {
-        while let Some((gate, batch)) = self.next_batch(key) {
+        while let Some((gate, batch)) = self.next_batch(host, key) {
             let id = batch.id;
             if !send(host, gate, batch).is_some_and(|response| self.finish_batch(host, key, id, response)) {
                 return;
@@ -133,13 +151,17 @@ impl UserPushes {
         }
     }
 
-    fn next_batch(&self, key: &Key) -> Option<(NodeId, UserPush)> {
-        let mut queues = self.0.lock();
+    fn next_batch(&self, host: &ClusterHost, key: &Key) -> Option<(NodeId, UserPush)> {
+        let mut queues = self.queues.lock();
         let Entry::Occupied(mut entry) = queues.entry(key.clone()) else { return None };
         let queue = entry.get_mut();
         debug_assert!(queue.sent.is_none(), "two batches are in flight");
         if queue.pushes.is_empty() {
-            entry.remove();
+            let Queue { gate, has_overflowed, .. } = entry.remove();
+            drop(queues);
+            if has_overflowed {
+                report_gap(host, gate, key.0);
+            }
             return None;
         }
         let (mut pushes, mut len) = (Vec::new(), 0);
@@ -159,7 +181,7 @@ impl UserPushes {
         } else {
             listed_gate(host, key)
         };
-        let mut queues = self.0.lock();
+        let mut queues = self.queues.lock();
         let Some(queue) = queues.get_mut(key) else { return false };
         let Some((_, len)) = queue.sent.take_if(|(sent, _)| *sent == id) else { return false };
         let has_moved = listed.is_ok_and(|gate| gate != queue.gate);
@@ -220,7 +242,7 @@ impl UserPushes {
     pub(super) fn handle_unlinked(&self, host: &ClusterHost, gate: NodeId) {
         let in_flight =
             |(key, queue): (&Key, &Queue)| Some((key.clone(), queue.sent.filter(|_| queue.gate == gate)?.0));
-        let batches: Vec<_> = self.0.lock().iter().filter_map(in_flight).collect();
+        let batches: Vec<_> = self.queues.lock().iter().filter_map(in_flight).collect();
         for (key, id) in batches {
             if self.finish_batch(host, &key, id, Response::Lost) {
                 self.advance(host, &key);

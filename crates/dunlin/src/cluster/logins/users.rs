@@ -100,7 +100,7 @@ async fn ask_owner(
 }
 
 pub(super) fn built_in_route(router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
-    (route == REACH_USER).then(|| router.built_in(REACH_USER, route_fn(serve)))
+    (route == REACH_USER).then(|| router.built_in_without_layers(REACH_USER, route_fn(serve)))
 }
 
 /// Handles [`REACH_USER`] on the user's owner.
