@@ -13,6 +13,7 @@ pub(crate) mod probed;
 mod rooms;
 pub(crate) mod secrets;
 pub(crate) mod track;
+pub(crate) mod turnstile;
 
 use std::fmt;
 use std::time::Duration;
@@ -183,6 +184,9 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: 
     let validate = move |session: Session, handshake: HandshakeRequest| {
         let auth = auth.clone();
         async move {
+            if handshake.user[turnstile::COMMUTER] == true {
+                session.share(turnstile::COMMUTER, &true).ok();
+            }
             let is_guest = handshake.user["is_guest"] == true;
             if is_guest { Ok(Admitted::new()) } else { auth.admit(&session, &handshake).await }
         }
@@ -216,6 +220,9 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans }: 
     }
     if plan.trouble.is_some() {
         app = if role.is_backend { probed::add_to(app, load) } else { app }.layer(MeterLayer::new(role.name));
+    }
+    if plan.has_kiosk {
+        app = turnstile::add_to(app, role.is_backend);
     }
     if role.is_gate && plan.has_kiosk {
         app = Sse::new("/events").add_to(app);

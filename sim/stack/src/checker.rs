@@ -49,6 +49,7 @@ pub(crate) use self::trouble::RECOVERY;
 use self::trouble::TroubleHistory;
 use crate::application::secrets::{LOGGED_IN, hand_of, side_of};
 use crate::application::{Cause, Receipt, RoomId, Snapshot};
+use crate::grid;
 use crate::observation::{AtKiosk, AtReader, InChannel, InParlor, Observation, Seen};
 use crate::plan::{LoginRule, Plan, Scenario};
 use crate::player::Phase;
@@ -166,6 +167,7 @@ pub(crate) struct Checker {
     /// Pushes to users that have to arrive, each with its user.
     mails_sent: BTreeMap<u64, usize>,
     mails_received: BTreeSet<(usize, u64)>,
+    commuter: Vec<grid::Event>,
     channel: ChannelHistory,
     queue: QueueHistory,
     bouts: BTreeMap<String, BoutHistory>,
@@ -192,6 +194,7 @@ impl Checker {
             feeds: BTreeMap::new(),
             mails_sent: BTreeMap::new(),
             mails_received: BTreeSet::new(),
+            commuter: Vec::new(),
             channel: ChannelHistory::new(plan),
             queue: QueueHistory::new(plan),
             bouts: BTreeMap::new(),
@@ -203,6 +206,10 @@ impl Checker {
 
     pub(crate) const fn totals(&self) -> Totals {
         self.totals
+    }
+
+    pub(crate) fn commuter(&self) -> &[grid::Event] {
+        &self.commuter
     }
 
     pub(crate) fn handle_phase(&mut self, now: Duration, phase: Phase) {
@@ -238,6 +245,10 @@ impl Checker {
             Observation::Appended { position, line } => {
                 self.totals.appends += 1;
                 self.channel.handle_append(*line, *position)
+            }
+            Observation::Commuter(event) => {
+                self.commuter.push(event.clone());
+                Ok(())
             }
             Observation::Kiosk(seen) => self.handle_kiosk(*seen),
             Observation::Contender(user, seen) => {

@@ -24,8 +24,12 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 pub use self::cells::Cell;
+pub(crate) use self::client::read_pushes;
+pub(crate) use self::history::Event;
+pub(crate) use self::invariants::{check_copies, check_pushes, check_users};
 pub use self::sabotage::Sabotage;
 pub(crate) use self::scene::run;
+pub(crate) use self::services::Number;
 use crate::worker::{Task, ask_worker};
 
 /// A request to run one cell.

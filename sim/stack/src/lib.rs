@@ -5,8 +5,9 @@
 //! gets only what clients, the store and an operator can observe. The voters are not simulated here: the registry is in memory, and `dunlin-sim` tests
 //! Raft. In some runs the registry is a `log` in a database. Some also have a `kiosk`, a client whose user
 //! changes and keeps a `diary`, a `visitor` of a room with a timer, a tied handle and a spectator, a `runner`
-//! with numbered inputs, and a `reader` of Server-Sent Events. Others have a few users who are a `contender` in
-//! matchmaking. Some begin with the `death` of a process, or with a `staging` node on a copy of the registry.
+//! with numbered inputs, a `commuter` who changes gates and users, and a `reader` of Server-Sent Events.
+//! Others have a few users who are a `contender` in matchmaking.
+//! Some begin with the `death` of a process, or with a `staging` node on a copy of the registry.
 //! In all runs with a crash, and in some others, two users are a `fighter` in ranked matches with deadlines.
 //!
 //! A run with a *trouble* has one part that is slow or half broken, and no other fault. There a `witness` at
@@ -23,6 +24,7 @@ mod application;
 mod balancer;
 mod bug;
 mod checker;
+mod commuter;
 mod contender;
 mod death;
 mod diary;

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::application::bout::Progress;
 use crate::application::{Account, Receipt, RoomId, Snapshot};
+use crate::grid;
 
 /// An observation.
 #[derive(Debug, Clone)]
@@ -24,6 +25,8 @@ pub(crate) enum Observation {
     Appended { position: ChannelPosition, line: u64 },
     /// By the client whose user changes.
     Kiosk(AtKiosk),
+    /// By the commuter or its service.
+    Commuter(grid::Event),
     /// By the contender with this number as a user.
     Contender(usize, InQueue),
     /// About the bout with this key.

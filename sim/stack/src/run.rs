@@ -1,6 +1,6 @@
 //! The course of a run: faults, recovery, the end of all sessions, and a return to the stored rooms.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +15,16 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::application::RoomId;
+use crate::application::{RoomId, turnstile};
 use crate::bug::{Bug, PLANTED};
 use crate::checker::{Checker, RECOVERY, Totals};
-use crate::plan::{Fault, Plan, Scenario};
+use crate::plan::{Fault, LoginRule, Plan, Scenario};
 use crate::player::{Phase, Player};
 use crate::world::World;
-use crate::{contender, death, fighter, kiosk, monitoring, reader, runner, staging, trace, visitor, witness};
+use crate::{
+    commuter, contender, death, fighter, grid, kiosk, monitoring, reader, runner, staging, trace, visitor,
+    witness,
+};
 
 /// Time limit for each recovery. The longest pause of `stay` is 30 s.
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -130,6 +133,10 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
     if plan.has_bouts {
         world.outside.handle().spawn(fighter::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
     }
+    if plan.has_kiosk {
+        let (has_logins, balancer) = (plan.logins != LoginRule::Any, world.balancer.clone());
+        world.outside.handle().spawn(commuter::run(has_logins, balancer, rng.fork(), phase.subscribe()));
+    }
     if plan.trouble.is_some() {
         monitoring::begin();
         witness::spawn_all(&world, &plan, &phase);
@@ -171,6 +178,7 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     begin(Phase::Comparison, world);
     world.run_until(SYNC_PATIENCE, |_| check(Checker::all_are_synchronized))?;
     world.run_until(PATIENCE, |_| check(Checker::all_are_current))?;
+    world.run_until(PATIENCE, check_sessions)?;
     check(Checker::all_harm_is_shown)?;
     begin(Phase::Away, world);
     world.run_until(PATIENCE, |world| world.serving().try_for_each(|(name, node)| is_empty(name, node)))?;
@@ -267,6 +275,30 @@ fn await_end_of_rooms(world: &mut World<'_>, plan: &Plan) -> Result<(), String> 
 
 fn check(claim: fn(&Checker) -> Result<(), String>) -> Result<(), String> {
     trace::with(|trace| claim(&trace.checker)).expect("a run has begun")
+}
+
+/// Applies the grid's invariants to the commuter's events, and to all copies of sessions that have a user.
+fn check_sessions(world: &World<'_>) -> Result<(), String> {
+    let events = trace::with(|trace| trace.checker.commuter().to_vec()).expect("a run has begun");
+    grid::check_users(&events)
+        .and(grid::check_pushes(&events))
+        .map_err(|error| format!("commuter: {error}"))?;
+    let on_gates = world.serving().flat_map(|(_, node)| node.sessions().find("", None, usize::MAX));
+    let mut uids: BTreeSet<_> = on_gates.filter_map(|session| Some(session.uid()?.to_string())).collect();
+    // A stale copy may still have one of the commuter's previous users.
+    uids.extend(events.iter().filter_map(|event| match event {
+        grid::Event::Switching(call) => Some(turnstile::uid(*call)),
+        _ => None,
+    }));
+    let mut sessions = BTreeMap::<_, Vec<_>>::new();
+    for (name, node) in world.serving() {
+        for copy in uids.iter().flat_map(|uid| node.sessions().of_uid(uid)) {
+            sessions.entry(copy.id()).or_default().push((name, copy));
+        }
+    }
+    sessions.iter().try_for_each(|(id, copies)| {
+        grid::check_copies(&events, copies).map_err(|error| format!("session {id}: {error}"))
+    })
 }
 
 fn is_calm(world: &World<'_>) -> Result<(), String> {

@@ -162,29 +162,12 @@ impl GridClient {
             }
     }
 
-    async fn read_pushes(self: Rc<Self>, mut pushes: Pushes) {
-        let (mut states, mut session) = (self.connection.watch_state(), 1);
-        loop {
-            tokio::select! {
-                biased;
-                Some(state) = states.changed() => {
-                    let State::Connected { connection } = state else { continue };
-                    if std::mem::replace(&mut session, connection) != connection {
-                        self.notice("new session");
-                    } else if self.connection.resumed().is_some_and(|resumed| resumed.lost > 0) {
-                        self.notice("resumed with a loss");
-                    }
-                }
-                Some(push) = pushes.recv() => match push.json() {
-                    Ok(Number(number)) => self.history.record(Event::Received(number)),
-                    _ if ["$session.gap", "$room.lost", "$room.ended"].contains(&&*push.route) => {
-                        self.notice(format!("{} {}", push.route, push.json::<Value>().unwrap_or_default()));
-                    }
-                    _ => {}
-                },
-                else => return,
-            }
-        }
+    async fn read_pushes(self: Rc<Self>, pushes: Pushes) {
+        let record = |event| match event {
+            Event::Notice(reason) => self.notice(reason),
+            event => self.history.record(event),
+        };
+        read_pushes(&self.connection, pushes, record).await;
     }
 
     /// A part has only its latest value, which stands for all previous ones.
@@ -209,6 +192,32 @@ impl GridClient {
                 }
                 _ => self.notice("reset"),
             }
+        }
+    }
+}
+
+/// Reports a client's numbered pushes and its notices of a possible loss, until it closes.
+pub(crate) async fn read_pushes(client: &Client, mut pushes: Pushes, record: impl Fn(Event)) {
+    let (mut states, mut session) = (client.watch_state(), 1);
+    loop {
+        tokio::select! {
+            biased;
+            Some(state) = states.changed() => {
+                let State::Connected { connection } = state else { continue };
+                if std::mem::replace(&mut session, connection) != connection {
+                    record(Event::Notice("new session".to_owned()));
+                } else if client.resumed().is_some_and(|resumed| resumed.lost > 0) {
+                    record(Event::Notice("resumed with a loss".to_owned()));
+                }
+            }
+            Some(push) = pushes.recv() => match push.json() {
+                Ok(Number(number)) => record(Event::Received(number)),
+                _ if ["$session.gap", "$room.lost", "$room.ended"].contains(&&*push.route) => {
+                    record(Event::Notice(format!("{} {}", push.route, push.json::<Value>().unwrap_or_default())));
+                }
+                _ => {}
+            },
+            else => return,
         }
     }
 }

@@ -15,7 +15,7 @@ use super::history::{self, History};
 /// A numbered push.
 #[derive(Serialize, Deserialize, Event)]
 #[event("onNumber")]
-pub(super) struct Number(pub(super) u64);
+pub(crate) struct Number(pub(crate) u64);
 
 /// The payload of `run`.
 #[derive(Serialize, Deserialize)]

@@ -1,0 +1,87 @@
+//! The commuter's service, which logs users in and out, shares a value and sends numbered pushes.
+
+use std::sync::{Arc, OnceLock};
+
+use dunlin::{App, Groups, Msg, Result, Session, Users};
+use dunlin_reach::Clients;
+use serde::{Deserialize, Serialize};
+
+use crate::commuter::record;
+use crate::grid::{Event, Number};
+
+/// The handshake field and the shared value that mark the commuter, and the name of its group.
+pub(crate) const COMMUTER: &str = "commuter";
+
+/// A call's payload is its number and one of these.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Action {
+    /// Logs out, and logs in as a user who is named after this call.
+    LogIn,
+    LogOut,
+    Share,
+    Broadcast,
+    PushToUser,
+}
+
+pub(crate) fn uid(call: u64) -> String {
+    format!("{COMMUTER}{call}")
+}
+
+/// Returns the session's ID.
+async fn run(
+    session: Session,
+    clients: Clients,
+    users: Users,
+    Msg((call, action)): Msg<(u64, Action)>,
+) -> Result<u64> {
+    let uid = session.uid();
+    if !matches!(action, Action::LogIn | Action::LogOut) {
+        let user = uid.as_ref().and_then(|uid| uid.strip_prefix(COMMUTER)?.parse().ok());
+        record(Event::Ran { session: session.id(), call, user });
+    }
+    match (action, uid) {
+        (Action::LogIn, _) => {
+            session.unbind();
+            session.bind(self::uid(call)).await?;
+        }
+        (Action::LogOut, _) => drop(session.unbind()),
+        (Action::Share, _) => {
+            if let (Some(old), Ok(())) = (session.shared("role"), session.share("role", &call)) {
+                record(Event::Overwritten(old));
+            }
+        }
+        (Action::Broadcast, _) => {
+            record(Event::Sent(call));
+            clients.broadcast(COMMUTER, &Number(call))?;
+        }
+        (Action::PushToUser, Some(uid)) => {
+            record(Event::Sent(call));
+            if users.push(&uid, &Number(call)).await?.queued == 0 {
+                record(Event::Failed(call));
+            }
+        }
+        (Action::PushToUser, None) => {}
+    }
+    Ok(session.id().get())
+}
+
+pub(super) fn add_to(app: App, is_backend: bool) -> App {
+    // The commuter joins its group on the gate, so the membership moves with the session.
+    let groups = Arc::new(OnceLock::<Groups>::new());
+    let started = groups.clone();
+    let app = dunlin_reach::reachable(app)
+        .on_started(move |node| _ = started.get_or_init(|| node.extract().expect("every node has groups")))
+        .on_opened(move |session| {
+            if let Some(groups) = groups.get()
+                && session.shared(COMMUTER) == Some(true)
+                && !session.is_remote()
+            {
+                groups.group(COMMUTER).add(session).ok();
+            }
+        });
+    if !is_backend {
+        return app;
+    }
+    // With one key, one node sends all pushes, even among equal nodes.
+    app.route("Turnstile.run", run).dispatch_by("Turnstile", |_| COMMUTER.into())
+}
