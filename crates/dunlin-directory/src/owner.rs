@@ -257,7 +257,7 @@ impl Owner {
         let slot = self.slots.get_mut(&partition).and_then(|slots| slots.get_mut(&request.login.key));
         let Some(occupant) = slot.and_then(|slot| slot.occupant.as_mut()) else { return };
         let has_moved = occupant.session == request.login.session && occupant.gate != gate;
-        if has_moved && !occupant.is_after(since_ms(arrived, request.age)) {
+        if has_moved && !occupant.supersedes(&request.login, since_ms(arrived, request.age)) {
             self.sums.remove(occupant.gate, partition, occupant.session);
             self.sums.add(gate, partition, occupant.session);
             occupant.gate = gate;
@@ -292,7 +292,7 @@ impl Owner {
             Some(occupant)
                 if occupant.session == login.session
                     && occupant.gate != gate
-                    && occupant.is_after(since_ms) =>
+                    && occupant.supersedes(login, since_ms) =>
             {
                 let token = occupant.token;
                 return self.answer(gate, request.id, LoginStatus::Ok(token));
@@ -438,7 +438,7 @@ impl Owner {
         match slot.and_then(|slot| slot.occupant.as_ref()) {
             // While a session moves, both gates may report it.
             Some(occupant) if occupant.session == login.session => {
-                let is_current = occupant.gate == gate || occupant.is_after(since_ms(now, *age));
+                let is_current = occupant.gate == gate || occupant.supersedes(login, since_ms(now, *age));
                 if is_current {
                     return false;
                 }

@@ -81,7 +81,7 @@ async fn call(client: &Client, call: u64, action: Action) -> bool {
     let response = client.request("Turnstile.run", &(call, action)).await.map(SessionId::of);
     match response {
         Ok(session) if is_switch => {
-            record(Event::Switched { session, call, has_user: action == Action::LogIn })
+            record(Event::Switched { session, call, has_user: action == Action::LogIn });
         }
         Ok(_) => {}
         Err(ref error) => {

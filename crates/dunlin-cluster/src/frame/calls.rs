@@ -55,6 +55,9 @@ pub struct Call {
     /// Whether the call and its answer may wait for other frames, until a [`Hurry`].
     #[prost(bool, tag = "14")]
     pub is_patient: bool,
+    /// The session's number of logouts when the gate sent the call. Older gates omit it.
+    #[prost(uint32, optional, tag = "15")]
+    pub logouts: Option<u32>,
 }
 
 /// A session waits for the answer to a [patient](Call::is_patient) call.

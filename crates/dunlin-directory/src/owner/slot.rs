@@ -62,14 +62,26 @@ impl Occupant {
     pub(super) fn stays(&self, login: &Login, since_ms: i64) -> bool {
         let is_reconnect = match login.client {
             0 => false,
+            // A move renews a session's time, even if its client has given it up for this one.
+            client if client == self.client && (2..login.connection).contains(&self.connection) => {
+                return false;
+            }
             client if client == self.client => self.connection > login.connection,
             _ => login.connection > 1,
         };
         is_reconnect || self.is_after(since_ms)
     }
 
+    /// Whether its gate took the session over after the gate that sends `login`. The time alone isn't enough,
+    /// because a stalled link makes a request seem recent.
+    pub(super) const fn supersedes(&self, login: &Login, since_ms: i64) -> bool {
+        let has_reconnected =
+            login.client != 0 && login.client == self.client && self.connection > login.connection;
+        has_reconnected || self.is_after(since_ms)
+    }
+
     /// Whether its gate has got the login later than at this time.
-    pub(super) const fn is_after(&self, since_ms: i64) -> bool {
+    const fn is_after(&self, since_ms: i64) -> bool {
         self.since_ms > since_ms
     }
 }

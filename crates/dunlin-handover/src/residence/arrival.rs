@@ -105,7 +105,7 @@ impl Transition<'_> {
         match next {
             _ if is_own => self.release(node),
             Some(next) if epoch == 0 || epoch > self.state.installed => {
-                self.relay_confirmation(node, next, epoch)
+                self.relay_confirmation(node, next, epoch);
             }
             // The session has come back since, so later pushes may have overtaken those that were relayed.
             // The gate that waits for this confirmation reports a gap.

@@ -30,7 +30,7 @@ impl Residence {
             Event::Overtaken(_, _, Announcement::Release) => {}
             Event::Confirmed(node, epoch) => transition.handle_confirmed(node, epoch),
             Event::TakenBack(claimer, may_have_continued) => {
-                transition.handle_taken_back(claimer, may_have_continued)
+                transition.handle_taken_back(claimer, may_have_continued);
             }
             Event::GapReported(node) => transition.stop_awaiting(node),
             Event::Unreached(node) => transition.handle_unreached(node),

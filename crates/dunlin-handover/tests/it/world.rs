@@ -345,7 +345,7 @@ impl World {
             Frame::Late { session, packet } => self.handle_packet(gate, session, packet),
             Frame::Done { session, nodes } => self.handle(gate, session, Move::Done(from, nodes)),
             Frame::Confirmation { session, node, epoch } => {
-                self.handle_confirmation(gate, session, node, epoch)
+                self.handle_confirmation(gate, session, node, epoch);
             }
             Frame::Unreached { session, node } => self.handle(gate, session, Move::Unreached(node)),
             Frame::Revoke { session, epoch } => self.handle(gate, session, Move::Revoked(from, epoch, None)),

@@ -37,6 +37,7 @@ use dunlin_handover::{Reclaim, Residence, Revocation, Time};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
 use dunlin_wire::ClientAbilities;
+use dunlin_wire::resume::ResumeRequest;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -197,7 +198,7 @@ impl Handovers {
 /// On the gate that a session is leaving.
 impl Handovers {
     /// Takes a session back from the gate that claimed it, because its client has reconnected here.
-    pub(crate) fn reclaim(&self, host: &ClusterHost, id: SessionId) -> Reclaimed {
+    pub(crate) fn reclaim(&self, host: &ClusterHost, id: SessionId, request: &ResumeRequest) -> Reclaimed {
         let (session, may_start, reclaim) = {
             let mut sessions = self.sessions.lock();
             let Some(entry) = sessions.get_mut(&id) else { return Reclaimed::Here { may_start: true } };
@@ -210,7 +211,10 @@ impl Handovers {
                 if let Some(revoked) = revoked {
                     session.begin_epoch(revoked.epoch);
                     take_back(host, id, revoked, may_start);
-                    // That gate may have reported the session as its own.
+                    // That gate may have reported the session as its own, with an earlier connection.
+                    let connection = u32::try_from(request.connection).unwrap_or(u32::MAX);
+                    session.set_client_id(ClientId { client: request.client, connection });
+                    session.set_manual(session.is_manual() && session.uid().is_none());
                     session.register_login();
                     session.app().hooks.moved(&session, revoked.gate);
                 }

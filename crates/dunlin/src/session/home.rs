@@ -118,7 +118,7 @@ mod tests {
 
     impl Recorder {
         fn record(&self, message: String) {
-            self.messages.lock().unwrap().push(message);
+            self.messages.lock().expect("no test panics with the lock").push(message);
         }
     }
 

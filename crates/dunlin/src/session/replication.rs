@@ -25,7 +25,7 @@ pub(super) struct Replication {
     pub(super) replica: Replica,
     /// The epoch in which this node last became the session's gate, or 0.
     epoch: Epoch,
-    /// How often another node has logged the user out.
+    /// The number of logouts when another node last changed the user.
     remote_logouts: u32,
 }
 
@@ -104,12 +104,12 @@ impl Session {
         let token = Versioned(state.login.as_deref().cloned(), version);
         match change {
             SessionChange::Bound => {
-                (replica.login.user, replica.login.token) = (Versioned(state.uid.clone(), version), token)
+                (replica.login.user, replica.login.token) = (Versioned(state.uid.clone(), version), token);
             }
             SessionChange::Unbound => replica.log_out(version),
             SessionChange::Token => replica.login.token = token,
             SessionChange::Claims => {
-                replica.login.claims = Versioned(Claims::encode(state.attributes.get()), version)
+                replica.login.claims = Versioned(Claims::encode(state.attributes.get()), version);
             }
             SessionChange::Renewed => replica.login.renewal = version,
             SessionChange::Detached(is_detached) => replica.is_detached = Versioned(is_detached, version),
@@ -164,7 +164,12 @@ impl Session {
         }
         let (changes, after) = (replica.changes_since(&before), replica.clone());
         let has_user_left = changes.logout && before.login.user.0.is_some();
-        *remote_logouts = remote_logouts.wrapping_add(u32::from(has_user_left && source != Source::Local));
+        let is_remote_change =
+            source != Source::Local && (has_user_left || (changes.logout && changes.login));
+        // A login in a later epoch can replace one that has more logouts.
+        if is_remote_change || after.login.logouts < *remote_logouts {
+            *remote_logouts = after.login.logouts;
+        }
         self.show(state, &after, changes);
         self.pass_on(state, changes, source);
         drop(guard);
@@ -253,17 +258,18 @@ impl Session {
         }
     }
 
-    fn read_replication(&self, read: fn(&Replication) -> u32) -> u32 {
-        self.state().as_ref().and_then(|state| state.replication.as_deref()).map_or(0, read)
-    }
-
     pub(crate) fn logouts(&self) -> u32 {
-        self.read_replication(|replication| replication.replica.login.logouts)
+        let state = self.state();
+        let replication = state.as_ref().and_then(|state| state.replication.as_deref());
+        replication.map_or(0, |replication| replication.replica.login.logouts)
     }
 
-    /// Counts the logouts that other nodes made, and that therefore aren't ordered with the calls on this
-    /// one.
-    pub(crate) fn remote_logouts(&self) -> u32 {
-        self.read_replication(|replication| replication.remote_logouts)
+    /// Whether the user was replaced after this many logouts. This node's own logouts don't count, because
+    /// they are ordered with its calls.
+    pub(crate) fn has_next_user_since(&self, logouts: u32) -> bool {
+        let state = self.state();
+        let replication =
+            state.as_ref().filter(|state| state.uid.is_some()).and_then(|state| state.replication.as_deref());
+        replication.is_some_and(|replication| replication.remote_logouts > logouts)
     }
 }

@@ -49,7 +49,7 @@ impl Sabotage {
             (Self::LateCallAccepted, Said::Call(call)) if call.session != 0 && call.client.is_none() => {
                 // An empty state changes no copy, but this one seems to come from the session's latest gate.
                 let versions = Some(Box::new(Versions { epoch: u64::MAX, ..Versions::default() }));
-                call.client = Some(Client { versions, ..Client::default() });
+                (call.client, call.logouts) = (Some(Client { versions, ..Client::default() }), None);
             }
             (Self::EpochNotAnnounced, Said::Rehome(rehome)) => rehome.epoch = rehome.epoch.min(2),
             (Self::PushAcceptedAnywhere, Said::UserPushed(response)) => {

@@ -10,6 +10,7 @@ use dunlin::{
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use serde::{Deserialize, Serialize};
 
+use super::cells::BACKEND;
 use super::history::{self, History};
 
 /// A numbered push.
@@ -76,7 +77,7 @@ async fn run(
         Action::Touch => {}
         // After a gap, the session may still be a member.
         Action::Join => {
-            groups_of(client, &server).iter().for_each(|name| groups.group(name).add(&session).unwrap_or(()))
+            groups_of(client, &server).iter().for_each(|name| groups.group(name).add(&session).unwrap_or(()));
         }
         Action::Identify => {
             let user = session.uid().and_then(|uid| uid.split_once('-')?.1.parse().ok());
@@ -139,10 +140,10 @@ pub(super) fn app(observer: Observer, is_backend: bool) -> App {
         session.set(Claims::from(handshake.user.as_object().cloned().unwrap_or_default()));
         Ok(Admitted::new())
     };
-    let moved = observer.clone();
+    let (moved, is_gate) = (observer.clone(), observer.node != BACKEND);
     let app = dunlin_reach::reachable(App::new())
         .configure(|gate| {
-            gate.resume = Some(Resume::default());
+            gate.resume = is_gate.then(Resume::default);
             (gate.drain_window, gate.rooms_per_minute_max) = (Duration::ZERO, usize::MAX);
         })
         .state(observer)

@@ -88,7 +88,7 @@ impl World {
             Step::RepeatAnnouncement(node, announcement) => self.send(to(node), rehome(announcement)),
             Step::Release(node) => self.send(to(node), rehome(Announcement::Release)),
             Step::Confirm { node, through, epoch } => {
-                self.send(to(through), Frame::Confirmation { session, node, epoch })
+                self.send(to(through), Frame::Confirmation { session, node, epoch });
             }
             Step::Detour(through) => self.outlet(gate, session).detour = Some(through),
             Step::HoldPushes => self.outlet(gate, session).hold(),

@@ -175,7 +175,7 @@ impl ClusterHost {
         fields: frame::Call,
     ) -> Result<Result<PendingAnswer, SendError>> {
         let session = call.session();
-        let timeout = session.app().gate.request_timeout;
+        let (timeout, logouts) = (session.app().gate.request_timeout, Some(session.logouts()));
         let sent = session.send_to(peer, |copy, client| {
             if copy == CopyState::Missing {
                 self.copied.add(session, peer.node_id());
@@ -192,6 +192,7 @@ impl ClusterHost {
                 trace: traceparent(),
                 waited_ms: call.wait.ms,
                 is_followed: call.is_followed,
+                logouts,
                 ..fields
             })
         });

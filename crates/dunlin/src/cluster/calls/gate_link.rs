@@ -52,11 +52,13 @@ pub(in crate::cluster) struct GateLink {
     is_linked: AtomicBool,
     /// Whether the gate resends a call when the response is the address of the call's room.
     takes_address: AtomicBool,
+    /// Whether the gate is known to send and understand versions.
+    has_versions: AtomicBool,
 }
 
 impl GateLink {
     pub(in crate::cluster) fn new(link: &Arc<IncomingLink>, app: Arc<AppContext>) -> Arc<Self> {
-        Arc::new(Self {
+        let gate = Arc::new(Self {
             node: link.node_id(),
             app,
             began: Instant::now(),
@@ -66,7 +68,18 @@ impl GateLink {
             running: AtomicUsize::new(0),
             is_linked: AtomicBool::new(false),
             takes_address: AtomicBool::new(false),
-        })
+            has_versions: AtomicBool::new(false),
+        });
+        gate.has_versions();
+        gate
+    }
+
+    /// The result is cached, because a gate's link can outlive its node record.
+    pub(in crate::cluster) fn has_versions(&self) -> bool {
+        if !self.has_versions.load(Ordering::Relaxed) && self.can(VERSIONS_FEATURE) {
+            self.has_versions.store(true, Ordering::Relaxed);
+        }
+        self.has_versions.load(Ordering::Relaxed)
     }
 
     /// The clock that times the ordering of each session's calls.
@@ -221,6 +234,7 @@ impl GateLink {
     /// Merges the gate's full state, and sends it what it has missed. Returns `false` if it sent no versions.
     pub(in crate::cluster) fn merge_state(&self, session: &Session, client: &Client) -> bool {
         let has_versions = session.merge(client, Source::Gate(self.node)).is_some();
+        self.has_versions.fetch_or(has_versions, Ordering::Relaxed);
         if self.is_home_of(session) {
             session.send_if_ahead_of(client);
             if let Some(reason) = session.close_reason() {
@@ -353,7 +367,7 @@ impl RemoteGate for GateLink {
     }
 
     fn update(&self, update: &Update) {
-        for frame in frames_of(update, self.can(VERSIONS_FEATURE), true) {
+        for frame in frames_of(update, self.has_versions(), true) {
             // If the gate misses this, either the copy ends, or `merge_state` sends it to the next gate.
             self.send(frame).ok();
         }

@@ -50,7 +50,7 @@ struct JobContext {
     is_followed: bool,
     /// Whether the response may be delayed and batched with other frames.
     is_patient: bool,
-    /// [`Session::remote_logouts`] when the call was queued.
+    /// The session's number of logouts when the gate sent the call.
     logouts: u32,
 }
 
@@ -125,6 +125,7 @@ impl Runner {
             waited_ms,
             is_followed,
             is_patient,
+            logouts,
         } = call;
         let session = SessionId::of(session);
         let is_of_node = session == SessionId::NONE;
@@ -157,6 +158,11 @@ impl Runner {
         if !is_of_node && session.is_outdated() {
             return self.gate.answer(id, Err(Error::conflict("the user has logged in elsewhere")));
         }
+        // A stalled call can arrive after a later login, which the session's previous gate has relayed.
+        let logouts = logouts.unwrap_or_else(|| session.logouts());
+        if session.has_next_user_since(logouts) {
+            return self.gate.answer(id, Err(user_changed()));
+        }
         if !self.gate.keeps(key, session.id()) {
             return self.gate.answer(id, Ok(Reply::address(NodeId::default())));
         }
@@ -171,7 +177,7 @@ impl Runner {
         let wait = Wait::within(timeout).of_kind(kind).plus(waited_ms);
         let per_room = if is_of_node { None } else { PerRoomCall::of(&entry, &body) };
         let context =
-            JobContext { arrival: Instant::now(), timeout, trace, is_followed, is_patient, logouts: 0 };
+            JobContext { arrival: Instant::now(), timeout, trace, is_followed, is_patient, logouts };
         let job = Job { entry, reply_to: ReplyTo { kind, id }, body, per_room, wait, context };
         self.start_or_queue(&session, job, starters);
     }
@@ -187,7 +193,7 @@ impl Runner {
     }
 
     /// Starts a job if the call order allows it. Otherwise queues it, or rejects it if the queue is full.
-    fn start_or_queue(&self, session: &Session, mut job: Job, starters: &mut Starters) {
+    fn start_or_queue(&self, session: &Session, job: Job, starters: &mut Starters) {
         if session.id() == SessionId::NONE || job.entry.is_concurrent() {
             return self.start(session, job, false, starters);
         }
@@ -201,7 +207,6 @@ impl Runner {
             drop(sessions);
             self.start(session, job, true, starters);
         } else if remote.waiting.load().waiting() < WAITING_MAX {
-            job.context.logouts = session.remote_logouts();
             remote.waiting.push(job);
             self.gate.begin_call();
             let ready = self.take_ready(remote);
@@ -258,7 +263,7 @@ impl Runner {
         while let Some(job) = next {
             let waited = job.context.arrival.elapsed();
             // The gate doesn't wait for this call before it runs a later logout and login.
-            let has_next_user = job.context.logouts != session.remote_logouts() && session.uid().is_some();
+            let has_next_user = session.has_next_user_since(job.context.logouts);
             let (mut label, mut call, trace) = Label::of(session, job);
             if label.reply_to.kind == CallKind::Notify {
                 // No client is waiting, so the handler gets the full timeout.

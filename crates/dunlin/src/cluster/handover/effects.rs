@@ -91,7 +91,7 @@ impl Shell<'_> {
             Step::RepeatAnnouncement(node, announcement) => _ = announce(node, announcement),
             Step::Release(node) => self.send(node, rehome(None, Announcement::Release)),
             Step::Confirm { node, through, epoch } => {
-                self.gate(through)?.send(confirmation(id, node, epoch)).ok()?
+                self.gate(through)?.send(confirmation(id, node, epoch)).ok()?;
             }
             Step::Detour(gate) => session.set_detour(Some(self.gate(gate)?)),
             Step::HoldPushes => session.buffer_for_move(),

@@ -63,13 +63,21 @@ impl GateLink {
         if session.is_bound_to(uid)? {
             return Ok(());
         }
-        let (id, result) = self.binds().begin();
+        let epoch = || self.sessions.lock().get(&session.id()).map(|remote| remote.known.epoch());
+        let ((id, result), asked_in) = (self.binds().begin(), epoch());
         let mut request = Request { gate: self, session, id, logouts: session.logouts(), has_result: false };
         let bind = Bind { id, session: session.id().get(), uid: uid.to_string() };
         self.send(bind).map_err(|_| BindError::Unavailable)?;
         let result = result.await.map_err(|_| BindError::Unavailable)?;
         request.has_result = true;
         match BindStatus::try_from(result.status).unwrap_or(BindStatus::Unavailable) {
+            // A move without the previous gate doesn't wait for this call, so a logout can overtake it.
+            BindStatus::Ok if epoch() != asked_in && !session.still_requests(uid) => {
+                if session.is_bound_to(uid) == Ok(true) {
+                    session.unbind();
+                }
+                return Err(BindError::Unavailable);
+            }
             // The gate sent the user ID before the result, so the session is already bound.
             BindStatus::Ok => session.app().hooks.bound(session),
             BindStatus::Replaced => return Err(BindError::Replaced),

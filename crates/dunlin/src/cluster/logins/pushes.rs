@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::cluster::calls::convert;
-use crate::cluster::downgrade::{VERSIONS_FEATURE, push_unconfirmed};
+use crate::cluster::downgrade::push_unconfirmed;
 use crate::cluster::{ClusterHost, SessionGate};
 use crate::error::{Error, Result};
 use crate::group::deliver;
@@ -272,7 +272,7 @@ fn send(host: &ClusterHost, gate: NodeId, batch: UserPush) -> Option<Response> {
     let Some(gate) = host.gate(gate).filter(|gate| gate.is_linked() && !host.is_parting()) else {
         return Some(Response::Absent);
     };
-    if gate.can(VERSIONS_FEATURE) {
+    if gate.has_versions() {
         return gate.send(batch).err().map(|_| Response::Lost);
     }
     let session = SessionId::of(batch.session);

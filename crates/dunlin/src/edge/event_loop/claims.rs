@@ -55,7 +55,9 @@ impl<N: Net> EventLoop<N> {
             self.claim_from(issuer, key, claim, now);
             return None;
         }
-        if is_valid && let Reclaimed::Here { may_start } = cluster.handovers.reclaim(&cluster, token.session)
+        if is_valid
+            && let Reclaimed::Here { may_start } =
+                cluster.handovers.reclaim(&cluster, token.session, &claim.request)
         {
             self.run_agent(token.slot, now, |agent, ctx| agent.thaw(may_start, ctx));
             return Some(claim);

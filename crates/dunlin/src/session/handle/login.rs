@@ -68,6 +68,10 @@ pub(crate) struct ClientId {
     pub(crate) connection: u32,
 }
 
+/// The user of a copy's latest login request, unless a logout has followed it.
+#[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only a cluster has copies"))]
+struct RequestedUser(Arc<str>);
+
 impl State {
     fn is_bound_to(&self, uid: &Arc<str>) -> Result<bool, BindError> {
         match &self.uid {
@@ -117,10 +121,18 @@ impl Session {
             if let Home::Gate(gate) = &*self.home()
                 && let Some(login) = gate.log_in(self, &uid)
             {
+                self.take_scratch::<RequestedUser>();
+                self.with_scratch(|| RequestedUser(uid.clone()), |_| ());
                 return login.await;
             }
             self.bind_to(&uid, None)
         })
+    }
+
+    /// Whether no logout or other login on this node has followed the request to log this user in.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn still_requests(&self, uid: &Arc<str>) -> bool {
+        self.read_scratch(|RequestedUser(requested)| requested == uid) == Some(true)
     }
 
     pub(crate) fn is_bound_to(&self, uid: &Arc<str>) -> Result<bool, BindError> {
@@ -154,6 +166,7 @@ impl Session {
         if let Some(trial) = self.trial() {
             return trial.unbind();
         }
+        self.take_scratch::<RequestedUser>();
         self.uid()?;
         if let Some(logins) = self.own_logins() {
             logins.log_out(self.id());
