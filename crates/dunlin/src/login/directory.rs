@@ -258,7 +258,13 @@ impl State {
     fn begin(&mut self, now: Time, entry: SessionEntry, settings: &Logins) {
         let id = entry.session.id();
         let ClientId { client, connection } = entry.session.client_id();
-        let connection = if entry.is_manual { 1 } else { connection };
+        let connection = match connection {
+            _ if entry.is_manual => 1,
+            0 | 1 => connection,
+            // A first connection's session counts as 2 once it has moved. With the same number, it would
+            // displace the session that its client has opened instead.
+            _ => connection.saturating_add(1),
+        };
         let login = Login { key: entry.key.clone(), session: id, client, connection };
         match entry.session.login_token() {
             Some(token) => self.directory.take_over(now, login, settings.options, token),
