@@ -27,15 +27,14 @@ pub(crate) const VERSIONS_FEATURE: &str = "move/3";
 /// A push without a number is matched only if it reaches two gates within this time.
 pub(super) const ID_SKEW_MAX: Duration = Duration::from_secs(1);
 
-/// Builds the frames for an update. They always have the state, because a node whose record is missing only
-/// seems to be older.
-pub(super) fn frames_of(update: &Update, has_versions: bool, is_for_gate: bool) -> Vec<Altered> {
+/// Builds the frames for an update. If the receiver's release is unknown, they contain both forms.
+pub(super) fn frames_of(update: &Update, has_versions: Option<bool>, is_for_gate: bool) -> Vec<Altered> {
     let Update { session, client, changes, source } = update;
-    let state =
-        Altered { session: session.get(), client: Some(Box::new(client.clone())), ..Altered::default() };
+    let versioned = has_versions.unwrap_or(true).then(|| Box::new(client.clone()));
+    let state = Altered { session: session.get(), client: versioned, ..Altered::default() };
     // An older node can't tell that a change is stale, so it hears of a gate's changes only from that gate.
-    if has_versions || matches!(source, Source::Gate(_)) {
-        return vec![state];
+    if has_versions == Some(true) || matches!(source, Source::Gate(_)) {
+        return Vec::from_iter(state.client.is_some().then_some(state));
     }
     let logout = changes.logout.then(|| Altered { uid: Some(String::new()), ..state.clone() });
     let presence = client.versions.as_ref().filter(|_| changes.presence && !is_for_gate);
@@ -67,9 +66,9 @@ impl ClusterHost {
         if !reads_format_2(&record) {
             downgrade_shared(&mut client.attributes);
         }
-        let presence = client.versions.as_ref().filter(|versions| versions.presence.is_some());
+        let omitted = client.versions.take_if(|_| !record.can(VERSIONS_FEATURE));
         let is_detached =
-            presence.filter(|_| !record.can(VERSIONS_FEATURE)).map(|versions| versions.is_detached);
+            omitted.filter(|versions| versions.presence.is_some()).map(|versions| versions.is_detached);
         let sent = send(client);
         if is_detached.is_some() {
             // Otherwise the copy could stay detached, and its rooms would skip it forever.

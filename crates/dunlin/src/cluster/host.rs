@@ -266,7 +266,7 @@ impl ClusterHost {
 
     /// Sends a session's changed state to a node with a copy.
     pub(crate) fn update_copy(&self, peer: &Peer, update: &Update) {
-        for frame in frames_of(update, peer.record().can(VERSIONS_FEATURE), false) {
+        for frame in frames_of(update, Some(peer.record().can(VERSIONS_FEATURE)), false) {
             // An unreachable node receives the full state with the session's next call.
             peer.send(for_peer(peer, frame)).ok();
         }

@@ -74,12 +74,11 @@ impl GateLink {
         gate
     }
 
-    /// The result is cached, because a gate's link can outlive its node record.
-    pub(in crate::cluster) fn has_versions(&self) -> bool {
-        if !self.has_versions.load(Ordering::Relaxed) && self.can(VERSIONS_FEATURE) {
-            self.has_versions.store(true, Ordering::Relaxed);
-        }
-        self.has_versions.load(Ordering::Relaxed)
+    /// Returns `None` if the gate's release is unknown. Its link can outlive its record, so `true` is cached.
+    pub(in crate::cluster) fn has_versions(&self) -> Option<bool> {
+        let listed = self.app.cluster.get()?.nodes().get(self.node).map(|node| node.can(VERSIONS_FEATURE));
+        let cached = self.has_versions.fetch_or(listed == Some(true), Ordering::Relaxed);
+        listed.or(cached.then_some(true))
     }
 
     /// The clock that times the ordering of each session's calls.

@@ -272,7 +272,7 @@ fn send(host: &ClusterHost, gate: NodeId, batch: UserPush) -> Option<Response> {
     let Some(gate) = host.gate(gate).filter(|gate| gate.is_linked() && !host.is_parting()) else {
         return Some(Response::Absent);
     };
-    if gate.has_versions() {
+    if gate.has_versions() == Some(true) {
         return gate.send(batch).err().map(|_| Response::Lost);
     }
     let session = SessionId::of(batch.session);

@@ -58,11 +58,15 @@ async fn pushes_to_groups_and_users_and_kicks_arrive_after_a_reset() {
     let backend = cluster.node("backend");
     cluster.cut("backend", "gate");
     backend.groups().group("friends").broadcast(&Number { number: 1 }).unwrap();
-    backend.users().push("ann", &Number { number: 2 }).await.unwrap();
-    backend.users().kick("ann", "enough").await.unwrap();
-    wait(100).await;
-    cluster.reset("backend", "gate");
-    cluster.heal();
+    let users = backend.users();
+    // The push returns only when the gate has confirmed it.
+    let (pushed, ()) = tokio::join!(biased; users.push("ann", &Number { number: 2 }), async {
+        users.kick("ann", "enough").await.unwrap();
+        wait(100).await;
+        cluster.reset("backend", "gate");
+        cluster.heal();
+    });
+    assert_eq!(pushed.unwrap().queued, 1);
     for number in [1, 2] {
         assert_eq!(client.expect::<Number>().await.unwrap().number, number);
     }
