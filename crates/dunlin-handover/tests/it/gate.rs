@@ -58,7 +58,7 @@ impl Copy {
         self.exported = self.state.packets.len();
         let mut state = self.state.clone();
         state.elsewhere.extend(self.running.map(|(message, _)| message));
-        state.known_to = self.nodes.iter().copied().collect();
+        state.known_to = self.nodes.iter().chain(self.residence.uninformed_nodes()).copied().collect();
         state
     }
 }
