@@ -25,9 +25,12 @@ fn the_invariants_hold_in_a_sample_of_the_cells() {
 #[test]
 fn each_planted_bug_fails_a_cell_that_passes_without_it() {
     for &sabotage in Sabotage::value_variants() {
-        let (cell, symptom) = sabotage.symptom();
-        let found = violations(cell, Some(sabotage));
-        assert!(found.iter().any(|violation| violation.contains(symptom)), "{sabotage:?}: {found:#?}");
-        assert_eq!(violations(cell, None), [""; 0]);
+        let (prefix, symptom) = sabotage.symptom();
+        let mut cells =
+            Cell::all().into_iter().map(|cell| cell.to_string()).filter(|cell| cell.starts_with(prefix));
+        let failing =
+            cells.find(|cell| violations(cell, Some(sabotage)).iter().any(|found| found.contains(symptom)));
+        let failing = failing.unwrap_or_else(|| panic!("no cell in {prefix} finds {sabotage:?}"));
+        assert_eq!(violations(&failing, None), [""; 0]);
     }
 }

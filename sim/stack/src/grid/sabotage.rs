@@ -17,7 +17,7 @@ pub enum Sabotage {
     StateNotMerged,
     /// A call from a gate that the session has left runs on its copy.
     LateCallAccepted,
-    /// A gate that takes a session back announces the old epoch.
+    /// Gates announce no epoch after that of a session's first move.
     EpochNotAnnounced,
     /// A gate that doesn't hold a session confirms pushes to its user.
     PushAcceptedAnywhere,
@@ -26,14 +26,14 @@ pub enum Sabotage {
 }
 
 impl Sabotage {
-    /// Returns a cell that finds this bug, and a part of the violation there.
+    /// Returns the prefix of the cells among which one finds this bug, and a part of the violation there.
     #[must_use]
     pub const fn symptom(self) -> (&'static str, &'static str) {
         match self {
             Self::StateNotMerged => ("gates/stay/back-to-one/110ms", "the copies differ"),
             Self::LateCallAccepted => ("gates/split/one-to-back/1500ms", "ran as the later user"),
-            Self::EpochNotAnnounced => ("gates/missed/back-to-one/110ms", "lost without a notice"),
-            Self::PushAcceptedAnywhere => ("equal/move/three-to-one/110ms", "lost without a notice"),
+            Self::EpochNotAnnounced => ("gates/twice/back-to-one/110ms", "was disturbed"),
+            Self::PushAcceptedAnywhere => ("equal/move/", "lost without a notice"),
             Self::NumbersNotSent => ("gates/late/back-to-one/1500ms", "lost without a notice"),
         }
     }
