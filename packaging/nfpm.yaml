@@ -13,7 +13,7 @@ contents:
   - src: dunlin
     dst: /usr/bin/dunlin
   # An upgrade keeps a changed configuration.
-  - src: dunlin.toml
+  - src: package.toml
     dst: /etc/dunlin/dunlin.toml
     type: config|noreplace
   - src: dunlin.service
@@ -30,6 +30,8 @@ contents:
     packager: rpm
   - src: man/*.1
     dst: /usr/share/man/man1/
+  - src: dunlin.toml
+    dst: /usr/share/doc/dunlin/dunlin.toml
   - src: LICENSE-*
     dst: /usr/share/doc/dunlin/
   - src: dunlin.cdx.json

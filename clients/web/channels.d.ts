@@ -1,5 +1,5 @@
 // channels.d.ts: types of channels.js, subscriptions to channels with history and presence.
-import type { Api, Client, Extras, TypeOptions } from "./dunlin.js";
+import type { Api, Client, Extras, IsExact } from "./dunlin.js";
 import type { SyncStatus, Synced } from "./sync.js";
 
 export interface SubscribeOptions {
@@ -41,7 +41,7 @@ export type EventItem<Events, E extends keyof Events = keyof Events> = E extends
   : never;
 
 /** Any item of a channel. By default it is `Item`, because SQL and the server API can publish events that `Events` does not list. */
-export type AnyItem<Events> = TypeOptions extends { exactChannels: true } ? ExactItem<Events> : Item;
+export type AnyItem<Events> = IsExact<"exactChannels"> extends true ? ExactItem<Events> : Item;
 
 /** `AnyItem` with the type option `exactChannels`. Clients' items have unchecked bodies, so the types apply where `from === undefined`. */
 type ExactItem<Events> = string extends keyof Events

@@ -94,6 +94,8 @@ export interface ReconnectOptions {
 }
 
 export interface Options {
+  /** Uses a release's recommended behavior for the options that you don't set: `reconnect` and `resume` are on, and `gapAlias` is off. */
+  defaults?: "0.1.4";
   /** Application data for the handshake: a JSON value, or a function that is called before each connection, and to renew a login before it expires. */
   user?: unknown | (() => unknown | Promise<unknown>);
   /** The version of the application's API, such as `API_ID` of the generated types. The server counts its clients by it, and may answer with `$outdated`. */
@@ -262,14 +264,19 @@ export type RoomState<A extends Api, R extends Key<A["requests"]>, Otherwise> =
 
 /**
  * Options for the types of all modules. Set them once in a program:
- * `declare module "@dunlin/client" { interface TypeOptions { exactChannels: true } }`.
+ * `declare module "@dunlin/client" { interface TypeOptions { defaults: "0.1.4" } }`.
  *
+ * - `defaults`: `"0.1.4"` turns on each `exact…` option that you don't set to `false`.
  * - `exactCallbacks`: `EachCallbacks` declares `key?: undefined`.
  * - `exactChannels`: an item's `event` selects the type of its body, and `isCut` and `retry` of `useChannel` have exact types.
  * - `exactRenewal`: `renewLogin` has its exact type, and a mock of `Client` needs it.
  * - `partialHandles`: your own implementation of `Client`, `Synced` or `Channel`, such as a mock, can omit the members of `…Extras`.
  */
 export interface TypeOptions {}
+
+/** Whether one of the `exact…` type options is on, by its own value or else by `defaults`. */
+export type IsExact<Name extends string> =
+  TypeOptions extends Record<Name, infer Value> ? Value : TypeOptions extends { defaults: "0.1.4" } ? true : false;
 
 /** Members that the type option `partialHandles` makes optional. */
 export type Extras<Members> = TypeOptions extends { partialHandles: true } ? Partial<Members> : Members;
@@ -298,7 +305,7 @@ interface Renewal {
 }
 
 /** An optional `any` can be called, and a mock of the client can omit it. */
-type DefaultRenewal = TypeOptions extends { exactRenewal: true } ? Extras<Renewal> : { [Name in keyof Renewal]?: any };
+type DefaultRenewal = IsExact<"exactRenewal"> extends true ? Extras<Renewal> : { [Name in keyof Renewal]?: any };
 
 export interface Client<A extends Api = Api> extends Extras<ClientExtras>, DefaultRenewal {}
 

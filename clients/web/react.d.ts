@@ -1,6 +1,6 @@
 // react.d.ts: types of react.js, hooks of React for the synchronized state of a room, and for channels.
 import type { AnyItem, Channel, ChannelNamed, Erasure, EventItem, Item, Presence, SubscribeOptions, TooLarge } from "./channels.js";
-import type { Api, Client, EnteringRoute, RoomState, TypeOptions, WithBody } from "./dunlin.js";
+import type { Api, Client, EnteringRoute, IsExact, RoomState, WithBody } from "./dunlin.js";
 import type { SyncOptions, SyncStatus, Synced } from "./sync.js";
 
 /**
@@ -54,7 +54,7 @@ interface UsedChannelExtras {
 }
 
 /** An optional `any` can be read and called, and a mock of the result can omit it. */
-type DefaultExtras = TypeOptions extends { exactChannels: true } ? UsedChannelExtras : { [Name in keyof UsedChannelExtras]?: any };
+type DefaultExtras = IsExact<"exactChannels"> extends true ? UsedChannelExtras : { [Name in keyof UsedChannelExtras]?: any };
 
 export interface UsedChannel<C, I> extends DefaultExtras {
   /** `null` until the handle is open, and without a client or a name. */

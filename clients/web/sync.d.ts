@@ -1,5 +1,5 @@
 // sync.d.ts: types of sync.js, the synchronized state of a room.
-import type { Api, Client, DunlinError, EnteringRoute, Extras, RoomState, TypeOptions, WithBody } from "./dunlin.js";
+import type { Api, Client, DunlinError, EnteringRoute, Extras, IsExact, RoomState, WithBody } from "./dunlin.js";
 
 /** Why a handle has ended. */
 export type EndReason =
@@ -59,7 +59,7 @@ export interface SyncOptions<Answer = any> {
 }
 
 /** By default, callbacks can have a member `key` for a purpose of their own. */
-type UnkeyedCallbacks = TypeOptions extends { exactCallbacks: true } ? { key?: undefined } : {};
+type UnkeyedCallbacks = IsExact<"exactCallbacks"> extends true ? { key?: undefined } : {};
 
 /** Callbacks for the entries of an object or list. For one push, `removed` runs before the others. */
 export interface EachCallbacks<Item, Key> extends UnkeyedCallbacks {

@@ -172,6 +172,7 @@ impl Release {
         for script in SCRIPTS {
             copy(&self.root.join("packaging/scripts").join(script), &folder.join(script))?;
         }
+        copy(&self.root.join("packaging/package.toml"), &folder.join("package.toml"))?;
         let mut files = Vec::new();
         for format in PACKAGES {
             let path = self.out.join(format!("{}.{format}", self.name));

@@ -11,6 +11,8 @@ for (const [claim, files] of [
   ["programs of 84bf08c and 2d1f146 compile without an option", ["84bf08c/use.ts", "2d1f146/use.ts"]],
   ["with `exactChannels`, items narrow as in 2d1f146", ["exact-channels.ts", "2d1f146/use.ts", "2d1f146/exact.ts"]],
   ["with `exactCallbacks`, callbacks have `key` as in 2d1f146", ["exact-callbacks.ts", "2d1f146/use.ts", "2d1f146/callbacks.ts"]],
+  ["`defaults` turns on all exact types", ["defaults.ts", "2d1f146/exact.ts", "2d1f146/callbacks.ts", "exact-renewal.ts"]],
+  ["each option of `defaults` can be turned off", ["defaults.ts", "undone.ts", "84bf08c/use.ts", "2d1f146/use.ts"]],
   ["with `partialHandles`, mocks of 84bf08c compile", ["partial-handles.ts", "84bf08c/use.ts", "84bf08c/mocks.ts"]],
 ]) {
   test(claim, () => {

@@ -170,7 +170,7 @@ impl Application {
         let attempt =
             Attempt { url: request.url, id: &id, body: &request.body, is_idempotent: request.is_idempotent };
         let mut backoff = Backoff::new(REPEAT_PAUSE, self.settings.timeout);
-        let (kind, empty) = (request.kind, self.settings.empty_values);
+        let (kind, empty) = (request.kind, self.settings.empty_values.unwrap_or_default());
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let outcome = match self.endpoint.send_within(left, &attempt, Some((kind, empty))).await {

@@ -38,7 +38,7 @@ pub(crate) struct Effects {
 impl Effects {
     pub(crate) fn new(settings: &HttpService) -> Self {
         Self {
-            null_uid: settings.null_uid,
+            null_uid: settings.null_uid.unwrap_or_default(),
             logout_keeps_groups: settings.logout_keeps_groups,
             null_logout: Once::new(),
             null_ignored: Once::new(),

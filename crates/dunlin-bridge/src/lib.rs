@@ -88,11 +88,13 @@ pub trait HttpServices: Sized {
 
 impl HttpServices for App {
     fn http_service(self, service: &str, settings: HttpService) -> Result<Self, SetupError> {
+        let settings = self.defaults().into_iter().fold(settings, HttpService::with_defaults);
         let handler = HttpHandler::new(service, settings)?;
         Ok(dunlin_reach::reachable(self).catch_all(service, handler))
     }
 
     fn http_login(self, settings: HttpService) -> Result<Self, SetupError> {
+        let settings = self.defaults().into_iter().fold(settings, HttpService::with_defaults);
         let headers = settings.login_headers.to_vec();
         let login = HttpLogin::new(settings)?;
         let app = self.configure(|gate| gate.upgrade_headers.extend(headers));

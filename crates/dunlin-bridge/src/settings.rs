@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin::Defaults;
 use dunlin_files::FileError;
 
 use crate::headers::FixedHeaders;
@@ -140,8 +141,9 @@ pub struct HttpService {
     url: Private,
     pub(crate) unix_socket: Option<PathBuf>,
     pub(crate) fixed_headers: FixedHeaders,
-    pub(crate) null_uid: NullUid,
-    pub(crate) empty_values: EmptyValues,
+    /// `None` until the program or [`Defaults`] decide, like `empty_values`.
+    pub(crate) null_uid: Option<NullUid>,
+    pub(crate) empty_values: Option<EmptyValues>,
     pub(crate) ignore_null_body: bool,
     pub(crate) logout_keeps_groups: bool,
     secret: Option<SecretSource>,
@@ -165,8 +167,8 @@ impl HttpService {
             url: Private(url.into()),
             unix_socket: None,
             fixed_headers: FixedHeaders::default(),
-            null_uid: NullUid::default(),
-            empty_values: EmptyValues::default(),
+            null_uid: None,
+            empty_values: None,
             ignore_null_body: false,
             logout_keeps_groups: false,
             secret: None,
@@ -181,6 +183,16 @@ impl HttpService {
             idempotent: Arc::default(),
             login_headers: Arc::default(),
         }
+    }
+
+    /// Uses a release's recommended behavior for the options that you don't set: with 0.1.4,
+    /// [`NullUid::Ignore`] and [`EmptyValues::Literal`]. [`dunlin::App::with_defaults`] does this for you.
+    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
+        if defaults >= Defaults::V0_1_4 {
+            self.null_uid.get_or_insert(NullUid::Ignore);
+            self.empty_values.get_or_insert(EmptyValues::Literal);
+        }
+        self
     }
 
     /// The file with the secrets that sign requests, one a line. Required: the application trusts the `uid` of a request. The file is read again
@@ -216,13 +228,13 @@ impl HttpService {
 
     /// The meaning of `"uid": null` in a reply. Default: [`NullUid::Auto`].
     pub fn null_uid(mut self, meaning: NullUid) -> Self {
-        self.null_uid = meaning;
+        self.null_uid = Some(meaning);
         self
     }
 
     /// The meaning of an empty `uid`, `kick` or receiver in a reply. Default: [`EmptyValues::Auto`].
     pub fn empty_values(mut self, meaning: EmptyValues) -> Self {
-        self.empty_values = meaning;
+        self.empty_values = Some(meaning);
         self
     }
 

@@ -159,10 +159,10 @@ impl Namespace {
     /// Runs the namespace's permission check.
     pub(crate) async fn check(&self, session: &Session, key: &str, data: Value) -> Result<Grant> {
         if let Some(patterns) = &self.rules.patterns {
-            patterns.check(session, &self.channel(key), self.rules.has_strict_patterns)?;
+            patterns.check(session, &self.channel(key), self.rules.has_strict_patterns())?;
         }
         let mut grant = (self.rules.check)(session.clone(), key.to_owned(), data).await?;
-        if !self.rules.removal_lasts.is_zero() {
+        if self.rules.removal_time().is_some() {
             let channel = self.channel(key);
             Box::pin(self.host.lasting.check(&self.host, session, &channel)).await?;
         }
@@ -187,9 +187,9 @@ impl Namespace {
 
     /// Records a removal for running permission checks, and for future ones if `removal_lasts` is set.
     pub(crate) fn add_removal(&self, removal: Removal) {
-        if !self.rules.removal_lasts.is_zero() {
+        if let Some(time) = self.rules.removal_time() {
             let from_us = self.host.now_us();
-            let until_us = from_us.saturating_add(microseconds(self.rules.removal_lasts));
+            let until_us = from_us.saturating_add(microseconds(time));
             self.host.lasting.add(removal.clone(), Span { from_us, until_us }, from_us);
         }
         self.host.removals.add(removal);

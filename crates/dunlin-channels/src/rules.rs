@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::service::BoxFuture;
-use dunlin::{Error, Result, Session};
+use dunlin::{Defaults, Error, Result, Session};
 use serde_json::Value;
 
 use crate::bookmarks::Client;
@@ -39,8 +39,10 @@ pub struct ChannelRules {
     pub(crate) check: Check,
     pub(crate) basis: Basis,
     pub(crate) patterns: Option<Arc<Patterns>>,
-    pub(crate) has_strict_patterns: bool,
-    pub(crate) removal_lasts: Duration,
+    /// `None` until the program or [`Defaults`] decide.
+    has_strict_patterns: Option<bool>,
+    removal_lasts: Option<Duration>,
+    needs_removal_lasts: bool,
     pub(crate) recheck_every: Option<Duration>,
     pub(crate) rechecks_at_renewal: bool,
     pub(crate) info_claims: Vec<String>,
@@ -111,8 +113,9 @@ impl ChannelRules {
             check: Arc::new(move |session, key, data| Box::pin(check(session, key, data))),
             basis: Basis::Application,
             patterns: None,
-            has_strict_patterns: false,
-            removal_lasts: Duration::ZERO,
+            has_strict_patterns: None,
+            removal_lasts: None,
+            needs_removal_lasts: false,
             recheck_every: None,
             rechecks_at_renewal: true,
             info_claims: Vec::new(),
@@ -178,6 +181,18 @@ impl ChannelRules {
         Ok(Self { basis: Basis::Patterns, patterns, ..Self::anyone() })
     }
 
+    /// Uses a release's recommended behavior for the options that you don't set. An application with
+    /// defaults does this for you. With 0.1.4, [`matching`](Self::matching) has
+    /// [strict patterns](Self::strict_patterns), and the node doesn't start until you set
+    /// [`removal_lasts`](Self::removal_lasts), which may be zero.
+    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
+        if defaults >= Defaults::V0_1_4 {
+            self.has_strict_patterns.get_or_insert(true);
+            self.needs_removal_lasts = self.basis == Basis::Patterns;
+        }
+        self
+    }
+
     /// Marks the namespace as a protocol adapter's, whose check returns [`Grant::for_entrance`]. A channel
     /// without members stays open for its history only if `stays` returns `true` for its key.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
@@ -197,15 +212,34 @@ impl ChannelRules {
     /// [`matching`](Self::matching) pattern. With `org:{claims.org_id}/*`, this keeps the ID `acme/hr` from
     /// reading the channels of `acme`.
     pub const fn strict_patterns(mut self) -> Self {
-        self.has_strict_patterns = true;
+        self.has_strict_patterns = Some(true);
         self
+    }
+
+    /// Turns [`strict_patterns`](Self::strict_patterns) off, even [with defaults](Self::with_defaults).
+    pub const fn loose_patterns(mut self) -> Self {
+        self.has_strict_patterns = Some(false);
+        self
+    }
+
+    pub(crate) fn has_strict_patterns(&self) -> bool {
+        self.has_strict_patterns == Some(true)
     }
 
     /// Denies a user the channel for this long after a [removal](crate::Channels::remove), unless the login's
     /// `iat` claim is later than the removal. Set it to the lifetime of your tokens. Default: zero.
     pub const fn removal_lasts(mut self, time: Duration) -> Self {
-        self.removal_lasts = time;
+        self.removal_lasts = Some(time);
         self
+    }
+
+    /// How long a removal denies older logins, if it does.
+    pub(crate) fn removal_time(&self) -> Option<Duration> {
+        self.removal_lasts.filter(|time| !time.is_zero())
+    }
+
+    pub(crate) const fn lacks_removal_time(&self) -> bool {
+        self.needs_removal_lasts && self.removal_lasts.is_none()
     }
 
     /// Also rechecks each subscriber's permission at this interval, which is raised to at least one second.

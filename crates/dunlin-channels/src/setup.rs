@@ -82,13 +82,21 @@ impl Extension for Setup {
         let (host, mut namespaces) = (Arc::new(Host::new(open, self.hooks)), HashMap::new());
         for (name, rules) in self.rules {
             check_namespace(&name)?;
+            let rules = app.defaults().into_iter().fold(rules, ChannelRules::with_defaults);
+            if rules.lacks_removal_time() {
+                return Err(format!(
+                    "the channel namespace `{name}` needs `ChannelRules::removal_lasts`, or a removed user \
+                     can subscribe again with an old token; pass your token lifetime, or zero to allow that"
+                )
+                .into());
+            }
             let namespace = Arc::new(Namespace::new(name.clone(), rules, host.clone(), self.store.clone()));
             namespaces.insert(name.clone(), namespace.clone());
             app = app.rooms_as(&format!("{SERVICE_PREFIX}{name}"), Channel::default, move |rooms| {
                 options(rooms, &namespace)
             });
         }
-        if namespaces.values().any(|namespace| !namespace.rules.removal_lasts.is_zero()) {
+        if namespaces.values().any(|namespace| namespace.rules.removal_time().is_some()) {
             app = app.route_with(lasting::ROUTE, RouteOptions::default().internal(), lasting::list);
             app = app.service(Copier::new(host.clone()));
         }

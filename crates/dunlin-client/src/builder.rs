@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use dunlin_net::masked_url;
 use dunlin_wire::api::put_version;
 use dunlin_wire::login::EXPIRES_ROUTE;
-use dunlin_wire::{CAP_RENEW, ClientConfig, ClientSys};
+use dunlin_wire::{CAP_RENEW, ClientConfig, ClientSys, Defaults};
 #[cfg(feature = "tls")]
 use rustls_pki_types::CertificateDer;
 use serde_json::Value;
@@ -47,8 +47,10 @@ pub struct ClientBuilder {
     api_version: Option<String>,
     connect_timeout: Duration,
     request_timeout: Duration,
-    reconnect: Option<Reconnect>,
-    is_resumable: bool,
+    reconnect: Reconnect,
+    /// `None` until the caller or [`Defaults`] decide, like `is_resumable`.
+    reconnects: Option<bool>,
+    is_resumable: Option<bool>,
     gathers: bool,
     tls: TlsSettings,
     dialer: Option<Dialer>,
@@ -77,8 +79,9 @@ impl ClientBuilder {
             api_version: None,
             connect_timeout: CONNECT_TIMEOUT_DEFAULT,
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
-            reconnect: None,
-            is_resumable: false,
+            reconnect: Reconnect::full_jitter(Duration::from_millis(500), Duration::from_secs(30)),
+            reconnects: None,
+            is_resumable: None,
             gathers: true,
             tls: TlsSettings::default(),
             dialer: None,
@@ -89,6 +92,16 @@ impl ClientBuilder {
             read_len_max: READ_LEN_DEFAULT,
             shared: Arc::new(ClientShared::new()),
         }
+    }
+
+    /// Uses a release's recommended behavior for the options that you don't set. With 0.1.4, the client
+    /// [reconnects](Self::reconnect), backing off from 0.5 to 30 s, and [resumes](Self::resume) its session.
+    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
+        if defaults >= Defaults::V0_1_4 {
+            self.reconnects.get_or_insert(true);
+            self.is_resumable.get_or_insert(true);
+        }
+        self
     }
 
     /// Application data for the handshake, such as a login token. None by default.
@@ -162,14 +175,26 @@ impl ClientBuilder {
 
     /// Reconnects after the loss of the connection, and after a temporary refusal. By default a client does not reconnect.
     pub const fn reconnect(mut self, reconnect: Reconnect) -> Self {
-        self.reconnect = Some(reconnect);
+        (self.reconnect, self.reconnects) = (reconnect, Some(true));
+        self
+    }
+
+    /// Closes the client when its connection drops, even [with defaults](Self::with_defaults).
+    pub const fn without_reconnect(mut self) -> Self {
+        self.reconnects = Some(false);
         self
     }
 
     /// Continues the session after a reconnect, if the server can: pending requests are answered on the next connection, new calls wait for
     /// it, and no push is lost unless [`Client::resumed`] reports it. Has an effect only with [`ClientBuilder::reconnect`].
     pub const fn resume(mut self) -> Self {
-        self.is_resumable = true;
+        self.is_resumable = Some(true);
+        self
+    }
+
+    /// Starts a new session after each reconnect, even [with defaults](Self::with_defaults).
+    pub const fn without_resume(mut self) -> Self {
+        self.is_resumable = Some(false);
         self
     }
 
@@ -334,7 +359,7 @@ impl ClientBuilder {
         if let Some(version) = &self.api_version {
             put_version(&mut protocol.sys, version);
         }
-        let is_resumable = self.is_resumable && self.reconnect.is_some();
+        let is_resumable = self.is_resumable == Some(true) && self.reconnects == Some(true);
         Ok(Connector {
             gathers: self.gathers && is_resumable && address.is_websocket,
             address,
@@ -363,7 +388,8 @@ impl ClientBuilder {
         shared.set_user(connector.user.clone());
         Driver::announce(&shared, &connection, 1);
         let queues = CommandQueues { commands, checks };
-        let (reconnect, own_commands) = (self.reconnect, command_sender.downgrade());
+        let reconnect = (self.reconnects == Some(true)).then_some(self.reconnect);
+        let own_commands = command_sender.downgrade();
         let driver = Driver { connector, reconnect, queues, own_commands, shared: Arc::clone(&shared) };
         let client = Client::new(command_sender, check_sender, Arc::clone(&shared), settings);
         if self.user.is_obtained() {

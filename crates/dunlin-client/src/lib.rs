@@ -50,6 +50,7 @@ pub use channel::{
     SubscribeOptions, Subscription, SubscriptionError, SubscriptionEvent,
 };
 pub use client::Client;
+pub use dunlin_wire::Defaults;
 pub use error::{ConnectError, NotifyError, ProtocolFault, RequestError, ServerError};
 pub use push::{Push, Pushes};
 pub use reconnect::Reconnect;

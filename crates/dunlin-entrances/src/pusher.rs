@@ -28,7 +28,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use dunlin::entrance::Entrance;
-use dunlin::{App, OriginPolicy};
+use dunlin::{App, Defaults, OriginPolicy};
 use dunlin_bridge::{EventQueue, HttpService, SetupError};
 use dunlin_channels::WithChannels as _;
 
@@ -78,9 +78,10 @@ struct Account {
     has_client_events: bool,
     has_bookmarks: bool,
     has_bookmarks_after_breaks: bool,
-    terminates_presence_users: bool,
+    /// `None` until the program or [`Defaults`] decide, like `defers_failed_webhooks`.
+    terminates_presence_users: Option<bool>,
     has_readers: bool,
-    defers_failed_webhooks: bool,
+    defers_failed_webhooks: Option<bool>,
     /// Whether each trigger opens its channel. A stored one keeps its position while it is closed, so a
     /// reader that returns would not notice a dropped event.
     opens_channels: bool,
@@ -101,9 +102,9 @@ impl Pusher {
             has_client_events: true,
             has_bookmarks: true,
             has_bookmarks_after_breaks: false,
-            terminates_presence_users: false,
+            terminates_presence_users: None,
             has_readers: false,
-            defers_failed_webhooks: false,
+            defers_failed_webhooks: None,
             opens_channels: false,
             limits: PusherLimits::default(),
             connections: Arc::default(),
@@ -116,6 +117,20 @@ impl Pusher {
             webhook: None,
             webhook_options: webhooks::Options::default(),
         }
+    }
+
+    /// Uses a release's recommended behavior for the options that you don't set. [`App::with_defaults`] does
+    /// this for you. 0.1.4 turns on [`terminate_presence_users`](Self::terminate_presence_users),
+    /// [`webhook_defers_failures`](Self::webhook_defers_failures) and a
+    /// [`webhook_delay`](Self::webhook_delay) of 3 s.
+    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
+        if defaults >= Defaults::V0_1_4 {
+            let account = Arc::make_mut(&mut self.account);
+            account.terminates_presence_users.get_or_insert(true);
+            account.defers_failed_webhooks.get_or_insert(true);
+            self.webhook_options.delay.get_or_insert(webhooks::DELAY_MAX);
+        }
+        self
     }
 
     /// Makes this a further application, with its own channels and users. Its namespaces are `pusher_NAME`
@@ -138,7 +153,7 @@ impl Pusher {
     /// user, as Reverb does. The first such user becomes the user of the session. Default `false`: only a
     /// sign-in counts, as with Pusher.
     pub fn terminate_presence_users(mut self, are_terminated: bool) -> Self {
-        Arc::make_mut(&mut self.account).terminates_presence_users = are_terminated;
+        Arc::make_mut(&mut self.account).terminates_presence_users = Some(are_terminated);
         self
     }
 
@@ -207,14 +222,14 @@ impl Pusher {
     /// Delays `channel_vacated` and `member_removed`, and sends nothing if the client is back by then. At
     /// most 3 s, which is Pusher's delay. Default: none.
     pub fn webhook_delay(mut self, delay: Duration) -> Self {
-        self.webhook_options.delay = delay.min(webhooks::DELAY_MAX);
+        self.webhook_options.delay = Some(delay.min(webhooks::DELAY_MAX));
         self
     }
 
     /// Sets whether an event on which the receiver fails is retried separately, while events about other
     /// channels and users overtake it. Default `false`: it blocks them for up to 5 minutes.
     pub fn webhook_defers_failures(mut self, are_deferred: bool) -> Self {
-        Arc::make_mut(&mut self.account).defers_failed_webhooks = are_deferred;
+        Arc::make_mut(&mut self.account).defers_failed_webhooks = Some(are_deferred);
         self
     }
 
@@ -243,6 +258,7 @@ impl Pusher {
     /// [`SetupError`] when the webhook's URL or an event type is invalid, or there is a webhook and no tokio
     /// runtime is running.
     pub fn add_to(mut self, mut app: App) -> Result<App, SetupError> {
+        self = app.defaults().into_iter().fold(self, Self::with_defaults);
         // A clone of these settings may serve another node.
         let account = Arc::make_mut(&mut self.account);
         account.connections = Arc::default();

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use dunlin::Defaults;
 use jsonwebtoken::Validation;
 
 use crate::algorithm::Algorithm;
@@ -23,7 +24,8 @@ pub struct Builder {
     leeway: Duration,
     token_at: Vec<String>,
     uid_claim: String,
-    ends_sessions: bool,
+    /// `None` until the program or [`Defaults`] decide.
+    ends_sessions: Option<bool>,
 }
 
 impl Builder {
@@ -37,7 +39,7 @@ impl Builder {
             leeway: Duration::from_secs(10),
             token_at: vec!["token".to_owned()],
             uid_claim: "sub".to_owned(),
-            ends_sessions: false,
+            ends_sessions: None,
         }
     }
 
@@ -115,7 +117,22 @@ impl Builder {
     /// Closes sessions when their tokens expire, using [`dunlin::Session::expires_at`]. Clients can renew
     /// their login before then by calling `$login.refresh`. By default, a session may outlive its token.
     pub fn ends_sessions(mut self) -> Self {
-        self.ends_sessions = true;
+        self.ends_sessions = Some(true);
+        self
+    }
+
+    /// Lets sessions outlive their tokens, even [with defaults](Self::with_defaults).
+    pub fn keeps_sessions(mut self) -> Self {
+        self.ends_sessions = Some(false);
+        self
+    }
+
+    /// Uses a release's recommended behavior for the options that you don't set: with 0.1.4,
+    /// [`ends_sessions`](Self::ends_sessions). A validator doesn't inherit its application's defaults.
+    pub fn with_defaults(mut self, defaults: Defaults) -> Self {
+        if defaults >= Defaults::V0_1_4 {
+            self.ends_sessions.get_or_insert(true);
+        }
         self
     }
 
@@ -148,6 +165,7 @@ impl Builder {
         }
         validation.set_required_spec_claims(&required);
         let Self { location, algorithms, claims, token_at, uid_claim, ends_sessions, .. } = self;
+        let ends_sessions = ends_sessions == Some(true);
         let keys = KeySource::open(location, &algorithms)?;
         Ok(JwtAuth::new(Rules { algorithms, validation, claims, token_at, uid_claim, ends_sessions }, keys))
     }

@@ -32,6 +32,7 @@ pub mod api;
 mod append;
 pub mod client;
 pub mod compress;
+mod defaults;
 pub mod dictionary;
 pub mod forwarded;
 pub mod gather;
@@ -52,6 +53,7 @@ pub mod ws;
 
 pub use client::{ClientConfig, ClientError, ClientEvent, ClientProtocol, ClientState, ErrorBody, SendError};
 pub use compress::{InflateError, deflate_if_smaller, inflate};
+pub use defaults::{Defaults, UnknownDefaults};
 pub use dictionary::{DictionaryError, RouteDictionary};
 pub use forwarded::forwarded_client;
 pub use handshake::{

@@ -9,7 +9,7 @@
 //! ```no_run
 //! use std::collections::BTreeSet;
 //!
-//! use dunlin::{App, Event, Msg, Result, Room, Session, Uid, service};
+//! use dunlin::{App, Defaults, Event, Msg, Result, Room, Session, Uid, service};
 //! use serde::{Deserialize, Serialize};
 //!
 //! /// The payload of `Chat.join`.
@@ -56,9 +56,8 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), dunlin::ServeError> {
-//!     App::new()
+//!     App::with_defaults(Defaults::V0_1_4)
 //!         .rooms::<Chat>()
-//!         .configure(|gate| gate.resume = Some(dunlin::Resume::default())) // sessions outlive connections
 //!         .serve("127.0.0.1:3250")
 //!         .await
 //! }
@@ -67,7 +66,7 @@
 //! Call it from a browser with `dunlin.js`. Existing nano, pomelo and pitaya clients can connect too.
 //!
 //! ```js
-//! const client = connect("ws://127.0.0.1:3250/", { reconnect: true, resume: true });
+//! const client = connect("ws://127.0.0.1:3250/", { defaults: "0.1.4" });
 //! client.on("onLine", ({ from, text }) => console.log(`${from}: ${text}`));
 //! // Joins now, and again if the session or the room is lost.
 //! client.stay("Chat.join", { room: "pond", name: "ann" }, (members) => {
@@ -206,7 +205,7 @@ pub use dunlin_macros::{ApiError, Event, service};
 #[cfg(feature = "cluster")]
 pub use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole, NodeState, NodeTable};
 pub use dunlin_wire::ws::{OriginPolicy, WsLimits};
-pub use dunlin_wire::{ClientConfig, ClientSys, HandshakeRequest};
+pub use dunlin_wire::{ClientConfig, ClientSys, Defaults, HandshakeRequest, UnknownDefaults};
 pub use edge::{Listen, ServerTls, TlsError, TlsFiles};
 pub use error::{ApiError, Error, Result, ResultExt};
 pub use event::{Event, SessionGap};

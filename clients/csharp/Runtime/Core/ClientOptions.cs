@@ -10,6 +10,20 @@ namespace Dunlin
     /// <summary>The settings of a client, which copies them when it is created.</summary>
     public sealed class ClientOptions
     {
+        private string? _defaults;
+        private bool? _reconnect, _resume;
+
+        /// <summary>
+        /// The release whose recommended behavior applies to the options that you don't set. <c>"0.1.4"</c>
+        /// turns on <see cref="Reconnect"/> and <see cref="Resume"/>.
+        /// </summary>
+        /// <exception cref="ArgumentException">This client doesn't know the release.</exception>
+        public string? Defaults
+        {
+            get => _defaults;
+            set => _defaults = value == null || value == "0.1.4" ? value : throw new ArgumentException("Defaults must be \"0.1.4\"", nameof(value));
+        }
+
         /// <summary>Application data for the handshake, if it never changes.</summary>
         public JsonValue? UserData { get; set; }
 
@@ -23,13 +37,13 @@ namespace Dunlin
         public string? Api { get; set; }
 
         /// <summary>Reconnects after the loss of a connection, with random delays; not after a kick or a permanent refusal.</summary>
-        public bool Reconnect { get; set; }
+        public bool Reconnect { get => _reconnect ?? _defaults != null; set => _reconnect = value; }
 
         /// <summary>
         /// Continues the session after a reconnect, if the gate supports it: pending requests are answered on the next connection, and no push
         /// is lost unless <see cref="DunlinClient.Gap"/> reports it. Implies <see cref="Reconnect"/>.
         /// </summary>
-        public bool Resume { get; set; }
+        public bool Resume { get => _resume ?? (_defaults != null && Reconnect); set => _resume = value; }
 
         /// <summary>
         /// Moves the session to the node of a room that gathers its members. The client probes for that node

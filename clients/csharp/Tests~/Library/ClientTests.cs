@@ -46,6 +46,16 @@ namespace Dunlin.Tests
             Assert.Equal((SocketState.Closed, 2), (gate.Sockets[0].State, gate.Received[^1]["user"].AsInt32()));
         }
 
+        public static void Defaults_turn_on_reconnect_and_resume_unless_those_are_set()
+        {
+            static (bool, bool) Of(ClientOptions options) => (options.Reconnect, options.Resume);
+            Assert.Equal((false, false), Of(new ClientOptions()));
+            Assert.Equal((true, true), Of(new ClientOptions { Defaults = "0.1.4" }));
+            Assert.Equal((true, false), Of(new ClientOptions { Resume = false, Defaults = "0.1.4" }));
+            Assert.Equal((false, false), Of(new ClientOptions { Defaults = "0.1.4", Reconnect = false }));
+            Assert.Throws<ArgumentException>(() => _ = new ClientOptions { Defaults = "latest" });
+        }
+
         public static void A_client_over_TCP_never_probes()
         {
             var gate = new FakeGate();

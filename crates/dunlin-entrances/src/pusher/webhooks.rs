@@ -35,10 +35,14 @@ const TYPES: &[&str] = &[OCCUPIED, VACATED, ADDED, REMOVED, NODE_STARTED, NODE_L
 pub(super) struct Options {
     /// Pusher's own types if empty.
     pub(super) types: Vec<String>,
-    pub(super) delay: Duration,
+    pub(super) delay: Option<Duration>,
 }
 
 impl Options {
+    fn delay(&self) -> Duration {
+        self.delay.unwrap_or_default()
+    }
+
     pub(super) fn check(&self) -> Result<(), SetupError> {
         match self.types.iter().find(|name| !TYPES.contains(&name.as_str())) {
             Some(name) => Err(SetupError::ProtocolEvent { name: name.clone(), known: TYPES }),
@@ -64,7 +68,7 @@ pub(super) fn add_to(
     let (mut app, queue) = EventQueue::add_to(app, &name, endpoint, account.clone())?;
     let events = Arc::new(Events { account, options: options.clone(), queue, absences: Mutex::default() });
     let (starting, closing) = (events.clone(), events.clone());
-    if !options.delay.is_zero() || options.wants(NODE_LOST) {
+    if !options.delay().is_zero() || options.wants(NODE_LOST) {
         // After the queue's service, so that it stops before that one.
         let watch = Watch { events: events.clone(), nodes: Mutex::default() };
         app = app.service_as(&format!("${name}_watch"), watch);
@@ -97,13 +101,13 @@ impl Events {
             ChannelEvent::Left { uid } => (REMOVED, Some(uid)),
             _ => return,
         };
-        if self.options.delay.is_zero() {
+        if self.options.delay().is_zero() {
             return self.send(name, channel, user);
         }
         let (subject, now) = (Arc::new((channel.to_owned(), user.map(str::to_owned))), Instant::now());
         let mut absences = self.absences.lock();
         if matches!(name, VACATED | REMOVED) {
-            absences.add(now + self.options.delay, subject);
+            absences.add(now + self.options.delay(), subject);
             self.send_due(&mut absences, Some(now));
         } else if !absences.cancel(&subject) {
             self.send(name, channel, user);
@@ -184,7 +188,7 @@ impl EventFormat for Account {
     }
 
     fn defers_failures(&self) -> bool {
-        self.defers_failed_webhooks
+        self.defers_failed_webhooks == Some(true)
     }
 
     fn subject<'a>(&self, event: &'a str) -> &'a str {

@@ -114,17 +114,14 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     };
     let meter = MeterLayer::new(name.clone());
     let mut app = app.on_resumed(meter.resumes()).layer(meter).layer(limit.clone());
+    app = config.node.defaults.into_iter().fold(app, App::record_defaults);
     app = app.configure(|gate| {
-        gate.start_timeout = config.node.start_timeout.0;
-        gate.stop_timeout = config.node.stop_timeout.0;
-        gate.stop_delay = config.node.stop_delay.map(|delay| delay.0);
-        gate.strict_stop = config.node.strict_stop;
-        gate.shards = config.node.shards;
-        gate.room_threads = config.node.room_threads;
-        gate.saves_format_1 = config.node.saves_format_1;
-        gate.forwarded_calls_on_workers = config.node.forwarded_calls_on_workers;
-        gate.retries_opening = config.cluster.retries_opening;
+        let own = gate.clone();
+        set_node(config, gate);
         set_gate(&config.clients, gate);
+        if config.node.defaults.is_some() {
+            keep_in_gate(own, &config.clients, gate);
+        }
     });
     if let Some(versions) = &config.clients.api_versions {
         app = app.api_versions(&versions.iter().map(String::as_str).collect::<Vec<_>>());
@@ -152,13 +149,18 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     }
     let mut cluster =
         config.cluster.listen.as_deref().map(|listen| self::config(&name, listen, &config.cluster));
+    if let (Some(_), Some(own), Some(cluster)) =
+        (config.node.defaults, app.cluster_settings().0, &mut cluster)
+    {
+        keep_in_cluster(own, &config.cluster, cluster);
+    }
     app = super::store::apply(app, config, &name, cluster.as_mut()).await?;
     #[cfg(feature = "api")]
     if config.api.is_some() {
         app = dunlin_api::ServerApi::server_api(app);
     }
-    if config.cluster.balance {
-        app = app.balance(true);
+    if config.cluster.balance || config.node.defaults.is_some() {
+        app = app.balance(config.cluster.balance);
     }
     if config.log.traces.is_some() {
         app = app.layer(TraceLayer);
@@ -166,6 +168,44 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     #[cfg(feature = "etcd")]
     let cluster = cluster.map(|cluster| super::etcd::apply(cluster, &config.cluster)).transpose()?;
     Ok(Configured { app, name, cluster, limit })
+}
+
+/// Restores the parts of the program's `own` gate that settings can't express.
+fn keep_in_gate(own: GateConfig, clients: &ClientsSection, gate: &mut GateConfig) {
+    let described = ClientsSection::of(&own);
+    // For example, an empty list is `SameHost` in the settings, and not in code.
+    if described.origins == clients.origins && described.origins_exact == clients.origins_exact {
+        gate.origin = own.origin;
+    }
+    if let (Some(own), Some(resume)) = (own.resume, &mut gate.resume) {
+        resume.replay_bytes_max = own.replay_bytes_max;
+        resume.detached_max = own.detached_max;
+        resume.detached_bytes_max = own.detached_bytes_max;
+    }
+}
+
+/// Restores the parts of the program's `own` cluster that settings can't express.
+fn keep_in_cluster(own: ClusterConfig, section: &ClusterSection, cluster: &mut ClusterConfig) {
+    // Settings with other voters, as in the playground, mean another registry.
+    if ClusterSection::of(&own).voters == section.voters {
+        (cluster.voters, cluster.registry) = (own.voters, own.registry);
+    }
+    if let (Some(own), Some(voter)) = (own.voter, &mut cluster.voter) {
+        voter.group = own.group;
+    }
+    cluster.network = own.network;
+}
+
+fn set_node(Config { node, cluster, .. }: &Config, gate: &mut GateConfig) {
+    gate.start_timeout = node.start_timeout.0;
+    gate.stop_timeout = node.stop_timeout.0;
+    gate.stop_delay = node.stop_delay.map(|delay| delay.0);
+    gate.strict_stop = node.strict_stop;
+    gate.shards = node.shards;
+    gate.room_threads = node.room_threads;
+    gate.saves_format_1 = node.saves_format_1;
+    gate.forwarded_calls_on_workers = node.forwarded_calls_on_workers;
+    gate.retries_opening = cluster.retries_opening;
 }
 
 fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use dunlin::App;
+use dunlin::{App, Defaults};
 use dunlin_channels::{ChannelRules, UnconfirmedRemovals, WithChannels as _, check_namespace};
 use schemars::JsonSchema;
 use serde::de::Error as _;
@@ -43,7 +43,7 @@ pub struct ChannelSection {
     #[serde(default)]
     pub strict_patterns: bool,
     /// After you remove a user from a channel, how long their older tokens are denied. Use at least your
-    /// token lifetime. Default: off.
+    /// token lifetime. With `node.defaults`, `allow = "matching"` requires it. Default: off.
     #[serde(default)]
     pub removal_lasts: Option<Time>,
     /// How often to recheck all permissions; at least 1s. By default, they are rechecked only when a login is
@@ -198,6 +198,13 @@ impl ChannelSection {
                 "allow = \"matching\" and `patterns` need each other, such as patterns = [\"{claims.channels}\"]",
             ),
             (
+                self.allow == Allow::Matching
+                    && self.removal_lasts.is_none()
+                    && config.node.defaults >= Some(Defaults::V0_1_4),
+                "allow = \"matching\" needs `removal_lasts`, or a removed user can subscribe again with an old \
+                 token; set it to your token lifetime, or to \"0s\" to allow that",
+            ),
+            (
                 self.recheck_every.is_some_and(|time| time.0.as_secs() == 0),
                 "recheck_every must be at least 1s",
             ),
@@ -284,7 +291,7 @@ impl ChannelSection {
         let mut rules =
             rules.history(self.history, self.history_age.0).info_claims(&texts(&self.info_claims));
         rules = rules.recheck_at_renewal(self.recheck_at_renewal);
-        rules = if self.strict_patterns { rules.strict_patterns() } else { rules };
+        rules = if self.strict_patterns { rules.strict_patterns() } else { rules.loose_patterns() };
         rules = self.removal_lasts.iter().fold(rules, |rules, time| rules.removal_lasts(time.0));
         rules = if self.stored { rules.stored() } else { rules };
         rules = if self.presence { rules.presence() } else { rules };

@@ -122,6 +122,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     checker.problems.extend(super::channels::problems(config));
     checker.problems.extend(super::entrances::problems(config));
     checker.problems.extend(super::store::problems(config));
+    config.inherited.revise(&mut checker.problems);
     let hiding = Hiding::of(config);
     for problem in &mut checker.problems {
         problem.message = hiding.apply(&problem.message);

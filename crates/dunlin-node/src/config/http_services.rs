@@ -106,7 +106,7 @@ mod with_feature {
     use crate::config::sections::Config;
 
     impl HttpServiceSection {
-        pub(super) fn service(&self) -> HttpService {
+        pub(in crate::config) fn service(&self) -> HttpService {
             endpoint!(self)
                 .requests_max(self.requests_max)
                 .waiting_max(self.waiting_max)

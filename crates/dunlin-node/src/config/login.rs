@@ -77,7 +77,7 @@ mod with_feature {
     use crate::config::sections::Config;
 
     impl LoginSection {
-        fn service(&self) -> HttpService {
+        pub(in crate::config) fn service(&self) -> HttpService {
             endpoint!(self)
                 .login_headers(&self.headers)
                 .null_uid(self.null_uid.into())

@@ -2,6 +2,7 @@
 //!
 //! - `sections.rs`: the structure with its defaults; `units.rs` and `lists.rs` parse its values.
 //! - `args.rs`: the flags that name the sources; `sources.rs` merges them, `file.rs` reads the file.
+//! - `inherit.rs`: fills in unset keys from the program's code (`program.rs`) and the switch (`defaults.rs`).
 //! - `addresses.rs`: variables and wildcards in addresses.
 //! - `keys.rs`: every key by itself, and the table in `docs/configuration.md`.
 //! - `secrets.rs`: keeps secrets in settings out of all output. `readers.rs`: files that a node may not be allowed to read.
@@ -15,6 +16,7 @@ mod apply;
 mod args;
 mod channels;
 mod check;
+mod defaults;
 mod dev;
 mod endpoint;
 mod entrances;
@@ -22,9 +24,11 @@ mod etcd;
 mod features;
 mod file;
 mod http_services;
+mod inherit;
 mod keys;
 mod lists;
 mod login;
+mod program;
 mod pusher;
 mod readers;
 #[cfg(feature = "postgres")]
@@ -52,6 +56,7 @@ pub use self::etcd::{EtcdSection, EtcdTlsSection};
 pub use self::http_services::HttpServiceSection;
 pub(crate) use self::keys::{changed, table};
 pub use self::login::LoginSection;
+pub(crate) use self::program::Program;
 pub use self::pusher::{PusherLimitsSection, PusherSection};
 pub(crate) use self::readers::root_only_files;
 pub use self::secrets::Secret;

@@ -100,7 +100,7 @@ impl Config {
             *text = if is_secret { MASK.to_owned() } else { masked_url(text) };
         });
         // The structure has the order of the documentation, a table that of the alphabet.
-        Ok(toml::to_string(&from_table(settings)?)?)
+        Ok(self.inherited.annotate(&toml::to_string(&from_table(settings)?)?))
     }
 }
 

@@ -1,21 +1,25 @@
 //! All settings of a node with their defaults. The docs of the fields are the descriptions in `docs/configuration.md`.
 //!
-//! Defaults come from the types that the settings configure, such as `GateConfig`; only settings without such a type have their default here.
+//! Defaults come from the types that the settings configure, such as `GateConfig`: see `sections/of.rs`.
+
+mod of;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use dunlin::{ClusterConfig, GateConfig, VoterConfig};
+use dunlin::{Defaults, VoterConfig};
 use dunlin_admin::AdminConfig;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::api::ApiSection;
 use super::channels::ChannelSection;
+use super::defaults::release;
 use super::dev::DevSection;
 use super::entrances::SseSection;
 use super::etcd::EtcdSection;
 use super::http_services::HttpServiceSection;
+use super::inherit::Inherited;
 use super::lists::{list, some_list};
 use super::login::LoginSection;
 use super::pusher::PusherSection;
@@ -60,6 +64,8 @@ pub struct Config {
     pub store: StoreSection,
     /// The playground that `dunlin dev` runs.
     pub dev: DevSection,
+    #[serde(skip)]
+    pub(crate) inherited: Inherited,
 }
 
 /// The process: its name, services and threads.
@@ -67,6 +73,11 @@ pub struct Config {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct NodeSection {
+    /// Turns on a release's recommended behavior: set it to `0.1.4`. It changes several defaults in this
+    /// table, and keeps what your Rust code configures. Default: the release in `App::with_defaults`, if any.
+    #[serde(deserialize_with = "release")]
+    #[schemars(with = "Option<String>")]
+    pub defaults: Option<Defaults>,
     /// The node's name in logs, metrics and commands. Keep it stable across restarts. Default: the hostname.
     pub name: Option<String>,
     /// Which of the binary's services this node runs. Default: all.
@@ -153,8 +164,9 @@ pub struct ClientsSection {
     pub send_queue_packets_max: u32,
     /// What to do when a push does not fit in the send queue.
     pub send_queue_when_full: WhenFull,
-    /// How long a session waits for its client to reconnect. By default, a session closes with its
-    /// connection.
+    /// How long a session waits for its client to reconnect. By default, or with `none`, a session closes with
+    /// its connection.
+    #[serde(deserialize_with = "some_time")]
     pub resume_grace: Option<Time>,
     /// How long a shard can be blocked before its reconnecting clients get new sessions. By default, they
     /// keep retrying for `resume_grace` plus two and a half heartbeat intervals.
@@ -450,110 +462,6 @@ impl From<LogFormat> for logs::Format {
         match format {
             LogFormat::Human => Self::Human,
             LogFormat::Json => Self::Json,
-        }
-    }
-}
-
-impl Default for NodeSection {
-    fn default() -> Self {
-        let gate = GateConfig::default();
-        Self {
-            name: None,
-            services: None,
-            start_timeout: Time(gate.start_timeout),
-            stop_timeout: Time(gate.stop_timeout),
-            stop_delay: gate.stop_delay.map(Time),
-            strict_stop: gate.strict_stop,
-            shards: gate.shards,
-            room_threads: gate.room_threads,
-            saves_format_1: gate.saves_format_1,
-            forwarded_calls_on_workers: gate.forwarded_calls_on_workers,
-            workers: 0,
-        }
-    }
-}
-
-impl Default for ClientsSection {
-    fn default() -> Self {
-        let gate = GateConfig::default();
-        let size = |len: usize| Size(u64::try_from(len).unwrap_or(u64::MAX));
-        Self {
-            listen: Vec::new(),
-            tls: None,
-            api_versions: None,
-            heartbeat_interval: Time(gate.heartbeat_interval),
-            handshake_timeout: Time(gate.handshake_timeout),
-            request_timeout: Time(gate.request_timeout),
-            write_timeout: Time(gate.write_timeout),
-            linger: Time(gate.linger),
-            drain_window: Time(gate.drain_window),
-            packet_body_in_max: size(gate.packet_body_in_max),
-            packet_body_out_max: size(gate.packet_body_out_max),
-            inflated_len_max: size(gate.inflated_len_max),
-            compress_from: gate.compress_from.map(size),
-            unanswered_max: gate.unanswered_max,
-            strict_call_order: gate.strict_call_order,
-            rooms_per_minute_max: gate.rooms_per_minute_max,
-            send_queue_bytes_max: Size(gate.send_queue.bytes_max.into()),
-            send_queue_packets_max: gate.send_queue.packets_max,
-            send_queue_when_full: gate.send_queue.when_full.into(),
-            resume_grace: None,
-            resume_blocked_wait: None,
-            resume_url: None,
-            resume_validate: false,
-            resume_trust_reloads: false,
-            websocket_path: gate.websocket_path,
-            origins: Vec::new(),
-            origins_exact: false,
-            connections_max: Limit(gate.connections_max.and_then(|max| u32::try_from(max).ok())),
-            connections_per_address_max: Limit(gate.connections_per_address_max),
-            connections_per_private_address_max: Limit(gate.connections_per_private_address_max),
-            accepts_per_second_max: Limit(gate.accepts_per_second_max),
-            messages_per_second_max: Limit(gate.messages_per_second_max),
-            messages_burst_max: gate.messages_burst_max,
-            calls_per_second_max: Limit(None),
-            proxies: Vec::new(),
-            proxy_header: None,
-            upgrade_headers_len_max: size(gate.upgrade_headers_len_max),
-            sessions_per_user: SessionsPerUser::Any,
-            jwt: None,
-            login: None,
-        }
-    }
-}
-
-impl Default for ClusterSection {
-    fn default() -> Self {
-        let ClusterConfig { cluster, nano_heartbeat, .. } = ClusterConfig::new("", "");
-        Self {
-            listen: None,
-            advertise: None,
-            name: cluster,
-            voters: BTreeMap::new(),
-            labels: BTreeMap::new(),
-            voter: None,
-            registry: None,
-            etcd: None,
-            tls: None,
-            balance: false,
-            retries_opening: GateConfig::default().retries_opening,
-            confirms_removals: true,
-            nano_master: None,
-            nano_heartbeat: Time(nano_heartbeat),
-            timing: TimingSection::default(),
-        }
-    }
-}
-
-impl Default for TimingSection {
-    fn default() -> Self {
-        let timing = dunlin::Timing::default();
-        Self {
-            heartbeat: Time(timing.heartbeat),
-            silence_max: Time(timing.silence_max),
-            comeback: Time(timing.comeback),
-            lease_ttl: Time(timing.lease_ttl),
-            join_timeout: Time(timing.join_timeout),
         }
     }
 }

@@ -8,7 +8,9 @@ use toml::{Table, Value};
 
 use super::addresses;
 use super::file::ConfigFile;
+use super::inherit::Inherited;
 use super::keys::{find, same_letters, suggestion};
+use super::program::Program;
 use super::secrets::hide_misplaced;
 use super::sections::Config;
 use crate::cli::trimmed;
@@ -28,6 +30,8 @@ pub(crate) struct Sources {
     pub(crate) environment: Vec<(String, String)>,
     /// Keys and values of `--set`.
     pub(crate) set: Vec<(String, String)>,
+    /// What the program has configured in Rust.
+    pub(crate) program: Program,
     /// The file as it was read, since a pipe can be read only once.
     pub(crate) read: OnceLock<ConfigFile>,
 }
@@ -127,7 +131,8 @@ impl Sources {
             let from = self.place(&key).unwrap_or_else(|| "the configuration".to_owned());
             ConfigError::Value { from, key, message }
         })?;
-        Ok(from_table(table))
+        let inherited = Inherited::fill(&mut table, &self.program);
+        Ok(from_table(table).map(|config| Config { inherited, ..config }))
     }
 
     /// Where a setting or a section is set: variables, flags, or a line of the file that [`load`](Self::load) has read. `None` for defaults.

@@ -61,7 +61,7 @@ pub struct JwtSection {
 pub(super) use with_feature::{apply, problem};
 
 #[cfg(feature = "jwt")]
-mod with_feature {
+pub(super) mod with_feature {
     use anyhow::Context as _;
     use dunlin::App;
     use dunlin_jwt::{Algorithm, Builder, JwtAuth};
@@ -82,7 +82,7 @@ mod with_feature {
         Ok(app.validate_first(builder(section)?.build().context(UNUSABLE_KEYS)?.validator()))
     }
 
-    fn builder(section: &JwtSection) -> anyhow::Result<Builder> {
+    pub(in crate::config) fn builder(section: &JwtSection) -> anyhow::Result<Builder> {
         let mut builder = match &section.secret {
             Some(secret) => JwtAuth::with_secret(secret.expose()),
             None if section.keys.as_os_str().is_empty() => anyhow::bail!("needs `keys` or `secret`"),
@@ -120,9 +120,6 @@ mod with_feature {
         if let Some(leeway) = section.leeway {
             builder = builder.leeway(leeway.0);
         }
-        if section.ends_sessions {
-            builder = builder.ends_sessions();
-        }
-        Ok(builder)
+        Ok(if section.ends_sessions { builder.ends_sessions() } else { builder.keeps_sessions() })
     }
 }

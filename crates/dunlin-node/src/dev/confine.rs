@@ -24,6 +24,8 @@ pub(super) struct Role<'a> {
 pub(super) fn confine(mut config: Config, role: &Role<'_>) -> Result<Config, Problem> {
     refuse_remote_cluster(&config.cluster)?;
     (config.node.name, config.node.services) = (Some(role.name.to_owned()), None);
+    // No load balancer has to notice a shutdown, and the delay would slow down every reload.
+    config.node.stop_delay = None;
 
     // The proxy of the playground reads the packets, and is the only way to a node.
     let clients = &mut config.clients;

@@ -26,8 +26,8 @@ pub use self::args::{CheckConfigArgs, ServeArgs};
 use self::reload::Reload;
 use crate::cli::{EXIT_USAGE, print_text};
 use crate::config::{
-    AdminSection, Config, ConfigArgs, Configured, Problem, Severity, Sources, apply, missing_services,
-    problems, root_only_files, table,
+    AdminSection, Config, ConfigArgs, Configured, Problem, Program, Severity, Sources, apply,
+    missing_services, problems, root_only_files, table,
 };
 use crate::logs::{self, Format, LogHandle};
 
@@ -126,7 +126,7 @@ pub(crate) fn load(
     is_starting: bool,
     adjust: impl FnOnce(Config) -> Result<Config, Problem>,
 ) -> Option<(Config, Vec<String>)> {
-    let sources = args.sources();
+    let sources = Sources { program: Program::of(app), ..args.sources() };
     let loaded = sources.load().map_err(|error| vec![format!("{:#}", anyhow::Error::from(error))]);
     let format = match &loaded {
         Ok(config) if is_starting => config.log.format.into(),
@@ -173,6 +173,7 @@ pub(crate) async fn serve(
     let mut signals = StopSignals::catch().context("cannot catch SIGINT and SIGTERM")?;
     let hangups = signal(SignalKind::hangup()).context("cannot catch SIGHUP")?;
     let admin = start_admin(&config.admin, &log).await?;
+    let sources = Sources { program: Program::of(&app), ..args.sources() };
     let Configured { mut app, name, cluster, limit } = apply(&config, app).await?;
     if let Some(mut cluster) = cluster {
         if let Some(admin) = &admin {
@@ -201,7 +202,7 @@ pub(crate) async fn serve(
     node.mark_ready();
     started(&node, [admin.as_ref().map(Admin::url), api_url.clone()])?;
     report_started(&name, &node, admin.as_ref(), api_url.as_deref());
-    let reload = Reload::new(args, config, log.clone(), limit);
+    let reload = Reload::new(sources, config, log.clone(), limit);
     let reloading = tokio::spawn(reload.run(node.clone(), hangups));
     let served = node.run_until(signals).await;
     reloading.abort();

@@ -8,12 +8,13 @@ use sd_notify::NotifyState;
 use tokio::signal::unix::Signal;
 
 use super::placed;
-use crate::config::{Config, ConfigArgs, Severity, changed, problems};
+use crate::config::{Config, Severity, Sources, changed, problems};
 use crate::logs::{self, LogHandle};
 
 /// The reloadable state of a node.
 pub(super) struct Reload {
-    args: ConfigArgs,
+    /// Not loaded, so that each clone reads the file again.
+    sources: Sources,
     /// The settings that are in effect.
     config: Config,
     log: LogHandle,
@@ -21,8 +22,8 @@ pub(super) struct Reload {
 }
 
 impl Reload {
-    pub(super) fn new(args: ConfigArgs, config: Config, log: LogHandle, limit: RateLimit) -> Self {
-        Self { args, config, log, limit }
+    pub(super) fn new(sources: Sources, config: Config, log: LogHandle, limit: RateLimit) -> Self {
+        Self { sources, config, log, limit }
     }
 
     /// Reloads the settings on each signal.
@@ -35,7 +36,7 @@ impl Reload {
     }
 
     fn reload(&mut self, node: &Node) {
-        let sources = self.args.sources();
+        let sources = self.sources.clone();
         let config = match sources.load() {
             Ok(config) => config,
             Err(error) => {

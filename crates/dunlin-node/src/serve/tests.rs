@@ -3,6 +3,7 @@
 mod channels;
 #[cfg(all(feature = "http-services", feature = "jwt"))]
 mod logins;
+mod sample;
 
 use dunlin::Raw;
 use dunlin_client::Client;

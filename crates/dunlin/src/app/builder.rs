@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dunlin_lock::Mutex;
 use dunlin_wire::ws::OriginPolicy;
-use dunlin_wire::{ClientConfig, HandshakeRequest, RouteDictionary};
+use dunlin_wire::{ClientConfig, Defaults, HandshakeRequest, RouteDictionary};
 use tokio::sync::OnceCell;
 
 #[cfg(feature = "cluster")]
@@ -50,6 +50,7 @@ type OnStarted = Box<dyn Fn(&Node) + Send + Sync>;
 
 pub(crate) struct Parts {
     pub(super) services: ServiceSet,
+    pub(super) defaults: Option<Defaults>,
     pub(super) config: GateConfig,
     pub(super) listens: Vec<Listen>,
     pub(crate) hooks: Hooks,
@@ -75,11 +76,13 @@ impl Default for App {
 }
 
 impl App {
-    /// Creates an application without services.
+    /// Creates an application without services. New programs should use
+    /// [`with_defaults`](Self::with_defaults), which turns on the recommended behavior.
     #[must_use]
     pub fn new() -> Self {
         let parts = Parts {
             services: ServiceSet::new(),
+            defaults: None,
             config: GateConfig::default(),
             listens: Vec::new(),
             hooks: Hooks::default(),

@@ -10,6 +10,7 @@ mod blocked;
 mod builder;
 #[cfg(feature = "cluster")]
 mod cluster;
+mod defaults;
 #[cfg(feature = "schema")]
 mod document;
 mod extension;

@@ -96,6 +96,9 @@ impl PartialEq for StartError {
 }
 
 pub(super) fn start(parts: Parts, with_sockets: bool) -> BoxFuture<'static, Result<Node, StartError>> {
+    if with_sockets && parts.defaults.is_none() {
+        super::defaults::recommend();
+    }
     // Boxed, so that calling crates don't each compile this future, which includes the shard loop.
     Box::pin(start_parts(parts, with_sockets))
 }

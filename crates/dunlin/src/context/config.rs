@@ -14,7 +14,8 @@ const DESCRIPTORS_KEPT_MIN: u64 = 32;
 const DESCRIPTORS_KEPT_MAX: u64 = 1024;
 
 /// Limits and timeouts for clients and connections. Change them with
-/// [`App::configure`](crate::App::configure).
+/// [`App::configure`](crate::App::configure). The defaults below are those of `App::new`;
+/// [`App::with_defaults`](crate::App::with_defaults) changes a few.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -275,7 +276,7 @@ impl EdgeLimits {
                 .resume
                 .as_ref()
                 .map(|resume| ResumeLimits::new(resume, config.heartbeat_interval, shard_count)),
-            resume_url: config.resume.as_ref().and_then(Resume::url),
+            resume_url: config.resume.as_ref().and_then(|resume| resume.public_url.clone()),
             websocket_path: config.websocket_path.clone(),
             origin: config.origin.clone(),
             upgrade_headers: config.upgrade_headers.clone(),

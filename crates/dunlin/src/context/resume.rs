@@ -24,15 +24,24 @@ use crate::edge::{Secret, Token};
 /// # drop(app);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Resume {
-    grace: Duration,
-    blocked_wait: Option<Duration>,
-    replay_bytes_max: usize,
-    detached_max: usize,
-    detached_bytes_max: usize,
-    validates_again: bool,
-    trusts_reloads: bool,
-    public_url: Option<String>,
+    /// See [`grace`](Self::grace()).
+    pub grace: Duration,
+    /// See [`blocked_wait`](Self::blocked_wait()).
+    pub blocked_wait: Option<Duration>,
+    /// See [`replay_bytes_max`](Self::replay_bytes_max()).
+    pub replay_bytes_max: usize,
+    /// See [`detached_max`](Self::detached_max()).
+    pub detached_max: usize,
+    /// See [`detached_bytes_max`](Self::detached_bytes_max()).
+    pub detached_bytes_max: usize,
+    /// See [`validate_again`](Self::validate_again).
+    pub validates_again: bool,
+    /// See [`trust_reloads`](Self::trust_reloads).
+    pub trusts_reloads: bool,
+    /// See [`public_url`](Self::public_url()).
+    pub public_url: Option<String>,
 }
 
 impl Default for Resume {
@@ -121,10 +130,6 @@ impl Resume {
     pub fn public_url(mut self, url: impl Into<String>) -> Self {
         self.public_url = Some(url.into());
         self
-    }
-
-    pub(super) fn url(&self) -> Option<String> {
-        self.public_url.clone()
     }
 }
 

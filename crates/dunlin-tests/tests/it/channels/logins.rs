@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::{Admitted, App, Claims, Error, Node, Resume, Session};
+use dunlin::{Admitted, App, Claims, Defaults, Error, Node, Resume, Session};
 use dunlin_channels::{ChannelRules, Grant, WithChannels as _};
 use serde_json::{Value, json};
 
@@ -263,7 +263,14 @@ async fn a_removal_denies_a_login_without_iat_for_its_time_and_by_default_not_at
 async fn with_strict_patterns_a_value_with_its_separator_matches_nothing() {
     let rules =
         ChannelRules::matching(&["chat:{claims.org}", "chat:{claims.org}/*", "{claims.channels}"]).unwrap();
-    for (rules, expected) in [(rules.clone(), None), (rules.strict_patterns(), Some(403))] {
+    let recommended =
+        |rules: ChannelRules| rules.removal_lasts(Duration::ZERO).with_defaults(Defaults::V0_1_4);
+    for (rules, expected) in [
+        (rules.clone(), None),
+        (recommended(rules.clone()), Some(403)),
+        (recommended(rules.clone().loose_patterns()), None),
+        (rules.strict_patterns(), Some(403)),
+    ] {
         let node = chat(rules).local().await.unwrap();
         let ann = Member::connect(&node, "ann", false).await;
         renew(&ann, json!({"claims": {"org": ["acme/hr", "a-b"], "channels": ["chat:x/y"]}})).await;
@@ -273,6 +280,16 @@ async fn with_strict_patterns_a_value_with_its_separator_matches_nothing() {
             assert_eq!(ann.call("subscribe", json!({ "key": key })).await.err(), expected, "{key}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_an_app_with_defaults_matching_needs_a_removal_time() {
+    let rules = ChannelRules::matching(&["chat:{uid}"]).unwrap();
+    let app = |rules| App::with_defaults(Defaults::V0_1_4).channels("chat", rules);
+    let error = app(rules.clone()).local().await.unwrap_err().to_string();
+    assert!(error.contains("`chat` needs `ChannelRules::removal_lasts`"), "{error}");
+    app(rules.removal_lasts(Duration::ZERO)).local().await.unwrap();
+    app(ChannelRules::users()).local().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

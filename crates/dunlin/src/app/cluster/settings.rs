@@ -26,7 +26,8 @@ pub(crate) struct ClusterSettings {
     config: Option<Box<ClusterConfig>>,
     /// Services that override the default dispatch policy.
     dispatch: HashMap<String, Dispatch>,
-    is_balanced: bool,
+    /// `None` until the program or its defaults decide.
+    pub(in crate::app) is_balanced: Option<bool>,
     /// Settings that all nodes must agree on, encoded as features.
     cluster_wide: Vec<String>,
 }
@@ -53,10 +54,19 @@ impl App {
 
     /// Enables rebalancing: while this node has more than its share of sessions, rooms with `moves`, or
     /// channels, as it may after a deployment, it moves some to other nodes. It moves only what clients won't
-    /// notice, at a limited rate, and never during a rollout. Set it on all nodes. Default: off.
+    /// notice, at a limited rate, and never during a rollout. Set it on all nodes. It is on
+    /// [with defaults](Self::with_defaults), and otherwise off.
     #[must_use]
     pub fn balance(self, is_on: bool) -> Self {
-        self.with(|parts| parts.cluster.is_balanced = is_on)
+        self.with(|parts| parts.cluster.is_balanced = Some(is_on))
+    }
+
+    /// Returns the arguments of [`cluster`](Self::cluster) and [`balance`](Self::balance), if there were any.
+    #[doc(hidden)] // Hidden because only `dunlin-node` merges them with its settings.
+    #[must_use]
+    pub fn cluster_settings(&self) -> (Option<ClusterConfig>, Option<bool>) {
+        let read = |cluster: &ClusterSettings| (cluster.config.as_deref().cloned(), cluster.is_balanced);
+        self.parts.lock().as_ref().map(|parts| read(&parts.cluster)).unwrap_or_default()
     }
 
     /// Sets how this node picks a node for calls to a remote service. Default: [`Policy::Sticky`].
@@ -139,7 +149,7 @@ impl ClusterSettings {
         let threads = listens.map(|_| LinkThreads::start()).transpose();
         let (threads, _starting) = threads.map_err(|source| StartError::Thread(Arc::new(source)))?.unzip();
         let host = ClusterHost::new(shared, router, self.dispatch, &config.timing, threads);
-        host.balance.set_on(self.is_balanced);
+        host.balance.set_on(self.is_balanced == Some(true));
         // These can't fail, because an application starts only once.
         shared.cluster.set(host.clone());
         shared.room_cluster.set(host.clone()).ok();

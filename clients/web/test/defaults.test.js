@@ -1,0 +1,43 @@
+// defaults.test.js: the option `defaults` turns on what the manual lists, and each other option overrides it.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { connect } from "../dunlin.js";
+import { fakeWebSocket } from "../testing/fake-socket.js";
+
+/** Returns which options are in effect, judging by what the client does. */
+function observe(options) {
+  const WebSocket = fakeWebSocket();
+  const client = connect("ws://gate.test/", { WebSocket, ...options });
+  let gapAlias = false;
+  client.on("gap", () => (gapAlias = true));
+  const socket = WebSocket.last;
+  socket.welcome({ heartbeat: 30 });
+  socket.push("$session.gap", { reason: "link" });
+  const resume = JSON.parse(Buffer.from(socket.take()[0].body)).sys.caps.includes("resume/1");
+  socket.onclose({ code: 1006 });
+  const reconnect = client.state !== "closed";
+  client.close();
+  return { reconnect, resume, gapAlias };
+}
+
+test("defaults turns on what the manual lists, and nothing changes without it", () => {
+  const page = readFileSync(new URL("../../../docs/reference/defaults.md", import.meta.url), "utf8");
+  const [row] = page.match(/^\| JavaScript \| `reconnect[^|]*/m);
+  const listed = Array.from(row.matchAll(/`(\w+): (\w+)`/g), ([, name, value]) => [name, value === "true"]);
+  assert.deepEqual(observe({ defaults: "0.1.4" }), Object.fromEntries(listed));
+  assert.deepEqual(observe({}), { reconnect: false, resume: false, gapAlias: true });
+});
+
+test("each option overrides defaults", () => {
+  const defaults = "0.1.4";
+  assert.deepEqual(observe({ defaults, resume: false }), { reconnect: true, resume: false, gapAlias: false });
+  assert.deepEqual(observe({ defaults, reconnect: false, gapAlias: true }), observe({}));
+  assert.deepEqual(observe({ defaults, reconnect: { maxDelay: 1 }, resume: undefined }), observe({ defaults }));
+});
+
+test("an unknown release is an error", () => {
+  for (const defaults of ["latest", "0.1.3", "constructor", true]) {
+    assert.throws(() => observe({ defaults }), /options.defaults must be "0.1.4"/);
+  }
+});

@@ -1,0 +1,225 @@
+//! Every field that Rust code can configure is kept with the switch, and is kept or reported without it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dunlin::Defaults::V0_1_4;
+use dunlin::{App, ClusterConfig, GateConfig, OriginPolicy, Resume, TlsConfig, VoterConfig, WhenFull};
+use dunlin_registry::MemoryRegistry;
+
+use super::Program;
+use crate::config::{Config, Configured, Sources, apply, changed, from_text, problems};
+
+const SWITCH: (&str, &str) = ("node.defaults", "0.1.4");
+const TIME: Duration = Duration::from_micros(7_777);
+
+/// One change for each field. Some are values that the settings would reject, or can't express.
+const GATE_CHANGES: &[fn(&mut GateConfig)] = &[
+    |gate| gate.shards = 7,
+    |gate| gate.room_threads = 7,
+    |gate| gate.room_threads_end_with_node = true,
+    |gate| gate.saves_format_1 = true,
+    |gate| gate.retries_opening = false,
+    |gate| gate.forwarded_calls_on_workers = true,
+    |gate| gate.node = 7,
+    |gate| gate.heartbeat_interval = TIME,
+    |gate| gate.handshake_timeout = TIME,
+    |gate| gate.request_timeout = Duration::MAX,
+    |gate| gate.write_timeout = TIME,
+    |gate| gate.linger = Duration::ZERO,
+    |gate| gate.start_timeout = TIME,
+    |gate| gate.stop_timeout = TIME,
+    |gate| gate.stop_delay = Some(TIME),
+    |gate| gate.stop_delay = None,
+    |gate| gate.strict_stop ^= true,
+    |gate| gate.drain_window = Duration::from_secs(77),
+    |gate| gate.packet_body_in_max = 7,
+    |gate| gate.packet_body_out_max = 7,
+    |gate| gate.inflated_len_max = usize::MAX,
+    |gate| gate.compress_from = Some(0),
+    |gate| gate.unanswered_max = 7,
+    |gate| gate.strict_call_order = true,
+    |gate| gate.rooms_per_minute_max = 7,
+    |gate| gate.messages_per_second_max = None,
+    |gate| gate.messages_burst_max = 7,
+    |gate| gate.send_queue.bytes_max = 7,
+    |gate| gate.send_queue.packets_max = 7,
+    |gate| gate.send_queue.when_full = WhenFull::Coalesce,
+    |gate| gate.resume = None,
+    |gate| gate.resume = Some(Resume::default().grace(TIME).blocked_wait(TIME).public_url("ws://a/")),
+    |gate| gate.resume = Some(Resume::default().validate_again()),
+    |gate| gate.resume = Some(Resume::default().trust_reloads()),
+    |gate| gate.resume = Some(Resume::default().replay_bytes_max(7).detached_max(7).detached_bytes_max(7)),
+    |gate| gate.websocket_path = Some("/ws".to_owned()),
+    |gate| gate.origin = OriginPolicy::Any,
+    |gate| gate.origin = OriginPolicy::List(vec!["https://a.example".to_owned()]),
+    |gate| gate.origin = OriginPolicy::Exact(vec!["https://a.example".to_owned()]),
+    |gate| gate.origin = OriginPolicy::Exact(Vec::new()),
+    |gate| gate.upgrade_headers = vec!["cookie".to_owned()],
+    |gate| gate.upgrade_headers_len_max = 7,
+    |gate| gate.websocket.fragments_max = 7,
+    |gate| gate.connections_max = Some(7),
+    |gate| gate.connections_per_address_max = None,
+    |gate| gate.connections_per_private_address_max = Some(7),
+    |gate| gate.accepts_per_second_max = Some(7),
+];
+
+/// One change for each field but `network`, which can't be compared.
+const CLUSTER_CHANGES: &[fn(&mut ClusterConfig)] = &[
+    |cluster| cluster.cluster = "pond".to_owned(),
+    |cluster| cluster.name = "other".to_owned(),
+    |cluster| cluster.listen = "127.0.0.1:7".to_owned(),
+    |cluster| cluster.advertise = Some("127.0.0.1:1".to_owned()),
+    |cluster| cluster.labels.extend([("zone".to_owned(), "a".to_owned())]),
+    |cluster| cluster.voters[0].urls.push("http://127.0.0.1:7".to_owned()),
+    |cluster| cluster.voter = None,
+    |cluster| {
+        cluster.voter = Some(VoterConfig { group: 7, tick: TIME, ..VoterConfig::new(1, "log").joining() })
+    },
+    |cluster| cluster.voter_has_moved = true,
+    |cluster| cluster.registry = Some(Arc::new(MemoryRegistry::new())),
+    |cluster| cluster.tls = Some(TlsConfig::new("ca.pem", "node.pem", "node.key")),
+    |cluster| cluster.nano_master = Some("127.0.0.1:7".to_owned()),
+    |cluster| cluster.nano_heartbeat = TIME,
+    |cluster| cluster.timing.heartbeat = TIME,
+    |cluster| cluster.timing.silence_max = TIME,
+    |cluster| cluster.timing.comeback = TIME,
+    |cluster| cluster.timing.lease_ttl = TIME,
+    |cluster| cluster.timing.join_timeout = TIME,
+];
+
+fn cluster() -> ClusterConfig {
+    ClusterConfig::new("one", "127.0.0.1:1")
+        .voters([(1, "http://127.0.0.1:1")])
+        .voter(VoterConfig::new(1, "/log"))
+}
+
+fn load(app: &App, set: &[(&str, &str)]) -> Config {
+    let set = [("clients.listen", "127.0.0.1:0")].iter().chain(set);
+    let set = set.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    Sources { set, program: Program::of(app), ..Sources::default() }.load().unwrap()
+}
+
+async fn configured(app: App, set: &[(&str, &str)]) -> Configured {
+    apply(&load(&app, set), app).await.unwrap()
+}
+
+fn gate(app: &App) -> String {
+    format!("{:#?}", app.gate_config())
+}
+
+/// The names of the fields that none of the changes affects.
+fn unchanged<T: Clone + std::fmt::Debug>(new: &T, changes: &[fn(&mut T)]) -> Vec<String> {
+    let fields = |value: &T| -> BTreeSet<String> {
+        let flat = format!("{value:#?}").replace("\n     ", "");
+        flat.lines().filter(|line| line.contains(':')).map(str::to_owned).collect()
+    };
+    let same = changes.iter().fold(fields(new), |same, change| {
+        let mut value = new.clone();
+        change(&mut value);
+        &same & &fields(&value)
+    });
+    same.iter().map(|line| line.trim().split(':').next().unwrap().to_owned()).collect()
+}
+
+#[tokio::test]
+async fn the_changes_cover_every_field() {
+    assert_eq!(unchanged(&GateConfig::default(), GATE_CHANGES), [""; 0]);
+    assert_eq!(unchanged(&cluster(), CLUSTER_CHANGES), ["network"]);
+}
+
+#[tokio::test]
+async fn with_the_switch_every_field_of_the_gate_is_kept() {
+    for change in GATE_CHANGES {
+        let app = App::with_defaults(V0_1_4).configure(change);
+        let expected = gate(&app);
+        assert_eq!(problems(&load(&app, &[])), []);
+        assert_eq!(gate(&configured(app, &[]).await.app), expected);
+
+        // The setting has the same effect, except that it can't see a change back to an old default.
+        let app = App::new().configure(change);
+        if gate(&app) != gate(&App::new()) && !app.gate_config().strict_stop {
+            assert_eq!(gate(&configured(app, &[SWITCH]).await.app), expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn without_the_switch_exactly_the_replaced_fields_cause_a_warning() {
+    for change in GATE_CHANGES {
+        let app = App::new().configure(change);
+        let (own, warnings) = (gate(&app), problems(&load(&app, &[])));
+        let applied = gate(&configured(app, &[]).await.app);
+        assert_eq!(applied, if warnings.is_empty() { own.clone() } else { gate(&App::new()) });
+        assert_eq!(warnings.is_empty(), applied == own, "{warnings:?}");
+    }
+    let app = App::new().configure(|gate| gate.resume = Some(Resume::default().detached_max(7)));
+    let warnings = problems(&load(&app, &[("clients.resume_grace", "1m")]));
+    assert!(warnings.len() == 1 && warnings[0].message.contains("`Resume::detached_max`"), "{warnings:?}");
+}
+
+#[tokio::test]
+#[cfg(feature = "nano")]
+async fn with_the_switch_every_field_of_the_cluster_is_kept() {
+    for change in CLUSTER_CHANGES {
+        let mut own = cluster();
+        change(&mut own);
+        let set = [SWITCH, ("cluster.listen", &*own.listen)];
+        let applied = configured(App::new().cluster(own.clone()), &set).await.cluster.unwrap();
+        assert_eq!(format!("{applied:#?}"), format!("{own:#?}"));
+        assert!(Arc::ptr_eq(&applied.network, &own.network));
+    }
+}
+
+#[test]
+fn without_the_switch_a_cluster_is_reported_only_if_the_settings_replace_it() {
+    let mut own = ClusterConfig::new("one", "127.0.0.1:1");
+    own.timing.comeback = TIME;
+    let app = App::new().cluster(own).balance(true);
+    assert_eq!(problems(&load(&app, &[])), []);
+    let config = load(&app, &[("cluster.listen", "127.0.0.1:1"), ("cluster.voters.1", "http://127.0.0.1:1")]);
+    let keys: Vec<_> = problems(&config).iter().map(|problem| problem.key).collect();
+    assert_eq!(keys, ["cluster.timing.comeback", "node.name"]);
+}
+
+#[tokio::test]
+async fn a_setting_overrides_only_its_own_value_even_with_the_default() {
+    let app = App::with_defaults(V0_1_4).configure(|gate| {
+        (gate.heartbeat_interval, gate.rooms_per_minute_max) = (TIME, usize::MAX);
+        gate.resume = Some(Resume::default().grace(TIME).validate_again().detached_max(7));
+        gate.origin = OriginPolicy::Exact(vec!["https://a.example".to_owned()]);
+    });
+    let set = [
+        ("clients.heartbeat_interval", "30s"),
+        ("clients.resume_validate", "false"),
+        ("clients.origins", "https://b.example"),
+        ("cluster.balance", "false"),
+    ];
+    let app = configured(app, &set).await.app;
+    let gate = app.gate_config();
+    assert_eq!(gate.heartbeat_interval, Duration::from_secs(30));
+    assert!(gate.rooms_per_minute_max >= usize::MAX / 2);
+    assert_eq!(gate.resume, Some(Resume::default().grace(TIME).detached_max(7)));
+    assert_eq!(gate.origin, OriginPolicy::Exact(vec!["https://b.example".to_owned()]));
+    assert_eq!(app.cluster_settings().1, Some(false));
+    assert!(!load(&App::new().balance(false), &[SWITCH]).cluster.balance);
+}
+
+#[test]
+fn shown_settings_name_their_source() {
+    let app = App::with_defaults(V0_1_4).configure(|gate| (gate.shards, gate.resume) = (7, None));
+    let config = load(&app, &[("node.strict_stop", "true"), ("channels.chat.allow", "users")]);
+    let shown = config.shown().unwrap();
+    let marked: Vec<_> = shown.lines().filter(|line| line.contains('#')).collect();
+    let expected = [
+        "defaults = \"0.1.4\"  # from the program's code",
+        "stop_delay = \"2s\"  # from node.defaults",
+        "shards = 7  # from the program's code",
+        "resume_grace = \"none\"  # from the program's code",
+        "balance = true  # from node.defaults",
+        "strict_patterns = true  # from node.defaults",
+    ];
+    assert_eq!(marked, expected);
+    assert_eq!(changed(&from_text(&shown), &config), [""; 0]);
+}
