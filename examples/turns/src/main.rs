@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use dunlin::{App, Error, Event, Msg, Result, Room, ServeError, Session, SessionId, service};
+use dunlin::{App, Defaults, Error, Event, Msg, Result, Room, ServeError, Session, SessionId, service};
 use serde::{Deserialize, Serialize};
 
 const STONES: u32 = 21;
@@ -147,7 +147,7 @@ impl Table {
 }
 
 fn app() -> App {
-    App::new().rooms::<Table>()
+    App::with_defaults(Defaults::V0_1_4).rooms::<Table>()
 }
 
 #[tokio::main]

@@ -37,7 +37,9 @@ impl Settings {
     }
 
     fn file(&self, path: &str, node: &str, number: &str, template: &str) -> File {
-        let values = [("node", node), ("serve", self.serve), ("file", path), ("number", number)];
+        let name = if number == "0" { String::new() } else { format!("\nname = \"node-{number}\"") };
+        let values =
+            [("node", node), ("node_name", &name), ("serve", self.serve), ("file", path), ("number", number)];
         (path.to_owned(), fill(template, &values))
     }
 }

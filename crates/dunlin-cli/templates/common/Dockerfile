@@ -12,11 +12,8 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 FROM debian:trixie-slim
 COPY --from=build /usr/local/bin/{{name}} /usr/local/bin/{{name}}
 COPY dunlin.toml /etc/dunlin.toml
-# These override dunlin.toml. The node expands PORT when it starts; `*` covers IPv4 and IPv6.
+# This overrides dunlin.toml. The node expands PORT when it starts; `*` covers IPv4 and IPv6.
 ENV DUNLIN_CLIENTS__LISTEN='*:${PORT:-3250}'
-# On shutdown, keep serving until the load balancer notices. Exit with an error if the shutdown causes a gap
-# (clients may have missed messages).
-ENV DUNLIN_NODE__STOP_DELAY=2s DUNLIN_NODE__STRICT_STOP=true
 USER 10001
 EXPOSE 3250
 # SIGTERM drains the node: running requests finish, and clients reconnect to other nodes.

@@ -10,11 +10,6 @@ services:
       DUNLIN_STORE__POSTGRES_URL: postgres://dunlin:${DATABASE_PASSWORD:?see the README}@postgres/dunlin
       DUNLIN_CLUSTER__REGISTRY: postgres
       DUNLIN_CLUSTER__LISTEN: "*:7001"
-      DUNLIN_CLUSTER__BALANCE: "true"
-      # On shutdown, keep serving until the load balancer notices. Exit with an error if the shutdown causes a
-      # gap (clients may have missed messages).
-      DUNLIN_NODE__STOP_DELAY: 2s
-      DUNLIN_NODE__STRICT_STOP: "true"
       # $$ stops Compose from expanding your shell's PORT, so the node expands the container's.
       DUNLIN_CLIENTS__LISTEN: "*:$${PORT:-3250}"
       # Trust the client addresses that the load balancer reports from within Docker's networks.

@@ -36,7 +36,7 @@ class Event(BaseModel):
 
 
 class Reply(BaseModel):
-    """Unset fields are sent as null, which the node ignores: see `null_uid` in dunlin.toml."""
+    """Unset fields are sent as null, which the node ignores."""
 
     uid: str | None = None
     logout: bool | None = None
