@@ -60,7 +60,7 @@ async function checkLead(page) {
     await until(page, (name) => document.querySelector("#leader").textContent === name, next);
     const after = Number(await text(page, "term"));
     assert(after > term, `the term was ${term} and is ${after}`);
-    await page.locator("#events").getByText(`lead: ${next} is to lead`).first().waitFor();
+    await page.locator("#events").getByText(`lead: transferring leadership to ${next}`).first().waitFor();
     await page.locator("#events").getByText(`${next} leads in term ${after}`).first().waitFor();
     return `${leader} in term ${term}, then ${next} in term ${after}`;
   });
@@ -106,7 +106,7 @@ function incident(state) {
     ];
   }
   const [first, second] = renamed;
-  second.not_reached_by = [{ name: long(first.name), seconds: 300, cause: "the node does not answer in time" }];
+  second.not_reached_by = [{ name: long(first.name), seconds: 300, cause: "the node did not respond in time" }];
   first.services = [...first.services, long("Service")];
   const voters = state.voters.map((voter) => (voter.name === gone.name ? { ...voter, name: long(gone.name), state: "missing" } : voter));
   return { ...state, nodes: renamed, voters, voters_to_spare: 0 };
@@ -123,7 +123,7 @@ async function checkIncident(browser) {
       assert((await page.locator('#graph .node[data-state="missing"]').count()) === 1, "the picture has no missing node");
       const unreached = page.locator("#nodes .state", { hasText: "up, link missing" });
       assert((await unreached.count()) === 1, "the table has no node that is up and not reached");
-      assert((await unreached.getAttribute("title")).includes("for 5 min: the node does not answer in time"), "its title has no cause");
+      assert((await unreached.getAttribute("title")).includes("for 5 min: the node did not respond in time"), "its title has no cause");
       assert((await page.locator("main img").count()) === 0, "a name became HTML");
       const wide = await page.evaluate(() => [...document.querySelectorAll(".tile b")].filter((value) => value.scrollWidth > value.clientWidth).map((value) => value.textContent));
       assert(wide.length === 0, `figures wider than their tiles: ${wide.join(", ")}`);
@@ -243,7 +243,7 @@ async function checkKeys(page) {
 /** @param {import("playwright-core").Browser} browser */
 async function checkSlow(browser) {
   await claim("nodes that miss a poll are slow, and nothing is red", async () => {
-    const late = { silence: "the node does not answer in time", report_age_ms: 2000 };
+    const late = { silence: "the node did not respond in time", report_age_ms: 2000 };
     const slow = (state) => ({ ...state, nodes: state.nodes.map((node, index) => (index ? { ...node, ...late } : node)) });
     const page = await openChanged(browser, {}, slow);
     assert((await page.locator("#nodes .state", { hasText: "up, slow" }).count()) === 2, "the table has not two slow nodes");

@@ -103,7 +103,7 @@ for (const [code, reportedAt] of [[503, 5], [429, 0]]) {
 
 test("temporary errors are retried after a pause, and others are reported", async () => {
   const { client, answers, errors } = stay();
-  assert.equal(await answer({ code: 503, message: "no node takes the room" }, IS_ERROR), 1);
+  assert.equal(await answer({ code: 503, message: "no node is available to host the room" }, IS_ERROR), 1);
   assert.equal(await answer(1), 0);
   time.tick(500);
   assert.equal(await answer({ code: 409, message: "full" }, IS_ERROR), 1);

@@ -51,7 +51,7 @@ pub(crate) async fn act(
         "lead" => lead(&shared, &args),
         "kick" => kick(&shared, &args).await,
         "log" => log(&shared, &args),
-        _ => Err((StatusCode::NOT_FOUND, format!("there is no action `{action}`"))),
+        _ => Err((StatusCode::NOT_FOUND, format!("unknown action `{action}`"))),
     };
     let (status, said) = match done {
         Ok(said) => (StatusCode::OK, said),
@@ -80,9 +80,9 @@ async fn drain(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal>
     }
     let registry = node.registry().ok_or_else(|| unavailable("this node is not part of a cluster"))?;
     match timeout(ASK_TIMEOUT, ask_to_stop(&registry, record.id)).await {
-        Ok(Ok(())) => Ok(format!("{} is asked to drain", record.name)),
+        Ok(Ok(())) => Ok(format!("asked {} to drain", record.name)),
         Ok(Err(error)) => Err(unavailable(&error.to_string())),
-        Err(_) => Err(unavailable("the registry does not answer")),
+        Err(_) => Err(unavailable("the registry request timed out")),
     }
 }
 
@@ -97,7 +97,7 @@ fn lead(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal> {
         voter.members().into_iter().find(|member| member.urls.iter().any(|url| record.urls.contains(url)));
     let member = member.ok_or_else(|| unavailable(&format!("{} is not a voter", record.name)))?;
     voter.transfer_leadership(member.id).map_err(|error| unavailable(&error.to_string()))?;
-    Ok(format!("{} is to lead", record.name))
+    Ok(format!("transferring leadership to {}", record.name))
 }
 
 fn is_leading(voter: &dunlin_registry::LocalRegistry) -> bool {

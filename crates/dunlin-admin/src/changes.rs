@@ -25,11 +25,11 @@ pub(crate) struct Observation {
 pub(crate) const COUNTED: [(&str, EventKind, &str); 7] = [
     ("slow_clients", EventKind::Clients, "disconnected as too slow"),
     ("protocol_faults", EventKind::Clients, "closed for breaking the protocol"),
-    ("handshakes_timed_out", EventKind::Clients, "closed without a handshake in time"),
-    ("origins_refused", EventKind::Clients, "refused for their origin"),
-    ("connections_shed", EventKind::Clients, "refused by a limit"),
-    ("panics", EventKind::Handlers, "panics of handlers"),
-    ("timeouts", EventKind::Handlers, "handlers over their time limit"),
+    ("handshakes_timed_out", EventKind::Clients, "closed by the handshake timeout"),
+    ("origins_refused", EventKind::Clients, "rejected for their origin"),
+    ("connections_shed", EventKind::Clients, "rejected by a limit"),
+    ("panics", EventKind::Handlers, "handler panics"),
+    ("timeouts", EventKind::Handlers, "handler timeouts"),
 ];
 
 /// Returns the events between two observations.
@@ -72,7 +72,7 @@ fn nodes(before: &Observation, after: &Observation, events: &mut Vec<Event>) {
         }
         match (before.unfit.get(id), after.unfit.get(id)) {
             (None, Some(reason)) => add(format!("{name} is unfit: {reason}")),
-            (Some(_), None) => add(format!("{name} is fit again")),
+            (Some(_), None) => add(format!("{name} is healthy again")),
             _ => {}
         }
     }

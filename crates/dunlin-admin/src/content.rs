@@ -53,6 +53,6 @@ fn audited<T>(part: &str, channel: &str, page: dunlin::Result<T>) -> Result<Json
         (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), chain(&error))
     });
     let status = page.as_ref().map_or_else(|(status, _)| *status, |_| StatusCode::OK).as_u16();
-    tracing::info!(target: "dunlin::audit", part, status, channel, "read of a channel at the admin port");
+    tracing::info!(target: "dunlin::audit", part, status, channel, "channel read through the admin port");
     page
 }

@@ -12,9 +12,7 @@ use dunlin_files::FileError;
 #[non_exhaustive]
 pub enum AdminError {
     /// Other machines can connect to the port, and it has no token.
-    #[error(
-        "other machines can connect to the admin port on {addr}: give it a token, or let it listen on loopback"
-    )]
+    #[error("other machines can connect to the admin port on {addr}: set a token, or listen on loopback")]
     Open {
         /// Address of the port.
         addr: SocketAddr,
@@ -28,7 +26,7 @@ pub enum AdminError {
         source: Arc<io::Error>,
     },
     /// The file of the token cannot be read.
-    #[error("cannot read the token of the admin port from {}", path.display())]
+    #[error("cannot read the admin token from {}", path.display())]
     TokenFile {
         /// Its location.
         path: PathBuf,
@@ -36,22 +34,19 @@ pub enum AdminError {
         source: Arc<io::Error>,
     },
     /// The token has characters that are invalid in an HTTP header.
-    #[error("the token of the admin port must be one line of printable ASCII characters")]
+    #[error("the admin token must be one line of printable ASCII characters")]
     TokenInvalid,
     /// The token is too short.
-    #[error(
-        "the token of the admin port has {len} characters; the minimum is {}",
-        crate::limits::TOKEN_LEN_MIN
-    )]
+    #[error("the admin token has {len} characters; the minimum is {}", crate::limits::TOKEN_LEN_MIN)]
     TokenTooShort {
         /// Its length in characters.
         len: usize,
     },
     /// The certificate of the port cannot be used.
-    #[error("cannot use the certificate of the admin port")]
+    #[error("cannot use the admin port's certificate")]
     Tls(#[from] Arc<dunlin::TlsError>),
     /// The authority for other nodes' admin ports cannot be read.
-    #[error("cannot read the authority for other nodes' admin ports from {}", path.display())]
+    #[error("cannot read the CA certificate for other nodes' admin ports from {}", path.display())]
     Authority {
         /// Its location.
         path: PathBuf,
@@ -62,6 +57,6 @@ pub enum AdminError {
     #[error(transparent)]
     File(#[from] FileError),
     /// The process has another global recorder of metrics.
-    #[error("the process already has another recorder of metrics")]
+    #[error("the process already has another metrics recorder")]
     Recorder,
 }

@@ -31,7 +31,7 @@ pub(crate) struct OtherNodes {
 const UNREACHED: &str = "the node cannot be reached";
 
 /// The reason if a node does not answer in time.
-const LATE: &str = "the node does not answer in time";
+const LATE: &str = "the node did not respond in time";
 
 /// Whether a node without an answer for this reason may be dead.
 pub(crate) fn is_unreached(silence: &str) -> bool {
@@ -93,8 +93,10 @@ impl OtherNodes {
     async fn answer<T: DeserializeOwned>(&self, request: Option<Request<RequestBody>>) -> Answer<T> {
         match timeout(OTHER_TIMEOUT, self.send(request)).await {
             Ok(Some(Ok(there))) => Answer::Received(there),
-            Ok(Some(Err(StatusCode::UNAUTHORIZED))) => Answer::Failed("the node has another token"),
-            Ok(Some(Err(_))) => Answer::Failed("the node refused the request"),
+            Ok(Some(Err(StatusCode::UNAUTHORIZED))) => {
+                Answer::Failed("the node uses a different admin token")
+            }
+            Ok(Some(Err(_))) => Answer::Failed("the node rejected the request"),
             Ok(None) => Answer::Failed(UNREACHED),
             Err(_) => Answer::Failed(LATE),
         }

@@ -25,7 +25,7 @@ use crate::limits::BODY_LEN_MAX;
 #[non_exhaustive]
 pub enum ProbeError {
     /// The address of the port cannot be resolved.
-    #[error("cannot resolve the address of the admin port, {addr}")]
+    #[error("cannot resolve the admin port's address, {addr}")]
     Address {
         /// The configured address.
         addr: String,
@@ -33,10 +33,10 @@ pub enum ProbeError {
         source: Option<std::io::Error>,
     },
     /// The certificate of the port cannot be read.
-    #[error("cannot read the certificate of the admin port")]
+    #[error("cannot read the admin port's certificate")]
     Certificate(#[from] FileError),
     /// The port does not answer.
-    #[error("no answer from {url}")]
+    #[error("no response from {url}")]
     NoAnswer {
         /// The requested URL.
         url: String,
@@ -44,7 +44,7 @@ pub enum ProbeError {
         source: dunlin_http::Error,
     },
     /// The port did not answer in time.
-    #[error("no answer from {url} within {timeout:?}")]
+    #[error("no response from {url} within {timeout:?}")]
     TimedOut {
         /// The requested URL.
         url: String,

@@ -288,7 +288,7 @@ impl Cluster {
             // Without a quorum the record cannot be removed, and expires.
             let time = deadline.saturating_duration_since(Instant::now()).clamp(STOP_TIMEOUT, self.step_time);
             if !matches!(timeout(time, announced.withdraw()).await, Ok(Ok(()))) {
-                tracing::warn!("cannot remove the record of this node; it expires with its lease");
+                tracing::warn!("cannot remove this node's registry record; it will expire with its lease");
             } else if let Some(voter) = &self.voter {
                 timeout_at(deadline, quorum::stay(voter, self.node_id(), self.subscribe())).await.ok();
             }

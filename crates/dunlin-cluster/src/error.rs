@@ -18,7 +18,7 @@ pub enum SendError {
     #[error("no link to the node")]
     Unreachable,
     /// The queue of frames for the node is full.
-    #[error("too many frames wait for the node")]
+    #[error("the send queue to the node is full")]
     Overloaded,
 }
 
@@ -34,7 +34,7 @@ pub enum FrameError {
     TooMany,
     /// The attributes of a session are longer than [`SHARED_ATTRIBUTES_LEN_MAX`](crate::limits::SHARED_ATTRIBUTES_LEN_MAX).
     #[error(
-        "the attributes of a session have {len} bytes, over the limit of {}",
+        "the session's attributes are {len} bytes, over the limit of {}",
         crate::limits::SHARED_ATTRIBUTES_LEN_MAX
     )]
     AttributesTooLong {
@@ -63,7 +63,9 @@ pub enum StartError {
     #[error("cannot set up TLS between nodes")]
     Tls(#[source] Arc<TlsError>),
     /// Neither a registry nor voters are configured.
-    #[error("the node has no registry: name voters, make it one of them, or give it another registry")]
+    #[error(
+        "the node has no registry: list the voters, make this node a voter, or configure another registry"
+    )]
     NoRegistry,
     /// Another node has a different value for a setting that all nodes must agree on.
     #[error("the nodes of a cluster must agree on a setting, but {difference}")]
@@ -75,10 +77,13 @@ pub enum StartError {
     #[error("cannot start the voter")]
     Voter(#[source] Arc<dunlin_registry::StartError>),
     /// The voter must not start with this configuration and this directory.
-    #[error("the voter must not start")]
+    #[error("cannot safely start the voter")]
     Refused(#[from] VoterRefusal),
     /// The voter's directory is empty, and too few other voters answered to decide whether it is new.
-    #[error("voter {id} has an empty directory and waited for other voters; {silent:?} did not answer")]
+    #[error(
+        "voter {id} has an empty directory and timed out waiting for other voters; {silent:?} did not \
+         respond"
+    )]
     VotersSilent {
         /// ID of the voter.
         id: u64,
@@ -86,10 +91,10 @@ pub enum StartError {
         silent: Vec<u64>,
     },
     /// The file with the identity of the voter's directory cannot be read or written.
-    #[error("cannot use the identity of the voter's directory")]
+    #[error("cannot use the identity file in the voter's directory")]
     Identity(#[source] Arc<IdentityError>),
     /// No voter, or no other registry, answered within `join_timeout`.
-    #[error("the registry did not answer within {waited:?}: {reason}")]
+    #[error("the registry did not respond within {waited:?}: {reason}")]
     NoVoter {
         /// How long the node waited.
         waited: Duration,
@@ -97,19 +102,19 @@ pub enum StartError {
         reason: String,
     },
     /// The voter of this node stopped by itself during the start.
-    #[error("the voter of this node has stopped: {cause}")]
+    #[error("this node's voter has stopped: {cause}")]
     VoterStopped {
         /// The reason.
         cause: String,
     },
     /// The group of the other voters refused to add this one.
-    #[error("the other voters refused to add this one")]
+    #[error("the other voters rejected this voter's request to join")]
     Join(#[source] RegistryError),
     /// The URLs of the voters are invalid.
-    #[error("invalid addresses of the voters")]
+    #[error("invalid voter addresses")]
     Voters(#[source] Arc<dunlin_registry::grpc::RemoteError>),
     /// Another node has a service that only one node may have.
-    #[error("service `{service}` runs on node `{node}`, and only one node of a cluster may have it")]
+    #[error("service `{service}` already runs on node `{node}`, and only one node per cluster may run it")]
     ServiceTaken {
         /// The name of the service.
         service: String,
@@ -117,10 +122,10 @@ pub enum StartError {
         node: String,
     },
     /// The record of the node could not be added to the registry.
-    #[error("cannot announce the node to the others")]
+    #[error("cannot add this node to the registry")]
     Announce(#[from] AnnounceError),
     /// The other nodes could not be read from the registry.
-    #[error("cannot read the other nodes")]
+    #[error("cannot read the node list from the registry")]
     Nodes(#[from] RegistryError),
     /// `nano_master` is set, but the node was started without a bridge to nano.
     #[error(

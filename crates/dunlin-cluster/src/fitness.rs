@@ -105,9 +105,13 @@ impl Monitor {
         let unreached = Some(urls.collect::<Vec<_>>().join(" ")).filter(|urls| !urls.is_empty());
         for NodeFault { reason, is_own, .. } in &report.faults {
             if *is_own {
-                tracing::warn!(reason, unreached, "the node is unfit, and does not join until that ends");
+                tracing::warn!(
+                    reason,
+                    unreached,
+                    "the node is unfit (unhealthy) and will join once the fault clears"
+                );
             } else {
-                tracing::warn!(reason, "the node joins with a fault that is not its own");
+                tracing::warn!(reason, "joining despite a fault that is not attributed to this node");
             }
         }
         Ok(monitor)
@@ -374,10 +378,13 @@ fn names(table: &NodeTable, ids: &[u64]) -> Option<String> {
 fn log_changes(before: &NodeReport, after: &NodeReport) {
     let is_marked = |report: &NodeReport, kind| report.faults.iter().any(|of| of.is_own && of.kind == kind);
     for fault in after.faults.iter().filter(|fault| fault.is_own && !is_marked(before, fault.kind)) {
-        tracing::error!(reason = fault.reason, "the node is unfit, and leaves work to other nodes");
+        tracing::error!(
+            reason = fault.reason,
+            "the node is unfit (unhealthy); leaving its work to other nodes"
+        );
     }
     let is_unfit = |report: &NodeReport| report.faults.iter().any(|fault| fault.is_own);
     if is_unfit(before) && !is_unfit(after) {
-        tracing::info!("the node is fit again");
+        tracing::info!("the node is healthy again");
     }
 }

@@ -17,7 +17,7 @@ pub(crate) async fn stay(voter: &Voter, own: NodeId, mut nodes: watch::Receiver<
     if !is_needed(&nodes.borrow_and_update(), own, voters) {
         return;
     }
-    tracing::info!("this voter stays until the other stopping nodes have left");
+    tracing::info!("keeping this voter running until the other stopping nodes have left");
     nodes.wait_for(|nodes| !is_needed(nodes, own, voters)).await.ok();
     sleep(LAST_ANSWER_TIME).await;
 }

@@ -15,7 +15,7 @@ pub enum RemoteRegistryError {
     #[error("cannot set up TLS")]
     Tls(#[from] TlsError),
     /// No voter was given, or one has an invalid URL.
-    #[error("invalid addresses of the voters")]
+    #[error("invalid voter addresses")]
     Nobody(#[from] RemoteError),
 }
 

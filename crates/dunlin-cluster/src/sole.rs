@@ -67,7 +67,7 @@ impl Claim {
             let (service, node) = (&*self.service, &*self.node);
             tracing::warn!(
                 service,
-                "lost the claim of this service, because the registry could not be reached; claiming it again"
+                "lost the claim on this service because the registry was unreachable; claiming it again"
             );
             let claiming = async {
                 let holder = holder(&self.lock).await?;

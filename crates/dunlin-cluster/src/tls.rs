@@ -94,7 +94,7 @@ pub enum TlsError {
     #[error("cannot use the node's certificate")]
     Certificate(#[from] rustls::Error),
     /// The certificate of the authority cannot verify others.
-    #[error("cannot use the certificate of the authority")]
+    #[error("cannot use the CA certificate")]
     Authority(#[from] rustls::server::VerifierBuilderError),
 }
 
@@ -130,7 +130,7 @@ impl Tls {
         let (config, host) = (config.clone(), name.clone());
         let member = config.name.clone();
         let read = move || Configs::load(&config, &host);
-        let current = Renewed::read("certificates of the node", paths, LOOK_INTERVAL, read)?;
+        let current = Renewed::read("node certificates", paths, LOOK_INTERVAL, read)?;
         let configs = current.latest();
         let raft = PeerTls::new(configs.raft.clone(), configs.server.clone(), move |_| member.clone());
         Ok(Self { current, name, raft })
@@ -171,7 +171,7 @@ impl Configs {
     fn load(config: &TlsConfig, name: &ServerName<'_>) -> Result<Self, TlsError> {
         let (configs, warnings) = Self::read(config, name)?;
         for warning in warnings {
-            tracing::warn!(%warning, "other nodes may refuse the node's certificate");
+            tracing::warn!(%warning, "other nodes may reject the node's certificate");
         }
         Ok(configs)
     }
@@ -216,7 +216,7 @@ impl Configs {
 fn roots(config: &TlsConfig) -> Result<(RootCertStore, Option<UsedCertificate>), TlsError> {
     let mut roots = RootCertStore::empty();
     let found = trust(&mut roots, &config.authority);
-    let found = found.map_err(|error| TlsError::of("the authority's certificate", error))?;
+    let found = found.map_err(|error| TlsError::of("the CA certificate", error))?;
     let used = UsedCertificate::of_authorities("authority", &config.authority, &found);
     Ok((roots, used))
 }

@@ -37,9 +37,9 @@ pub(crate) trait Translator: Send + Sync {
 pub(crate) enum EndReason {
     #[error("the connection was closed")]
     Closed,
-    #[error("a call was not answered in time")]
+    #[error("a call timed out")]
     CallTimedOut,
-    #[error("the node does not answer")]
+    #[error("the node is not responding")]
     Unresponsive,
     #[error("no more frames")]
     NoMoreFrames,

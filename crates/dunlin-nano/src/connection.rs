@@ -43,7 +43,7 @@ pub(crate) enum ConnectError {
     TimedOut,
     #[error("HTTP/2 handshake failed")]
     Handshake(#[source] hyper::Error),
-    #[error("no answer to the first call")]
+    #[error("no response to the first call")]
     Unresponsive(#[source] CallError),
 }
 
@@ -57,11 +57,11 @@ impl ConnectError {
 /// Why a call has failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
-    #[error("the node refused the call")]
+    #[error("the node rejected the call")]
     Refused(#[source] Box<Status>),
     #[error("the connection was closed")]
     Closed,
-    #[error("no answer in time")]
+    #[error("timed out waiting for a response")]
     TimedOut,
 }
 

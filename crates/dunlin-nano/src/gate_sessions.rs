@@ -24,9 +24,9 @@ use crate::messages::{CloseSessionRequest, NotifyMessage, RequestMessage};
 pub(crate) enum SessionError {
     #[error("the session has ended")]
     Ended,
-    #[error("too many sessions of this gate")]
+    #[error("too many sessions from this gate")]
     TooMany,
-    #[error("too many unanswered requests of this gate")]
+    #[error("too many pending requests from this gate")]
     Overloaded,
 }
 

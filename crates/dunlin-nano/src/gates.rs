@@ -204,7 +204,7 @@ impl Gates {
             return Ok(gate.clone());
         }
         if addr.is_empty() {
-            return Err(Status::invalid_argument("the call has no address of a gate"));
+            return Err(Status::invalid_argument("the call has no gate address"));
         }
         if by_addr.len() >= NODES_MAX || self.node.stop.is_cancelled() {
             return Err(Status::resource_exhausted("too many gates"));
@@ -224,7 +224,7 @@ impl Gates {
             stop: self.node.stop.child_token(),
         });
         by_addr.insert(addr.to_owned(), gate.clone());
-        tracing::info!(gate = addr, "a nano gate calls services of this node");
+        tracing::info!(gate = addr, "a nano gate started calling this node's services");
         self.node.tasks.spawn(run(self.clone(), gate.clone(), sender.batches()));
         Ok(gate)
     }
@@ -299,8 +299,8 @@ impl Translator for Gate {
 async fn run(gates: Arc<Gates>, gate: Arc<Gate>, batches: BatchStream) {
     let mut calls = Calls::new(batches);
     let reason = gate.stop.run_until_cancelled(run_connections(&gates.node, &gate, &mut calls)).await;
-    let reason = reason.unwrap_or("it left the cluster, or this node stops");
-    tracing::info!(gate = gate.addr, reason, "the sessions of a nano gate ended");
+    let reason = reason.unwrap_or("it left the cluster, or this node is stopping");
+    tracing::info!(gate = gate.addr, reason, "closed a nano gate's sessions");
     gates.forget(&gate);
 }
 
@@ -313,7 +313,7 @@ async fn run_connections(node: &LocalNode, gate: &Gate, calls: &mut Calls) -> &'
         };
         let reason = tokio::select! {
             reason = calls.run(&connection, gate, node.config.timing) => reason,
-            () = gate.sender.overflowed() => return "it does not read what it is sent",
+            () = gate.sender.overflowed() => return "it is not reading from its connection",
         };
         if reason == EndReason::NoMoreFrames {
             return "no more frames";

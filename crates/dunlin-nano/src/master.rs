@@ -118,7 +118,7 @@ impl Service {
 
 fn checked(info: Option<MemberInfo>) -> Result<MemberInfo, Status> {
     let info = info.filter(|info| !info.service_addr.is_empty());
-    info.ok_or_else(|| Status::invalid_argument("the request has no address of a node"))
+    info.ok_or_else(|| Status::invalid_argument("the request has no node address"))
 }
 
 impl Master {
@@ -236,10 +236,10 @@ impl Master {
         match timeout(ANNOUNCE_TIMEOUT, announcing).await {
             Ok(Ok(announced)) => Ok(announced),
             Ok(Err(error)) => {
-                tracing::warn!(addr, error = chain(&error), "cannot store the record of a nano node");
-                Err(Status::unavailable("the registry refused the record of the node"))
+                tracing::warn!(addr, error = chain(&error), "cannot store a nano node's registry record");
+                Err(Status::unavailable("the registry rejected the node's record"))
             }
-            Err(_) => Err(Status::unavailable("the registry did not answer in time")),
+            Err(_) => Err(Status::unavailable("the registry request timed out")),
         }
     }
 
@@ -287,7 +287,7 @@ fn now() -> std::time::Instant {
 
 async fn withdraw(addr: &str, announced: Announced) {
     if !matches!(timeout(REGISTER_TIMEOUT, announced.withdraw()).await, Ok(Ok(()))) {
-        tracing::warn!(addr, "cannot remove the record of a nano node; it expires with its lease");
+        tracing::warn!(addr, "cannot remove a nano node's registry record; it will expire with its lease");
     }
 }
 
@@ -342,7 +342,7 @@ async fn run_connections(master: &Master, member: &Member) {
             return tracing::info!(addr, "a nano node registered with another master");
         }
         if expires_at <= now() {
-            return tracing::warn!(addr, "removed a nano node that did not answer for too long");
+            return tracing::warn!(addr, "removed a nano node that stopped responding");
         }
         match Connection::open(&node.connector, &node.tasks, addr).await {
             Ok(connection) => {

@@ -207,7 +207,7 @@ async fn run_connection(
             _ = heartbeats.tick(), if has_heartbeats => match membership.send_heartbeat(connection).await {
                 Err(CallError::Refused(status)) if status.code() == Code::Unimplemented => has_heartbeats = false,
                 Err(error @ CallError::Refused(_)) => {
-                    tracing::warn!(master, error = chain(&error), "the Go master refused a heartbeat");
+                    tracing::warn!(master, error = chain(&error), "the Go master rejected a heartbeat");
                 }
                 Err(_) => return RegistrationState::Current,
                 Ok(()) => {}

@@ -74,7 +74,7 @@ pub async fn accept_connections<L, F>(
                 Err(error) if is_aborted(&error) => {}
                 Err(error) => {
                     if log_limit.admit().is_some() {
-                        tracing::warn!(addr = listener.addr(), %error, "cannot accept connections; trying again");
+                        tracing::warn!(addr = listener.addr(), %error, "cannot accept connections; retrying");
                     }
                     sleep(ACCEPT_PAUSE).await;
                 }

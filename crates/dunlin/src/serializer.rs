@@ -39,7 +39,8 @@ pub enum SerializeError {
     },
     /// The application uses protobuf, but the value isn't a protobuf message.
     #[error(
-        "`{type_name}` is no protobuf message; answer with `Proto<T>`, or derive the event with `protobuf`"
+        "`{type_name}` is not a protobuf message; respond with `Proto<T>`, or derive the event with \
+         `protobuf`"
     )]
     NotProtobuf {
         /// The Rust type of the value.
@@ -60,7 +61,7 @@ pub enum DeserializeError {
         detail: String,
     },
     /// The application uses protobuf, but the type isn't a protobuf message.
-    #[error("`{type_name}` is no protobuf message; take the payload as `Proto<T>`")]
+    #[error("`{type_name}` is not a protobuf message; take the payload as `Proto<T>`")]
     NotProtobuf {
         /// The requested Rust type.
         type_name: &'static str,

@@ -45,7 +45,7 @@ pub enum TimerError {
     #[error("no tokio runtime on this thread")]
     NoRuntime,
     /// The period is zero, which would starve all other work.
-    #[error("the period of a timer must not be zero")]
+    #[error("a timer's period must not be zero")]
     ZeroPeriod,
 }
 

@@ -42,7 +42,7 @@ fn a_node_is_healthy_from_its_start_to_its_stop() {
     kill_process(Pid::from_child(&node), Signal::TERM).unwrap();
     assert!(node.wait().unwrap().success());
     let (code, error) = health(&settings);
-    assert!(code == Some(1) && error.contains("no answer from http://127.0.0.1:"), "{error}");
+    assert!(code == Some(1) && error.contains("no response from http://127.0.0.1:"), "{error}");
 }
 
 #[test]

@@ -144,5 +144,5 @@ fn a_second_signal_aborts_a_stop_with_its_own_exit_code() {
     assert!(log.any(|line| line.contains("stopping")));
     kill_process(Pid::from_child(&node), Signal::INT).unwrap();
     assert_eq!(await_end(&mut node).code(), Some(6));
-    assert!(log.any(|line| line.contains("the stop was aborted by a second signal")));
+    assert!(log.any(|line| line.contains("the shutdown was aborted by a second signal")));
 }

@@ -380,7 +380,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
             }
             // Answered with 503 the first time.
             "Table.join" if !std::mem::replace(&mut self.was_busy, true) => {
-                self.send(&response(id, true, br#"{"code":503,"message":"no node takes the room"}"#)).await
+                self.send(&response(
+                    id,
+                    true,
+                    br#"{"code":503,"message":"no node is available to host the room"}"#,
+                ))
+                .await
             }
             "Table.join" => self.send(&response(id, false, payload)).await,
             "Ping.me" => {

@@ -33,13 +33,13 @@ pub enum AskError {
     #[error("cannot connect to the node")]
     Connect(#[source] Box<ConnectError>),
     /// The node has an earlier version.
-    #[error("the node has an earlier version, which does not support this request")]
+    #[error("the node runs an older version that does not support this request")]
     Unsupported,
     /// The connection has ended, or the answer is malformed.
-    #[error("the node did not answer")]
+    #[error("the node did not respond")]
     Failed(#[source] Box<Status>),
     /// The node has not answered in time.
-    #[error("the node did not answer in time")]
+    #[error("the node did not respond in time")]
     TimedOut,
 }
 

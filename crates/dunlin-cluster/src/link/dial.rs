@@ -44,11 +44,11 @@ enum LinkError {
     NoAddress,
     #[error("cannot connect to the node")]
     Dial(#[source] Cause),
-    #[error("the node does not answer in time")]
+    #[error("the node did not respond in time")]
     TimedOut,
-    #[error("the node refused the link")]
+    #[error("the node rejected the link")]
     Refused(#[source] Cause),
-    #[error("a proxy or another program has answered, so the next attempts use gRPC")]
+    #[error("a proxy or another program responded; retrying with gRPC")]
     NotFramed(#[source] Cause),
     #[error("the node did not send its name and ID")]
     NoHello,
@@ -222,9 +222,9 @@ fn handle_frame(local: &LocalNode, peer: &Arc<Peer>, frame: Frame) {
 fn log_failure(peer: &Peer, error: &LinkError) {
     let (node, error) = (&peer.record().name, chain(error));
     if peer.set_cause(&error) {
-        tracing::warn!(node, error, "there is no link to the node");
+        tracing::warn!(node, error, "cannot open a link to the node");
     } else {
-        tracing::debug!(node, error, "there is no link to the node");
+        tracing::debug!(node, error, "cannot open a link to the node");
     }
 }
 

@@ -36,11 +36,11 @@ pub(super) enum LinkEnd {
     Closed,
     #[error("the connection failed")]
     Failed(#[source] Cause),
-    #[error("no sign of life from the node for too long")]
+    #[error("heartbeat timeout: nothing received from the node")]
     Silent,
-    #[error("the node does not read what it is sent")]
+    #[error("the node is not reading from the link")]
     Overflowed,
-    #[error("the node is not in the registry any more")]
+    #[error("the node is no longer in the registry")]
     Unregistered,
 }
 

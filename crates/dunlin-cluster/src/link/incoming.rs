@@ -265,7 +265,7 @@ impl IncomingLinks {
     async fn accept(self: Arc<Self>, mut stream: Batches) -> Result<BatchStream, Status> {
         let first = timeout(HELLO_TIMEOUT, stream.try_next())
             .await
-            .map_err(|_| Status::deadline_exceeded("no `Hello` in time"))?
+            .map_err(|_| Status::deadline_exceeded("timed out waiting for `Hello`"))?
             .map_err(Status::from_error)?;
         let first = first.ok_or_else(|| Status::cancelled("the link has ended"))?;
         let introduction = Introduction::of(first)
@@ -349,13 +349,15 @@ async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut 
         _ => handler.handle_frame(frame),
     };
     let ended = guard.stop.run_until_cancelled(end.exchange_frames(&links.node, early, stream, handle)).await;
-    let reason = ended
-        .map_or_else(|| "the node opened another link, or this node stops".to_owned(), |end| chain(&end));
+    let reason = ended.map_or_else(
+        || "the node opened another link, or this node is stopping".to_owned(),
+        |end| chain(&end),
+    );
     link.sequence.sender().close();
     *kept = Some(handler).filter(|_| link.sequence.can_resume());
     // The next connection may have another runtime.
     settled(&*links.node.host).await;
-    tracing::info!(node = %link.name, reason, "the link of a node ended");
+    tracing::info!(node = %link.name, reason, "an incoming link ended");
     drop(guard.current);
     links.forget(guard.node, guard.number).await;
 }

@@ -22,7 +22,7 @@ use crate::limits::WAITING_CALLS_MAX;
 
 /// The link ended before the answer to a call arrived. It is unknown whether the call was handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the connection to the node was lost before it answered")]
+#[error("the connection to the node was lost before it responded")]
 pub struct Lost;
 
 /// Cause and duration of a missing link.

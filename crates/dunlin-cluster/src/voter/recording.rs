@@ -118,7 +118,7 @@ impl Recording {
             // The log has the same identities; reading it only takes longer.
             tracing::warn!(
                 error = dunlin_files::chain(&error),
-                "cannot update the identity file of the voter's directory"
+                "cannot update the identity file in the voter's directory"
             );
         }
     }

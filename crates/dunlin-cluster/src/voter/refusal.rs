@@ -44,7 +44,9 @@ pub enum VoterRefusal {
     },
     /// `voters` contains so many voters that are not in the directory's group that they could form a group of their own.
     #[error(
-        "the directory belongs to a group without voters {missing:?}, which `cluster.voters` contains; a group grows by voters that join: start this one with its previous `cluster.voters`, then the others with `cluster.voter.join = true`, or see `dunlin members add`"
+        "the directory belongs to a group without voters {missing:?}, which `cluster.voters` lists; to add \
+         voters, start this one with its previous `cluster.voters`, then the others with \
+         `cluster.voter.join = true`, or see `dunlin members add`"
     )]
     OtherVoters {
         /// IDs of the voters that the group does not have.
@@ -52,7 +54,8 @@ pub enum VoterRefusal {
     },
     /// The voters of a new group have different tables of voters.
     #[error(
-        "`cluster.voters` differs from that of voter {other}; a new group begins when all of its voters have the same IDs and addresses there"
+        "`cluster.voters` differs from that of voter {other}; to start a new group, list the same IDs and \
+         addresses on every voter"
     )]
     OtherTable {
         /// ID of a voter with another table.

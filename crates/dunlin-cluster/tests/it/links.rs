@@ -249,7 +249,7 @@ async fn missing_links_are_reported_with_their_cause_until_they_are_restored() {
     tokio::time::sleep(Duration::from_secs(12)).await;
     let [(from, link)] = &reported().await[..] else { panic!("{:?}", reported().await) };
     assert_eq!((*from, NodeId(link.to)), (gate.cluster.node_id(), backend.cluster.node_id()));
-    assert_eq!(link.cause, "the node does not answer in time");
+    assert_eq!(link.cause, "the node did not respond in time");
     assert_eq!(peer.outage().unwrap().cause, link.cause);
 
     rig.network.heal();

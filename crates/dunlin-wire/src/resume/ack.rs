@@ -15,7 +15,7 @@ const COUNT_LEN_MAX: usize = 10;
 #[non_exhaustive]
 pub enum AckError {
     /// The body is too short or too long for a count.
-    #[error("invalid length {body_len} of an acknowledgement")]
+    #[error("invalid acknowledgement length {body_len}")]
     BodyLen {
         /// Length in the header.
         body_len: usize,

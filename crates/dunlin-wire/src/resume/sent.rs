@@ -75,7 +75,7 @@ pub enum ReplayError {
         sent: u64,
     },
     /// Packets that may not be lost did not fit the buffer.
-    #[error("the replay buffer has lost packets that may not be lost")]
+    #[error("the replay buffer overflowed and dropped required packets")]
     Overflow,
 }
 

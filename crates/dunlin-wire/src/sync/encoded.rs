@@ -20,7 +20,7 @@ pub enum SerializeError {
     #[error("value is longer than {ENCODED_LEN_MAX} bytes")]
     TooLong,
     /// A map has a key that is `null` in JSON.
-    #[error("key of a map is `None`, `()` or a number that is not finite")]
+    #[error("map key is `None`, `()` or a number that is not finite")]
     InvalidKey,
     /// The value's implementation of `Serialize` failed with this message.
     #[error("{0}")]

@@ -15,7 +15,7 @@ pub enum PushError {
     #[error("push contains an integer that is out of range")]
     IntegerRange,
     /// A text or name is not UTF-8.
-    #[error("push contains a text that is not UTF-8")]
+    #[error("push contains a string that is not UTF-8")]
     InvalidText(#[source] std::str::Utf8Error),
     /// The first byte of a value is not defined.
     #[error("push contains a value of the unknown type {0}")]
@@ -30,7 +30,7 @@ pub enum PushError {
     #[error("push contains a key or a part twice")]
     Duplicate,
     /// An op does not fit the part, position or type of the value that it addresses.
-    #[error("push does not fit the current state")]
+    #[error("push does not apply to the current state")]
     Mismatch,
     /// A part would nest deeper than [`DEPTH_MAX`].
     #[error("push nests deeper than {DEPTH_MAX} levels")]

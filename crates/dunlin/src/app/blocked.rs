@@ -76,9 +76,11 @@ impl Lines {
             return;
         }
         match code {
-            Code::Call => tracing::warn!(route = %name.escape_debug(), seconds, "a call blocks its thread"),
-            Code::Tick => tracing::warn!(service = %name, seconds, "a tick blocks its thread"),
-            Code::Hook => tracing::warn!(hook = name, seconds, "a hook blocks its thread"),
+            Code::Call => {
+                tracing::warn!(route = %name.escape_debug(), seconds, "a call is blocking its thread")
+            }
+            Code::Tick => tracing::warn!(service = %name, seconds, "a tick is blocking its thread"),
+            Code::Hook => tracing::warn!(hook = name, seconds, "a hook is blocking its thread"),
         }
     }
 }

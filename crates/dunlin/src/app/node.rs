@@ -41,19 +41,19 @@ pub enum ServeError {
     #[error("a shard ended unexpectedly")]
     ShardEnded,
     /// The node shut down because its voter stopped unexpectedly.
-    #[error("the voter of this node has stopped: {cause}")]
+    #[error("this node's voter has stopped: {cause}")]
     VoterStopped {
         /// Why the voter stopped.
         cause: String,
     },
     /// The shutdown lost calls or rooms, or a hook failed.
-    #[error("the stop was not clean: {0}")]
+    #[error("the shutdown was not clean: {0}")]
     Unclean(Stopped),
     /// A second signal aborted the shutdown.
-    #[error("the stop was aborted by a second signal")]
+    #[error("the shutdown was aborted by a second signal")]
     Aborted,
     /// The node shut down because it can no longer use the registry.
-    #[error("this node cannot follow the registry: {cause}")]
+    #[error("this node can no longer use the registry: {cause}")]
     RegistryHalted {
         /// The registry's error, which explains the fix.
         cause: String,

@@ -88,7 +88,8 @@ async fn watch(runtime: Handle, threads: usize, tasks: Tasks) {
                 tracing::warn!(
                     threads,
                     seconds,
-                    "ticks or handlers block all threads of rooms, so other rooms cannot run, open or move"
+                    "ticks or handlers are blocking all room threads, so other rooms cannot run, open or \
+                     move"
                 );
             }
         }

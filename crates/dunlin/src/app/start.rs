@@ -36,7 +36,7 @@ use crate::session::{SessionIds, Sessions};
 #[non_exhaustive]
 pub enum StartError {
     /// The application has already been started.
-    #[error("the application was started before")]
+    #[error("the application was already started")]
     Again,
     /// The routes are invalid.
     #[error("invalid routes")]
@@ -60,7 +60,7 @@ pub enum StartError {
         source: Arc<io::Error>,
     },
     /// A proxy address or network is invalid.
-    #[error("invalid address or network of proxies `{range}`; valid ones are 10.0.0.7 and 10.0.0.0/8")]
+    #[error("invalid proxy address or network `{range}`; use a form like 10.0.0.7 or 10.0.0.0/8")]
     ProxyRange {
         /// The invalid value.
         range: String,
@@ -75,17 +75,18 @@ pub enum StartError {
     /// The node is part of a cluster, but its room store isn't shared with the other nodes.
     #[cfg(feature = "cluster")]
     #[error(
-        "the store of rooms is for one node, and this node has a cluster: use a store that all nodes share"
+        "the room store supports only one node, but this node is in a cluster: use a store that all nodes \
+         share"
     )]
     RoomStoreNotShared,
     /// The system ran out of threads or file descriptors for a shard.
     #[error("could not start a shard")]
     Shard(#[source] Arc<io::Error>),
     /// The system ran out of file descriptors for the room threads.
-    #[error("could not start the threads of rooms")]
+    #[error("could not start the room threads")]
     RoomThreads(#[source] Arc<io::Error>),
     /// The system ran out of threads or file descriptors for the link threads or the blocked-thread watchdog.
-    #[error("could not start a thread of the node")]
+    #[error("could not start a node thread")]
     Thread(#[source] Arc<io::Error>),
 }
 
@@ -198,7 +199,8 @@ fn warn_of_unbound(listens: &[Listen], with_sockets: bool) {
     for Listen { addr, .. } in listens.iter().filter(|_| !with_sockets) {
         tracing::warn!(
             addr,
-            "the address is not bound, because the application runs inside the process; `App::start` binds it"
+            "not listening on this address because the application runs in-process; use `App::start` to \
+             bind it"
         );
     }
 }
@@ -368,7 +370,7 @@ async fn run_threads(
             });
         })?;
         let runtime =
-            is_ready.await.map_err(|_| io::Error::other("the thread of the shard ended during its start"));
+            is_ready.await.map_err(|_| io::Error::other("the shard's thread exited during startup"));
         runtimes.push(runtime??);
         shards.push(is_done);
     }

@@ -122,7 +122,7 @@ async fn await_shards(shards: &mut Vec<oneshot::Receiver<()>>, parts: &AppParts,
     while let Some(shard) = shards.last_mut() {
         let ended = timeout_at(patience, shard).await;
         if ended.is_err() {
-            tracing::error!("a shard does not end: a handler blocks its thread");
+            tracing::error!("a shard did not shut down: a handler is blocking its thread");
         }
         // If the shard panicked, the panic hook has already logged it.
         if !matches!(ended, Ok(Ok(()))) {

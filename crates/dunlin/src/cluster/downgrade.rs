@@ -174,7 +174,7 @@ fn write_user(replica: &mut Replica, uid: Option<&str>, version: Version) {
 fn write_values(replica: &mut Replica, encoded: &Bytes, version: Version) {
     let mut values = match Attributes::read(encoded) {
         Ok(attributes) => attributes.values,
-        Err(error) => return tracing::warn!(%error, "ignored malformed shared values of a session"),
+        Err(error) => return tracing::warn!(%error, "ignored a session's malformed shared values"),
     };
     let own = replica.live_values();
     restore_exact(&mut values, &own);

@@ -278,6 +278,6 @@ async fn find(call: Call) -> Result<Reply> {
         }
     };
     let node = timeout(BEGIN_TIMEOUT, begun).await;
-    let node = node.map_err(|_| Error::unavailable("this node keeps no keys"))?;
+    let node = node.map_err(|_| Error::unavailable("this node's key directory has not started"))?;
     Ok(node.find(key).await.map_or_else(Reply::empty, Reply::address))
 }

@@ -158,7 +158,7 @@ impl Operator {
     }
 
     async fn ask<T: DeserializeOwned>(&self, url: &str, request: &Request) -> Result<T> {
-        let malformed = |error| Error::internal("malformed answer of the node").with_cause(error);
+        let malformed = |error| Error::internal("malformed response from the node").with_cause(error);
         let call = frame::Call {
             route: ROUTE.to_owned(),
             body: serde_json::to_vec(request).map_err(malformed)?.into(),
@@ -182,7 +182,7 @@ pub(super) async fn answer_operator(host: &ClusterHost, call: frame::Call) -> Re
             reply(&list(rooms_here(host)?, service.as_deref(), after.as_ref()))
         }
         Request::Move => {
-            tracing::info!("an operator moves the rooms of this node to others");
+            tracing::info!("moving this node's rooms to other nodes at an operator's request");
             let time_max = Duration::from_millis(call.timeout_ms.into()).saturating_sub(ANSWER_TIME);
             let (count, deadline) = (rooms_here(host)?.len(), Instant::now() + time_max);
             let moved = host.rooms.move_rooms_away(host, time_max).await;
@@ -193,14 +193,14 @@ pub(super) async fn answer_operator(host: &ClusterHost, call: frame::Call) -> Re
             let mut rooms = rooms_here(host)?.into_iter();
             let room = rooms.find(|room| **room.service() == *service && room.key() == key);
             if let Some(room) = &room {
-                tracing::info!(service, key, "an operator ends a room");
+                tracing::info!(service, key, "ending a room at an operator's request");
                 room.end();
             }
             reply(&room.is_some())
         }
         Request::Balance { begins } => {
             if begins {
-                tracing::info!("an operator lets this node even out its load");
+                tracing::info!("rebalancing at an operator's request");
                 host.balance.request();
             }
             reply(&host.balance.load_shares(host))

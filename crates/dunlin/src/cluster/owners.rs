@@ -177,7 +177,7 @@ pub(super) async fn raise_view<D: HasOwners>(
     directory: Option<&D>,
     raise: Raise,
 ) -> error::Result<()> {
-    let failed = || Error::unavailable("cannot raise the tokens in the registry");
+    let failed = || Error::unavailable("cannot raise the fencing tokens in the registry");
     let registry = host.links().ok_or_else(failed)?.relayed_registry();
     let raising = async {
         loop {

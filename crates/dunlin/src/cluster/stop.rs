@@ -28,9 +28,12 @@ impl ClusterHost {
         let Some(links) = self.links() else { return };
         let share = |parts: u32| deadline.saturating_duration_since(Instant::now()) / parts;
         let announced = timeout(share(5), links.drain()).await;
-        let announced = announced.map_err(|_| "the registry did not answer in time".to_owned());
+        let announced = announced.map_err(|_| "the registry request timed out".to_owned());
         if let Err(error) = announced.and_then(|announced| announced.map_err(|error| error.to_string())) {
-            tracing::warn!(error, "cannot record the stop in the registry; only linked nodes learn of it");
+            tracing::warn!(
+                error,
+                "cannot record the shutdown in the registry; only linked nodes are notified"
+            );
         }
         self.check_room_store(share(10)).await;
         let tried = rooms::movable_rooms(self);
@@ -82,7 +85,7 @@ impl ClusterHost {
         if calls > 0 {
             tracing::warn!(
                 calls,
-                "cut off calls of other nodes that were still running at the end of the stop"
+                "canceled calls from other nodes that were still running at the shutdown deadline"
             );
             self.router.parts().losses.count(|losses| losses.calls += calls);
         }
@@ -115,7 +118,7 @@ impl ClusterHost {
         }
         tracing::warn!(
             sessions = sessions.len(),
-            "sessions were still changing gates at the end of the stop"
+            "sessions were still changing gates at the shutdown deadline"
         );
         self.router.parts().losses.count(|losses| losses.gaps += sessions.len());
         for session in sessions {

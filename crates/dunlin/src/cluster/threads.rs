@@ -164,7 +164,7 @@ impl Supervised {
         if let Err(error) = started
             && checks.is_power_of_two()
         {
-            tracing::error!(%error, "cannot start a thread in place of a blocked thread of links");
+            tracing::error!(%error, "cannot start a replacement for a blocked link thread");
         }
     }
 }

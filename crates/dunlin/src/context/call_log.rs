@@ -49,7 +49,7 @@ impl CallLog {
         let Some(left_out) = self.unknown_routes.admit() else { return };
         let (route, (session, user)) = (route_text(route), who());
         let user = user.map(display);
-        tracing::info!(%route, session, user, left_out, "a client calls a route that no node serves");
+        tracing::info!(%route, session, user, left_out, "a client called a route that no node serves");
     }
 
     /// Logs a prediction input that doesn't match its type.
@@ -58,7 +58,7 @@ impl CallLog {
         let Some(left_out) = self.unreadable_inputs.admit() else { return };
         let (session, user) = (member.id().get(), member.uid().map(display));
         let error = printable(error.to_string().as_bytes());
-        tracing::info!(session, user, %error, left_out, "an unreadable input is skipped");
+        tracing::info!(session, user, %error, left_out, "skipped an input that cannot be deserialized");
     }
 
     /// For requests, logs only server faults and bad payloads: other errors are ordinary responses.
@@ -78,13 +78,13 @@ impl CallLog {
         let (code, message) = (error.code(), printable(error.message().as_bytes()));
         match kind {
             _ if is_bad_payload => {
-                tracing::info!(%route, session, user, %message, left_out, "a payload does not fit its route");
+                tracing::info!(%route, session, user, %message, left_out, "invalid payload for the route");
             }
             CallKind::Notify => {
-                tracing::info!(%route, session, user, code, %message, left_out, "a notify ended in an error");
+                tracing::info!(%route, session, user, code, %message, left_out, "a notification failed");
             }
             CallKind::Request => {
-                tracing::info!(%route, session, user, code, %message, left_out, "a request ended in an error");
+                tracing::info!(%route, session, user, code, %message, left_out, "a request failed");
             }
         }
     }
@@ -112,7 +112,7 @@ impl CallLog {
         let Some(left_out) = self.timeouts.admit() else { return };
         let (session, user) = who();
         let user = user.map(display);
-        tracing::warn!(%route, session, user, left_out, "a handler took too long and was dropped");
+        tracing::warn!(%route, session, user, left_out, "a handler timed out and was canceled");
     }
 
     /// Logs a call that was still queued at its deadline.
@@ -132,7 +132,7 @@ impl CallLog {
         let Waited { route, room, ms: waited_ms, who: (session, user) } = waited();
         let (route, user) = (printable(route.as_bytes()), user.map(display));
         let room = room.map(|key| display(printable(key.as_bytes())));
-        tracing::warn!(%route, room, waited_ms, session, user, left_out, "a call waited long for its turn");
+        tracing::warn!(%route, room, waited_ms, session, user, left_out, "a call was queued for a long time");
     }
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn who(session: &Session) -> Who {
 fn route_text(route: RouteBytes<'_>) -> String {
     match route {
         RouteBytes::Name(name) => printable(name),
-        RouteBytes::Code(code) => format!("code {code} of the dictionary"),
+        RouteBytes::Code(code) => format!("dictionary code {code}"),
     }
 }
 

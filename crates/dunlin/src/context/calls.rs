@@ -240,7 +240,7 @@ impl Cluster {
             let call = app.own_call(route, body.into(), options);
             return cluster.call_node(node, &call).await.map(Reply::into_body);
         }
-        Err(Error::unavailable("the node is in no cluster"))
+        Err(Error::unavailable("the node is not part of a cluster"))
     }
 
     /// Whether this node may have been missing from the registry at any point after `since`, in which case
@@ -389,7 +389,7 @@ impl Drop for EndsWithCall {
 
 fn decode<T: DeserializeOwned>(app: &AppContext, reply: Result<Reply>) -> Result<T> {
     let value = app.serializer.deserialize(reply?.body());
-    value.map_err(|error| Error::internal("malformed answer of a service").with_cause(error))
+    value.map_err(|error| Error::internal("malformed response from a service").with_cause(error))
 }
 
 impl Extract for Cluster {

@@ -34,7 +34,7 @@ impl ClientLog {
     #[cold]
     pub(crate) fn broken_stream(&self, error: &io::Error, client: Option<SocketAddr>) {
         let Some(left_out) = self.broken_streams.admit() else { return };
-        tracing::warn!(%error, client = client.map(display), left_out, "a connection is closed: its TLS or its PROXY header is invalid");
+        tracing::warn!(%error, client = client.map(display), left_out, "closed a connection after a TLS or PROXY protocol error");
     }
 
     /// Logs a WebSocket upgrade or a malformed request that is rejected with an HTTP status.
@@ -54,7 +54,7 @@ impl ClientLog {
             path,
             client = client.map(display),
             left_out,
-            "an HTTP request is refused"
+            "rejected an HTTP request"
         );
     }
 
@@ -65,7 +65,12 @@ impl ClientLog {
         let Some(left_out) = self.refused_origins.admit() else { return };
         let text = |header: Option<&str>| header.map(|text| display(printable(text.as_bytes())));
         let (origin, host) = (text(origin), text(host));
-        tracing::warn!(origin, host, left_out, "a page of another origin is refused; see `{setting}`");
+        tracing::warn!(
+            origin,
+            host,
+            left_out,
+            "rejected a request from an origin that is not allowed; see `{setting}`"
+        );
     }
 
     #[cold]
@@ -73,7 +78,7 @@ impl ClientLog {
         let Some(left_out) = self.refused_logins.admit() else { return };
         let (code, message) = (refusal.code(), printable(refusal.message().as_bytes()));
         let client = client.map(display);
-        tracing::info!(code, %message, client, left_out, "a client is refused at its handshake");
+        tracing::info!(code, %message, client, left_out, "rejected a client's handshake");
     }
 
     /// Logs a client that reconnects from another gate but can't resume its session.
@@ -86,7 +91,7 @@ impl ClientLog {
             gate,
             session,
             left_out,
-            "a client cannot continue its session of another gate"
+            "a client cannot resume its session from another gate"
         );
     }
 
@@ -104,7 +109,7 @@ impl ClientLog {
             session,
             user,
             left_out,
-            "a session cannot move to another gate: a part of it is local"
+            "a session cannot move to another gate: it has node-local state"
         );
     }
 
@@ -118,7 +123,7 @@ impl ClientLog {
             session,
             user,
             left_out,
-            "dropped calls at the end of their session: earlier ones took too long"
+            "dropped a closed session's queued calls: previous calls took too long"
         );
     }
 
@@ -128,7 +133,12 @@ impl ClientLog {
         let Some(left_out) = self.absent_clients.admit() else { return };
         let (session, user) = who(session);
         let user = user.map(display);
-        tracing::info!(session, user, left_out, "the stop ends a session whose client is away");
+        tracing::info!(
+            session,
+            user,
+            left_out,
+            "the shutdown closed a session that was waiting for its client to reconnect"
+        );
     }
 
     /// Logs a closed connection, if the client's code or network is at fault.
@@ -149,7 +159,7 @@ impl ClientLog {
         let (session, user) = session.map(who).unzip();
         let (user, client) = (user.flatten().map(display), client().map(display));
         let reason = printable(reason.to_string().as_bytes());
-        tracing::info!(%reason, session, user, client, left_out, "a client is disconnected");
+        tracing::info!(%reason, session, user, client, left_out, "disconnected a client");
     }
 }
 

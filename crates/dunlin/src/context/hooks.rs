@@ -93,7 +93,7 @@ impl Hooks {
 pub(crate) fn contain(what: &'static str, work: impl FnOnce()) {
     let _run = Run::of_hook(what);
     if catch_unwind(AssertUnwindSafe(work)).is_err() {
-        tracing::error!(what, "code of the application panicked");
+        tracing::error!(what, "application code panicked");
     }
 }
 

@@ -14,18 +14,18 @@ pub enum NotReady {
     Stopping,
     /// A shard isn't responding, because a handler blocks its thread or the machine is overloaded.
     /// [`Node::ready`](crate::Node::ready) returns this only if no shard responds.
-    #[error("shard {shard} does not answer")]
+    #[error("shard {shard} is blocked or overloaded")]
     Deaf {
         /// The shard's index.
         shard: usize,
     },
     /// This node's voter stopped unexpectedly, as after a disk failure. `Node::voter_failure` returns the
     /// cause.
-    #[error("the voter of this node has stopped")]
+    #[error("this node's voter has stopped")]
     VoterStopped,
     /// This gate hasn't yet reached a service that other nodes announce. `Node::unreached_services` lists
     /// them.
-    #[error("a service of other nodes has not been reached yet")]
+    #[error("a service on another node has not been reached yet")]
     Unreached,
     /// The node is unhealthy: it lacks links or a store that other nodes have. `Node::unfit_reason` says why.
     #[error("the node is unfit")]

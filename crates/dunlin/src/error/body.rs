@@ -56,7 +56,7 @@ impl ErrorEncoder {
             (ClientForm::Standard, None) => serializer.serialize(&StandardError::new(error), out),
         };
         if let Err(failure) = written {
-            tracing::error!(error = %dunlin_files::chain(&failure), "cannot serialise an error body");
+            tracing::error!(error = %dunlin_files::chain(&failure), "cannot serialize an error body");
             out.truncate(start);
             out.extend_from_slice(br#"{"code":500,"message":"internal error"}"#);
             return true;

@@ -82,7 +82,7 @@ impl From<TimerError> for Error {
 
 impl From<SerializeError> for Error {
     fn from(error: SerializeError) -> Self {
-        Self::internal("the answer cannot be serialised").with_cause(error)
+        Self::internal("the response cannot be serialized").with_cause(error)
     }
 }
 
@@ -110,7 +110,7 @@ impl From<Box<dyn std::error::Error + Send + Sync>> for Error {
 impl Error {
     /// The error for a stored fencing token that is too large for any new token to exceed.
     pub(crate) fn token_too_great() -> Self {
-        Self::internal("cannot raise the tokens").with_cause("the stored token is too great")
+        Self::internal("cannot raise the fencing tokens").with_cause("the stored token is too large")
     }
 }
 

@@ -67,7 +67,7 @@ impl Visitor<'_> for IdVisitor {
     type Value = Id64;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an ID of 64 bits as a decimal text")
+        f.write_str("a 64-bit ID as a decimal string")
     }
 
     fn visit_u64<E>(self, number: u64) -> Result<Id64, E> {

@@ -184,7 +184,7 @@ async fn enter(component: &mut dyn Component, stage: Stage, deadline: Instant) -
     let outcome = match timeout_at(deadline, contain("hook", component.enter(stage))).await {
         Ok(Some(outcome)) => outcome,
         Ok(None) => Err(Error::internal("the hook panicked")),
-        Err(_) => Err(Error::timeout("the hook did not end in time")),
+        Err(_) => Err(Error::timeout("the hook timed out")),
     };
     outcome.map_err(|source| failed(component, stage, source))
 }

@@ -188,7 +188,7 @@ impl<'a> Mount<'a> {
 pub fn service_of<S: Send + Sync + 'static>(call: &Call) -> Result<&S> {
     call.entry()
         .service()
-        .ok_or_else(|| Error::internal("internal error").with_cause("a route of another service"))
+        .ok_or_else(|| Error::internal("internal error").with_cause("the route belongs to another service"))
 }
 
 /// Queues `work` in the mailbox of the call's serial service, and waits for its result.

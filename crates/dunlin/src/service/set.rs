@@ -61,7 +61,8 @@ pub enum BuildError {
     },
     /// A route uses the protobuf serializer, but its handler takes or returns a non-protobuf type.
     #[error(
-        "route `{route}` uses `{type_name}` under protobuf: take and answer `Proto<T>`, or give its service another serializer"
+        "route `{route}` uses `{type_name}` under protobuf: take and return `Proto<T>`, or give its service \
+         another serializer"
     )]
     NotProtobuf {
         /// The route.

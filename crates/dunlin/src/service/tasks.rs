@@ -240,7 +240,7 @@ pub(crate) async fn contain<F: Future>(what: &str, work: F) -> Option<F::Output>
     match AssertUnwindSafe(work).catch_unwind().await {
         Ok(output) => Some(output),
         Err(panic) => {
-            tracing::error!(what, panic = panic_text(&*panic), "contained a panic");
+            tracing::error!(what, panic = panic_text(&*panic), "caught a panic");
             None
         }
     }

@@ -142,7 +142,7 @@ impl Status {
 impl Drop for Status {
     fn drop(&mut self) {
         if !self.is_set {
-            self.fail("dropped: the call was late, or its client had left");
+            self.fail("canceled: the call timed out, or its client left");
         }
     }
 }

@@ -518,7 +518,7 @@ impl Session {
             let values = (std::mem::take(&mut state.attributes), std::mem::take(&mut state.scratch));
             (values, std::mem::take(&mut state.timers))
         });
-        crate::context::contain("the drop of a session's values", || drop(left));
+        crate::context::contain("dropping a session's values", || drop(left));
         // Release the login last, so that a login that replaces it waits for the callbacks and hooks above.
         if let Some(logins) = self.own_logins() {
             logins.log_out(self.id());

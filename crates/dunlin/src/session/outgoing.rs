@@ -23,13 +23,13 @@ pub enum PushError {
     #[error("the session is closed")]
     Closed,
     /// The client's send queue is full.
-    #[error("the send queue of the client is full")]
+    #[error("the client's send queue is full")]
     QueueFull {
         /// Whether the client is being disconnected as a result.
         disconnecting: bool,
     },
     /// This node currently has no link to the client's gate.
-    #[error("the gate of the client cannot be reached")]
+    #[error("the client's gate cannot be reached")]
     Unreachable,
     /// The route or body is too long for a packet.
     #[error("the push on route `{route}` is too long for a packet")]
@@ -38,7 +38,7 @@ pub enum PushError {
         route: String,
     },
     /// The event could not be serialized.
-    #[error("the event for route `{route}` could not be serialised")]
+    #[error("the event for route `{route}` could not be serialized")]
     Serialize {
         /// The push's route.
         route: String,

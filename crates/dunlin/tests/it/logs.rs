@@ -118,7 +118,7 @@ async fn requests_that_the_server_fails_are_logged_with_route_and_user_and_refus
         ("Room.break", "the door is broken"),
         ("Room.lose", "the disk is on fire"),
         ("Room.panic", "a handler panicked"),
-        ("Room.wait", "a handler took too long"),
+        ("Room.wait", "a handler timed out"),
     ] {
         let [line] = &lines.with(what)[..] else { panic!("{what}: {:?}", lines.with("")) };
         assert!(line.contains(route) && line.contains("user=ann") && line.contains("session="), "{line}");
@@ -133,7 +133,7 @@ async fn a_refused_login_is_logged_with_what_the_client_is_told() {
     for _ in 0..3 {
         app.connect().await.unwrap_err();
     }
-    let [line] = &lines.with("refused at its handshake")[..] else { panic!("{:?}", lines.with("")) };
+    let [line] = &lines.with("rejected a client's handshake")[..] else { panic!("{:?}", lines.with("")) };
     assert!(line.contains("code=401") && line.contains("the token is expired"), "{line}");
 }
 
@@ -176,6 +176,6 @@ async fn a_room_with_more_calls_than_it_can_handle_is_named_once_a_minute() {
     let joins = clients.iter().map(|client| client.request::<()>("Slow.join", "pond"));
     let answers = futures_util::future::join_all(joins).await;
     assert!(answers.iter().filter(|answer| answer.is_err()).count() > 5);
-    let [line] = &lines.with("more calls than it can handle")[..] else { panic!("{:?}", lines.with("")) };
+    let [line] = &lines.with("a room is overloaded")[..] else { panic!("{:?}", lines.with("")) };
     assert!(line.contains("pond") && line.contains("Slow"), "{line}");
 }

@@ -127,7 +127,7 @@ async fn a_connection_that_is_not_from_a_proxy_is_closed() {
     let error = App::new().listen(listen).start().await.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "invalid address or network of proxies `10.0.0.0/33`; valid ones are 10.0.0.7 and 10.0.0.0/8"
+        "invalid proxy address or network `10.0.0.0/33`; use a form like 10.0.0.7 or 10.0.0.0/8"
     );
 }
 

@@ -48,7 +48,7 @@ async fn a_refusal_has_its_reason_with_and_without_grpc() {
         let peer = foreign.cluster.peer(backend.cluster.node_id()).unwrap();
         assert!(!peer.linked().await);
         let cause = peer.outage().unwrap().cause;
-        assert!(cause.starts_with("the node refused the link: "), "{cause}");
+        assert!(cause.starts_with("the node rejected the link: "), "{cause}");
         assert!(cause.contains("this node belongs to the cluster `"), "{cause}");
     }
 }

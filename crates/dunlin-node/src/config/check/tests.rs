@@ -111,7 +111,7 @@ fn settings_of_clients_that_can_never_match_are_refused_with_the_right_form() {
         ("origins = ['https://game.example/']", "origins", "write `https://game.example`"),
         ("origins = 'game.example:8443'", "origins", "write `https://game.example:8443`"),
         ("origins = ['https://*.game.example']", "origins", "each host by itself"),
-        ("proxies = 'localhost'", "proxies", "valid ones are 10.0.0.7"),
+        ("proxies = 'localhost'", "proxies", "use a form like 10.0.0.7"),
         ("proxies = ['10.0.0.*']", "proxies", "`10.0.0.*`"),
         ("proxy_header = 'Forwarded'", "proxy_header", "needs clients.proxies"),
         ("proxies = '::1'\nclients.proxy_header = 'Forwarded, X-Real-IP'", "proxy_header", "of one header"),

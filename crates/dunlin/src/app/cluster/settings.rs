@@ -199,7 +199,7 @@ fn stop_at_conflict(links: &Links, shared: &Arc<AppContext>) {
     let (conflict, shared) = (links.settings_conflict(), Arc::downgrade(shared));
     links.spawn(async move {
         let Some(error) = conflict.await else { return };
-        tracing::error!(%error, "the node stops, because its settings differ from the cluster's");
+        tracing::error!(%error, "shutting down because this node's settings differ from the cluster's");
         if let Some(shared) = shared.upgrade() {
             // A graceful shutdown would hand this node's rooms to nodes with different settings.
             shared.cluster.get().iter().for_each(|cluster| cluster.abort());

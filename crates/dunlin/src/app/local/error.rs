@@ -33,7 +33,7 @@ pub enum CallError {
     #[error("failed to serialize the message")]
     Serialize(#[from] SerializeError),
     /// The response doesn't match the expected type.
-    #[error("failed to deserialize the answer")]
+    #[error("failed to deserialize the response")]
     Deserialize(#[from] DeserializeError),
 }
 
@@ -42,7 +42,7 @@ pub enum CallError {
 #[non_exhaustive]
 pub enum ConnectError {
     /// The application rejected the handshake.
-    #[error("server refused the handshake with code {code}")]
+    #[error("server rejected the handshake with code {code}")]
     Refused {
         /// The rejection code.
         code: u16,

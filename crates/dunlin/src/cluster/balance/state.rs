@@ -77,13 +77,13 @@ impl State {
         }
         gauge!("dunlin_balance_state", "kind" => kind, "state" => state).set(1.0);
         match self {
-            Self::Moving => tracing::info!(kind, count, "evening out the load"),
+            Self::Moving => tracing::info!(kind, count, "rebalancing the load"),
             Self::Even => tracing::info!(kind, count, "this node has no more than its share of the load"),
             Self::Unreachable | Self::Immovable | Self::Stalled => {
-                tracing::warn!(kind, count, state, reason, "cannot even out the load");
+                tracing::warn!(kind, count, state, reason, "cannot rebalance the load");
             }
             Self::Off | Self::Checking | Self::Rollout | Self::Mixed | Self::Unfit => {
-                tracing::info!(kind, count, state, reason, "not evening out the load");
+                tracing::info!(kind, count, state, reason, "not rebalancing the load");
             }
         }
     }

@@ -301,7 +301,7 @@ impl ClusterHost {
         let refused = match deliver(&app, &sessions, &mut outgoing, |_| true) {
             Ok(delivery) => delivery.refused,
             Err(error) => {
-                tracing::warn!(%error, route = %push.route, "dropped a push of another node");
+                tracing::warn!(%error, route = %push.route, "dropped a push from another node");
                 sessions.len()
             }
         };
@@ -314,7 +314,7 @@ pub(in crate::cluster) fn unreached() -> Error {
 }
 
 pub(in crate::cluster) fn lost() -> Error {
-    Error::unavailable("the connection to the node was lost before it answered").undelivered()
+    Error::unavailable("the connection to the node was lost before it responded").undelivered()
 }
 
 pub(super) fn user_changed() -> Error {
@@ -322,7 +322,7 @@ pub(super) fn user_changed() -> Error {
 }
 
 pub(in crate::cluster) fn overloaded() -> Error {
-    Error::overloaded("too many messages wait for the node").undelivered()
+    Error::overloaded("too many messages are queued for the node").undelivered()
 }
 
 pub(in crate::cluster) fn is_idempotent(peer: &Peer, route: &str) -> bool {

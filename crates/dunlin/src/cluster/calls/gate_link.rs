@@ -176,7 +176,7 @@ impl GateLink {
         let outcome = Some(convert::outcome(result));
         if self.send(Answer { id, outcome }) == Err(SendError::Overloaded) {
             // A short error may still fit. If not, the gate responds to its client when the call times out.
-            let error = Error::overloaded("too many messages wait for the gate of the client");
+            let error = Error::overloaded("too many messages are queued for the client's gate");
             self.send(Answer { id, outcome: Some(convert::outcome(Err(error))) }).ok();
         }
     }

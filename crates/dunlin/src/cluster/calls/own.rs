@@ -156,6 +156,6 @@ pub(in crate::cluster) async fn send(peer: &Arc<Peer>, call: frame::Call, deadli
         Ok(Ok(outcome)) => Sent::Answered(convert::result(outcome)),
         Ok(Err(_)) if answering.is_unsent() => Sent::Unreachable,
         Ok(Err(_)) => Sent::Lost,
-        Err(_) => Sent::Answered(Err(Error::timeout("the node did not answer in time"))),
+        Err(_) => Sent::Answered(Err(Error::timeout("the node did not respond in time"))),
     }
 }

@@ -215,7 +215,8 @@ impl Runner {
         } else {
             drop(sessions);
             self.gate.app().stats.overloads.add(1);
-            self.gate.answer(job.reply_to.id, Err(Error::overloaded("too many calls of the session wait")));
+            self.gate
+                .answer(job.reply_to.id, Err(Error::overloaded("the session has too many queued calls")));
         }
     }
 

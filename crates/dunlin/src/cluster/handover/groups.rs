@@ -91,8 +91,9 @@ async fn look_for_split(host: Arc<ClusterHost>, name: String) {
             tracing::warn!(
                 group = %printable(name.as_bytes()),
                 other_node = peer.record().name,
-                "members of a group on another node miss the broadcasts of this one, because each node has its own group of that name; \
-                 use a room, `App::dispatch_by`, or `Clients::broadcast` of dunlin-reach"
+                "group members on other nodes miss this node's broadcasts, because each node has its own \
+                 group of that name; use a room, `App::dispatch_by`, or `Clients::broadcast` from \
+                 dunlin-reach"
             );
         }
     }

@@ -155,7 +155,7 @@ impl ClusterHost {
         if loss != Loss::Stopped {
             notified += self.report_to_users(&record, &sessions);
             if notified > 0 {
-                tracing::warn!(node = %record.name, sessions = notified, "notified sessions that pushes of a node may be missing");
+                tracing::warn!(node = %record.name, sessions = notified, "notified sessions that pushes from a node may be missing");
             }
         }
     }
@@ -195,7 +195,12 @@ impl ClusterHost {
             sessions.retain(|session| gate.is_home_of(session) && session.local_part().is_some());
             gate.send_state_lost(sessions.iter().map(Session::id));
             if let Some((part, name)) = sessions.first().filter(|_| is_strict).and_then(Session::local_part) {
-                tracing::warn!(sessions = sessions.len(), part, name, "sessions lose state that cannot move");
+                tracing::warn!(
+                    sessions = sessions.len(),
+                    part,
+                    name,
+                    "sessions lost state that cannot move to another node"
+                );
                 count_gaps(sessions.len());
             }
         }
@@ -205,7 +210,7 @@ impl ClusterHost {
         let part = async |gate: &Arc<GateLink>| {
             let sessions = gate.session_count();
             if timeout_at(deadline, gate.part()).await.is_err() && sessions > 0 {
-                tracing::warn!(sessions, "a gate has not confirmed the last pushes of this node");
+                tracing::warn!(sessions, "a gate did not acknowledge this node's last pushes");
                 count_gaps(sessions);
             }
         };

@@ -318,7 +318,7 @@ pub(super) fn handle_batch(host: &ClusterHost, owner: &Peer, batch: UserPush) {
         Response::Absent | Response::Lost => (UserPushStatus::Absent, 0, Vec::new()),
     };
     if let Some(Err(error)) = results.iter().find(|result| result.is_err()) {
-        tracing::warn!(%error, "dropped a push of another node");
+        tracing::warn!(%error, "dropped a push from another node");
     }
     let queued = results.iter().map(|result| matches!(result, Ok(Outcome::Queued))).collect();
     let UserPush { id, session, uid, .. } = batch;

@@ -70,7 +70,7 @@ async fn reach(host: &ClusterHost, logins: &LoginDirectory, request: &ToUser) ->
             return Ok(result);
         }
         if Instant::now() >= deadline {
-            return Err(Error::unavailable("no node that decides on the user's logins can be reached"));
+            return Err(Error::unavailable("cannot reach the node that owns the user's logins"));
         }
         sleep(PAUSE).await;
     }
@@ -95,7 +95,7 @@ async fn ask_owner(
         Sent::Unreachable => return Ok(None),
     };
     let result = ToUserResult::decode(reply.into_body())
-        .map_err(|error| Error::internal("malformed answer of a node").with_cause(error))?;
+        .map_err(|error| Error::internal("malformed response from a node").with_cause(error))?;
     Ok(Some(result).filter(|result| result.is_owner))
 }
 

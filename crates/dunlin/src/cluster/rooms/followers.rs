@@ -58,7 +58,7 @@ impl Rooms {
         let counts = join_all(hosts.into_iter().map(|host| followers_at(cluster, host, deadline))).await;
         let members = counts.into_iter().fold(0, usize::saturating_add);
         if members > 0 {
-            tracing::warn!(members, "members have not followed their rooms to other nodes in time");
+            tracing::warn!(members, "timed out waiting for members to follow their rooms to other nodes");
         }
         members
     }

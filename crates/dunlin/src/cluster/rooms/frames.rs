@@ -46,7 +46,7 @@ pub(super) fn call_body(room: &RemoteRoom) -> Bytes {
 pub(super) fn named_room(body: &Bytes) -> Result<RoomId> {
     let frame::Open { service, key, token } =
         frame::Open::decode(body.clone()).map_err(|error| Error::bad_request(error.to_string()))?;
-    id_of(&service, &key, &token).ok_or_else(|| Error::bad_request("malformed token of a room"))
+    id_of(&service, &key, &token).ok_or_else(|| Error::bad_request("malformed room token"))
 }
 
 pub(super) fn frame_of(message: RoomMessage) -> Frame {

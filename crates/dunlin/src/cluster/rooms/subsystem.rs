@@ -112,7 +112,7 @@ impl RoomCluster for ClusterHost {
                 Found::Lost => Err(room_refusal::lost()),
                 Found::Failed(error) => convert::result(Outcome::Refusal(refusal(error))).map(|_| None),
                 Found::NoHost | Found::NewerView | Found::Unavailable => {
-                    Err(room_refusal::no_host("no node takes the room"))
+                    Err(room_refusal::no_host("no node is available to host the room"))
                 }
             }
         })

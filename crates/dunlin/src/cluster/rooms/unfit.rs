@@ -53,7 +53,11 @@ impl RoomNode {
             })
             .await;
             if let moved @ 1.. = moved.into_inner() {
-                tracing::info!(moved, count, "moved rooms for which this node is unfit to other nodes");
+                tracing::info!(
+                    moved,
+                    count,
+                    "moved rooms to other nodes because this node is unfit (unhealthy)"
+                );
             }
             sleep(PAUSE).await;
         }

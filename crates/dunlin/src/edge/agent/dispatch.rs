@@ -305,7 +305,7 @@ impl Agent {
             tracing::error!(
                 id,
                 bytes = body.bytes.len(),
-                "replaced an answer with an error: it exceeds the limit of packets"
+                "replaced a response with an error: it exceeds the packet size limit"
             );
             self.write_error(id, &Error::internal("internal error"), ctx);
         }
@@ -337,7 +337,7 @@ impl Agent {
             tracing::error!(
                 id,
                 bytes = body.len(),
-                "closed a connection: the details of an error exceed the limit of packets"
+                "closed a connection: an error's details exceed the packet size limit"
             );
             self.close(&CloseReason::ByServer, ctx);
         }
@@ -408,7 +408,7 @@ fn queued_page(session: &Session, page: Reply) -> Result<Reply> {
     if queued == 0 || len < PAGE_LEN_MIN || usize::try_from(free).is_ok_and(|free| len <= free) {
         return Ok(page);
     }
-    Err(Error::overloaded("earlier answers still wait for the client"))
+    Err(Error::overloaded("previous responses are still queued for the client"))
 }
 
 /// Looks up a route by its dictionary code, or by the raw bytes of its name.

@@ -201,7 +201,7 @@ impl Agent {
         let gate = &ctx.app().gate;
         let Some(headers) = UpgradeHeaders::of(head, &gate.upgrade_headers, gate.upgrade_headers_len_max)
         else {
-            let error = Error::new(431, "the headers for the login exceed upgrade_headers_len_max");
+            let error = Error::new(431, "the login headers exceed upgrade_headers_len_max");
             return self.refuse_entrance(error, ctx);
         };
         self.backlog.get_or_insert_default().upgrade_headers = Some(headers);

@@ -200,7 +200,7 @@ impl Agent {
         let session = cluster.handovers.install(&cluster, &arrival, ctx.shard, ctx.key);
         let Arrival { state, moved, queue, from, .. } = arrival;
         let Some(resumable) = Resumable::arrived(ctx.now, limits.grace_ms, moved) else {
-            tracing::warn!("ended a session of another gate: its state is inconsistent");
+            tracing::warn!("closed a session that arrived from another gate: its state is inconsistent");
             return session.finish(&CloseReason::GateLost, || {});
         };
         session.put_back(queue);

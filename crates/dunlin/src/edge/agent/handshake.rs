@@ -183,7 +183,7 @@ impl Agent {
         } else {
             tracing::error!(
                 bytes = body.len(),
-                "cannot answer a handshake: the response exceeds the limit of packets"
+                "cannot complete a handshake: the response exceeds the packet size limit"
             );
         }
     }

@@ -75,7 +75,7 @@ impl Agent {
             return self.serve_page(request, ctx);
         }
         if self.drain_phase != DrainPhase::Inactive {
-            return self.refuse_http(503, "the node stops", ctx);
+            return self.refuse_http(503, "the node is stopping", ctx);
         }
         if ctx.conn.as_mut().is_some_and(|conn| !conn.admit_upgrade(head)) {
             return self.refuse_http(429, "too many connections from this address", ctx);
@@ -99,7 +99,7 @@ impl Agent {
                 return self.refuse_request(
                     Some(request.path_only()),
                     431,
-                    "the headers for the login exceed upgrade_headers_len_max",
+                    "the login headers exceed upgrade_headers_len_max",
                     ctx,
                 );
             };

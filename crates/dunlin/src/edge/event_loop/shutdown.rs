@@ -180,7 +180,7 @@ impl<N: Net> EventLoop<N> {
             });
         }
         if calls > 0 {
-            tracing::warn!(calls, "cut off calls of clients that were still running at the end of the stop");
+            tracing::warn!(calls, "canceled client calls that were still running at the shutdown deadline");
             self.shard.router.parts().losses.count(|losses| losses.calls += calls);
         }
         true

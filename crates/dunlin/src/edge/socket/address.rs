@@ -62,7 +62,8 @@ impl Proxies {
             self.missing_header.call_once(|| {
                 tracing::warn!(
                     header,
-                    "a trusted proxy has sent no client address; such clients have the proxy's address, without a limit (logged once)"
+                    "a trusted proxy sent no client address; such clients use the proxy's address and \
+                     bypass the per-address limit (logged once)"
                 );
             });
         }

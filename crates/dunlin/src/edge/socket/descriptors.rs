@@ -10,7 +10,7 @@ const RESERVED_MAX: u64 = 262_144;
 /// That's the hard limit, except on macOS, where it's "unlimited" and `kern.maxfilesperproc` applies instead.
 pub(crate) fn raise_limit() -> Option<u64> {
     if let Err(error) = rlimit::increase_nofile_limit(u64::MAX) {
-        tracing::warn!(%error, "cannot raise the limit on descriptors");
+        tracing::warn!(%error, "cannot raise the file descriptor limit");
     }
     let descriptors_max = getrlimit(Resource::Nofile).current;
     tracing::debug!(?descriptors_max, "limit on descriptors");

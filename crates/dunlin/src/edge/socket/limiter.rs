@@ -146,7 +146,7 @@ impl ConnectionLimiter {
         };
         let Some(left_out) = line.admit() else { return };
         let (limit, from) = (limit.name(), from.map(display));
-        tracing::warn!(limit, from, left_out, "connections over a limit are turned away");
+        tracing::warn!(limit, from, left_out, "rejected connections over a limit");
     }
 
     pub(crate) fn count_shed(&self) {

@@ -223,7 +223,7 @@ impl Net for SocketNet {
         for (shard, listener) in selected {
             self.covered.push(shard);
             if let Some(Err(error)) = listener.upgrade().map(|bound| self.add_listener(bound)) {
-                tracing::warn!(shard, %error, "cannot accept connections in place of a blocked shard");
+                tracing::warn!(shard, %error, "cannot accept connections on behalf of a blocked shard");
             }
         }
     }

@@ -79,7 +79,7 @@ pub enum TlsError {
     #[error(transparent)]
     Unusable(#[from] FileError),
     /// rustls rejects the CAs for client certificates.
-    #[error("the authorities in {} cannot be used", path.display())]
+    #[error("the CA certificates in {} cannot be used", path.display())]
     Authority {
         /// The CA file's path.
         path: PathBuf,
@@ -131,7 +131,7 @@ impl ServerTls {
             let (files, tickets) = (files.clone(), tickets.clone());
             move || load(&files, &tickets)
         };
-        let current = Renewed::read("certificates of a server", paths, Duration::ZERO, read)?;
+        let current = Renewed::read("server certificates", paths, Duration::ZERO, read)?;
         Ok(Self { files, tickets, current })
     }
 

@@ -81,7 +81,7 @@ impl RoomHost {
     ) -> Result<Room> {
         rooms.make_space(self.table.options.rooms_max)?;
         if rooms.by_key.contains_key(&key) {
-            return Err(refusal::no_host("an earlier room with this key has not ended"));
+            return Err(refusal::no_host("the previous room with this key has not ended"));
         }
         let started = self.table.started()?;
         let (mailbox, jobs) = Mailbox::new(self.table.options.mailbox);
@@ -209,7 +209,7 @@ impl HostsRooms for RoomHost {
             }
             Err(error) => {
                 let service = &*self.table.name;
-                tracing::error!(service, %error, "cannot read a room of another node, so it stays there");
+                tracing::error!(service, %error, "cannot deserialize a room from another node, so it stays there");
                 false
             }
         }

@@ -41,7 +41,7 @@ use crate::service::{
 use crate::session::Session;
 
 /// The logged cause when a superseded room is lost.
-const SUPERSEDED: &str = "a later room with the same key has superseded it";
+const SUPERSEDED: &str = "a newer room with the same key has superseded it";
 
 type Jobs = crate::service::Jobs<Instance>;
 
@@ -478,7 +478,7 @@ impl Actor {
             if !self.save_last(why).await {
                 self.instance.room.report_dropped_timers(why);
                 let outcome = timeout(SHUTDOWN_TIME, self.enter(Stage::Shutdown)).await;
-                let late = |_| Err(Error::timeout("the hook did not end in time"));
+                let late = |_| Err(Error::timeout("the hook timed out"));
                 self.report_last_hook(why, outcome.unwrap_or_else(late));
             }
         }
@@ -517,6 +517,6 @@ fn set_alarm(alarm: &mut Option<Pin<Box<Sleep>>>, due: Option<Instant>) {
 
 fn log_hook(service: &Arc<str>, outcome: Result<()>) {
     if let Err(error) = outcome {
-        tracing::error!(service = &**service, error = %chain(&error), "a hook of a room failed");
+        tracing::error!(service = &**service, error = %chain(&error), "a room hook failed");
     }
 }

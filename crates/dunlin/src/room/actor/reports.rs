@@ -58,10 +58,7 @@ impl AppParts {
             }
         }
         if members > 0 {
-            tracing::warn!(
-                members,
-                "members have to enter their saved rooms again, which could not be moved"
-            );
+            tracing::warn!(members, "saved rooms could not be moved; their members must enter them again");
             self.losses.count(|losses| losses.members += members);
         }
     }
@@ -75,7 +72,7 @@ impl AppParts {
         }
         let (service, key) = (&**room.service(), room.key());
         counter!("dunlin_room_losses_total", "source" => "host").increment(1);
-        tracing::error!(service, key, cause, "a room is lost, with any changes that were not saved");
+        tracing::error!(service, key, cause, "lost a room and its unsaved changes");
         if self.losses.is_stopping() {
             self.losses.count(|losses| losses.rooms += 1);
         }

@@ -128,7 +128,7 @@ impl RoomHost {
             Err(RoomStoreError::Superseded) => match raise_tokens(storage, room).await {
                 Ok(()) => return Err(NotLoaded::Outdated),
                 Err(error) => {
-                    refusal::not_loaded(format!("the store has a greater token: {}", chain(&error)))
+                    refusal::not_loaded(format!("the store has a higher fencing token: {}", chain(&error)))
                 }
             },
             Err(error) => refusal::not_loaded(error),
@@ -184,7 +184,7 @@ pub(super) fn release(room: &Room) {
 /// Logs a failed store write that could revive a closed room, or keep a finished one past its expiry.
 pub(super) fn log_still_stored(room: &Room) {
     let (service, key) = (&**room.service(), room.key());
-    tracing::error!(service, key, "a room that was closed is still in the store");
+    tracing::error!(service, key, "cannot record in the store that a room was closed");
 }
 
 /// Makes the next room's token exceed the stored one. This room keeps its token, since it may be superseded.
@@ -196,7 +196,7 @@ async fn raise_tokens(storage: &Storage, room: &Room) -> Result<()> {
     };
     room.app()?.raise_room_tokens(raise).await?;
     let (service, key, token) = (&**room.service(), room.key(), room.token());
-    tracing::warn!(service, key, %token, ?stored, "the store has a room with a greater token, so it is opened again with a new one");
+    tracing::warn!(service, key, %token, ?stored, "the stored room has a higher fencing token; reopening it with a new token");
     Ok(())
 }
 
@@ -341,7 +341,7 @@ impl Actor {
                 let room = &self.instance.room;
                 match storage.change_last(&room.next_change(&storage, Some(value))).await {
                     Saved::Ok => return true,
-                    Saved::Failed => "the store fails or does not answer",
+                    Saved::Failed => "the store is failing or not responding",
                     Saved::Refused => SUPERSEDED,
                 }
             }

@@ -138,7 +138,9 @@ pub(super) async fn call_room_with(
 }
 
 pub(super) fn host_of(entry: &RouteEntry) -> Result<&Arc<RoomHost>> {
-    entry.service().ok_or_else(|| Error::internal("internal error").with_cause("a route of another service"))
+    entry
+        .service()
+        .ok_or_else(|| Error::internal("internal error").with_cause("the route belongs to another service"))
 }
 
 impl RoomTarget {
@@ -269,7 +271,8 @@ impl RoomHost {
         let app = session.app();
         let mut attempts = 0;
         loop {
-            let key = app.tokens.room_key().ok_or_else(|| refusal::no_host("no random key could be made"))?;
+            let key =
+                app.tokens.room_key().ok_or_else(|| refusal::no_host("cannot generate a random key"))?;
             attempts += 1;
             let is_good = |cluster: &Arc<dyn RoomCluster>| cluster.reaches_owner(&self.key_of(&key));
             if attempts >= ATTEMPTS_MAX || app.room_cluster.get().is_none_or(is_good) {

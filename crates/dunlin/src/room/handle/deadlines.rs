@@ -74,10 +74,21 @@ impl Room {
             let (route, key) = (call.route.as_str(), self.key());
             self.count_failed_timer(call.is_deadline(), "dropped");
             if call.is_deadline() {
-                tracing::error!(route, key, reason = why.name(), "a room has ended before its deadline");
+                tracing::error!(
+                    route,
+                    key,
+                    reason = why.name(),
+                    "dropped a deadline because its room ended first"
+                );
             } else if let Some(left_out) = self.0.table.dropped_timers.admit() {
                 let hint = "use `set_deadline` for a call that must run, or cancel the timer";
-                tracing::warn!(route, key, hint, left_out, "an idle room has ended before its timer");
+                tracing::warn!(
+                    route,
+                    key,
+                    hint,
+                    left_out,
+                    "dropped a timer because its idle room ended first"
+                );
             }
         }
     }

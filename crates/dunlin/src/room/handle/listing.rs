@@ -60,8 +60,7 @@ impl Room {
         let info = exact::write(info);
         let info = info.map_err(|error| Error::internal("internal error").with_cause(error))?;
         if info.len() > INFO_LEN_MAX {
-            let cause =
-                format!("the information about a room has {} bytes, and may have {INFO_LEN_MAX}", info.len());
+            let cause = format!("the room's info is {} bytes, over the limit of {INFO_LEN_MAX}", info.len());
             return Err(Error::internal("internal error").with_cause(cause));
         }
         self.lock().listing.info = info.into();

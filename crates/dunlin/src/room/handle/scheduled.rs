@@ -158,7 +158,7 @@ impl Room {
             Instant::now().checked_add(delay).ok_or_else(|| Error::internal("the delay is too long"))?;
         let call = ScheduledCall { name: name.map(str::to_owned), route: route.to_owned(), body, failures };
         if !self.lock().schedule.add(due, call) {
-            return Err(Error::overloaded(format!("a room may schedule {SCHEDULED_MAX} calls")));
+            return Err(Error::overloaded(format!("a room may schedule at most {SCHEDULED_MAX} calls")));
         }
         self.wake();
         Ok(self.time_at(due))
@@ -252,7 +252,7 @@ impl DueCall {
         if let Err(error) = outcome {
             let (key, error) = (self.room.key(), chain(&error));
             self.room.count_failed_timer(is_deadline, "error");
-            tracing::error!(route, key, %error, retry_in_s, "a scheduled call of a room failed");
+            tracing::error!(route, key, %error, retry_in_s, "a room's scheduled call failed");
         }
     }
 }

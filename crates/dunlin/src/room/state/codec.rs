@@ -74,7 +74,7 @@ impl EarlierRoom<'_> {
     /// Code 500 if the value doesn't match `T`. The error's cause names the field.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T> {
         let value = self.value.read(&mut self.unread.borrow_mut());
-        value.map_err(|error| Error::internal("the value does not fit its type").with_cause(error))
+        value.map_err(|error| Error::internal("the value does not match its type").with_cause(error))
     }
 }
 
@@ -118,9 +118,9 @@ impl Downgrade {
 pub(in crate::room) enum CodecError {
     #[error(transparent)]
     Value(#[from] ExactError),
-    #[error("it has {0} bytes, and may have {STATE_LEN_MAX}")]
+    #[error("it is {0} bytes, over the limit of {STATE_LEN_MAX}")]
     TooLong(usize),
-    #[error("its type cannot read what it has written: {0}")]
+    #[error("its type cannot deserialize its own output: {0}")]
     Unreadable(ExactError),
     #[error("it has version {stored} of its type, and this program has version {own}")]
     LaterVersion { stored: u32, own: u32 },
@@ -128,9 +128,9 @@ pub(in crate::room) enum CodecError {
     Migration { stored: u32, cause: String },
     #[error("its conversion to version {written} has failed: {cause}")]
     Downgrade { written: u32, cause: String },
-    #[error("its value has panicked")]
+    #[error("its value panicked")]
     Panicked,
-    #[error("cannot start a thread for its deep value: {0}")]
+    #[error("cannot start a thread for its deeply nested value: {0}")]
     NoThread(std::io::Error),
 }
 

@@ -27,12 +27,12 @@ pub(in crate::room) fn full() -> Error {
 }
 
 pub(in crate::room) fn too_many_opened(opens_max: usize) -> Error {
-    let message = format!("a session may open {opens_max} rooms a minute");
+    let message = format!("a session may open at most {opens_max} rooms a minute");
     refused(Error::RATE_LIMITED, message, "rooms")
 }
 
 pub(in crate::room) fn too_many_entered(rooms_max: usize) -> Error {
-    let message = format!("a session may be in {rooms_max} rooms of this service");
+    let message = format!("a session may be in at most {rooms_max} rooms of this service");
     refused(Error::CONFLICT, message, "too_many_rooms")
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn no_host(message: &'static str) -> Error {
 
 #[cfg(feature = "cluster")]
 pub(crate) fn lost() -> Error {
-    refused(Error::UNAVAILABLE, "the node of the room cannot be reached", "lost")
+    refused(Error::UNAVAILABLE, "the room's host cannot be reached", "lost")
 }
 
 pub(crate) fn moved() -> Error {
@@ -59,17 +59,16 @@ pub(in crate::room) fn cut_off() -> Error {
 
 /// This is transient: the node that owns the user's logins may still decide in this session's favor.
 pub(in crate::room) fn later_login() -> Error {
-    refused(Error::UNAVAILABLE, "a later login of the user is in the room", "later_login")
+    refused(Error::UNAVAILABLE, "the user is in the room with a newer login", "later_login")
 }
 
 pub(in crate::room) fn own_room(service: &str) -> Error {
-    let cause =
-        format!("a room of `{service}` has called itself, and would wait for itself: use `room.later`");
+    let cause = format!("a room of `{service}` has called itself, which would deadlock: use `room.later`");
     refused(Error::INTERNAL, "internal error", "own_room").with_cause(cause)
 }
 
 pub(in crate::room) fn bad_key() -> Error {
-    Error::bad_request(format!("the key of a room has 1 to {KEY_LEN_MAX} bytes"))
+    Error::bad_request(format!("a room key must be 1 to {KEY_LEN_MAX} bytes long"))
 }
 
 pub(in crate::room) fn revoked() -> Error {

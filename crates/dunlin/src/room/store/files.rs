@@ -86,7 +86,7 @@ pub enum FileStoreError {
         format: u32,
     },
     /// A file is named after one room but contains another.
-    #[error("`{}` is not the file of this room, but of `{key}` of `{service}`", path.display())]
+    #[error("`{}` belongs to another room: `{key}` of `{service}`", path.display())]
     OtherRoom {
         /// The file.
         path: PathBuf,
@@ -160,7 +160,7 @@ impl FileStore {
             Ok(()) => note_holder(&handle),
             Err(TryLockError::WouldBlock) => {
                 let holder = read_holder(&handle);
-                tracing::error!(holder, advice = ADVICE, "another server has the directory of rooms");
+                tracing::error!(holder, advice = ADVICE, "another server has locked the room directory");
                 return Err(FileStoreError::InUse { path });
             }
             Err(TryLockError::Error(source)) => return Err(cannot("lock", &path)(source)),

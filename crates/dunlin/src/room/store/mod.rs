@@ -318,10 +318,10 @@ pub struct TimedSave {
 #[non_exhaustive]
 pub enum RoomStoreError {
     /// The store already has a greater token or a newer save for this room.
-    #[error("the store has a later room with this key")]
+    #[error("the store has a newer room with this key")]
     Superseded,
     /// The store failed for any other reason.
-    #[error("the store of rooms has failed")]
+    #[error("the room store failed")]
     Failed(#[source] Box<dyn Error + Send + Sync>),
 }
 

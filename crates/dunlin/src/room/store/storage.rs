@@ -163,16 +163,14 @@ impl Storage {
     /// one, because saves made before it may have gone to a different origin.
     pub(in crate::room) async fn check_origin(&self) -> bool {
         // Bypass `limited`: a store that responds to this may still be unable to save.
-        let origin = timeout(LOAD_TIME, contain("store of rooms", self.store.origin())).await;
+        let origin = timeout(LOAD_TIME, contain("room store", self.store.origin())).await;
         let Ok(Some(Ok(Some(origin)))) = origin else { return false };
         let previous = self.origin.lock().replace(origin.clone());
         if previous.as_ref() == Some(&origin) {
             return false;
         }
         if previous.is_some() {
-            tracing::warn!(
-                "the store of rooms was restarted, replaced or restored; open rooms are saved again"
-            );
+            tracing::warn!("the room store was restarted, replaced or restored; saving open rooms again");
         }
         self.epoch.fetch_add(1, Ordering::Relaxed);
         true
@@ -220,7 +218,7 @@ impl Storage {
             && let Some(left_out) = self.failures.admit()
         {
             let error = chain(&error);
-            tracing::warn!(service, key, error, left_out, "could not change a room in its store");
+            tracing::warn!(service, key, error, left_out, "cannot update a room in the store");
         }
         saved
     }
@@ -301,9 +299,9 @@ pub(super) async fn answer<T>(
     time: Duration,
     call: impl Future<Output = Result<T, RoomStoreError>>,
 ) -> Result<T, RoomStoreError> {
-    match timeout(time, contain("store of rooms", call)).await {
+    match timeout(time, contain("room store", call)).await {
         Ok(Some(result)) => result,
         Ok(None) => Err(RoomStoreError::failed("the store has panicked")),
-        Err(_) => Err(RoomStoreError::failed(format!("no answer within {time:?}"))),
+        Err(_) => Err(RoomStoreError::failed(format!("no response within {time:?}"))),
     }
 }

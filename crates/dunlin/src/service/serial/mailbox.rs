@@ -69,7 +69,7 @@ impl<S> Mailbox<S> {
             queue.jobs.push_back(job);
             unlock_and_wake(queue);
         } else {
-            return Err(Error::overloaded("the mailbox of the service is full"));
+            return Err(Error::overloaded("the service's mailbox is full"));
         }
         Ok(())
     }

@@ -28,14 +28,14 @@ pub enum BindError {
     #[error("a uid may not be empty")]
     Empty,
     /// The uid or device class is longer than 256 bytes. Only with [`App::logins`](crate::App::logins).
-    #[error("the uid or the class of devices is longer than {NAME_LEN_MAX} bytes")]
+    #[error("the uid or the device class is longer than {NAME_LEN_MAX} bytes")]
     TooLong,
     /// The user's other session wins, and this one ends. Either a newer login was decided first, or this
     /// client reconnected automatically after the user logged in elsewhere.
     #[error("the user has logged in elsewhere")]
     Replaced,
     /// No node was available to decide the login. Only with [`Logins::strict`](crate::Logins::strict).
-    #[error("no node that decides on logins can be reached")]
+    #[error("cannot reach a node that owns logins")]
     Unavailable,
 }
 

@@ -65,13 +65,13 @@ async fn nothing_moves_while_a_node_starts_stops_or_has_an_earlier_release_and_t
         let (_second, other) = (world.start("second", "1").await, world.announce(state).await);
         sleep(2 * MINUTE).await;
         assert_eq!(first.open_rooms().len(), 4);
-        let last = lines.with("out the load").pop().unwrap();
-        assert!(last.contains("not evening out") && last.contains(reason), "{last}");
+        let last = lines.with(" rebalanc").pop().unwrap();
+        assert!(last.contains("not rebalancing") && last.contains(reason), "{last}");
 
         other.withdraw().await.unwrap();
         sleep(MINUTE).await;
         assert_eq!(first.open_rooms().len(), 2, "{:#?}", lines.with("the load"));
-        assert_eq!(lines.with(": evening out the load").len(), 1, "{:#?}", lines.with("the load"));
+        assert_eq!(lines.with(": rebalancing the load").len(), 1, "{:#?}", lines.with("the load"));
     }
 }
 

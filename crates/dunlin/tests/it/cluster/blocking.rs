@@ -76,7 +76,7 @@ async fn members(nodes: &[Node; 2]) -> Vec<Wire> {
 
 async fn assert_logged(lines: &Lines, route: &str) {
     let is_logged =
-        || lines.with(&format!("route={route} ")).iter().any(|line| line.contains("a call blocks"));
+        || lines.with(&format!("route={route} ")).iter().any(|line| line.contains("a call is blocking"));
     eventually(route, is_logged).await;
 }
 

@@ -94,7 +94,9 @@ async fn no_call_starts_later_than_the_request_timeout_after_its_client_has_left
     write_and_leave(app.connect().await.unwrap(), "Note.write", &[4_000; 5]).await;
     sleep(Duration::from_secs(60)).await;
     assert_eq!(journal.entries(), ["4000", "4000", "4000", "closed"]);
-    let [line] = &lines.with("dropped calls")[..] else { panic!("{:?}", lines.with("")) };
+    let [line] = &lines.with("dropped a closed session's queued calls")[..] else {
+        panic!("{:?}", lines.with(""))
+    };
     assert!(line.contains("calls=2"), "{line}");
 }
 

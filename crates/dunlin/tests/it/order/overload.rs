@@ -162,7 +162,7 @@ async fn a_request_expires_while_the_one_before_it_still_runs_and_the_log_names_
     let third = async { (succeeds(&client, "Table.work", 0).await, began.elapsed().as_secs()) };
     let work = || succeeds(&client, "Table.work", 7_000);
     assert_eq!(tokio::join!(biased; work(), work(), third), (true, true, (false, 9)));
-    for (message, waited) in [("waited long for its turn", "7"), ("waited too long and did not run", "9")] {
+    for (message, waited) in [("queued for a long time", "7"), ("waited too long and did not run", "9")] {
         let [line] = &lines.with(message)[..] else { panic!("{:?}", lines.with("")) };
         assert!(line.contains(&format!("route=Table.work room=pond waited_ms={waited}")), "{line}");
     }

@@ -202,7 +202,7 @@ async fn the_log_says_that_all_threads_of_rooms_are_blocked_while_they_are() {
     let mut wire = Wire::tcp(addr).await;
     wire.shake_hands("{}").await;
     call(&mut wire, "Mill.join", json!("a")).await;
-    eventually("the log has the cause", || !lines.with("block all threads of rooms").is_empty()).await;
+    eventually("the log has the cause", || !lines.with("blocking all room threads").is_empty()).await;
     end.wait();
     assert!(node.stop().await.is_clean);
 }
@@ -338,6 +338,7 @@ async fn slow_ticks_and_calls_of_built_in_services_are_not_reported_as_the_appli
     let node = app.local().await.unwrap();
     assert_eq!(node.cluster().call::<()>("$store.wait", &()).await.unwrap_err().code(), 504);
     assert_eq!((lines.with(" took "), node.stats().timeouts), (vec![], 0));
+    assert_eq!(lines.with("a handler timed out"), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -113,7 +113,7 @@ async fn a_stop_that_could_not_save_a_room_is_an_error_of_the_run() {
         match node.run_until_signal().await {
             Ok(()) => assert!(mood == Mood::Works),
             Err(error @ ServeError::Unclean(_)) if mood != Mood::Works => {
-                assert_eq!(error.to_string(), "the stop was not clean: rooms not moved or saved: 1");
+                assert_eq!(error.to_string(), "the shutdown was not clean: rooms not moved or saved: 1");
             }
             Err(error) => panic!("{error}"),
         }

@@ -79,7 +79,7 @@ async fn the_other_parts_continue_while_one_fails_and_the_value_and_the_log_name
         pause(3_000).await;
         assert_eq!(ann.value(), json!({ "calls": 2, "own": null, "$failed": ["own"] }), "{fault}");
         assert_eq!(bob.value(), json!({ "calls": 2, "own": null }), "{fault}");
-        let logged = lines.with("cannot send the state");
+        let logged = lines.with("cannot send a room's state");
         let names_all =
             |line: &String| ["Fragile", "vase", "part=\"own\"", cause].iter().all(|text| line.contains(text));
         assert!(logged.len() == 1 && names_all(&logged[0]), "{logged:?}");
@@ -121,7 +121,7 @@ async fn the_log_names_each_room_whose_part_fails() {
         viewers.push(viewer);
     }
     pause(10_000).await;
-    let logged = lines.with("cannot send the state");
+    let logged = lines.with("cannot send a room's state");
     assert_eq!(keys.map(|key| logged.iter().filter(|line| line.contains(key)).count()), [1; 3], "{logged:?}");
 }
 

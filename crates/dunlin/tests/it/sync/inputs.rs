@@ -125,7 +125,7 @@ async fn an_unreadable_input_is_confirmed_and_logged_and_costs_no_other() {
     }
     let value = range.wait_for(|value| value["inputs"]["applied"] == 4).await.unwrap();
     assert!(value["shots"].as_array().unwrap().iter().map(|shot| &shot[0]).eq(&[json!(1), json!(4)]));
-    assert_eq!(lines.with("an unreadable input is skipped").len(), 1);
+    assert_eq!(lines.with("skipped an input that cannot be deserialized").len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

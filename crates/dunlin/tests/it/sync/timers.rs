@@ -100,7 +100,7 @@ async fn a_timer_that_is_due_already_can_be_cancelled_or_replaced_without_an_err
     assert!(ann.request::<bool>("Clock.cancel", ()).await.unwrap());
     pause(60_000).await;
     assert_eq!(clock.get().unwrap()["rung"], json!([]));
-    assert_eq!(lines.with("a scheduled call"), [""; 0]);
+    assert_eq!(lines.with("scheduled call"), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -199,7 +199,7 @@ fn warnings(app: fn() -> App, route: &str) -> Vec<String> {
         }
     };
     let mut lines = lines_of(|| runtime.block_on(chatting));
-    lines.retain(|line| line.contains("members of a group on another node"));
+    lines.retain(|line| line.contains("group members on other nodes"));
     lines
 }
 

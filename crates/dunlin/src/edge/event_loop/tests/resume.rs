@@ -560,7 +560,10 @@ async fn stop_logs_the_sessions_that_it_ends_while_their_clients_are_away() {
         rig.settle();
         rig.event_loop.shard.inbox.stop(tokio::time::Instant::now());
         let lines = lines_of(|| assert_eq!(rig.turn(), super::super::Turn::Stopped));
-        lines.iter().filter(|line| line.contains("whose client is away") && line.contains("session=")).count()
+        lines
+            .iter()
+            .filter(|line| line.contains("waiting for its client to reconnect") && line.contains("session="))
+            .count()
     };
     assert_eq!([lines_of_stop(true), lines_of_stop(false)], [1, 0]);
 }
@@ -592,7 +595,7 @@ async fn revoked_token_opens_nothing_and_no_token_is_in_the_logs() {
         rig.script.send(line, b"\x09\x00\x00\x00");
         rig.settle();
     });
-    assert!(lines.iter().any(|line| line.contains("a client is disconnected")), "{lines:?}");
+    assert!(lines.iter().any(|line| line.contains("disconnected a client")), "{lines:?}");
     // The secret is the end of a token.
     let secrets: Vec<_> = tokens.iter().map(|token| &token[token.len() - 20..]).collect();
     assert!(!lines.iter().any(|line| secrets.iter().any(|secret| line.contains(secret))), "{lines:?}");

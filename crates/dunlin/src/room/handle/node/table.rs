@@ -291,12 +291,7 @@ impl Table {
     pub(in crate::room) fn log_overload(&self, room: &Room) {
         if let Some(left_out) = self.overloads.admit() {
             let (service, key) = (&*self.name, room.key());
-            tracing::warn!(
-                service,
-                key,
-                left_out,
-                "a room gets more calls than it can handle, and refuses some"
-            );
+            tracing::warn!(service, key, left_out, "a room is overloaded and is rejecting calls");
         }
     }
 
@@ -306,7 +301,7 @@ impl Table {
         }
         if let Some(left_out) = self.unwritable.admit() {
             let (service, key) = (&*self.name, room.key());
-            tracing::error!(service, key, %error, left_out, "cannot write a room as JSON, so it neither moves nor is saved");
+            tracing::error!(service, key, %error, left_out, "cannot serialize a room as JSON, so it cannot be moved or saved");
         }
     }
 
@@ -335,10 +330,10 @@ impl Table {
         let service = &*self.name;
         if !unread.unknown.is_empty() {
             let hint = "for a renamed field add #[serde(alias)], or give the service a `version`";
-            tracing::warn!(service, key, fields = ?unread.unknown, hint, left_out, "a room drops stored fields that its type does not have");
+            tracing::warn!(service, key, fields = ?unread.unknown, hint, left_out, "dropped stored fields that the room's type does not have");
         }
         if !unread.null_floats.is_empty() {
-            tracing::warn!(service, key, fields = ?unread.null_floats, left_out, "floats of a room were stored as null, and are NaN now");
+            tracing::warn!(service, key, fields = ?unread.null_floats, left_out, "loaded a room's floats as NaN because they were stored as null");
         }
     }
 
@@ -346,14 +341,7 @@ impl Table {
     pub(in crate::room) fn log_unsynced(&self, room: &Room, part: Option<&str>, error: &str) -> bool {
         let Some(left_out) = self.unsynced.admit() else { return false };
         let (service, key) = (&*self.name, room.key());
-        tracing::error!(
-            service,
-            key,
-            part,
-            error,
-            left_out,
-            "cannot send the state of a room to its members"
-        );
+        tracing::error!(service, key, part, error, left_out, "cannot send a room's state to its members");
         true
     }
 

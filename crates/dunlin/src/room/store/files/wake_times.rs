@@ -91,7 +91,7 @@ impl WakeTimes {
                 }
                 Ok(None) => {}
                 // One damaged file must not keep the other rooms closed.
-                Err(error) => tracing::error!(error = chain(&error), "cannot read the wake time of a room"),
+                Err(error) => tracing::error!(error = chain(&error), "cannot read a room's wake time"),
             }
         }
         Ok(())

@@ -60,7 +60,7 @@ async fn a_stop_that_expels_members_is_unclean_and_both_nodes_log_it() {
     let stopped = stop_with_paused_gate(&cluster, 8 * SECOND).await;
     assert_eq!((stopped.is_clean, &*stopped.to_string()), (false, "members expelled: 4"));
     assert_eq!(journal.entries().len(), 4);
-    assert_eq!(lines.with("have not followed their rooms to other nodes in time members=4").len(), 1);
+    assert_eq!(lines.with("waiting for members to follow their rooms to other nodes members=4").len(), 1);
     assert!(!lines.with("a room has moved here without some of its members").is_empty());
 }
 
@@ -153,6 +153,6 @@ async fn voters_that_stop_stay_until_the_last_stopping_node_has_removed_its_reco
     let (answer, stops) = tokio::join!(client.request(1, "Slow.wait", b"null"), stopping);
     assert_eq!(answer.0, 0x04);
     assert!(stops.iter().all(|stopped| stopped.is_clean), "{stops:?}");
-    assert_eq!(lines.with("cannot remove the record"), [""; 0]);
+    assert_eq!(lines.with("cannot remove this node's registry record"), [""; 0]);
     assert!(began.elapsed() < 30 * SECOND);
 }

@@ -269,7 +269,7 @@ async fn a_handler_that_fails_panics_or_hangs_is_retried_with_backoff_and_each_f
     abandon(&app, "pond", "Duel.deadline", 60, &[Act::Fail, Act::Panic, Act::Hang, Act::Succeed]).await;
     wait(HOUR).await;
     assert_eq!(record.times(), [60, 61, 63, 77]);
-    assert_eq!(lines.with("a scheduled call of a room failed").len(), 3);
+    assert_eq!(lines.with("a room's scheduled call failed").len(), 3);
     assert_eq!(failures(&recorder), ["deadline error 3"]);
 }
 
@@ -301,7 +301,7 @@ async fn a_timer_of_an_idle_room_and_a_deadline_of_a_stopped_one_are_reported_as
     let mut counted = failures(&recorder);
     counted.sort();
     assert_eq!(counted, ["deadline dropped 1", "timer dropped 1"]);
-    assert_eq!((lines.with("before its timer").len(), lines.with("before its deadline").len()), (1, 1));
+    assert_eq!((lines.with("dropped a timer").len(), lines.with("dropped a deadline").len()), (1, 1));
     assert!(record.times().is_empty());
 }
 

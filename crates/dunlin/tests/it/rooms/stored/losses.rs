@@ -20,7 +20,7 @@ async fn open_rooms(node: &Node, route: &str) {
 
 #[track_caller]
 fn assert_each_is_named_once(lines: &Lines, cause: &str) {
-    let lost = lines.with("a room is lost");
+    let lost = lines.with("lost a room");
     let names = |key| lost.iter().any(|line| line.contains(&format!("key={key:?}")) && line.contains(cause));
     assert!(lost.len() == KEYS.len() && KEYS.into_iter().all(names), "{lost:#?}");
 }

@@ -129,7 +129,7 @@ async fn a_scheduled_call_that_names_a_room_runs_once_and_one_that_is_refused_is
     for key in ["pond", "lake"] {
         assert_eq!(rounds(&ann, key).await[..2], [u32::MAX, 0]);
     }
-    assert_eq!(lines.with("a scheduled call of a room failed").len(), 2);
+    assert_eq!(lines.with("a room's scheduled call failed").len(), 2);
 }
 
 #[cfg(feature = "cluster")]

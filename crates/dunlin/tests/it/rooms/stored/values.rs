@@ -139,7 +139,7 @@ async fn a_value_that_its_type_cannot_read_keeps_the_last_save_and_the_log_names
     sleep(Duration::from_secs(2)).await;
     ann.request::<()>("Race.jam", ()).await.unwrap();
     stop(app).await;
-    assert_eq!(lines.with("cannot read what it has written: field `one_way`: it is only written").len(), 1);
+    assert_eq!(lines.with("cannot deserialize its own output: field `one_way`: it is only written").len(), 1);
     assert_eq!(show(&open(&ledger).await.1).await, "0.0 None {} None");
     assert!(ledger.text("pond").unwrap().starts_with(r#"{"value":{"best":0.0,"#), "it has format 1");
 }

@@ -89,7 +89,7 @@ async fn a_room_of_an_earlier_version_is_converted_once_and_one_of_a_later_versi
         ledger.text("pond").unwrap().starts_with(r#"["$dunlin/2","#),
         "nodes with format 1 refuse it, too"
     );
-    assert_eq!(lines.with("drops stored fields"), [""; 0]);
+    assert_eq!(lines.with("dropped stored fields"), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -97,7 +97,7 @@ async fn the_log_names_a_stored_field_that_the_type_has_lost() {
     let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
     pick(App::new().rooms::<First>(), &ledger).await;
     assert_eq!(pick(App::new().rooms::<Renamed>(), &ledger).await, 0);
-    assert!(matches!(&*lines.with("drops stored fields"), [line] if line.contains(r#"fields={"apples"}"#)));
+    assert!(matches!(&*lines.with("dropped stored fields"), [line] if line.contains(r#"fields={"apples"}"#)));
 }
 
 /// The release between `First` and `Second`.
