@@ -96,10 +96,7 @@ impl Port {
             None => io,
             Some(tls) => match tls.accept(io).await {
                 Ok(io) => io,
-                Err(error) => {
-                    let from = from.map(tracing::field::display);
-                    return tracing::warn!(from, %error, "TLS handshake failed on the cluster port");
-                }
+                Err(error) => return tls.log_failure(&error, from),
             },
         };
         // Longer reads bypass the buffer.

@@ -2,7 +2,10 @@
 //!
 //! Every certificate of the authority is accepted as that of a node, so the authority must sign for this cluster only.
 
+mod failures;
+
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -20,6 +23,8 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use self::failures::FailureLog;
+pub(crate) use self::failures::{tls_error, tls_hint};
 use crate::limits::HELLO_TIMEOUT;
 use crate::net::Io;
 
@@ -105,6 +110,7 @@ pub(crate) struct Tls {
     current: Renewed<Configs>,
     name: ServerName<'static>,
     raft: PeerTls,
+    failures: Arc<FailureLog>,
 }
 
 /// Settings made of one version of the files.
@@ -133,7 +139,7 @@ impl Tls {
         let current = Renewed::read("node certificates", paths, LOOK_INTERVAL, read)?;
         let configs = current.latest();
         let raft = PeerTls::new(configs.raft.clone(), configs.server.clone(), move |_| member.clone());
-        Ok(Self { current, name, raft })
+        Ok(Self { current, name, raft, failures: Arc::default() })
     }
 
     /// Checks the files regularly, and reads them again when they have changed.
@@ -163,6 +169,11 @@ impl Tls {
     pub(crate) async fn accept(&self, io: Box<dyn Io>) -> io::Result<Box<dyn Io>> {
         let accepting = self.current.latest().acceptor.accept(io);
         Ok(Box::new(timeout(HELLO_TIMEOUT, accepting).await??))
+    }
+
+    /// Logs an error from [`accept`](Self::accept), unless its cause was logged recently.
+    pub(crate) fn log_failure(&self, error: &io::Error, from: Option<SocketAddr>) {
+        self.failures.log(error, from);
     }
 }
 

@@ -28,6 +28,7 @@ use crate::limits::{
     RESUME_PAUSE,
 };
 use crate::net::Io;
+use crate::tls::{tls_error, tls_hint};
 
 /// What all links need that this node dials.
 #[derive(Debug)]
@@ -48,6 +49,10 @@ enum LinkError {
     TimedOut,
     #[error("the node rejected the link")]
     Refused(#[source] Cause),
+    #[error("the connection failed before the node responded")]
+    Broken(#[source] Cause),
+    #[error("the connection was closed before the node responded")]
+    Closed,
     #[error("a proxy or another program responded; retrying with gRPC")]
     NotFramed(#[source] Cause),
     #[error("the node did not send its name and ID")]
@@ -56,6 +61,22 @@ enum LinkError {
     OtherGroup,
     #[error("another node is at this address")]
     OtherNode,
+}
+
+impl LinkError {
+    /// Classifies a failure to read the node's first batch.
+    fn from_read(cause: Cause, is_framed: bool) -> Self {
+        // With TLS 1.3, a client learns only at its first read that its certificate was rejected.
+        if is_framed && tls_error(&*cause).is_none() && framed::is_other_protocol(&cause) {
+            return Self::NotFramed(cause);
+        }
+        // A status that the node sent has no source, unlike one that tonic builds from a transport error.
+        if cause.is::<tonic::Status>() && cause.source().is_none() {
+            Self::Refused(cause)
+        } else {
+            Self::Broken(cause)
+        }
+    }
 }
 
 /// A connection whose other end has introduced itself.
@@ -111,7 +132,9 @@ impl Links<'_> {
                     // A private address may belong to another machine here, so a connection proves nothing.
                     address += usize::from(self.link.is_none());
                     let is_last = address % peer.record().urls.len().max(1) == 0;
-                    if is_last || !matches!(error, LinkError::Refused(_) | LinkError::OtherNode) {
+                    let may_be_stranger =
+                        matches!(error, LinkError::Refused(_) | LinkError::Broken(_) | LinkError::OtherNode);
+                    if is_last || !may_be_stranger {
                         log_failure(peer, &error);
                     }
                 }
@@ -220,9 +243,9 @@ fn handle_frame(local: &LocalNode, peer: &Arc<Peer>, frame: Frame) {
 
 /// Logs why there is no link: a new cause as a warning, and repetitions at `debug`, because a node is dialed every second.
 fn log_failure(peer: &Peer, error: &LinkError) {
-    let (node, error) = (&peer.record().name, chain(error));
+    let (node, hint, error) = (&peer.record().name, tls_hint(error), chain(error));
     if peer.set_cause(&error) {
-        tracing::warn!(node, error, "cannot open a link to the node");
+        tracing::warn!(node, error, hint, "cannot open a link to the node");
     } else {
         tracing::debug!(node, error, "cannot open a link to the node");
     }
@@ -244,11 +267,8 @@ async fn open(
     let batches = sender.clone().timed_batches(dialer.node.started_at, CALL_DELAY);
     let mut stream = connect(&dialer.node, peer, batches, is_framed, address).await?;
     let first = match stream.try_next().await {
-        Ok(first) => first.unwrap_or_default(),
-        Err(cause) if is_framed && framed::is_other_protocol(&cause) => {
-            return Err(LinkError::NotFramed(cause));
-        }
-        Err(cause) => return Err(LinkError::Refused(cause)),
+        Ok(first) => first.ok_or(LinkError::Closed)?,
+        Err(cause) => return Err(LinkError::from_read(cause, is_framed)),
     };
     match framed::refusal(&first) {
         Some(OTHER_NODE) => return Err(LinkError::OtherNode),
@@ -288,7 +308,7 @@ async fn connect(
     let mut client = LinkClient::new(channel)
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX);
-    let response = client.open(batches).await.map_err(|status| LinkError::Refused(status.into()))?;
+    let response = client.open(batches).await.map_err(|status| LinkError::from_read(status.into(), false))?;
     Ok(response.into_inner().err_into().boxed())
 }
 
@@ -342,5 +362,28 @@ pub(crate) fn send_alive(host: &dyn Host, peer: &Peer) {
         if is_last {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reset_connection_is_not_reported_as_a_rejection() {
+        let reset = || Cause::from(io::Error::from(io::ErrorKind::ConnectionReset));
+        assert!(matches!(LinkError::from_read(reset(), true), LinkError::Broken(_)));
+        let status = tonic::Status::from_error(reset());
+        assert!(matches!(LinkError::from_read(status.into(), false), LinkError::Broken(_)));
+        let status = tonic::Status::permission_denied("another cluster");
+        assert!(matches!(LinkError::from_read(status.into(), false), LinkError::Refused(_)));
+    }
+
+    #[test]
+    fn a_rejected_certificate_is_not_reported_as_a_proxy() {
+        let alert = rustls::Error::AlertReceived(rustls::AlertDescription::UnknownCA);
+        let error = LinkError::from_read(io::Error::new(io::ErrorKind::InvalidData, alert).into(), true);
+        assert!(matches!(error, LinkError::Broken(_)));
+        assert!(tls_hint(&error).is_some());
     }
 }

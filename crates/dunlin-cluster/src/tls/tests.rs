@@ -158,3 +158,15 @@ async fn changed_files_are_read_again() {
     assert!(!Arc::ptr_eq(&before, &tls.current.latest()));
     following.abort();
 }
+
+#[tokio::test(start_paused = true)]
+async fn both_ends_of_a_handshake_name_a_wrong_ca() {
+    let folder = tempfile::tempdir().unwrap();
+    let [a, b] = ["a", "b"].map(|name| Node::new(folder.path(), name, &Authority::new()).load());
+    let (near, far) = duplex(64 * 1024);
+    let (client, server) = tokio::join!(a.connect(Box::new(near)), b.accept(Box::new(far)));
+    for result in [client, server] {
+        let error = result.map(drop).unwrap_err();
+        assert!(tls_hint(&error).is_some_and(|hint| hint.contains("use the same CA")), "{error}");
+    }
+}
