@@ -312,11 +312,23 @@ fn node_status(shared: &PortState, name: &str, node: &Node) -> NodeStatus {
 /// The reason why a node is not ready, with details for the operator.
 pub(crate) fn not_ready(node: &Node, reason: NotReady) -> String {
     match reason {
-        NotReady::Unreached => format!("{reason}: {}", node.unreached_services().join(", ")),
+        NotReady::Unreached => {
+            format!("{reason}: {}{}", node.unreached_services().join(", "), link_failures(node))
+        }
         NotReady::VoterStopped => format!("{reason}: {}", node.voter_failure().unwrap_or_default()),
-        NotReady::Unfit => format!("{reason}: {}", node.unfit_reason().unwrap_or_default()),
+        NotReady::Unfit => {
+            format!("{reason}: {}{}", node.unfit_reason().unwrap_or_default(), link_failures(node))
+        }
         _ => reason.to_string(),
     }
+}
+
+/// Lists why links are down. Without the cause, a node that its peers reject looks like a network problem.
+fn link_failures(node: &Node) -> String {
+    // A node may have hundreds of links, which usually fail for the same reason.
+    const LINKS_MAX: usize = 3;
+    let describe = |link: LinkState| link.cause.map(|cause| format!("; link to {}: {cause}", link.name));
+    node.links().into_iter().filter_map(describe).take(LINKS_MAX).collect()
 }
 
 fn voter_status(voter: &dunlin_registry::LocalRegistry) -> VoterStatus {
