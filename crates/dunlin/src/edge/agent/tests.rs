@@ -432,3 +432,11 @@ async fn a_route_is_found_in_the_cesu_8_of_old_clients_and_one_that_is_not_text_
     harness.feed(&message(b"Echo.\xFF"));
     assert!(harness.agent.is_closing());
 }
+
+#[tokio::test(start_paused = true)]
+async fn tls_on_a_plaintext_port_is_logged_as_such() {
+    let mut harness = Harness::new();
+    let lines = crate::context::lines_of(|| harness.feed(&[22, 3, 1, 2, 0]));
+    assert!(lines.iter().any(|line| line.contains("TLS handshake on a plaintext port")), "{lines:?}");
+    assert!(harness.agent.is_closing());
+}

@@ -12,6 +12,9 @@ use crate::session::CloseReason;
 /// The end of an HTTP head. Some clients omit the carriage returns.
 const HEAD_END: &[u8] = b"\n\r\n";
 
+/// The first byte of a TLS handshake. No packet type has this value.
+const TLS_HANDSHAKE: u8 = 22;
+
 fn may_end_head(bytes: &[u8]) -> bool {
     bytes.windows(HEAD_END.len()).any(|end| end == HEAD_END) || bytes.windows(2).any(|end| end == b"\n\n")
 }
@@ -24,6 +27,10 @@ impl Agent {
         self.state = if first.is_ascii_uppercase() { ConnState::HttpHead } else { ConnState::Tcp };
         if self.state == ConnState::Tcp && self.drain_phase != DrainPhase::Inactive {
             return self.close(&CloseReason::Shutdown, ctx);
+        }
+        if *first == TLS_HANDSHAKE {
+            let fault = "TLS handshake on a plaintext port; use ws://, or enable TLS".to_owned();
+            return self.close(&CloseReason::Protocol { fault }, ctx);
         }
         self.handle_bytes(input, ctx);
     }

@@ -10,7 +10,7 @@ use std::io::{self, Read, Write};
 use std::mem;
 use std::sync::Arc;
 
-use rustls::{AlertDescription, Error, ServerConfig};
+use rustls::{AlertDescription, Error, InvalidMessage, ServerConfig};
 
 use super::handshake::Handshake;
 use super::records::{Decrypted, Records};
@@ -173,6 +173,10 @@ impl<S: Read + Write> TlsStream<S> {
         let is_open = matches!(mem::replace(&mut self.stage, Stage::Over), Stage::Open(_));
         match end {
             Error::AlertReceived(AlertDescription::CloseNotify) if is_open => Ok(0),
+            Error::InvalidMessage(InvalidMessage::InvalidContentType) if !is_open => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "plaintext on a TLS port; connect with TLS, such as wss://",
+            )),
             error => Err(io::Error::new(io::ErrorKind::InvalidData, error)),
         }
     }

@@ -437,6 +437,14 @@ fn another_protocol_gets_an_alert_at_once() {
 }
 
 #[test]
+fn plaintext_on_a_tls_port_is_reported_as_such() {
+    let (mut pair, mut buffer) = (Pair::new(tls13(), None), vec![0; BUFFER_LEN]);
+    pair.server.0.socket.input.extend(b"GET / HTTP/1.1\r\n");
+    let error = pair.server.0.read(&mut buffer).unwrap_err();
+    assert!(error.to_string().starts_with("plaintext on a TLS port"), "{error}");
+}
+
+#[test]
 fn handshake_message_in_tiny_records_is_bounded() {
     let mut pair = Pair::new(tls13(), None);
     assert_eq!(pair.server.receive(&[22, 3, 1, 0, 4, 1, 0, 0xff, 0xff]).1, None);
