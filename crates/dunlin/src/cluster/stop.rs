@@ -37,7 +37,8 @@ impl ClusterHost {
         }
         self.check_room_store(share(10)).await;
         let tried = rooms::movable_rooms(self);
-        self.rooms.move_rooms(self, tried.clone(), share(2), share(5) * 4).await;
+        let moved_before = self.rooms.moved_count();
+        let mut has_timed_out = self.rooms.move_rooms(self, tried.clone(), share(2), share(5) * 4).await;
         // Members of rooms that stay here keep calling until their rooms end, which is the next step.
         timeout(share(10).max(QUIET_TIME).min(share(2)), self.await_quiet()).await.ok();
         // Calls that were in flight may have opened more rooms.
@@ -46,12 +47,20 @@ impl ClusterHost {
             let tried: BTreeSet<_> = tried.into_iter().collect();
             opened.retain(|room| !tried.contains(room));
         }
-        self.rooms.move_rooms(self, opened.clone(), share(5), share(2)).await;
+        has_timed_out |= self.rooms.move_rooms(self, opened.clone(), share(5), share(2)).await;
         if !opened.is_empty() {
             // Their members have yet to follow them.
             sleep(QUIET_TIME.min(share(10))).await;
         }
         let unmoved: BTreeSet<_> = rooms::movable_rooms(self).into_iter().collect();
+        // Log only now, because a room may still move or end after the timeout.
+        let moved = self.rooms.moved_count() - moved_before;
+        let count = moved + unmoved.len();
+        if has_timed_out && !unmoved.is_empty() {
+            tracing::warn!(moved, count, "not all rooms could be moved to other nodes in time");
+        } else if moved > 0 {
+            tracing::info!(moved, count, "moved rooms to other nodes before shutdown");
+        }
         self.router.parts().report_unmoved_rooms(|room| unmoved.contains(&room.id()));
     }
 

@@ -51,15 +51,17 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 impl Rooms {
     /// Moves rooms off this draining node for `time`, or up to `time_max` while moves keep completing, since
     /// ending a room takes just as long. Returns at once if every possible host is also stopping.
+    ///
+    /// Returns whether it timed out. Moves that have started may still complete after that.
     pub(in crate::cluster) async fn move_rooms(
         &self,
         host: &ClusterHost,
         rooms: Vec<RoomId>,
         time: Duration,
         time_max: Duration,
-    ) {
-        let Some(node) = self.node.get().filter(|_| !rooms.is_empty()) else { return };
-        let (began, count, moved) = (Instant::now(), rooms.len(), AtomicUsize::new(0));
+    ) -> bool {
+        let Some(node) = self.node.get().filter(|_| !rooms.is_empty()) else { return false };
+        let (began, moved) = (Instant::now(), AtomicUsize::new(0));
         let services: BTreeSet<_> = rooms.iter().map(|room| room.key.service.clone()).collect();
         let has_taker = || services.iter().any(|service| has_other_host(host, service));
         let replaced = async {
@@ -78,9 +80,15 @@ impl Rooms {
                 until = time.max(elapsed + PROGRESS_TIME * host.waits.slowness);
             }
             if elapsed >= until.min(time_max) {
-                return tracing::warn!(moved, count, "not all rooms could be moved to other nodes in time");
+                return true;
             }
         }
+        false
+    }
+
+    /// Returns how many rooms have moved to other nodes since startup.
+    pub(in crate::cluster) fn moved_count(&self) -> usize {
+        self.node.get().map_or(0, |node| node.shell().read(|state, _| state.moved_count))
     }
 
     /// Moves rooms off this running node for an operator. Returns how many moved within `time_max`.
@@ -225,6 +233,7 @@ impl RoomNode {
     /// Completes a move: the room continues at `next`, or here if that is `None`.
     fn finish_move(&self, room: &RoomId, next: Option<RemoteRoom>) {
         let waiting = self.with(|state, _| {
+            state.moved_count += usize::from(next.is_some());
             state.wishes.remove(&room.key);
             state.moves.remove(room)
         });

@@ -45,6 +45,8 @@ pub(in crate::cluster) struct State {
     pub(super) wishes: HashMap<RoomKey, NodeId>,
     /// The largest serialized state of any room that has stopped for a move.
     pub(super) moved_len_max: usize,
+    /// How many rooms have moved to other nodes since startup.
+    pub(super) moved_count: usize,
     /// Nodes that rooms have moved to, and that haven't been asked about the members yet.
     pub(super) next_hosts: BTreeSet<NodeId>,
     /// The members of rooms that have moved here, by their previous host.
@@ -99,6 +101,7 @@ impl RoomNode {
             moves: HashMap::new(),
             wishes: HashMap::new(),
             moved_len_max: 0,
+            moved_count: 0,
             next_hosts: BTreeSet::new(),
             followers: HashMap::new(),
         };

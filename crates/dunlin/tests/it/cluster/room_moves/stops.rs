@@ -54,6 +54,21 @@ async fn members_follow_their_rooms_if_their_gate_is_paused_for_less_than_its_li
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_clean_stop_logs_its_moved_rooms_without_a_warning_even_if_one_moves_late() {
+    // The stop waits 5 s for moves, and then briefly for running calls.
+    for busy_ms in [0_u64, 5_200] {
+        let (lines, _guard) = Lines::caught();
+        let (cluster, members, _) = two_with_rooms(Timing::default(), 2).await;
+        members[0].notify("Sum.think", busy_ms).await.unwrap();
+        sleep(Duration::from_millis(100)).await;
+        let stopped = cluster.node("two").stop().await;
+        assert!(stopped.is_clean, "{stopped}");
+        assert_eq!(lines.with("moved rooms to other nodes before shutdown moved=2 count=2").len(), 1);
+        assert_eq!(lines.with("not all rooms could be moved"), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stop_that_expels_members_is_unclean_and_both_nodes_log_it() {
     let (lines, _guard) = Lines::caught();
     let (cluster, _members, journal) = two_with_rooms(Timing::default(), 4).await;
