@@ -33,10 +33,13 @@ impl BlockedLog {
 fn observe(parts: &Weak<AppParts>, shards: &[Arc<Pulse>], ended: &mpsc::Receiver<()>) {
     // Each run, with the number of checks since it was first seen.
     let (mut seen, lines) = (Vec::<(SeenRun, u32)>::new(), Lines::default());
+    let mut blocked_seconds = vec![None; shards.len()];
     while ended.recv_timeout(Pulse::CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout)
         && let Some(parts) = parts.upgrade()
     {
-        shards.iter().enumerate().for_each(|(shard, pulse)| check_shard(shard, pulse));
+        for (shard, (pulse, seconds)) in shards.iter().zip(&mut blocked_seconds).enumerate() {
+            check_shard(shard, pulse, seconds);
+        }
         let aged = |run| {
             let checks = seen.iter().find(|(known, _)| *known == run).map_or(0, |(_, checks)| checks + 1);
             (run, checks)
@@ -51,17 +54,21 @@ fn observe(parts: &Weak<AppParts>, shards: &[Arc<Pulse>], ended: &mpsc::Receiver
 }
 
 /// Counts each second that a shard is blocked, and logs the first. Unlike the per-thread run records, this
-/// also detects a blocking task that a handler spawned.
-fn check_shard(shard: usize, pulse: &Pulse) {
-    let was_blocked = pulse.is_blocked();
+/// also detects a blocking task that a handler spawned. `blocked_seconds` carries the duration from check to
+/// check, for the line that reports the recovery.
+fn check_shard(shard: usize, pulse: &Pulse, blocked_seconds: &mut Option<u64>) {
     pulse.check();
+    let silence = pulse.silence();
     if !pulse.is_blocked() {
+        if let Some(seconds) = blocked_seconds.take() {
+            tracing::info!(shard, seconds, "a shard is no longer blocked");
+        }
         return;
     }
-    if pulse.silence().subsec_nanos() == 0 {
+    if silence.subsec_nanos() == 0 {
         metrics::counter!("dunlin_shard_blocked_seconds_total").increment(1);
     }
-    if !was_blocked {
+    if blocked_seconds.replace(silence.as_secs()).is_none() {
         tracing::warn!(shard, "a shard is blocked, so its clients have to wait");
     }
 }
@@ -82,5 +89,25 @@ impl Lines {
             Code::Tick => tracing::warn!(service = %name, seconds, "a tick is blocking its thread"),
             Code::Hook => tracing::warn!(hook = name, seconds, "a hook is blocking its thread"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::context::lines_of;
+
+    #[test]
+    fn a_blocked_shard_is_logged_once_and_so_is_its_recovery() {
+        let (pulse, mut seconds) = (Pulse::default(), None);
+        let lines = lines_of(|| {
+            for checks in [3 * CHECKS_PER_SECOND + 1, 2] {
+                pulse.beat();
+                (0..checks).for_each(|_| check_shard(0, &pulse, &mut seconds));
+            }
+        });
+        let [blocked, recovered] = &lines[..] else { panic!("{lines:?}") };
+        assert!(blocked.contains("a shard is blocked"), "{blocked}");
+        assert!(recovered.contains("a shard is no longer blocked shard=0 seconds=3"), "{recovered}");
     }
 }

@@ -17,7 +17,7 @@ impl Pulse {
     /// A shard counts as blocked after this long without a beat. Other gates wait no longer for a session.
     const BLOCKED_TIME: Duration = Duration::from_secs(1);
 
-    pub(super) fn beat(&self) {
+    pub(crate) fn beat(&self) {
         self.0.store(1, Ordering::Relaxed);
     }
 
