@@ -151,6 +151,10 @@ fn measure_counts(name: &str, node: &Node) {
     for (api, count) in node.clients_by_api() {
         gauge!("dunlin_clients", "node" => name.to_owned(), "api" => api).set(count as f64);
     }
+    for (protocol, count) in node.clients_by_protocol() {
+        let labels = [("node", name.to_owned()), ("protocol", protocol.to_owned())];
+        gauge!("dunlin_protocol_clients", &labels).set(count as f64);
+    }
 }
 
 fn measure_faults(name: &str, node: &Node) {

@@ -22,6 +22,11 @@ const TRANSLATIONS_MAX: usize = 1_024;
 
 /// A protocol adapter: a state machine for one HTTP request and whatever follows it, without IO or a clock.
 pub trait Entrance: Send {
+    /// Returns the metric label under which the adapter's sessions are counted.
+    fn protocol(&self) -> &'static str {
+        "other"
+    }
+
     /// Returns the setting to name in the log when a request's origin is rejected.
     fn origins_setting(&self) -> &'static str {
         "clients.origins"

@@ -203,6 +203,10 @@ impl Drop for Socket {
 }
 
 impl Entrance for Socket {
+    fn protocol(&self) -> &'static str {
+        "pusher"
+    }
+
     fn origins_setting(&self) -> &'static str {
         "pusher.origins"
     }

@@ -262,6 +262,10 @@ impl Stream {
 }
 
 impl Entrance for Stream {
+    fn protocol(&self) -> &'static str {
+        "sse"
+    }
+
     fn handle_request(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) {
         if let Err(error) = self.begin(request, effects) {
             self.refuse(error, effects);

@@ -445,6 +445,8 @@ async fn metrics_have_the_connected_clients_of_each_version() {
     let builder = Client::builder(&format!("ws://{}", node.addrs()[0])).api("v1");
     let client = builder.connect().await.unwrap();
     port.until(|state| clients(state) == Some(1.0)).await;
+    let labels = [("node", "versioned"), ("protocol", "native")];
+    port.until(|state| metric(state, "dunlin_protocol_clients", &labels) == Some(1.0)).await;
     client.close().await;
     port.until(|state| clients(state) == Some(0.0)).await;
     node.stop().await;

@@ -144,6 +144,15 @@ impl Node {
         self.shared().api_versions.clients()
     }
 
+    /// Counts connected clients by protocol: `native`, which includes nano and pitaya clients, and each
+    /// protocol adapter that has had a client, such as `pusher` or `sse`.
+    #[must_use]
+    pub fn clients_by_protocol(&self) -> BTreeMap<&'static str, u64> {
+        let mut counts = self.shared().adapter_clients.counts();
+        counts.insert("native", self.clients_by_api().values().sum());
+        counts
+    }
+
     /// Returns the index of this node's sessions by uid.
     #[must_use]
     pub fn sessions(&self) -> Arc<Sessions> {

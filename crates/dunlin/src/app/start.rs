@@ -17,8 +17,8 @@ use super::room_threads::RoomThreads;
 use super::shards::{Guests, ShardRuntime, Shards};
 use crate::context::run_timer;
 use crate::context::{
-    AppContext, CallLog, ClientLog, DictionaryFields, EdgeLimits, ShardStats, Stats, Tokens, contain,
-    deadline_in, in_order, unix_ms,
+    AdapterClients, AppContext, CallLog, ClientLog, DictionaryFields, EdgeLimits, ShardStats, Stats, Tokens,
+    contain, deadline_in, in_order, unix_ms,
 };
 use crate::edge::{
     BoundListener, ConnectionLimiter, DetachedBytes, EVENTS_MAX, Inbox, Listen, MemoryConnector, MemoryNet,
@@ -252,6 +252,7 @@ fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartErro
             validator,
             hooks: parts.hooks,
             api_versions: parts.api_versions,
+            adapter_clients: AdapterClients::default(),
             logins: parts.logins.map(LoginDirectory::new),
             pages: parts.pages,
             entrances: parts.entrances,

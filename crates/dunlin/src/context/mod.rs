@@ -2,10 +2,12 @@
 //!
 //! - Settings: `config.rs`, `resume.rs`, `hooks.rs`, and `page.rs` for static files on the client port.
 //! - Handshakes: `admission.rs` (validators), `welcome.rs` (the response) and `api_versions.rs`.
-//! - Monitoring: `stats.rs`, `readiness.rs`, `call_log.rs`, `client_log.rs`, and `logged.rs` for tests.
+//! - Monitoring: `stats.rs`, `readiness.rs`, `call_log.rs`, `client_log.rs`, `adapter_clients.rs`, and
+//!   `logged.rs` for tests.
 //! - `calls.rs` makes server-side calls, `directory.rs` drives the directories, and `clock.rs` computes
 //!   deadlines.
 
+mod adapter_clients;
 mod admission;
 mod api_versions;
 mod call_log;
@@ -24,6 +26,7 @@ mod shared;
 mod stats;
 mod welcome;
 
+pub(crate) use adapter_clients::AdapterClients;
 pub(crate) use admission::in_order;
 pub use admission::{Admission, Admitted, Refusal, UpgradeHeaders};
 pub(crate) use admission::{Validate, Verdict};

@@ -10,8 +10,8 @@ use dunlin_wire::{ClientAbilities, EncodeError, MessageHead, RouteDictionary};
 use tokio::sync::watch;
 
 use super::{
-    ApiVersions, CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks, Pages, ShardStats,
-    Stats, Tokens, Validate,
+    AdapterClients, ApiVersions, CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks, Pages,
+    ShardStats, Stats, Tokens, Validate,
 };
 #[cfg(feature = "cluster")]
 use crate::cluster::ClusterHost;
@@ -37,6 +37,7 @@ pub(crate) struct AppContext {
     pub(crate) validator: Option<Arc<dyn Validate>>,
     pub(crate) hooks: Hooks,
     pub(crate) api_versions: ApiVersions,
+    pub(crate) adapter_clients: AdapterClients,
     /// `None` without [`App::logins`](crate::App::logins).
     pub(crate) logins: Option<Arc<LoginDirectory>>,
     pub(crate) pages: Pages,

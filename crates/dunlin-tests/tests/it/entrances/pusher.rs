@@ -44,6 +44,17 @@ async fn a_client_that_only_answers_pings_stays_and_a_silent_one_is_closed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_client_is_counted_under_its_protocol_until_it_disconnects() {
+    let app = app();
+    let node = app.local().await.unwrap();
+    let socket = Socket::connect(&node).await;
+    assert_eq!(Vec::from_iter(node.clients_by_protocol()), [("native", 0), ("pusher", 1)]);
+    drop(socket);
+    pause(30.0).await;
+    assert_eq!(node.clients_by_protocol()["pusher"], 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_signature_for_another_socket_channel_or_user_gives_nothing() {
     let app = app();
     let node = app.local().await.unwrap();

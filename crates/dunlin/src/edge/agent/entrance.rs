@@ -9,6 +9,7 @@
 //! Invariants: actions are deferred until the input that caused them is handled, so an adapter is never
 //! called reentrantly; an adapter's session can't be resumed or moved, and occupies no login slot.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -39,6 +40,8 @@ pub(super) struct Entered {
     message: Vec<u8>,
     /// The number of body bytes still to come.
     missing: usize,
+    /// Keeps an admitted client in its protocol's count.
+    counted: Option<Arc<()>>,
 }
 
 impl Entered {
@@ -115,7 +118,7 @@ impl Agent {
         let address = (!head.has_body).then(|| ctx.peer()).flatten().map(|peer| peer.ip());
         let request = Request { head, bytes, address, unix_ms: unix_ms(), refusal };
         let (actions, message) = (Vec::new(), Vec::new());
-        self.entered = Some(Box::new(Entered { entrance, actions, message, missing: 0 }));
+        self.entered = Some(Box::new(Entered { entrance, actions, message, missing: 0, counted: None }));
         (self.state, self.deadline) = (ConnState::Responding, Millis::MAX);
         self.run_entrance(ctx, |entrance, effects| entrance.handle_request(&request, effects));
         if self.drain_phase != DrainPhase::Inactive {
@@ -212,6 +215,9 @@ impl Agent {
         let Some(session) = self.session.clone() else { return };
         self.take_upgrade_headers();
         self.is_opened = true;
+        if let Some(entered) = self.entered.as_mut().filter(|entered| entered.counted.is_none()) {
+            entered.counted = Some(ctx.app().adapter_clients.add(entered.entrance.protocol()));
+        }
         ctx.app().hooks.opened(&session, &ctx.app().stats);
         if self.state == ConnState::WebSocket {
             ctx.wake_by(self.protocol.next_tick(ctx.app().gate.heartbeat_interval_ms));

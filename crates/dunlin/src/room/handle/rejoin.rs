@@ -26,6 +26,7 @@ impl Room {
 
     /// Starts a new timeline for a room that was loaded from the store, and waits for its members.
     pub(in crate::room) fn handle_loaded<V>(&self, loaded: &PackedRoom<V>) {
+        self.table().count(RoomMeter::restored);
         let Some(time) = self.table().options.rejoin else { return };
         let members = {
             let mut locked = self.lock();

@@ -45,6 +45,10 @@ impl RoomMeter {
         if is_ok { &self.opened } else { &self.refused }.increment(1);
     }
 
+    pub(in crate::room) fn restored(&self) {
+        counter!("dunlin_rooms_restored_total", "service" => self.service.to_string()).increment(1);
+    }
+
     pub(in crate::room) fn ended(&self, why: EndReason) {
         let labels = [("service", self.service.to_string()), ("reason", why.name().to_owned())];
         counter!("dunlin_rooms_ended_total", &labels).increment(1);

@@ -249,6 +249,23 @@ async fn a_crash_during_the_handler_does_not_lose_the_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_a_room_from_the_store_counts_as_restored() {
+    let (recorder, calendar, record) = (DebuggingRecorder::new(), Calendar::default(), Record::new());
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let restored = || {
+        let mut all = recorder.snapshotter().snapshot().into_vec().into_iter();
+        all.find(|(key, ..)| key.key().name() == "dunlin_rooms_restored_total").map(|(.., value)| value)
+    };
+    let app = saved(calendar.clone(), &record);
+    abandon(&app, "pond", "Duel.deadline", 300, &[]).await;
+    stop(app).await;
+    assert_eq!(restored(), None);
+    let _node = saved(calendar, &record).local().await.unwrap();
+    wait(600).await;
+    assert_eq!(restored(), Some(DebugValue::Counter(1)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_directory_keeps_a_deadline_through_a_restart() {
     let (dir, record) = (tempfile::tempdir().unwrap(), Record::new());
     let app = saved(FileStore::open(dir.path()).unwrap(), &record);
