@@ -296,3 +296,19 @@ tests:
             exp_annotations: { summary: "client notifications may not have reached their handlers" }
       - { eval_time: 11m, alertname: DunlinNotificationsLost, exp_alerts: [] }
       - { eval_time: 6m, alertname: DunlinLeaderChanges, exp_alerts: [] }
+
+  - name: A standalone server crashes twice and returns. Another is deployed once, and a third is in a cluster.
+    interval: 1m
+    input_series:
+      - { series: 'process_start_time_seconds{job="dunlin",instance="a"}', values: "0x4 290x4 stale 650x40" }
+      - { series: 'process_start_time_seconds{job="dunlin",instance="b"}', values: "0+0.001x4 290+0.001x45" }
+      - { series: 'process_start_time_seconds{job="dunlin",instance="c"}', values: "0x4 290x4 590x40" }
+      - { series: 'dunlin_registry_up{job="dunlin",instance="c"}', values: "1x50" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: DunlinServerRestarts, exp_alerts: [] }
+      - eval_time: 12m
+        alertname: DunlinServerRestarts
+        exp_alerts:
+          - exp_labels: { job: dunlin, instance: a, severity: ticket }
+            exp_annotations: { summary: "a restarted 2 times in 30 minutes" }
+      - { eval_time: 40m, alertname: DunlinServerRestarts, exp_alerts: [] }

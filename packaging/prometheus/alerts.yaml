@@ -68,6 +68,18 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "a node crashed or was cut off from the cluster"
+      - alert: DunlinServerRestarts
+        # A standalone server leaves no record of a crash, so one restart looks like a deployment. The start time
+        # jitters between scrapes, which rules out changes().
+        expr: |
+          count_over_time((
+            last_over_time(process_start_time_seconds{job="dunlin"}[10m])
+            - last_over_time(process_start_time_seconds{job="dunlin"}[10m] offset 1m) > 5
+          )[30m:1m]) > 1
+          unless on (job, instance) last_over_time(dunlin_registry_up[30m])
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
       - alert: DunlinRoomsLost
         expr: |
           sum (
