@@ -199,7 +199,11 @@ impl Starting<'_> {
             Decision::Refuse(refusal) => return Err(refusal.into()),
             Decision::Wait => return Err(StartError::VotersSilent { id, silent: Vec::new() }),
             Decision::Bootstrap => {
-                tracing::info!(voter = id, dir = %self.voter.dir.display(), "the voter's directory is empty; starting a new Raft group");
+                tracing::info!(
+                    voter = id,
+                    dir = %self.voter.dir.display(),
+                    "the voter's directory is empty; starting a new Raft group"
+                );
                 let mut identity = DirectoryIdentity::new(MemberId(id), token, Origin::NewGroup);
                 identity.voters = voters_of(&config.voters);
                 let begin = Begin::Bootstrap(config.voters.clone());
@@ -208,7 +212,11 @@ impl Starting<'_> {
             Decision::Join(joined) => joined,
             Decision::AskToJoin => self.ask_to_join().await?,
         };
-        tracing::info!(voter = joined.id, dir = %self.voter.dir.display(), "the voter's directory is empty; joining the running Raft group");
+        tracing::info!(
+            voter = joined.id,
+            dir = %self.voter.dir.display(),
+            "the voter's directory is empty; joining the running Raft group"
+        );
         let mut identity = DirectoryIdentity::new(MemberId(joined.id), token, Origin::Joined);
         (identity.place, identity.group) = (id, joined.group);
         identity.voters = voters_of(&joined.members);

@@ -26,7 +26,13 @@ impl KnownGroup {
             return true;
         }
         if self.log_limit.admit().is_some() {
-            tracing::warn!(node = name, url, group = %other, own_group = %own, "rejected a link: the node uses the registry of another Raft group");
+            tracing::warn!(
+                node = name,
+                url,
+                group = %other,
+                own_group = %own,
+                "rejected a link: the node uses the registry of another Raft group"
+            );
         }
         false
     }

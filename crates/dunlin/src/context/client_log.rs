@@ -34,7 +34,12 @@ impl ClientLog {
     #[cold]
     pub(crate) fn broken_stream(&self, error: &io::Error, client: Option<SocketAddr>) {
         let Some(left_out) = self.broken_streams.admit() else { return };
-        tracing::warn!(%error, client = client.map(display), left_out, "closed a connection after a TLS or PROXY protocol error");
+        tracing::warn!(
+            %error,
+            client = client.map(display),
+            left_out,
+            "closed a connection after a TLS or PROXY protocol error"
+        );
     }
 
     /// Logs a WebSocket upgrade or a malformed request that is rejected with an HTTP status.

@@ -155,7 +155,11 @@ impl ClusterHost {
         if loss != Loss::Stopped {
             notified += self.report_to_users(&record, &sessions);
             if notified > 0 {
-                tracing::warn!(node = %record.name, sessions = notified, "notified sessions that pushes from a node may be missing");
+                tracing::warn!(
+                    node = %record.name,
+                    sessions = notified,
+                    "notified sessions that pushes from a node may be missing"
+                );
             }
         }
     }

@@ -59,7 +59,10 @@ impl Notices {
         let mut by_node = self.0.lock();
         let Some(Recipient { notices, record, .. }) = by_node.get_mut(&node) else { return };
         if notices.len() < NOTICES_MAX && notices.insert(notice) && notices.len() == NOTICES_MAX {
-            tracing::warn!(node = %record.name, "the gap notice queue for a node is full; further clients are not notified of missing pushes");
+            tracing::warn!(
+                node = %record.name,
+                "the gap notice queue for a node is full; further clients are not notified of missing pushes"
+            );
         }
     }
 

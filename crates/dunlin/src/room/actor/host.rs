@@ -209,7 +209,11 @@ impl HostsRooms for RoomHost {
             }
             Err(error) => {
                 let service = &*self.table.name;
-                tracing::error!(service, %error, "cannot deserialize a room from another node, so it stays there");
+                tracing::error!(
+                    service,
+                    %error,
+                    "cannot deserialize a room from another node, so it stays there"
+                );
                 false
             }
         }

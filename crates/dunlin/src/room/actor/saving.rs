@@ -196,7 +196,13 @@ async fn raise_tokens(storage: &Storage, room: &Room) -> Result<()> {
     };
     room.app()?.raise_room_tokens(raise).await?;
     let (service, key, token) = (&**room.service(), room.key(), room.token());
-    tracing::warn!(service, key, %token, ?stored, "the stored room has a higher fencing token; reopening it with a new token");
+    tracing::warn!(
+        service,
+        key,
+        %token,
+        ?stored,
+        "the stored room has a higher fencing token; reopening it with a new token"
+    );
     Ok(())
 }
 

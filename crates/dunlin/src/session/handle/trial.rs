@@ -222,7 +222,11 @@ impl Trial {
         }
         for (name, value) in shared.iter().filter(|(name, value)| self.shared.get(*name) != Some(*value)) {
             if let Err(error) = self.session.share_json(name, value.clone()) {
-                tracing::warn!(session = %self.session.id(), %error, "dropped a value that a validator shared");
+                tracing::warn!(
+                    session = %self.session.id(),
+                    %error,
+                    "dropped a value that a validator shared"
+                );
             }
         }
     }

@@ -301,7 +301,13 @@ impl Table {
         }
         if let Some(left_out) = self.unwritable.admit() {
             let (service, key) = (&*self.name, room.key());
-            tracing::error!(service, key, %error, left_out, "cannot serialize a room as JSON, so it cannot be moved or saved");
+            tracing::error!(
+                service,
+                key,
+                %error,
+                left_out,
+                "cannot serialize a room as JSON, so it cannot be moved or saved"
+            );
         }
     }
 
@@ -330,10 +336,23 @@ impl Table {
         let service = &*self.name;
         if !unread.unknown.is_empty() {
             let hint = "for a renamed field add #[serde(alias)], or give the service a `version`";
-            tracing::warn!(service, key, fields = ?unread.unknown, hint, left_out, "dropped stored fields that the room's type does not have");
+            tracing::warn!(
+                service,
+                key,
+                fields = ?unread.unknown,
+                hint,
+                left_out,
+                "dropped stored fields that the room's type does not have"
+            );
         }
         if !unread.null_floats.is_empty() {
-            tracing::warn!(service, key, fields = ?unread.null_floats, left_out, "loaded a room's floats as NaN because they were stored as null");
+            tracing::warn!(
+                service,
+                key,
+                fields = ?unread.null_floats,
+                left_out,
+                "loaded a room's floats as NaN because they were stored as null"
+            );
         }
     }
 
