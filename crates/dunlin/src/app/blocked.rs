@@ -84,7 +84,7 @@ impl Lines {
         }
         match code {
             Code::Call => {
-                tracing::warn!(route = %name.escape_debug(), seconds, "a call is blocking its thread")
+                tracing::warn!(route = %name.escape_debug(), seconds, "a call is blocking its thread");
             }
             Code::Tick => tracing::warn!(service = %name, seconds, "a tick is blocking its thread"),
             Code::Hook => tracing::warn!(hook = name, seconds, "a hook is blocking its thread"),
