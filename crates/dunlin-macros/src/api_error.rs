@@ -19,7 +19,10 @@ const CODE_MIN: u32 = 1000;
 pub(crate) fn expand(item: TokenStream) -> Result<TokenStream> {
     let item: DeriveInput = syn::parse2(item)?;
     let Data::Enum(data) = &item.data else {
-        return Err(Error::new(item.ident.span(), "an `ApiError` is an enum, with a variant for each code"));
+        return Err(Error::new(
+            item.ident.span(),
+            "`ApiError` can only be derived for an enum, with a variant for each code",
+        ));
     };
     let name = &item.ident;
     let (mut arms, mut declarations, mut used) = (Vec::new(), Vec::new(), HashMap::new());
@@ -27,11 +30,12 @@ pub(crate) fn expand(item: TokenStream) -> Result<TokenStream> {
         let literal = code_of(variant)?;
         let code: u32 = literal.base10_parse()?;
         if code < CODE_MIN {
-            let message = format!("codes below {CODE_MIN} belong to the framework: use one from {CODE_MIN}");
+            let message =
+                format!("codes below {CODE_MIN} are reserved for the framework: use {CODE_MIN} or higher");
             return Err(Error::new(literal.span(), message));
         }
         if let Some(first) = used.insert(code, &variant.ident) {
-            return Err(Error::new(literal.span(), format!("`{first}` has the code {code} already")));
+            return Err(Error::new(literal.span(), format!("`{first}` already uses code {code}")));
         }
         arms.push(conversion(name, variant, code)?);
         declarations.push(declaration(variant, code));
@@ -98,10 +102,7 @@ fn conversion(name: &Ident, variant: &Variant, code: u32) -> Result<TokenStream>
             }
         }
         fields => {
-            return Err(Error::new(
-                fields.span(),
-                "the details of an error are one value, or fields with names",
-            ));
+            return Err(Error::new(fields.span(), "error details must be a single value or named fields"));
         }
     })
 }

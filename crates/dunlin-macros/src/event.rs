@@ -23,10 +23,10 @@ struct EventArgs {
 impl Parse for EventArgs {
     fn parse(input: ParseStream<'_>) -> Result<Self> {
         let route: LitStr = input.parse().map_err(|error| {
-            Error::new(error.span(), "the first argument of `#[event(..)]` is the route, in quotes")
+            Error::new(error.span(), "the first argument of `#[event(..)]` must be the route, in quotes")
         })?;
         if route.value().is_empty() || route.value().len() > ROUTE_LEN_MAX {
-            return Err(Error::new(route.span(), format!("a route is 1 to {ROUTE_LEN_MAX} bytes long")));
+            return Err(Error::new(route.span(), format!("a route must be 1 to {ROUTE_LEN_MAX} bytes long")));
         }
         let mut args = Self { route, key: None, is_protobuf: false, krate: CratePath::default() };
         while !input.is_empty() {
@@ -45,7 +45,8 @@ impl Parse for EventArgs {
                 args.krate = input.parse()?;
             } else {
                 let message = format!(
-                    "unknown option `{option}`; an event has `key = EXPRESSION`, `protobuf` and `crate = PATH`"
+                    "unknown option `{option}`; an event accepts `key = EXPRESSION`, `protobuf` and `crate \
+                     = PATH`"
                 );
                 return Err(Error::new(option.span(), message));
             }
@@ -61,7 +62,7 @@ pub(crate) fn expand(item: TokenStream) -> Result<TokenStream> {
         return Err(Error::new(item.ident.span(), "name the event's route: `#[event(\"onLine\")]`"));
     };
     if let Some(second) = attributes.next() {
-        return Err(Error::new(second.span(), "an event has one route"));
+        return Err(Error::new(second.span(), "an event can have only one route"));
     }
     let EventArgs { route, key, is_protobuf, krate } = attribute.parse_args()?;
     let at = Span::call_site().located_at(item.ident.span());

@@ -52,7 +52,7 @@ pub(crate) fn expand(options: TokenStream, block: &TokenStream) -> TokenStream {
     if let Some((_, path, _)) = &block.trait_ {
         mistakes.add(
             syn::spanned::Spanned::span(path),
-            "`#[service]` belongs on an `impl Type { .. }` block of its own, not on the implementation of a trait",
+            "`#[service]` belongs on an inherent `impl Type { .. }` block, not on a trait implementation",
         );
         let errors = mistakes.into_compile_errors();
         return quote!(#block #errors);

@@ -18,8 +18,10 @@ pub(super) fn service(
     mistakes: &mut Mistakes,
 ) -> TokenStream {
     let Some(name) = service_name(&block.self_ty, options) else {
-        mistakes
-            .add(block.self_ty.span(), "this type has no name of its own: add `#[service(name = \"..\")]`");
+        mistakes.add(
+            block.self_ty.span(),
+            "cannot derive a service name from this type: add `#[service(name = \"..\")]`",
+        );
         return TokenStream::new();
     };
     let is_generic = !block.generics.params.is_empty();
@@ -36,7 +38,7 @@ pub(super) fn service(
                         && method.cfgs.is_empty()
                     {
                         let message =
-                            format!("route `{}.{route}` is served by `{first}` already", name.value());
+                            format!("route `{}.{route}` is already handled by `{first}`", name.value());
                         mistakes.add(method.span(), message);
                         return None;
                     }

@@ -81,7 +81,8 @@ pub(super) fn take_all(
         is_marked = true;
         if let Some(second) = marks.get(1) {
             let message = if marks.iter().any(is_synced) {
-                "a #[synced] method only reads the room, so it is no handler or hook as well: write two methods"
+                "a #[synced] method only reads the room, so it cannot also be a handler or hook: write two \
+                 methods"
             } else {
                 "a method can have only one of these attributes"
             };
@@ -134,7 +135,7 @@ fn role(mark: &Attribute, is_room: bool) -> Result<Role> {
         return Ok(Role::Left);
     }
     if mark.path().is_ident("every") {
-        let missing = |_| Error::new(mark.span(), "say how often: `#[every(\"50ms\")]`");
+        let missing = |_| Error::new(mark.span(), "missing period: write `#[every(\"50ms\")]`");
         let period: LitStr = mark.parse_args().map_err(missing)?;
         return Ok(Role::Tick(period::parse_rate(&period)?));
     }
@@ -187,10 +188,10 @@ impl CallOptions {
                 && !options.outside.parse_option(&option, input)?
             {
                 let known = if is_room {
-                    "a handler of a room has `enter`, `join`, `watch`, `to`, `create`, `open`, `admit`, \
+                    "a room handler accepts `enter`, `join`, `watch`, `to`, `create`, `open`, `admit`, \
                      `deferred`, `name`, `idempotent`, `internal` and `errors`"
                 } else {
-                    "a handler has `name`, `concurrent`, `idempotent`, `internal` and `errors`"
+                    "a handler accepts `name`, `concurrent`, `idempotent`, `internal` and `errors`"
                 };
                 let message = format!("unknown option `{option}`; {known}");
                 return Err(Error::new(option.span(), message));
@@ -206,10 +207,11 @@ impl CallOptions {
 fn method_name(name: LitStr) -> Result<LitStr> {
     let text = name.value();
     if text.is_empty() {
-        return Err(Error::new(name.span(), "the name of a handler may not be empty"));
+        return Err(Error::new(name.span(), "a handler name cannot be empty"));
     }
     if text.contains('.') {
-        let message = "the name of a handler is what follows the last dot of its route, so it has no dot; name the service with `#[service(name = \"..\")]`";
+        let message = "a handler name is the last part of its route, so it cannot contain a dot; name the \
+                       service with `#[service(name = \"..\")]`";
         return Err(Error::new(name.span(), message));
     }
     Ok(name)
@@ -235,22 +237,23 @@ fn check(sig: &Signature, mark: &Attribute, options: &ServiceOptions, mistakes: 
                 mistakes.add(
                     receiver.span(),
                     format!(
-                        "a #[{mark}] method takes `&self`{}",
+                        "a #[{mark}] method must take `&self`{}",
                         if options.is_serial { " or `&mut self`" } else { "" }
                     ),
                 );
             } else if let (Some(mutability), false) = (&receiver.mutability, options.is_serial) {
-                let message = "handlers of a service run at the same time, so they take `&self`; to run one at a time with `&mut self`, write `#[service(serial)]`";
+                let message = "a service's handlers run concurrently, so they must take `&self`; to run \
+                               one at a time with `&mut self`, write `#[service(serial)]`";
                 mistakes.add(mutability.span(), message);
             }
         }
-        _ => mistakes.add(sig.ident.span(), format!("a #[{mark}] method takes `&self`")),
+        _ => mistakes.add(sig.ident.span(), format!("a #[{mark}] method must take `&self`")),
     }
     for argument in sig.inputs.iter().filter_map(typed) {
         if let Type::ImplTrait(argument) = argument {
             mistakes.add(
                 argument.span(),
-                format!("an argument of a #[{mark}] method must have one type, not `impl Trait`"),
+                format!("an argument of a #[{mark}] method must have a concrete type, not `impl Trait`"),
             );
         }
     }
@@ -269,15 +272,19 @@ fn check_role(role: &Role, sig: &Signature, options: &ServiceOptions, mistakes: 
     call.room.check(call.is_internal, sig, options, mistakes);
     call.outside.check(call, sig, options, mistakes);
     if let Some(errors) = call.errors.as_ref().filter(|_| !call.is_request) {
-        mistakes.add(errors.span(), "the client of a notify gets no error: make it a `#[request]`");
+        mistakes
+            .add(errors.span(), "a notify handler cannot send errors to the client: make it a `#[request]`");
     }
     if call.is_request && matches!(sig.output, ReturnType::Default) {
-        let message = "a request must return `Result<T>`, where `T: serde::Serialize`: the client waits for exactly one answer; nothing to say is `Result<()>`";
+        let message = "a request must return `Result<T>`, where `T: serde::Serialize`: the client waits \
+                       for exactly one response; use `Result<()>` for an empty one";
         mistakes.add(sig.ident.span(), message);
     }
     if call.is_concurrent && options.is_serial {
-        mistakes
-            .add(sig.ident.span(), "handlers of a serial service run one at a time, so none is `concurrent`");
+        mistakes.add(
+            sig.ident.span(),
+            "a serial service runs its handlers one at a time, so they cannot be `concurrent`",
+        );
     }
 }
 

@@ -108,7 +108,7 @@ impl ServiceOptions {
                 let (subject, own) =
                     if is_room { ("a room", ROOM_OPTIONS) } else { ("a service", "`serial`, `room`") };
                 let message = format!(
-                    "unknown option `{option}`; {subject} has `name`, `rename`, {own}, `mailbox`, \
+                    "unknown option `{option}`; {subject} accepts `name`, `rename`, {own}, `mailbox`, \
                      `serializer`, `events`, `client` and `crate`"
                 );
                 return Err(Error::new(option.span(), message));
@@ -138,7 +138,7 @@ fn events(input: ParseStream<'_>, option: &Ident) -> Result<impl Iterator<Item =
 
 fn service_name(name: LitStr) -> Result<LitStr> {
     if name.value().is_empty() {
-        return Err(Error::new(name.span(), "the name of a service may not be empty"));
+        return Err(Error::new(name.span(), "a service name cannot be empty"));
     }
     Ok(name)
 }
@@ -146,7 +146,7 @@ fn service_name(name: LitStr) -> Result<LitStr> {
 fn mailbox_len(len: &LitInt, is_serial: bool) -> Result<usize> {
     match len.base10_parse() {
         _ if !is_serial => Err(Error::new(len.span(), "only a serial service has a mailbox: add `serial`")),
-        Ok(0) => Err(Error::new(len.span(), "a mailbox for no calls would refuse them all")),
+        Ok(0) => Err(Error::new(len.span(), "`mailbox` must be at least 1, or every call would be rejected")),
         parsed => parsed,
     }
 }
@@ -156,10 +156,7 @@ fn case(name: &LitStr) -> Result<Case> {
         "PascalCase" => Ok(Case::Pascal),
         "camelCase" => Ok(Case::Camel),
         "snake_case" => Ok(Case::AsIs),
-        _ => Err(Error::new(
-            name.span(),
-            "the case of routes is \"PascalCase\", \"camelCase\" or \"snake_case\"",
-        )),
+        _ => Err(Error::new(name.span(), "`rename` must be \"PascalCase\", \"camelCase\" or \"snake_case\"")),
     }
 }
 
@@ -193,10 +190,10 @@ mod tests {
     fn one_wrong_option_causes_one_message() {
         let block = quote!(impl Farm { #[request(enter)] async fn enter(&mut self, Msg(_): Msg<String>) -> Result<()> {} });
         for (options, expected) in [
-            (quote!(room, saved = "10"), "with its unit"),
+            (quote!(room, saved = "10"), "with a unit"),
             (quote!(saved = 10, room, version = 2, migrate = upgrade), "string literal"),
-            (quote!(room, mailbox = 0), "no calls"),
-            (quote!(room, rejoin = "60Hz"), "with its unit"),
+            (quote!(room, mailbox = 0), "must be at least 1"),
+            (quote!(room, rejoin = "60Hz"), "with a unit"),
             (quote!(room, lingers), "needs a value"),
             (quote!(linger = "1m", room), "`rejoin`, `lingers`"),
             (quote!(room, saved = "1s", version = 2), "add `migrate = "),

@@ -44,14 +44,17 @@ impl Outside {
     ) {
         let Some(span) = self.admit.as_ref().map(ExprPath::span).or(self.deferred) else { return };
         if options.room.is_none() {
-            mistakes
-                .add(span, "only handlers of rooms have `admit` and `deferred`: write `#[service(room)]`");
+            mistakes.add(span, "only room handlers accept `admit` and `deferred`: write `#[service(room)]`");
         } else if self.admit.is_some() && sig.inputs.iter().find_map(typed).is_none() {
-            mistakes.add(span, "the handler takes the value of this function as its last argument: add it");
+            mistakes.add(span, "the handler must take this function's result as its last argument: add it");
         } else if let Some(span) =
             self.deferred.filter(|_| !call.is_request || (call.room.enters() && !call.is_internal))
         {
-            mistakes.add(span, "only a request that enters no room can be `deferred`: members get no push before the answer to their entering call");
+            mistakes.add(
+                span,
+                "only a request that does not enter a room can be `deferred`: a member receives no pushes \
+                 until the entering call has responded",
+            );
         }
     }
 

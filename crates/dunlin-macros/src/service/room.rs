@@ -97,11 +97,11 @@ impl RoomOptions {
     pub(super) fn finish(self, is_serial: bool, mistakes: &mut Vec<Error>) -> Option<Self> {
         match (self.room, &self.first) {
             (Some(span), _) if is_serial => {
-                let message = "handlers of a room run one at a time anyway: leave out `serial`";
+                let message = "room handlers already run one at a time: remove `serial`";
                 mistakes.push(Error::new(span, message));
             }
             (None, Some(option)) => {
-                mistakes.push(Error::new(option.span(), format!("only rooms have `{option}`: add `room`")));
+                mistakes.push(Error::new(option.span(), format!("only rooms accept `{option}`: add `room`")));
             }
             // An option with a mistake counts as missing.
             _ if mistakes.is_empty() => {
@@ -118,14 +118,15 @@ impl RoomOptions {
             (None, Some(migrate)) => {
                 return Err(Error::new_spanned(
                     migrate,
-                    "`migrate` converts rooms of earlier versions: add `version = 2`",
+                    "`migrate` converts rooms from older versions: add `version = 2`",
                 ));
             }
             _ if self.saved.is_none() && !self.may_move => {
-                "only rooms that are written have a version: add `saved` or `moves`"
+                "only rooms that are saved or moved have a version: add `saved` or `moves`"
             }
             (Some(version), None) if version.base10_parse::<u32>()? > 1 => {
-                "rooms of earlier versions have to be converted: add `migrate = Self::migrate`, with `fn migrate(earlier: dunlin::EarlierRoom<'_>) -> dunlin::Result<Self>`"
+                "rooms from older versions must be converted: add `migrate = Self::migrate`, with `fn \
+                 migrate(earlier: dunlin::EarlierRoom<'_>) -> dunlin::Result<Self>`"
             }
             _ => return Ok(()),
         };
@@ -195,7 +196,10 @@ fn version(number: LitInt) -> Result<LitInt> {
 
 fn members_max(count: LitInt) -> Result<LitInt> {
     match count.base10_parse::<usize>() {
-        Ok(0) => Err(Error::new(count.span(), "no session could enter a room without members")),
+        Ok(0) => Err(Error::new(
+            count.span(),
+            "the member limit must be at least 1, or no session could enter the room",
+        )),
         Ok(_) => Ok(count),
         Err(error) => Err(error),
     }
@@ -236,7 +240,8 @@ impl RoomOf {
             return Ok(false);
         };
         if !matches!(self, Self::Session) {
-            let message = "a call is for one room: a handler has one of `enter`, `join`, `watch`, `to`, `create` and `open`";
+            let message = "a call targets one room: use only one of `enter`, `join`, `watch`, `to`, \
+                           `create` and `open`";
             return Err(Error::new(option.span(), message));
         }
         *self = named;
@@ -281,19 +286,25 @@ impl RoomOf {
         };
         match (&options.room, span, self) {
             (None, Some(span), _) => {
-                mistakes.add(span, "only handlers of rooms name a room: write `#[service(room)]`");
+                mistakes.add(span, "only room handlers can target a room: write `#[service(room)]`");
             }
             (Some(_), Some(span), Self::Opened(_)) if !is_internal => {
-                mistakes.add(span, "`open` is for calls of other services: add `internal`, or let clients open the room with `enter`");
+                mistakes.add(
+                    span,
+                    "`open` is for calls from other services: add `internal`, or let clients open the room \
+                     with `enter`",
+                );
             }
             (Some(room), None, _) if room.has_many && !is_internal => {
-                let message = "with `many` a session may be in several rooms, so the payload has to name the one of a call: add `to = field`";
+                let message = "with `many`, a session can be in several rooms, so the payload must name \
+                               the target room: add `to = field`";
                 mistakes.add(sig.ident.span(), message);
             }
             (Some(_), Some(span), Self::Payload(_))
                 if !sig.inputs.iter().filter_map(typed).any(is_payload) =>
             {
-                mistakes.add(span, "the payload names the room, so the handler takes it as `Msg` or `Proto`");
+                mistakes
+                    .add(span, "the payload names the room, so the handler must take it as `Msg` or `Proto`");
             }
             _ => {}
         }

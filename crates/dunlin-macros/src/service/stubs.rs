@@ -27,7 +27,7 @@ pub(super) fn client(
     let Some(ident) = ident.map(|segment| &segment.ident) else {
         mistakes.add(
             syn::spanned::Spanned::span(&block.self_ty),
-            "a service has a `client` if its type has a name and no parameters",
+            "`client` requires a named service type without generic parameters",
         );
         return TokenStream::new();
     };

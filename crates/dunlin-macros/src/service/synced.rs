@@ -37,7 +37,8 @@ impl Parse for Part {
             } else if option == "version" {
                 part.version = Some(version(value(input, &option)?)?);
             } else {
-                let message = format!("unknown option `{option}`; a #[synced] method has `by` and `version`");
+                let message =
+                    format!("unknown option `{option}`; a #[synced] method accepts `by` and `version`");
                 return Err(Error::new(option.span(), message));
             }
             if !input.is_empty() {
@@ -51,8 +52,8 @@ impl Parse for Part {
 /// Refuses a version in quotes, with which the part would never be sent again.
 fn version(version: Expr) -> Result<Expr> {
     if matches!(version, Expr::Lit(ExprLit { lit: Lit::Str(_), .. })) {
-        let message =
-            "a text never changes: write the expression without quotes, as in `version = self.edits`";
+        let message = "a string literal never changes: write the expression without quotes, as in `version = \
+             self.edits`";
         return Err(Error::new_spanned(version, message));
     }
     Ok(version)
@@ -61,7 +62,8 @@ fn version(version: Expr) -> Result<Expr> {
 /// The function that `by` names. A single name is a method of the room.
 fn key_method(by: Expr) -> Result<Path> {
     let Expr::Path(by) = by else {
-        let message = "`by` is the name of a method: `by = team_of`, with `fn team_of(&self, session: &Session) -> Team`";
+        let message =
+            "`by` must name a method: `by = team_of`, with `fn team_of(&self, session: &Session) -> Team`";
         return Err(Error::new(by.span(), message));
     };
     Ok(by.path.get_ident().map_or_else(|| by.path.clone(), |name| parse_quote!(Self::#name)))
@@ -97,7 +99,8 @@ impl Part {
             ),
             None => (
                 first.is_none() || referent.is_some_and(|ty| is_named(ty, "Session")),
-                "a #[synced] method takes no argument, or `session: &Session` for a value of each member; a key needs `#[synced(by = ..)]`",
+                "a #[synced] method takes no argument, or `session: &Session` for a per-member value; a \
+                 key needs `#[synced(by = ..)]`",
             ),
         };
         match if is_right { second } else { first } {
@@ -172,10 +175,11 @@ fn check_signature(sig: &Signature) -> Result<()> {
     if !sig.receiver().is_some_and(is_shared) {
         let mutability = sig.receiver().and_then(|receiver| receiver.mutability);
         let span = mutability.map_or_else(|| sig.ident.span(), |mutability| mutability.span());
-        return Err(Error::new(span, "a #[synced] method takes `&self`: it only reads the room"));
+        return Err(Error::new(span, "a #[synced] method must take `&self`: it only reads the room"));
     }
     if matches!(sig.output, ReturnType::Default) {
-        let message = "a #[synced] method returns what members see: any value with `serde::Serialize`, or a reference to one";
+        let message = "a #[synced] method must return what members see: any value that implements \
+             `serde::Serialize`, or a reference to one";
         return Err(Error::new(sig.ident.span(), message));
     }
     Ok(())

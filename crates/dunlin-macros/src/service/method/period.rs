@@ -15,13 +15,13 @@ const PERIOD_MAX: Duration = Duration::from_secs(86_400);
 
 /// Parses a period of whole milliseconds.
 pub(in crate::service) fn parse(period: &LitStr) -> Result<Duration> {
-    let forms = "a period is a whole number with its unit: \"50ms\", \"2s\", \"5m\" or \"1h\"";
+    let forms = "a period must be a whole number with a unit: \"50ms\", \"2s\", \"5m\" or \"1h\"";
     checked(period, milliseconds(&period.value()).map(Duration::from_millis), forms)
 }
 
 /// Parses the period of a tick or of rounds, which may also be a fraction or a frequency.
 pub(in crate::service) fn parse_rate(period: &LitStr) -> Result<Duration> {
-    let forms = r#"a period is a number with its unit: "50ms", "16.67ms", "60Hz", "2s", "5m" or "1h""#;
+    let forms = r#"a period must be a number with a unit: "50ms", "16.67ms", "60Hz", "2s", "5m" or "1h""#;
     let text = period.value();
     checked(period, milliseconds(&text).map(Duration::from_millis).or_else(|| fractional(&text)), forms)
 }
@@ -35,7 +35,7 @@ pub(in crate::service) fn expression(period: Duration) -> TokenStream {
 fn checked(literal: &LitStr, period: Option<Duration>, forms: &str) -> Result<Duration> {
     match period {
         Some(period) if (PERIOD_MIN..=PERIOD_MAX).contains(&period) => Ok(period),
-        Some(_) => Err(Error::new(literal.span(), "a period is 1 ms to 24 h long")),
+        Some(_) => Err(Error::new(literal.span(), "a period must be between 1 ms and 24 h")),
         None => Err(Error::new(literal.span(), forms)),
     }
 }
