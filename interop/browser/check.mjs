@@ -280,10 +280,10 @@ async function checkSlow(a) {
   await claim("the slow client is ended by its node, and this page is not", async () => {
     const { me } = await state(a);
     await action(a, "slow-client").click();
-    await a.locator("[data-testid=events]").getByText(/ended the slow client/).waitFor();
+    await a.locator("[data-testid=events]").getByText(/disconnected the slow client/).waitFor();
     assert((await state(a)).me === me, "this page was ended too");
     await assertZeros(a);
-    return a.locator("[data-testid=events]").getByText(/ended the slow client/).innerText();
+    return a.locator("[data-testid=events]").getByText(/disconnected the slow client/).innerText();
   });
 }
 

@@ -2,10 +2,10 @@
 
 /// A member's messages about input that it refused or lost, and the word of a panic.
 pub(crate) const MEMBER_WARNINGS: [&str; 5] = [
-    "a message was refused",
-    "dropped a received message",
+    "rejected a Raft message",
+    "Raft receive queue is full",
     "rejected an invalid snapshot",
-    "sending a snapshot failed",
+    "cannot send a snapshot",
     "panicked",
 ];
 
@@ -13,13 +13,13 @@ pub(crate) const MEMBER_WARNINGS: [&str; 5] = [
 pub(crate) const REMOVED: &str = "has been permanently removed";
 
 /// Without room for a snapshot.
-pub(crate) const NO_SNAPSHOT: &str = "a snapshot could not be written";
+pub(crate) const NO_SNAPSHOT: &str = "cannot write a snapshot; the Raft log will grow";
 
 /// Without room for the log.
 pub(crate) const DISK_FULL: &str = "the disk is full";
 
 /// After an error that a member cannot continue from.
-pub(crate) const STOPPED: &str = "the member stops";
+pub(crate) const STOPPED: &str = "voter stopped after a fatal error";
 
 /// Field of the message about a new role, of the member that became leader.
 pub(crate) const BECAME_LEADER: &str = "role=Leader";

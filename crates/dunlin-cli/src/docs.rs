@@ -40,7 +40,7 @@ pub(crate) fn completions(args: &CompletionsArgs, out: &mut impl Write) -> Resul
 
 /// Writes a manual page for the program and for each command.
 pub(crate) fn man(args: &ManArgs) -> Result<()> {
-    let failed = || format!("cannot write manual pages into {}", args.dir.display());
+    let failed = || format!("cannot write man pages to {}", args.dir.display());
     fs::create_dir_all(&args.dir).with_context(failed)?;
     clap_mangen::generate_to(Cli::command(), &args.dir).with_context(failed)
 }

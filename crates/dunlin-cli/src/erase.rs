@@ -87,9 +87,9 @@ impl std::fmt::Debug for EraseArgs {
 /// Erases the items, and prints their number.
 pub(crate) async fn run(args: &EraseArgs, out: &mut impl Write) -> Result<()> {
     let answered = timeout(args.timeout, request(args)).await;
-    let answered = answered.unwrap_or_else(|_| Err(anyhow!("no answer within {:?}", args.timeout)));
+    let answered = answered.unwrap_or_else(|_| Err(anyhow!("no response within {:?}", args.timeout)));
     let (status, answer) =
-        answered.with_context(|| format!("cannot use the server API at {}", masked_url(&args.api)))?;
+        answered.with_context(|| format!("request to the server API at {} failed", masked_url(&args.api)))?;
     let written = match (answer["count"].as_u64().filter(|_| status.is_success()), answer["message"].as_str())
     {
         (Some(_), _) if args.json => writeln!(out, "{answer}"),
@@ -97,7 +97,7 @@ pub(crate) async fn run(args: &EraseArgs, out: &mut impl Write) -> Result<()> {
         (None, Some(message)) => {
             bail!("cannot erase: {} (code {})", escaped(format_args!("{message}")), status.as_u16())
         }
-        (None, None) => bail!("the answer with the status {status} is not that of a server API; check --api"),
+        (None, None) => bail!("the response (status {status}) is not from dunlin's server API; check --api"),
     };
     written.context(OutputClosed)
 }

@@ -93,7 +93,7 @@ pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
     if !is_free(folder)? {
         let manifest = fs::read_to_string(folder.join("Cargo.toml"));
         let is_copy = manifest.is_ok_and(|manifest| manifest.lines().any(|line| line.starts_with(MARK)));
-        ensure!(is_copy, "{shown} is not empty, and not a copy of dunlin's source; choose another folder");
+        ensure!(is_copy, "{shown} is not empty, and not a copy of dunlin's source; choose another directory");
         let whole = folder.canonicalize().with_context(|| format!("cannot find {shown}"))?;
         ensure!(!std::env::current_dir()?.starts_with(&whole), "cannot replace {shown} from inside it");
         if !args.force {

@@ -62,14 +62,15 @@ async fn copy(directory: &Path, url_file: &Path) -> Result<String> {
         FileStore::open(directory).context("cannot open the directory; its node has to be stopped")?;
     ensure!(
         !files.rooms().await?.is_empty(),
-        "{} has no saved rooms or channels; name the path of `store.directory`",
+        "{} has no saved rooms or channels; pass the node's `store.directory`",
         directory.display()
     );
     let postgres = Postgres::new(&read_text(url_file)?)?;
     postgres.prepare(true).await?;
     let Copied { rooms, channels, skipped, .. } = postgres.copy_from(&files).await?;
     Ok(format!(
-        "copied to {postgres}\n  rooms: {rooms}\n  channels: {channels}\n  skipped, since the database has them: {skipped}\n"
+        "copied to {postgres}\n  rooms: {rooms}\n  channels: {channels}\n  skipped (already in the \
+         database): {skipped}\n"
     ))
 }
 

@@ -53,10 +53,10 @@ use self::sign::token;
 
 #[cfg(not(feature = "jwt"))]
 fn token(_: &TokenArgs) -> Result<String> {
-    anyhow::bail!("tokens need a program built with `--features jwt`")
+    anyhow::bail!("signing tokens requires a build with `--features jwt`")
 }
 
 fn claim(text: &str) -> Result<(String, Value), String> {
-    let (name, value) = text.split_once('=').ok_or("write a name and a value, such as aud=game")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as aud=game")?;
     Ok((name.to_owned(), serde_json::from_str(value).unwrap_or_else(|_| value.into())))
 }

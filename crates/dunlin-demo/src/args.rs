@@ -31,9 +31,9 @@ pub struct DemoArgs {
 
 /// Parses an address with a port, and resolves a name such as `localhost`.
 fn parse_addr(text: &str) -> Result<SocketAddr, String> {
-    let example = "write a host and a port, such as 127.0.0.1:3250";
+    let example = "expected a host and a port, such as 127.0.0.1:3250";
     let mut found = text.to_socket_addrs().map_err(|error| format!("{error}; {example}"))?;
-    found.next().ok_or_else(|| format!("the name has no address; {example}"))
+    found.next().ok_or_else(|| format!("the host name does not resolve; {example}"))
 }
 
 #[cfg(test)]

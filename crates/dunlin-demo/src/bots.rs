@@ -94,7 +94,7 @@ impl Bot {
             first = match self.visit(first, home, &mut swimmer).await {
                 Ok(()) => home,
                 Err(error) => {
-                    tracing::info!(bot = self.number, error = format!("{error:#}"), "a bot changes its gate");
+                    tracing::info!(bot = self.number, error = format!("{error:#}"), "bot is switching gates");
                     sleep(Duration::from_millis(fastrand::u64(50..200))).await;
                     (first + 1) % self.gates.len()
                 }

@@ -58,7 +58,7 @@ impl Events {
     /// Adds an event that has just happened, and returns its text.
     pub(crate) fn add(&self, text: impl Into<String>) -> String {
         let (text, at_ms) = (text.into(), self.now_ms());
-        tracing::info!(text, "an event of the demo");
+        tracing::info!(text, "demo event");
         let mut inner = self.inner.lock();
         inner.count += 1;
         let number = inner.count;

@@ -123,7 +123,8 @@ impl Lab {
     /// Code 409 if a killed node is still down, 503 without a leader.
     pub(crate) fn kill_leader(&self) -> Result<String> {
         let under_way = self.events.begin(Action::KillLeader)?;
-        let (index, term) = self.leader().ok_or_else(|| Error::unavailable("no leader at this moment"))?;
+        let (index, term) =
+            self.leader().ok_or_else(|| Error::unavailable("there is no leader right now"))?;
         let said = self.events.add(format!("killed {}, the leader of term {term}", name(index)));
         self.act(under_way, move |lab| async move {
             sleep(LAST_WORDS).await;
@@ -153,7 +154,9 @@ impl Lab {
             return Err(Error::conflict("this node is not up"));
         }
         let stopping = self.nodes.set_phase(index, Phase::Draining);
-        let said = self.events.add(format!("{node} drains: it accepts no clients and finishes its requests"));
+        let said = self
+            .events
+            .add(format!("{node} is draining: it accepts no new clients and finishes its requests"));
         self.act(under_way, move |lab| async move {
             sleep(LAST_WORDS).await;
             if let Some(stopping) = stopping {
@@ -169,7 +172,7 @@ impl Lab {
         let is_clean = node.stop().await.is_clean;
         drop(self.nodes.set_phase(index, Phase::Down));
         self.checker.lock().handle_node_gone(Instant::now(), self.nodes.incarnation(index));
-        let how = if is_clean { "nothing was cut short" } else { "not all was finished in time" };
+        let how = if is_clean { "nothing was cut short" } else { "some work did not finish in time" };
         self.events.add(format!("{} has stopped; {how}", name(index)));
     }
 
@@ -190,7 +193,7 @@ impl Lab {
     pub(crate) fn cut(&self, one: &str, other: &str) -> Result<String> {
         let link = (self.find(one)?, self.find(other)?);
         if link.0 == link.1 {
-            return Err(Error::bad_request("a link has two ends"));
+            return Err(Error::bad_request("choose two different nodes"));
         }
         let under_way = self.events.begin(Action::CutLink)?;
         self.nodes.cut(link);
@@ -228,11 +231,11 @@ impl Lab {
     pub(crate) fn slow_client(&self) -> Result<String> {
         let under_way = self.events.begin(Action::SlowClient)?;
         let index = self.some_node().ok_or_else(|| Error::unavailable("no node is up"))?;
-        let said = self.events.add(format!("a client of {} stops reading", name(index)));
+        let said = self.events.add(format!("a client of {} stopped reading", name(index)));
         self.act(under_way, move |lab| async move {
             if let Err(error) = lab.be_slow(index).await {
                 // Another fault may have ended its node.
-                lab.events.add(format!("the test with the slow client of {} failed: {error:#}", name(index)));
+                lab.events.add(format!("the slow client test on {} failed: {error:#}", name(index)));
             }
         });
         Ok(said)
@@ -243,7 +246,7 @@ impl Lab {
             SlowClient::enter(self.gate(index)?).await?.stop_reading(&self.watchers).await?;
         let (took, mib) = (took.as_secs_f64(), flooded as f64 / f64::from(1 << 20));
         let name = name(index);
-        self.events.add(format!("{name} ended the slow client after {took:.1} s and {mib:.1} MiB"));
+        self.events.add(format!("{name} disconnected the slow client after {took:.1} s and {mib:.1} MiB"));
         let back = self.some_node().context("no node is up")?;
         SlowClient::enter(self.gate(back)?).await?.swim_on().await;
         Ok(())

@@ -102,8 +102,8 @@ impl Demo {
     /// When dropped, everything ends; a temporary folder may remain.
     async fn start(args: &DemoArgs) -> anyhow::Result<Self> {
         let found = ports::find(args.addr, NAMES.len())?;
-        let dir = TempDir::with_prefix("dunlin-demo-")
-            .context("cannot create a folder for the logs of the voters")?;
+        let dir =
+            TempDir::with_prefix("dunlin-demo-").context("cannot create a directory for the voters' logs")?;
         let origin = ports::origins(&found.addrs);
         let admin = start_admin(args.addr).await;
         let nodes = Nodes::new(&found.addrs, dir.path().to_owned(), origin, admin)
@@ -139,7 +139,7 @@ impl Demo {
     ///
     /// When dropped, everything ends at once.
     async fn run(mut self) -> anyhow::Result<()> {
-        let why = "cannot catch signals";
+        let why = "cannot install signal handlers";
         let mut interrupt = signal(SignalKind::interrupt()).context(why)?;
         let mut terminate = signal(SignalKind::terminate()).context(why)?;
         tokio::select! {

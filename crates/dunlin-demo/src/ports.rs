@@ -72,10 +72,10 @@ fn advise(error: io::Error, addr: SocketAddr) -> anyhow::Error {
     let any = SocketAddr::new(addr.ip(), 0);
     let advice = match error.kind() {
         ErrorKind::AddrInUse => {
-            format!("another program uses it: stop that, or use any free port with --addr {any}")
+            format!("another program is using the port: stop it, or use any free port with --addr {any}")
         }
         ErrorKind::AddrNotAvailable => {
-            "this machine does not have the address; --addr 0.0.0.0:3250 uses all addresses".to_owned()
+            "this is not a local address; use --addr 0.0.0.0:3250 to listen on all interfaces".to_owned()
         }
         _ => format!("use any free port with --addr {any}"),
     };

@@ -271,7 +271,7 @@ async fn only_the_slow_client_is_disconnected() {
     page.press("slow_client", json!({})).await.unwrap();
     assert_eq!(page.press("slow_client", json!({})).await, Err(409));
     let is_told =
-        |now: &Snapshot| now.events.iter().any(|event| event.text.contains("ended the slow client"));
+        |now: &Snapshot| now.events.iter().any(|event| event.text.contains("disconnected the slow client"));
     let now = page.cluster("the slow client ended", is_told).await;
     assert_eq!(ended(), (closed + 1, slow + 1), "it alone was ended");
     assert!(now.counters.is_clean(), "{:?}", now.counters);

@@ -107,9 +107,9 @@ impl Reporter {
     /// Outside of a tokio runtime.
     pub fn start(self, node: Arc<Node>, ports: Ports) -> Result<()> {
         if let Some(addr) = node.addrs().iter().find(|addr| !addr.ip().is_loopback()) {
-            bail!("cannot serve {addr} in the playground; replace `App::listen` by clients.listen");
+            bail!("cannot serve {addr} in the playground; replace `App::listen` with clients.listen");
         }
-        let socket = standard_input().context("cannot use the socket of the playground")?;
+        let socket = standard_input().context("cannot use the playground's socket")?;
         tokio::spawn(async move {
             // An error means that the playground is gone, too.
             self.report(socket, &node, ports).await.ok();

@@ -89,7 +89,7 @@ impl Event {
             Self::Returned { with: Return::New { reason: Some(reason) }, .. } => {
                 state(&format!("began a new session ({reason})"))
             }
-            Self::SentAway => state("was asked to reconnect, because its node stops"),
+            Self::SentAway => state("was asked to reconnect, because its node is stopping"),
             Self::Disconnected => state("lost its connection"),
             Self::Closed(text) => state(&text),
             Self::SessionEnded(reason) => state(&format!("the gate ended a session: {reason}")),

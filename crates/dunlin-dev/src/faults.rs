@@ -91,7 +91,7 @@ impl Playground {
         Ok(match fault {
             ClientFault::Drop => format!("Drop {who}"),
             ClientFault::LogInTwice => format!("Log in {who} twice"),
-            _ if is_held => bail!("wait until the last fault of the network has ended"),
+            _ if is_held => bail!("a network fault is still in progress; wait until it ends"),
             ClientFault::LoseNetwork { seconds } => {
                 format!("No network for {who}, {} s", within(seconds, 1..=120)?)
             }
@@ -150,10 +150,11 @@ impl Playground {
 
     /// Begins a fault of the nodes, and returns its ID.
     pub(crate) fn break_gate(self: &Arc<Self>, fault: GateFault) -> Result<u32> {
-        let nodes = self.nodes().context("the playground has not started this server")?;
+        let nodes =
+            self.nodes().context("the playground did not start this server, so it cannot control it")?;
         let turn = Arc::clone(&self.gate_turn)
             .try_lock_owned()
-            .context("wait until the last fault of the gate has ended")?;
+            .context("a gate fault is still in progress; wait until it ends")?;
         let up = nodes.slots.iter().rev().filter(|slot| slot.phase() == Phase::Up);
         let busiest = || up.max_by_key(|slot| slot.census().sessions.len()).cloned().context("no node is up");
         let (action, slots) = match fault {

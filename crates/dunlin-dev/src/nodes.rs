@@ -155,10 +155,11 @@ impl Slot {
             State { phase: Phase::Starting, process: Some(process.clone()), ..State::default() };
         let (reports, socket) = socket.into_split();
         let mut reports = BufReader::new(reports).lines();
-        let first =
-            timeout(START_TIMEOUT, next_report(&mut reports)).await.context("it is not ready in time")?;
+        let first = timeout(START_TIMEOUT, next_report(&mut reports))
+            .await
+            .context("timed out waiting for it to become ready")?;
         let Some(Report::Started(ports)) = first else {
-            bail!("it ended with {}; its log has the cause", describe(process.exited().await));
+            bail!("it exited with {}; see its log for the cause", describe(process.exited().await));
         };
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
         let mut state = self.state.lock();
@@ -196,7 +197,9 @@ impl Slot {
         if is_current(&state) && state.phase != Phase::Stopping {
             *state = State::default();
             drop(state);
-            self.world.lock().add_notice(format!("{} ended with {end}. Restart starts it.", self.role.name));
+            self.world
+                .lock()
+                .add_notice(format!("{} exited with {end}. Use Restart to start it again.", self.role.name));
         }
     }
 

@@ -114,7 +114,7 @@ impl Observed {
             // Clients try again after a fault of the server or a limit.
             let is_final = response.code < 500 && response.code != 429;
             let predicate =
-                format!("was refused with {} {}", response.code, response.message.unwrap_or_default());
+                format!("was rejected with {} {}", response.code, response.message.unwrap_or_default());
             return if is_final { self.close(now_ms, predicate.trim_end().to_owned()) } else { Vec::new() };
         }
         let returned =
@@ -316,6 +316,6 @@ mod tests {
         let mut client = away();
         assert_eq!(down(&mut client, PacketKind::Handshake, br#"{"code":503}"#), []);
         let events = down(&mut client, PacketKind::Handshake, br#"{"code":401,"message":"no token"}"#);
-        assert_eq!(events[0], Event::Closed("was refused with 401 no token".into()));
+        assert_eq!(events[0], Event::Closed("was rejected with 401 no token".into()));
     }
 }

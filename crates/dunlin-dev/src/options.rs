@@ -93,7 +93,7 @@ impl Server {
             "wss" | "tls" => return Err("the playground reads the packets, so it needs a port without TLS"),
             "ws" if has_port => Some(format!("/{}", path.trim_start_matches('/'))),
             "tcp" if has_port => None,
-            _ => return Err("write ws:// or tcp:// with a host and a port, such as ws://127.0.0.1:3250/"),
+            _ => return Err("expected ws:// or tcp:// with a host and a port, such as ws://127.0.0.1:3250/"),
         };
         Ok(Self { authority: authority.to_owned(), path })
     }

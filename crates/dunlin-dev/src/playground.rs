@@ -89,10 +89,13 @@ pub(crate) struct Playground {
 pub async fn run(options: &Options, project: Project) -> Result<()> {
     raise_descriptor_limit();
     let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
-    let mut signals =
-        kinds.into_iter().map(signal).collect::<Result<Vec<_>, _>>().context("cannot catch signals")?;
+    let mut signals = kinds
+        .into_iter()
+        .map(signal)
+        .collect::<Result<Vec<_>, _>>()
+        .context("cannot install signal handlers")?;
     // After a build, the system reports another path for the running program.
-    let program = std::env::current_exe().context("cannot find the file of this program")?;
+    let program = std::env::current_exe().context("cannot find this program's executable")?;
     let addr = format!("{}:{}", Ipv4Addr::LOCALHOST, options.port);
     let page = BoundPort::bind("playground", &addr, None).await;
     let page = page.with_context(|| format!("cannot listen on {addr}; choose another port with --port"))?;
@@ -132,8 +135,9 @@ async fn bind(addr: &mut SocketAddr, setting: &str) -> Result<TcpListener> {
         addr.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     let listener = TcpListener::bind(*addr).await;
-    let listener =
-        listener.with_context(|| format!("cannot listen on {addr}; stop its server, or change {setting}"))?;
+    let listener = listener.with_context(|| {
+        format!("cannot listen on {addr}; stop the server that is using it, or change {setting}")
+    })?;
     *addr = listener.local_addr()?;
     Ok(listener)
 }
@@ -157,7 +161,7 @@ impl Playground {
         };
         let clients = bind(&mut addr, setting).await?;
         let is_itself = matches!(&target, Target::Server(addrs) if addrs.contains(&addr));
-        ensure!(!is_itself, "cannot use --url: {addr} is the playground's own port for clients");
+        ensure!(!is_itself, "cannot use --url: {addr} is the playground's own client port");
         let (mut admin, mut api) = (None, None);
         if let Some(addr) = &mut project.admin {
             admin = Some(bind(addr, "admin.listen").await?);
@@ -196,7 +200,7 @@ impl Playground {
         if !options.starts_nodes() && proxy::connect_to(&self.target).await.is_none() {
             self.world
                 .lock()
-                .add_notice("No server answers at the address of --url. The clients keep trying.".to_owned());
+                .add_notice("Cannot connect to the server at --url. The clients keep retrying.".to_owned());
         }
         for _ in 0..SIMULATED_AT_START {
             self.add_simulated(&self.user)?;
@@ -245,7 +249,7 @@ impl Playground {
             let end = describe(command.exited().await);
             self.world
                 .lock()
-                .add_notice(format!("dev.command ended with {end}; its output is in the terminal."));
+                .add_notice(format!("dev.command exited with {end}; its output is in the terminal."));
         }
         pending::<()>().await;
     }

@@ -202,13 +202,13 @@ impl Simulated {
                 entered(answer.as_deref());
             }))
         };
-        let answer = timeout(ENTER_TIMEOUT, first).await.map_err(|_| "no answer in time")?;
+        let answer = timeout(ENTER_TIMEOUT, first).await.map_err(|_| "request timed out")?;
         answer.map_err(|_| "client is closed")?.inspect(|_| self.keep(call, kept))
     }
 
     async fn subscribe(&self, client: &Client, call: Call) -> Outcome {
         let mut subscription = client.channel(&call.route, SubscribeOptions::new().last(LAST_ITEMS));
-        let ready = timeout(ENTER_TIMEOUT, subscription.ready()).await.map_err(|_| "no answer in time")?;
+        let ready = timeout(ENTER_TIMEOUT, subscription.ready()).await.map_err(|_| "request timed out")?;
         ready.map_err(|error| error.server().map_or_else(|| chain(&error), |error| shown(&error.body)))?;
         // The proxy observes items and presence; the client only has to read them.
         let reading = tokio::spawn(async move {

@@ -43,8 +43,8 @@ async fn generate(program: &Path) -> Result<String> {
     let mut command = Command::new(program);
     command.args(["gen", "json"]).stdin(Stdio::null()).stdout(output.try_clone()?);
     let process = Process::spawn(&mut command)?;
-    let status = timeout(GENERATE_TIMEOUT, process.exited()).await.context("`gen json` does not end")??;
-    ensure!(status.success(), "`gen json` ended with {status}");
+    let status = timeout(GENERATE_TIMEOUT, process.exited()).await.context("`gen json` timed out")??;
+    ensure!(status.success(), "`gen json` failed with {status}");
     output.rewind()?;
     output.read_to_string(&mut text)?;
     Ok(text)

@@ -229,7 +229,7 @@ async fn authenticate(mut client: Etcd, user: &User) -> Result<Login, Status> {
             Ok(Login::Token(token))
         }
         Err(status) if is_without_users(&status) => {
-            tracing::warn!(?user, "authentication is off in the etcd cluster; the user is not needed");
+            tracing::warn!(?user, "etcd has authentication disabled; ignoring the configured user");
             Ok(Login::NotNeeded)
         }
         Err(status) => Err(status),

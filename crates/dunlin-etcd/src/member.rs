@@ -68,15 +68,15 @@ impl Member {
     /// Notes a response.
     pub(crate) fn answered(&self) {
         if self.is_failing.swap(false, Ordering::Relaxed) {
-            tracing::info!(member = self.addr, "the etcd member serves again");
+            tracing::info!(member = self.addr, "etcd member is available again");
         }
     }
 
     /// Notes that the member could not serve a request. Only the first such failure is logged.
     pub(crate) fn failed(&self, status: Option<&Status>) {
-        let why = || status.map_or_else(|| "no answer in time".to_owned(), cause);
+        let why = || status.map_or_else(|| "request timed out".to_owned(), cause);
         if !self.is_failing.swap(true, Ordering::Relaxed) {
-            tracing::warn!(member = self.addr, error = why(), "an etcd member cannot serve; using others");
+            tracing::warn!(member = self.addr, error = why(), "etcd member is unavailable");
         }
     }
 }

@@ -91,7 +91,7 @@ pub(crate) fn outcome(status: &Status, summary: RequestSummary) -> Outcome {
 /// The status for a watch that a member has ended with this reason. A member that stops gives no reason.
 pub(crate) fn ended_watch(cancel_reason: &str) -> Status {
     if cancel_reason.is_empty() {
-        return Status::unavailable("the member has ended the watch");
+        return Status::unavailable("the etcd member canceled the watch");
     }
     let sentence = cancel_reason.split_once(DESCRIPTION).map_or(cancel_reason, |(_, sentence)| sentence);
     Status::failed_precondition(sentence)

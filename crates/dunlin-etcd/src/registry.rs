@@ -260,7 +260,8 @@ impl EtcdRegistry {
                 tracing::warn!(
                     asked_s = request.ttl,
                     granted_s = done.ttl,
-                    "etcd has extended a lease to its minimum, so dead nodes stay listed and keep their locks for longer; lower its `--election-timeout`"
+                    "etcd raised a lease's TTL to its minimum, so dead nodes stay listed and keep their \
+                     locks for longer; lower etcd's `--election-timeout`"
                 );
             });
         }

@@ -62,7 +62,7 @@ impl EtcdTls {
     fn load(&self) -> Result<Loaded, EtcdError> {
         let (loaded, warnings) = self.read()?;
         for warning in warnings {
-            tracing::warn!(%warning, "etcd members may refuse the client's certificate");
+            tracing::warn!(%warning, "etcd may reject the client certificate");
         }
         Ok(loaded)
     }

@@ -50,7 +50,8 @@ pub enum CertificateWarning {
         from: SystemTime,
     },
     /// A certificate is not followed by that of its issuer.
-    #[error("certificate {position} in {} is not signed by the next one; each certificate must be followed by that of its issuer", path.display())]
+    #[error("certificate {position} in {} is not signed by the next one; each certificate must be followed \
+             by its issuer's", path.display())]
     NotSignedByNext {
         /// The file.
         path: PathBuf,
@@ -58,7 +59,9 @@ pub enum CertificateWarning {
         position: usize,
     },
     /// The authority that peers trust does not accept the certificate.
-    #[error("peers that trust {} refuse the certificate in {}: {cause}", authority.display(), path.display())]
+    #[error(
+        "peers that trust {} will reject the certificate in {}: {cause}", authority.display(), path.display()
+    )]
     Untrusted {
         /// The file with the certificate.
         path: PathBuf,

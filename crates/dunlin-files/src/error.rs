@@ -50,33 +50,34 @@ pub enum Reason {
     #[error("the file is empty")]
     Empty,
     /// The file is not text.
-    #[error("the file is not text in UTF-8")]
+    #[error("the file is not UTF-8 text")]
     NotText,
     /// The file should be PEM, and is binary.
     #[error("the file is binary; convert DER or PKCS #12 to PEM with openssl")]
     NotPem,
     /// The text of a file was given instead of its path. The path of the error does not repeat it.
-    #[error("expected the path of a file, found the text of one")]
+    #[error("expected a file path, found a file's contents")]
     TextAsPath,
     /// The file is a PEM file in base64.
-    #[error("the file is base64 of a PEM file; decode it with `base64 -d`")]
+    #[error("the file is base64-encoded PEM; decode it with `base64 -d`")]
     Base64OfPem,
     /// The text has the characters `\n` instead of line ends.
     #[error(
-        "line {line} has the two characters \\n instead of line ends; write real line ends, for example with `printf '%b'`"
+        "line {line} contains a literal \\n instead of line breaks; write real line breaks, for example \
+         with `printf '%b'`"
     )]
     EscapedLineEnds {
         /// The line.
         line: usize,
     },
     /// A PEM section does not end, or ends with another label.
-    #[error("the PEM section that begins in line {line} has no matching END line")]
+    #[error("the PEM section that begins on line {line} has no matching END line")]
     Unfinished {
         /// The line with its begin.
         line: usize,
     },
     /// The body of a PEM section is not base64.
-    #[error("the PEM section that begins in line {line} is not valid base64")]
+    #[error("the PEM section that begins on line {line} is not valid base64")]
     Base64 {
         /// The line with its begin.
         line: usize,
@@ -94,7 +95,7 @@ pub enum Reason {
     EncryptedKey,
     /// The private key is damaged, or of an unsupported kind.
     #[error(
-        "cannot use the private key{}; supported are RSA from 2048 bits on, ECDSA on P-256 and P-384, and Ed25519",
+        "cannot use the private key{}; use RSA with at least 2048 bits, ECDSA on P-256 or P-384, or Ed25519",
         of_kind(kind)
     )]
     UnsupportedKey {
@@ -108,7 +109,7 @@ pub enum Reason {
         position: usize,
     },
     /// The private key belongs to another certificate.
-    #[error("the private key does not belong to the certificate in {}", certificate.display())]
+    #[error("the private key does not match the certificate in {}", certificate.display())]
     OtherCertificate {
         /// The file with the certificate.
         certificate: PathBuf,
@@ -124,7 +125,7 @@ pub enum Reason {
 }
 
 fn of_kind(kind: &Option<&'static str>) -> String {
-    kind.map(|kind| format!(" of the kind {kind}")).unwrap_or_default()
+    kind.map(|kind| format!(" of type {kind}")).unwrap_or_default()
 }
 
 impl From<io::Error> for Reason {

@@ -51,11 +51,11 @@ impl Section {
         match &*self.label {
             "CERTIFICATE" => "a certificate",
             ENCRYPTED_KEY => "an encrypted private key",
-            "OPENSSH PRIVATE KEY" => "a private key of OpenSSH",
+            "OPENSSH PRIVATE KEY" => "an OpenSSH private key",
             "CERTIFICATE REQUEST" | "NEW CERTIFICATE REQUEST" => "a certificate request",
             label if label.ends_with("PRIVATE KEY") => "a private key",
             label if label.ends_with("PUBLIC KEY") => "a public key",
-            _ => "PEM of another kind",
+            _ => "another kind of PEM section",
         }
     }
 }

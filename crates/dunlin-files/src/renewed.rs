@@ -124,13 +124,13 @@ impl<T: Send + Sync + 'static> Inner<T> {
         let error = self.value.read_again(&self.read).err().map(|error| chain(&*error));
         let mut failure = self.failure.lock();
         match &error {
-            None => tracing::info!(subject, "read changed files"),
+            None => tracing::info!(subject, "reloaded changed files"),
             Some(_) if error == *failure => {}
             Some(error) => {
                 tracing::error!(
                     subject,
                     error,
-                    "cannot use changed files; their last valid content stays in use"
+                    "cannot reload changed files; keeping their last valid contents"
                 );
             }
         }

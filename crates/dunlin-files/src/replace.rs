@@ -60,7 +60,7 @@ fn copy_access(path: &Path, present: &Metadata, new: &File) -> io::Result<()> {
     // Some file systems refuse every change of owner, even one that changes nothing.
     if (created.uid(), created.gid()) != (user, group) {
         fchown(new, Some(user), Some(group)).map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot keep the owner {user}:{group} of the file: {error}"))
+            io::Error::new(error.kind(), format!("cannot preserve the file's owner {user}:{group}: {error}"))
         })?;
     }
     let mut acl = vec![0; ACL_LEN_MAX];

@@ -80,7 +80,7 @@ impl Comparison<'_> {
         }
         let target = |route: &Route<Shape>| route.room.as_ref().map(|room| room.target);
         if target(old) != target(new) {
-            self.add(true, place, "finds its room in another way");
+            self.add(true, place, "selects its room differently");
         }
         self.optional(&format!("{place}, payload"), Flow::Sent, old.payload.as_ref(), new.payload.as_ref());
         self.optional(&format!("{place}, answer"), Flow::Received, old.answer.as_ref(), new.answer.as_ref());

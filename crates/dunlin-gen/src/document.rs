@@ -37,7 +37,7 @@ pub enum DocumentError {
     #[error("not an API document: it has no field `\"dunlin_api\": {FORMAT}`")]
     NotDocument,
     /// The document is of a later version of dunlin.
-    #[error("the document has format {found}, and this version of dunlin reads format {FORMAT}")]
+    #[error("the document has format {found}, but this version of dunlin reads format {FORMAT}")]
     Format {
         /// The value of `dunlin_api`.
         found: Value,
@@ -340,11 +340,11 @@ mod tests {
             ),
             (
                 defs(json!({ "A": { "anyOf": [own, { "type": "null" }] } })),
-                "$defs.A: the type is defined by itself",
+                "$defs.A: the type's definition is circular",
             ),
             (
                 defs(json!({ "A": { "allOf": [own, { "type": "object" }] } })),
-                "$defs.A: the type is defined by itself",
+                "$defs.A: the type's definition is circular",
             ),
         ] {
             let error = Document::from_json(document).unwrap_err().to_string();

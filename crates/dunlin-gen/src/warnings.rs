@@ -20,7 +20,7 @@ const QUANTITIES: &str = "age at bytes count counter deadline duration epoch fra
 pub fn warnings(document: &Document) -> Vec<String> {
     let exact = match document.exact() {
         Ok(exact) => exact,
-        Err(error) => return vec![format!("cannot search the schemas for keywords without a type: {error}")],
+        Err(error) => return vec![format!("cannot check the schemas for unsupported keywords: {error}")],
     };
     let mut lines = BTreeSet::new();
     for (place, shape) in exact.places() {

@@ -55,13 +55,13 @@ pub enum ErrorKind {
 #[non_exhaustive]
 pub enum InvalidRequest {
     /// The URI has no scheme, or one other than `http` and `https`.
-    #[error("the scheme of the URI is not http or https")]
+    #[error("the URI scheme is not http or https")]
     Scheme,
     /// The URI has no host.
     #[error("the URI has no host")]
     Host,
     /// `Content-Length` differs from the length of the body.
-    #[error("Content-Length differs from the length of the body")]
+    #[error("Content-Length does not match the body length")]
     ContentLength,
     /// The `Host` header of a `CONNECT` request is not a valid authority.
     #[error("the Host header is not a valid authority")]

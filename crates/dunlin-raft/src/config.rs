@@ -70,14 +70,14 @@ pub enum ConfigError {
     #[error("heartbeat interval must be at least one tick and below the election timeout")]
     HeartbeatTicks,
     /// [`Config::election_spread_ticks`] is 0.
-    #[error("the range of election timeouts is empty")]
+    #[error("the election timeout range is empty")]
     ElectionSpread,
     /// [`Config::appends_in_flight_max`] or [`Config::committed_len_max`] is 0, or [`Config::bytes_in_flight_max`] is below
     /// [`Config::append_len_max`].
     #[error("a limit is too low to replicate or apply any entry")]
     LimitTooLow,
     /// [`ReadMode::Lease`] without [`Config::check_quorum`].
-    #[error("reads by lease require the check of quorum")]
+    #[error("lease-based reads require quorum checks")]
     LeaseWithoutQuorumCheck,
 }
 

@@ -19,7 +19,7 @@ pub enum ChangeError {
     #[error("the change removes all voters")]
     NoVoters,
     /// Majorities of the old and the new voters might not overlap.
-    #[error("the change of more than one voter requires a joint configuration")]
+    #[error("changing more than one voter requires a joint configuration")]
     SeveralVoters,
     /// A joint configuration must be left before the next change.
     #[error("the group is in a joint configuration")]

@@ -45,13 +45,13 @@ pub enum StartError {
 #[non_exhaustive]
 pub enum StepError {
     /// No leader is known, a transfer of leadership is in progress, or too much is uncommitted. The proposal may be made again.
-    #[error("proposal dropped: no leader accepts proposals now")]
+    #[error("proposal dropped: no leader is accepting proposals")]
     ProposalDropped,
     /// The type has a meaning only within one member.
     #[error("message of a type that members never send to each other")]
     LocalMessage,
     /// A response of a member that is not in the configuration.
-    #[error("response of unknown member {from}")]
+    #[error("response from unknown member {from}")]
     UnknownMember {
         /// The sender.
         from: u64,

@@ -13,7 +13,7 @@ use crate::{Raft, Role};
 #[non_exhaustive]
 pub enum Violation {
     /// A member is in a state that no inputs lead to.
-    #[error("member {member} breaks an invariant: {invariant}")]
+    #[error("member {member} violates an invariant: {invariant}")]
     Invariant {
         /// The member.
         member: u64,
@@ -21,7 +21,7 @@ pub enum Violation {
         invariant: &'static str,
     },
     /// Two members lead the same term.
-    #[error("members {leaders:?} lead term {term}")]
+    #[error("members {leaders:?} are both leaders in term {term}")]
     TwoLeaders {
         /// The term.
         term: Term,

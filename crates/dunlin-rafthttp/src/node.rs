@@ -109,7 +109,8 @@ impl Node {
             let local_urls = self.config.urls.as_ref().map_or_else(String::new, PeerUrls::to_string);
             tracing::warn!(
                 member = %self.config.id, local_urls, peer, peer_urls = urls, %error,
-                "refused a member of another Raft group; the addresses of one of the two are configured wrongly, or its directory is a copy"
+                "rejected a member of another Raft group; one side has the wrong addresses configured, or \
+                 runs on a copied directory"
             );
         }
     }
@@ -156,7 +157,7 @@ impl Node {
             Ok(true) => {
                 if !link.inbox.push(message, len) {
                     link.traffic.not_received();
-                    tracing::warn!(peer = %link.id, "raft is behind: dropped a received message");
+                    tracing::warn!(peer = %link.id, "Raft receive queue is full; dropped a message");
                 }
             }
             Ok(false) => {}
@@ -164,7 +165,7 @@ impl Node {
             Err(_) if self.stop.is_cancelled() => {}
             Err(refusal) => {
                 link.traffic.not_received();
-                tracing::warn!(peer = %link.id, %refusal, "a message was refused");
+                tracing::warn!(peer = %link.id, %refusal, "rejected a Raft message");
             }
         }
     }
@@ -219,7 +220,7 @@ impl Node {
         }
         match admission? {
             Admission::Ignore(ignored) => {
-                tracing::debug!(%sender, reason = ignored.as_str(), "a message was ignored");
+                tracing::debug!(%sender, reason = ignored.as_str(), "ignored a Raft message");
                 Ok(false)
             }
             Admission::Deliver => {

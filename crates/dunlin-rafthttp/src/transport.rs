@@ -297,7 +297,7 @@ impl Transport {
             }
         };
         if timeout(STOP_TIMEOUT, ended).await.is_err() {
-            tracing::warn!("some tasks of the transport did not stop in time");
+            tracing::warn!("timed out waiting for the Raft transport's tasks to stop");
         }
     }
 

@@ -189,10 +189,10 @@ impl Persist {
 #[non_exhaustive]
 pub enum CoreError {
     /// No leader accepts proposals now, or too much is uncommitted. The proposal may be made again.
-    #[error("proposal dropped: no leader accepts proposals now")]
+    #[error("proposal dropped: no leader is accepting proposals")]
     Dropped,
     /// The input is invalid in this state: for example, a response of an unknown member, or an impossible configuration.
-    #[error("the Raft core refused an invalid input")]
+    #[error("the Raft core rejected an invalid input")]
     Refused,
 }
 

@@ -8,7 +8,7 @@ use crate::store::{Compacted, MemberError, StoreError};
 #[non_exhaustive]
 pub enum RegistryError {
     /// No leader was known until the deadline. A read had no effect; a command may still be committed by a later leader.
-    #[error("no Raft leader is known")]
+    #[error("the registry is unreachable or has no leader")]
     NoLeader,
     /// The deadline passed. The outcome of a command is unknown; sent again with the same number, it is applied once.
     #[error("registry request timed out; its outcome is unknown")]
@@ -28,13 +28,13 @@ pub enum RegistryError {
     #[error("the store rejected the command")]
     Store(#[from] StoreError),
     /// The state machine rejects the change of members.
-    #[error("the state machine rejected the change of members")]
+    #[error("the state machine rejected the membership change")]
     Member(#[from] MemberError),
     /// The change of members is not safe.
-    #[error("the change of members is not safe now")]
+    #[error("the membership change is not safe right now")]
     Change(#[from] ChangeError),
     /// The events at which the watch continues were compacted.
-    #[error("the events of the watch were compacted")]
+    #[error("the watch's next events were compacted")]
     Compacted(#[from] Compacted),
     /// A remote member rejected the request, and other members would reject it as well.
     #[error("request rejected: {reason}")]

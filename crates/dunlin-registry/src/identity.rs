@@ -84,7 +84,7 @@ pub enum IdentityError {
         source: io::Error,
     },
     /// A line is missing or malformed.
-    #[error("{path} has no valid line `{name}`", path = path.display())]
+    #[error("{path} has no valid `{name}` line", path = path.display())]
     Line {
         /// The file.
         path: PathBuf,
@@ -229,7 +229,7 @@ mod tests {
                 .filter(|line| !line.starts_with(name))
                 .map(|line| format!("{line}\n"))
                 .collect();
-            assert_eq!(read(&without), format!("{path} has no valid line `{name}`"));
+            assert_eq!(read(&without), format!("{path} has no valid `{name}` line"));
         }
         assert!(read(&whole.replace("0000000000000005", "0")).ends_with("`directory`"));
         assert!(read(&whole.replace("format 1", "format 2")).contains("has format 2"));

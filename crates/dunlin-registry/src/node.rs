@@ -162,7 +162,7 @@ pub enum StartError {
         reason: String,
     },
     /// The directory of the log cannot be opened.
-    #[error("cannot open the directory of the log")]
+    #[error("cannot open the log directory")]
     LogDirectory(#[from] DirectoryError),
     /// The log is damaged, belongs to another member, or the disk fails.
     #[error("cannot open the log")]
@@ -182,7 +182,7 @@ pub enum StartError {
     #[error("cannot start the Raft transport")]
     Transport(#[from] dunlin_rafthttp::StartError),
     /// A URL of a member is invalid.
-    #[error("invalid URL of a member")]
+    #[error("invalid member URL")]
     Url(#[from] dunlin_rafthttp::UrlError),
 }
 
@@ -319,7 +319,7 @@ impl Node {
         self.shared.stop.cancel();
         self.transport.stop().await;
         if tokio::time::timeout(STOP_TIMEOUT, self.tasks.wait()).await.is_err() {
-            tracing::warn!("the member stopped before all of its tasks had");
+            tracing::warn!("timed out waiting for the voter's tasks to stop");
         }
     }
 

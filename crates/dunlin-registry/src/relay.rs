@@ -88,7 +88,7 @@ impl RelayedRegistry {
                 () = self.keep_relay(&relays) => {}
             }
             if matches!(self.route.send_replace(Route::Direct), Route::Through(_)) {
-                tracing::info!("this node reaches the registry directly again");
+                tracing::info!("direct connection to the registry restored");
             }
         }
     }
@@ -168,7 +168,7 @@ impl RelayedRegistry {
             tracing::warn!(
                 relay = relay.name(),
                 error = self.direct.last_failure(),
-                "this node cannot reach the registry, and uses it through another node"
+                "this node cannot reach the registry; relaying through another node"
             );
             self.route.send_replace(Route::Through(relay));
             self.route_is(|route| matches!(route, Route::Suspect)).await;

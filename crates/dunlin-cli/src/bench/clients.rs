@@ -79,7 +79,7 @@ pub(super) async fn connect(
 /// Raises the limit on file descriptors as far as the system allows, and fails if that is too little.
 pub(super) fn make_room(clients: u32) -> Result<()> {
     let needed = u64::from(clients) + DESCRIPTORS_BESIDE;
-    let limit = rlimit::increase_nofile_limit(u64::MAX).context("cannot raise the limit on open files")?;
+    let limit = rlimit::increase_nofile_limit(u64::MAX).context("cannot raise the open file limit")?;
     if limit < needed {
         bail!(
             "{clients} clients need {needed} open files, but the hard limit is {limit}; raise it with `ulimit -Hn`"

@@ -45,8 +45,8 @@ const PROGRESS_STEP: Duration = Duration::from_millis(200);
 /// Maximum of the default number of threads. More would take processor time from a server on the same machine.
 const THREADS_DEFAULT_MAX: usize = 4;
 
-const UNOPTIMIZED: &str = "this build of dunlin is not optimized, so it may be slower than the server; \
-                           for real figures, install it without `--debug`";
+const UNOPTIMIZED: &str = "this is a debug build of dunlin, so it may be slower than the server; for \
+                           accurate results, install it without `--debug`";
 
 /// Runs the load, and prints the report.
 pub(crate) fn run(args: &BenchArgs, out: &mut impl Write) -> Result<ExitCode> {
@@ -105,7 +105,7 @@ async fn measure(args: &BenchArgs, plan: Plan, threads: usize) -> Result<Result<
     let end = u64::try_from(load.plan.end().as_millis()).unwrap_or(u64::MAX);
     let progress = self::progress(end, "measuring   {bar:20} {wide_msg}");
     let showing = tokio::spawn(show(Arc::clone(&load), progress.clone()));
-    let mut interrupts = signal(SignalKind::interrupt()).context("cannot catch signals")?;
+    let mut interrupts = signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
     loop {
         tokio::select! {
             ended = running.join_next() => match ended {
@@ -124,7 +124,7 @@ async fn measure(args: &BenchArgs, plan: Plan, threads: usize) -> Result<Result<
     let (plan, counts) = (load.plan.until(load.end()), load.counts()?);
     drop(load);
     if ticker.join().is_err() {
-        anyhow::bail!("the thread of the schedule panicked");
+        anyhow::bail!("the scheduler thread panicked");
     }
     Ok(Ok((plan, counts)))
 }
@@ -144,7 +144,7 @@ async fn show(load: Arc<Load>, progress: ProgressBar) {
         let lost = counts.lost();
         let Counts { sent, answered, dropped, .. } = counts;
         progress.set_message(match load.plan.kind {
-            Kind::Request => format!("{stage}: {sent} sent, {answered} answered, {lost} lost"),
+            Kind::Request => format!("{stage}: {sent} sent, {answered} completed, {lost} lost"),
             Kind::Notify => format!("{stage}: {sent} sent"),
             Kind::Idle => format!("{stage}: {dropped} clients dropped"),
         });

@@ -42,7 +42,7 @@ impl Plan {
             }
             (Kind::Idle, None) => String::new(),
             (_, Some(route)) => route.clone(),
-            (_, None) => return Err("--route is missing, such as --route Chat.join".to_owned()),
+            (_, None) => return Err("--route is required, for example --route Chat.join".to_owned()),
         };
         let in_flight = args.in_flight.unwrap_or(if rate.is_some() { IN_FLIGHT_OPEN } else { 1 });
         let schedule = rate.map(|rate| Schedule { rate, clients });
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn a_plan_needs_a_route_unless_it_is_idle() {
         let plan = |line: &str| Plan::new(&args(line), Bytes::new());
-        assert!(plan("ws://a/").unwrap_err().contains("--route is missing"));
+        assert!(plan("ws://a/").unwrap_err().contains("--route is required"));
         assert!(plan("ws://a/ --kind idle --route A.b").unwrap_err().contains("remove --route"));
         assert!(plan("ws://a/ --kind idle").is_ok());
         assert_eq!(plan("ws://a/ --route A.b").unwrap().in_flight, 1);

@@ -82,7 +82,7 @@ impl Report<'_> {
             (Kind::Idle, _) => writeln!(f, "{url}: {clients}, idle")?,
             (_, Some(schedule)) => writeln!(
                 f,
-                "{url}: {clients}, {kind} {}, {} per second by schedule",
+                "{url}: {clients}, {kind} {}, {} per second on a fixed schedule",
                 plan.route, schedule.rate
             )?,
             (Kind::Notify, None) => {
@@ -90,7 +90,7 @@ impl Report<'_> {
             }
             (_, None) => writeln!(
                 f,
-                "{url}: {clients}, {kind} {}, {} unanswered at a time per client",
+                "{url}: {clients}, {kind} {}, {} in flight per client",
                 plan.route, plan.in_flight
             )?,
         }
@@ -131,14 +131,14 @@ impl Report<'_> {
                 f,
                 "unsent",
                 format_args!(
-                    "{unsent} scheduled requests, because {} of a client were unanswered",
+                    "{unsent} scheduled requests, because their client already had {} in flight",
                     plan.in_flight
                 ),
             )?;
         }
         if counts.unsent_disconnected > 0 {
             let unsent = counts.unsent_disconnected;
-            row(f, "unsent", format_args!("{unsent} scheduled requests, because the connection had ended"))?;
+            row(f, "unsent", format_args!("{unsent} scheduled requests, because the connection had closed"))?;
         }
         let held = u64::from(plan.clients).saturating_sub(counts.dropped);
         row(f, "clients", format_args!("{held} of {} connected until the end", plan.clients))?;
@@ -156,8 +156,7 @@ impl Report<'_> {
         for (name, quantile) in QUANTILES {
             line.push_str(&format!("{name} {}   ", time(times.value_at_quantile(quantile))));
         }
-        let since =
-            if self.plan.schedule.is_some() { "the scheduled time" } else { "the sending of a request" };
+        let since = if self.plan.schedule.is_some() { "the scheduled time" } else { "sending a request" };
         row(f, "latency", format_args!("{line}max {}", time(times.max())))?;
         writeln!(f, "\n  from {since} to its response:\n\n{}", Chart(times))
     }
@@ -199,10 +198,7 @@ impl fmt::Display for Lost<'_> {
         let Counts { timed_out, disconnected, .. } = self.0;
         match (timed_out, disconnected) {
             (0, 0) => write!(f, "none"),
-            _ => write!(
-                f,
-                "{timed_out} without a response in time, {disconnected} by the end of their connection"
-            ),
+            _ => write!(f, "{timed_out} timed out, {disconnected} cut off by a disconnect"),
         }
     }
 }

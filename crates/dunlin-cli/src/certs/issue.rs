@@ -56,7 +56,7 @@ impl Authority {
         let key = KeyPair::generate().context("cannot create a key")?;
         let mut params = authority_params();
         (params.not_before, params.not_after) = validity(now, AUTHORITY_DAYS);
-        let certificate = params.self_signed(&key).context("cannot create the authority")?;
+        let certificate = params.self_signed(&key).context("cannot create the CA")?;
         Self::from_pair(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
     }
 
@@ -87,7 +87,7 @@ impl Authority {
         for name in more_names {
             ensure!(is_name(name), "`{name}` is not a host name or address; write it without a port");
         }
-        let mut params = CertificateParams::new(names).context("invalid names for a certificate")?;
+        let mut params = CertificateParams::new(names).context("invalid certificate names")?;
         params.distinguished_name = distinguished_name(match purpose {
             Purpose::Node => "dunlin node, for development",
             Purpose::Gate => "dunlin gate, for development",
@@ -107,8 +107,7 @@ impl Authority {
 
     /// Verifies a certificate as a peer does that trusts the authority.
     pub(super) fn check(&self, certificate: &CertificateDer<'_>, now: OffsetDateTime) -> Result<()> {
-        let anchor = anchor_from_trusted_cert(&self.certificate)
-            .context("ca.pem is not the certificate of an authority")?;
+        let anchor = anchor_from_trusted_cert(&self.certificate).context("ca.pem is not a CA certificate")?;
         let now = SystemTime::from(now).duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms.all;
         let leaf = EndEntityCert::try_from(certificate).context("cannot parse the new certificate")?;
@@ -121,7 +120,7 @@ impl Authority {
             None,
             None,
         )
-        .context("ca.pem does not belong to ca.key; was one of them replaced?")?;
+        .context("ca.pem does not match ca.key; was one of them replaced?")?;
         Ok(())
     }
 }

@@ -73,11 +73,15 @@ pub(crate) struct CreatedFiles {
 
 /// Creates the missing files, and with `--force` replaces node and gate certificates.
 pub(crate) fn create(args: &CertsArgs) -> Result<CreatedFiles> {
-    let dir = std::path::absolute(&args.dir).context("invalid folder")?;
+    let dir = std::path::absolute(&args.dir).context("invalid directory")?;
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let present = files::existing(&dir, LEAVES.map(|(stem, _)| stem));
     if !present.is_empty() && !args.force {
-        bail!("{} in {} already; --force replaces them with the same authority", present, dir.display());
+        bail!(
+            "{} already in {}; use --force to reissue the certificates with the same CA",
+            present,
+            dir.display()
+        );
     }
     let now = OffsetDateTime::now_utc();
     let (authority, is_authority_new) = authority(&dir, now)?;
@@ -106,7 +110,7 @@ fn authority(dir: &Path, now: OffsetDateTime) -> Result<(Authority, bool)> {
             };
             let authority = read().with_context(|| {
                 format!(
-                    "ca.pem and ca.key in {} are not from `dunlin certs`; use another folder",
+                    "ca.pem and ca.key in {} were not created by `dunlin certs`; use another directory",
                     dir.display()
                 )
             })?;
@@ -130,10 +134,10 @@ impl fmt::Display for CreatedFiles {
         let authority = if *is_authority_new { "new, valid for ten years" } else { "unchanged" };
         writeln!(f, "FOR DEVELOPMENT ONLY: anyone who can read ca.key can add nodes to your cluster.\n")?;
         writeln!(f, "In {}:", dir.display())?;
-        writeln!(f, "  ca.pem    ca.key     the authority, {authority}")?;
+        writeln!(f, "  ca.pem    ca.key     the CA, {authority}")?;
         writeln!(f, "  node.pem  node.key   for nodes and for commands such as `dunlin nodes`, {days} days")?;
         writeln!(f, "  gate.pem  gate.key   for clients and browsers, {days} days\n")?;
-        writeln!(f, "In dunlin.toml of every node:\n")?;
+        writeln!(f, "In every node's dunlin.toml:\n")?;
         writeln!(
             f,
             "[clients]\ntls = {{ certificate = {}, key = {} }}\n",

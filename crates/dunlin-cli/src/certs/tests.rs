@@ -124,7 +124,7 @@ fn an_existing_key_is_not_overwritten_without_force() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("node.key"), "precious").unwrap();
     let error = refused(&args(dir.path()));
-    assert!(error.contains("node.key is in") && error.contains("--force"), "{error}");
+    assert!(error.contains("node.key is already in") && error.contains("--force"), "{error}");
     assert_eq!(fs::read_to_string(dir.path().join("node.key")).unwrap(), "precious");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing else was written");
 }
@@ -163,7 +163,7 @@ fn an_inconsistent_authority_is_not_used() {
     again.force = true;
     fs::copy(created(|_| {}).path().join("ca.pem"), dir.path().join("ca.pem")).unwrap();
     let error = refused(&again);
-    assert!(error.contains("does not belong to the certificate in"), "{error}");
+    assert!(error.contains("does not match the certificate in"), "{error}");
     fs::remove_file(dir.path().join("ca.key")).unwrap();
     let error = refused(&again);
     assert!(error.contains("ca.key is missing"), "{error}");

@@ -15,11 +15,11 @@ const BODY_LEN_MAX: u64 = (1 << 24) - 1;
 /// Why a body cannot be sent.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BodyError {
-    #[error("the body is not JSON; --raw sends it unchanged")]
+    #[error("the body is not JSON (--raw sends it unchanged)")]
     NoJson(#[from] serde_json::Error),
     #[error("cannot read standard input")]
     Unreadable(#[from] std::io::Error),
-    #[error("the body is longer than {BODY_LEN_MAX} bytes, the maximum of a packet")]
+    #[error("the body exceeds the packet limit of {BODY_LEN_MAX} bytes")]
     TooLong,
 }
 

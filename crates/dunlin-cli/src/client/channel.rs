@@ -86,7 +86,9 @@ fn format_event(event: &SubscriptionEvent, is_json: bool) -> Option<String> {
             (json!({ "passing": json }), format!("passing {text}"))
         }
         SubscriptionEvent::Reset => (json!({ "reset": true }), "reset: items are missing".to_owned()),
-        SubscriptionEvent::Cut => (json!({ "cut": true }), "cut: the history lacks earlier items".to_owned()),
+        SubscriptionEvent::Cut => {
+            (json!({ "cut": true }), "cut: older items are no longer in the history".to_owned())
+        }
         SubscriptionEvent::Erased(Erasure { position, positions, is_all, .. }) => {
             let json = json!({ "erased": { "position": position, "positions": positions, "all": is_all } });
             let listed: Vec<_> = positions.iter().map(ToString::to_string).collect();

@@ -57,13 +57,11 @@ impl Failure {
             ConnectError::Url(_) => Self::new(Kind::Input, error, "; use a URL such as ws://127.0.0.1:3250/"),
             ConnectError::Tcp { .. } => Self::new(Kind::Connection, error, "; is a server running there?"),
             ConnectError::Tls { .. } => {
-                Self::new(Kind::Connection, error, "; --tls-authority adds a trusted authority")
+                Self::new(Kind::Connection, error, "; to trust a private CA, use --tls-authority")
             }
-            ConnectError::TimedOut { .. } => Self::new(
-                Kind::Timeout,
-                error,
-                "; increase --timeout, or check that this is a server of the nano protocol",
-            ),
+            ConnectError::TimedOut { .. } => {
+                Self::new(Kind::Timeout, error, "; check the URL's scheme and port, or increase --timeout")
+            }
             error => Self::new(Kind::Connection, error, ""),
         }
     }
@@ -137,14 +135,14 @@ impl Failure {
         failure.message += match error.server().filter(|_| route.ends_with(".$sync")).map(|error| error.code)
         {
             Some(404) => "; does the service have `#[synced]` parts?",
-            Some(409) => "; the route has to enter a room, and --room has to be its key",
+            Some(409) => "; the route must enter a room, and --room must be that room's key",
             _ => "",
         };
         failure
     }
 
     pub(super) fn too_few(count: u64, wanted: u64, what: &str) -> Self {
-        let message = format!("received {count} of {wanted} {what} in time");
+        let message = format!("timed out after receiving {count} of {wanted} {what}");
         Self { kind: Kind::Timeout, code: None, message, details: None }
     }
 

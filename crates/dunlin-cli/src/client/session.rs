@@ -249,7 +249,7 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
         if routes.len() == 0 {
             writeln!(
                 self.err,
-                "no known routes: the server has no dictionary; --routes reads them from a file"
+                "no known routes: the server has no route dictionary; use --routes to load them from a file"
             )
             .context("cannot write to standard error")?;
         }

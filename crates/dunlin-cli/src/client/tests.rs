@@ -228,7 +228,7 @@ async fn sync_reports_a_refusal_and_works_at_the_prompt() {
         once(&args(&url, &["sync", "Counter.join", "\"0\"", "--room", "1", "--count", "1"])).await;
     let failure = done.unwrap_err();
     assert_eq!((failure.exit_code(), out.as_str()), (4, ""));
-    assert!(failure.line(false).contains("--room has to be"), "{failure:?}");
+    assert!(failure.line(false).contains("--room must be"), "{failure:?}");
 
     let lines = ["sync --room 0 Counter.join \"0\"", "sync off", "sync Counter.none"];
     let (out, err, _) = run_lines(&url, &lines).await;
@@ -285,7 +285,7 @@ async fn subscribe_prints_erasures_and_a_cut_history() {
         pond.send("onLine", &number).await.unwrap();
     }
     let (_, out) = once(&args(&url, &["subscribe", "chat:pond", "--last", "20", "--count", "1"])).await;
-    assert!(out.starts_with("cut: the history lacks earlier items\n3-"), "{out}");
+    assert!(out.starts_with("cut: older items are no longer in the history\n3-"), "{out}");
     let since = channels.position("chat:pond").await.unwrap().to_string();
     channels.erase("chat:pond", dunlin_channels::Erase::All).await.unwrap();
     pond.send("onLine", "after").await.unwrap();

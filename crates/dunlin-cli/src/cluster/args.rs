@@ -245,5 +245,5 @@ fn url(text: &str) -> Result<String, String> {
     let is_url = ["http://", "https://"]
         .iter()
         .any(|scheme| text.strip_prefix(scheme).is_some_and(|rest| !rest.is_empty()));
-    if is_url { Ok(text.to_owned()) } else { Err("write a URL, such as http://10.0.0.1:7001".to_owned()) }
+    if is_url { Ok(text.to_owned()) } else { Err("expected a URL, such as http://10.0.0.1:7001".to_owned()) }
 }

@@ -70,7 +70,7 @@ pub(super) async fn run(
 async fn write(registry: &RemoteRegistry, args: &BackupArgs) -> Result<ImageSummary> {
     let (path, name) = (&args.file, args.file.display());
     let is_there = path.symlink_metadata().is_ok();
-    ensure!(args.force || !is_there, "{name} exists; --force replaces it");
+    ensure!(args.force || !is_there, "{name} already exists; use --force to overwrite it");
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let cannot_write = || format!("cannot write {name}");
     // Readable only by its owner, and removed unless it is renamed.
@@ -104,7 +104,7 @@ async fn receive(registry: &RemoteRegistry, is_stale: bool, out: &mut impl Write
 fn refused(error: RegistryError, is_stale: bool) -> anyhow::Error {
     let is_silent = matches!(error, RegistryError::TimedOut | RegistryError::NoLeader);
     let text = match is_silent && !is_stale {
-        true => "cannot back up the registry; --stale backs up one voter without a quorum",
+        true => "cannot back up the registry (--stale backs up one voter without a quorum)",
         false => "cannot back up the registry",
     };
     anyhow::Error::from(error).context(text)
@@ -124,13 +124,10 @@ fn report(summary: &ImageSummary, args: &BackupArgs, out: &mut impl Write) -> Re
     let (name, voters) = (args.file.display(), members.len());
     print_line(
         out,
-        format_args!("{name}: {keys} keys at revision {revision}, {len} bytes, of {voters} voters"),
+        format_args!("{name}: {keys} keys at revision {revision}, {len} bytes, {voters} voters"),
     )?;
     if args.stale {
-        print_line(
-            out,
-            format_args!("the backup is from one voter; writes that it had not received are missing"),
-        )?;
+        print_line(out, format_args!("this backup is one voter's copy, so it may be missing recent writes"))?;
     }
     Ok(())
 }
@@ -188,7 +185,7 @@ mod tests {
         let report: serde_json::Value = serde_json::from_str(&backup(&line).await.unwrap()).unwrap();
         assert_eq!((&report["members"][0]["id"], &report["stale"]), (&json!(1), &json!(false)));
         let refused = backup(&line).await.unwrap_err().to_string();
-        assert!(refused.ends_with("exists; --force replaces it"), "{refused}");
+        assert!(refused.ends_with("exists; use --force to overwrite it"), "{refused}");
         backup(&format!("{line} --force")).await.unwrap();
         assert_eq!(names(files.path()), ["backup"]);
         let mode = std::os::unix::fs::MetadataExt::mode(&files.path().join("backup").metadata().unwrap());

@@ -50,7 +50,7 @@ pub(super) async fn run(
     args: &BalanceArgs,
     out: &mut impl Write,
 ) -> Result<ExitCode> {
-    let (nodes, _) = read_nodes(registry, false).await.context("cannot read the nodes")?;
+    let (nodes, _) = read_nodes(registry, false).await.context("cannot list the nodes")?;
     let operator = Operator::new(tls, args.at.timeout).context("cannot set up TLS")?;
     let mut loads = ask_all(&nodes, async |url| operator.load(url).await).await?;
     if !args.show {
@@ -75,7 +75,7 @@ pub(super) async fn run(
         print_line(out, format_args!("{}", table(&loads)))?;
     }
     if !args.show && has_state(&loads, |state| !["even", "unfit"].contains(&state)) {
-        bail!("the load is not even; the states of the nodes give the reason");
+        bail!("the load is still uneven; each node's state shows why");
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -88,7 +88,7 @@ async fn ask_all<'a>(
     let serves = |node: &&NodeRecord| node.state() == NodeState::Up && !nodes.is_cut_off(node.node_id());
     let asking = nodes.iter().filter(serves).map(async |node| match ask(url(nodes, node)).await {
         Err(error) if error.code() == 400 => {
-            bail!("{} has an earlier version, which cannot even out load", node.name)
+            bail!("{} runs an older version that does not support rebalancing", node.name)
         }
         answer => Ok((node, answer.with_context(|| format!("cannot read the load of {}", node.name))?)),
     });

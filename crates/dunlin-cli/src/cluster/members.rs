@@ -46,7 +46,7 @@ pub(super) async fn members(
             }
         }
         None => {
-            let status = registry.status().await.context("no voter answers")?;
+            let status = registry.status().await.context("cannot list the voters")?;
             list(&status, args.at.json, out)?;
         }
     }
@@ -97,7 +97,7 @@ fn list(status: &StatusResponse, is_json: bool, out: &mut impl Write) -> Result<
 
 pub(super) async fn transfer(registry: &RemoteRegistry, args: &LeaderArgs) -> Result<ExitCode> {
     let LeaderCommand::Transfer { to } = args.command;
-    registry.transfer_leadership(to).await.context("cannot transfer the leadership")?;
+    registry.transfer_leadership(to).await.context("cannot transfer leadership")?;
     let waiting = async {
         while registry.status().await?.leader != to {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -106,7 +106,9 @@ pub(super) async fn transfer(registry: &RemoteRegistry, args: &LeaderArgs) -> Re
     };
     match tokio::time::timeout(args.at.timeout, waiting).await {
         Ok(led) => led.context("cannot determine the leader")?,
-        Err(_) => anyhow::bail!("voter {to} has not become the leader; is it a voter with the complete log?"),
+        Err(_) => anyhow::bail!(
+            "voter {to} did not become the leader; check that it is a voter and has caught up with the log"
+        ),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -116,12 +118,13 @@ pub(super) async fn nodes(
     args: &NodesArgs,
     out: &mut impl Write,
 ) -> Result<ExitCode> {
-    let (nodes, is_stale) = read_nodes(registry, args.stale).await.context("cannot read the nodes")?;
+    let (nodes, is_stale) = read_nodes(registry, args.stale).await.context("cannot list the nodes")?;
     let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
     let links = missing_links(registry, consistency).await.context("cannot read the missing links")?;
     let missing = MissingLinks::between(&nodes, &links);
     if is_stale && !args.stale {
-        writeln!(stderr(), "warning: no leader answers; the list is from one voter and may be outdated").ok();
+        writeln!(stderr(), "warning: no leader responded; this list is one voter's view and may be stale")
+            .ok();
     }
     if args.at.json {
         nodes.iter().try_for_each(|node| {
@@ -160,7 +163,7 @@ pub(super) async fn read_nodes(
 }
 
 pub(super) async fn drain(registry: &impl Registry, args: &DrainArgs) -> Result<ExitCode> {
-    let table = Nodes::read(registry, Consistency::Linearizable).await.context("cannot read the nodes")?;
+    let table = Nodes::read(registry, Consistency::Linearizable).await.context("cannot list the nodes")?;
     let node = one_node(&table, &args.name)?;
     ask_to_stop(registry, node.node_id()).await.context("cannot ask the node to stop")?;
     Ok(ExitCode::SUCCESS)
@@ -176,7 +179,7 @@ pub(super) fn one_node<'a>(table: &'a NodeTable, name: &str) -> Result<&'a NodeR
                 format!("{} at {}", node.node_id(), node.urls.first().map_or("no address", String::as_str))
             };
             let several = several.iter().map(id_and_url).collect::<Vec<_>>().join(", ");
-            anyhow::bail!("several nodes have the name `{name}`; use an ID: {several}")
+            anyhow::bail!("several nodes are named `{name}`; use an ID: {several}")
         }
     }
 }

@@ -39,8 +39,8 @@ pub(super) fn registry_client(at: &RegistryArgs) -> Result<(RegistryClient, Vec<
     }
     let urls: Vec<String> = cluster.voters.values().cloned().collect();
     let file = at.config.clone().unwrap_or_default();
-    let registry =
-        voters(&urls, tls.as_ref()).with_context(|| format!("{} names no registry", file.display()))?;
+    let registry = voters(&urls, tls.as_ref())
+        .with_context(|| format!("{} does not configure a registry", file.display()))?;
     Ok((RegistryClient::Voters(registry.with_timeout(at.timeout)), urls, tls))
 }
 
@@ -79,12 +79,12 @@ fn tls(at: &RegistryArgs) -> Result<Option<TlsConfig>> {
     let secure = at.at.iter().filter(|url| url.starts_with("https://")).count();
     match (secure, tls_authority, tls_certificate, tls_key) {
         (0, None, None, None) => Ok(None),
-        (0, ..) => bail!("the files for TLS need https:// URLs, not {}", listed(&at.at)),
+        (0, ..) => bail!("the TLS flags need https:// URLs, not {}", listed(&at.at)),
         (_, Some(authority), Some(certificate), Some(key)) if secure == at.at.len() => {
             Ok(Some(TlsConfig::new(authority, certificate, key)))
         }
         (_, Some(_), Some(_), Some(_)) => {
-            bail!("all voters of a cluster use TLS, or none; use https:// for each URL")
+            bail!("cannot mix http:// and https:// voters; use https:// for each URL")
         }
         _ => bail!(
             "https:// requires --tls-authority, --tls-certificate and --tls-key; `dunlin certs` creates such files for development"
@@ -158,7 +158,7 @@ mod tests {
         );
         for (text, why) in [
             ("cluster.registry = 'postgres'", "needs store.postgres_url"),
-            ("clients.listen = []", "node.toml names no registry"),
+            ("clients.listen = []", "node.toml does not configure a registry"),
             ("cluster.etcd.members = ['10.0.0.5']", "not a URL"),
         ] {
             let refused = registry_client(text).map(drop).unwrap_err();

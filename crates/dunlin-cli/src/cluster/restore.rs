@@ -44,7 +44,7 @@ pub(crate) fn restore(args: &RestoreArgs, out: &mut impl Write) -> Result<ExitCo
     let restore = target(&args.config.load()?)?;
     let restored = match (&args.file, &args.from_dir) {
         (_, Some(dir)) => restore.from_voter(dir),
-        (file, None) => restore.from_backup(file.as_ref().context("the backup is missing")?),
+        (file, None) => restore.from_backup(file.as_ref().context("no backup file was given")?),
     };
     report(&restore, &restored.context("cannot restore the voter")?, out)?;
     Ok(ExitCode::SUCCESS)
@@ -53,7 +53,7 @@ pub(crate) fn restore(args: &RestoreArgs, out: &mut impl Write) -> Result<ExitCo
 /// The voter and its group, from the settings of a node.
 fn target(config: &Config) -> Result<Restore> {
     let voter = config.cluster.voter.as_ref();
-    let voter = voter.context("the settings are not those of a voter: `cluster.voter` is missing")?;
+    let voter = voter.context("the configuration does not describe a voter: `cluster.voter` is missing")?;
     let member = |(id, url): (&String, &String)| {
         let id = id.parse().with_context(|| format!("`cluster.voters`: `{id}` is not a number"))?;
         anyhow::Ok(Member { id, urls: vec![url.clone()], ..Member::default() })
@@ -72,7 +72,7 @@ fn report(restore: &Restore, restored: &Restored, out: &mut impl Write) -> Resul
         format_args!("restored voter {id} in {dir}: {keys} keys; revisions continue after {revision}"),
     )?;
     if let Some(replaced) = replaced {
-        print_line(out, format_args!("the previous content is in {}", replaced.display()))?;
+        print_line(out, format_args!("moved the directory's previous contents to {}", replaced.display()))?;
     }
     let others = restore.members.iter().map(|member| member.id).filter(|other| *other != id);
     let others: Vec<String> = others.map(|id| id.to_string()).collect();

@@ -25,10 +25,10 @@ pub(super) async fn run(
     args: &RoomsArgs,
     out: &mut impl Write,
 ) -> Result<ExitCode> {
-    let (nodes, _) = read_nodes(registry, false).await.context("cannot read the nodes")?;
+    let (nodes, _) = read_nodes(registry, false).await.context("cannot list the nodes")?;
     let operator = Operator::new(tls, args.at.timeout).context("cannot set up TLS")?;
     match (&args.command, &args.service) {
-        (Some(_), Some(service)) => bail!("`{service}` has no effect before a command"),
+        (Some(_), Some(service)) => bail!("unexpected argument `{service}` before the subcommand"),
         (Some(RoomsCommand::Move { node }), None) => {
             let node = one_node(&nodes, node)?;
             let moving = operator.move_rooms(url(&nodes, node)).await;
@@ -41,10 +41,7 @@ pub(super) async fn run(
                 )?,
             }
             if result.expelled > 0 {
-                bail!(
-                    "{} members have not followed their rooms in time, and have to enter them again",
-                    result.expelled
-                );
+                bail!("{} members did not follow their rooms in time and must rejoin them", result.expelled);
             }
         }
         (Some(RoomsCommand::End { service, key }), None) => end(&operator, &nodes, service, key).await?,
@@ -70,7 +67,7 @@ async fn ask_all<'a, T>(
     let answered = answers.into_iter().filter_map(|(node, answer)| match answer {
         Ok(answer) => Some((node, answer)),
         Err(error) => {
-            writeln!(stderr(), "warning: the rooms of {} are missing: {}", node.name, chain(&error)).ok();
+            writeln!(stderr(), "warning: cannot list the rooms on {}: {}", node.name, chain(&error)).ok();
             None
         }
     });

@@ -64,20 +64,20 @@ pub(crate) struct NewArgs {
 
 /// Creates the project, and prints the next commands.
 pub(crate) fn run(args: &NewArgs, out: &mut impl Write) -> Result<()> {
-    let folder = std::path::absolute(&args.path).context("invalid folder")?;
+    let folder = std::path::absolute(&args.path).context("invalid directory")?;
     let name = match &args.name {
         Some(name) => name.clone(),
         None => named_after(&folder)?,
     };
     if let Err(fault) = name::check(&name) {
-        bail!("`{name}` cannot be the name of a project: {fault}; choose another with --name");
+        bail!("`{name}` is not a valid project name: {fault}; choose another with --name");
     }
     let source = match &args.checkout {
         Some(checkout) => Source::Checkout(crates(checkout)?),
         None => Source::Copy,
     };
     let kind = if args.game { Kind::Game } else { Kind::Chat };
-    ensure!(is_free(&folder)?, "{} is not empty; choose another folder", folder.display());
+    ensure!(is_free(&folder)?, "{} is not empty; choose another directory", folder.display());
     if args.board {
         return create_board(args, &folder, &name, out);
     }
@@ -152,7 +152,9 @@ fn fill(template: &str, values: &[(&str, &str)]) -> String {
 }
 
 fn named_after(folder: &Path) -> Result<String> {
-    let name = folder.file_name().context("the folder has no name; choose one with --name")?;
+    let name = folder
+        .file_name()
+        .context("cannot derive a project name from the directory; choose one with --name")?;
     Ok(name.to_string_lossy().into_owned())
 }
 

@@ -41,7 +41,7 @@ pub(super) fn check(name: &str) -> Result<(), String> {
     }
     let as_crate = name.replace('-', "_").to_ascii_lowercase();
     if KEYWORDS.contains(&as_crate.as_str()) {
-        return Err("it is a keyword of Rust".to_owned());
+        return Err("it is a Rust keyword".to_owned());
     }
     if TAKEN.contains(&as_crate.as_str()) || as_crate == "tokio" || as_crate.starts_with("dunlin_") {
         return Err("another crate has this name".to_owned());

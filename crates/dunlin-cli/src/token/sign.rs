@@ -26,7 +26,9 @@ const KINDS: [(Algorithm, ReadKey); 4] = [
 
 /// Signs the token that the flags describe.
 pub(super) fn token(args: &TokenArgs) -> Result<String> {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).context("the clock is before 1970")?;
+    let now = SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .context("the system clock is set to before 1970")?;
     let mut claims = Map::new();
     claims.insert("sub".to_owned(), args.user.as_str().into());
     claims.insert("iat".to_owned(), now.as_secs().into());

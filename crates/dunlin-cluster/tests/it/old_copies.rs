@@ -93,7 +93,7 @@ async fn an_old_copy_and_a_voter_that_lags_elect_no_leader_and_no_acknowledged_w
     put_back(&configs[2], &saved);
     let others = async {
         let why = failure(&configs[2]).await;
-        assert!(why.contains("according to voter 2") && why.contains("`dunlin members replace 3`"), "{why}");
+        assert!(why.contains("voter 2 saw it") && why.contains("`dunlin members replace 3`"), "{why}");
         start(&configs[0]).await
     };
     let (lagging, first) = join(start(&configs[1]), others).await;

@@ -56,7 +56,7 @@ async fn invalid_operations_are_refused_before_a_request_is_sent() {
     assert!(matches!(EtcdRegistry::new([]), Err(EtcdError::Nobody)));
     assert!(matches!(EtcdRegistry::new(["no url"]), Err(EtcdError::Url { .. })));
     let error = EtcdRegistry::new(["http://game:hunter2@no host:2379?key=hunter2"]).unwrap_err();
-    assert_eq!(error.to_string(), "`http://***@no host:2379?key=***` is not a valid URL of a member");
+    assert_eq!(error.to_string(), "`http://***@no host:2379?key=***` is not a valid URL for an etcd member");
     assert!(matches!(registry.with_prefix(""), Err(EtcdError::PrefixEmpty)));
 }
 
@@ -119,7 +119,7 @@ async fn a_lease_that_etcd_extends_is_logged_once_with_both_times() {
         registry.grant_lease(Duration::from_secs(secs)).await.unwrap();
     }
     let log = std::fs::read_to_string(log).unwrap();
-    assert!(log.matches("extended a lease").count() == 1 && log.contains("asked_s=5 granted_s=15"), "{log}");
+    assert!(log.matches("raised a lease").count() == 1 && log.contains("asked_s=5 granted_s=15"), "{log}");
 }
 
 #[tokio::test]

@@ -113,7 +113,7 @@ fn keys_that_do_not_fit_are_told_apart() {
     let files = Files::new();
     let said = |certificate: &[u8], key: &[u8]| files.read(certificate, key).unwrap_err().to_string();
     let (pem, key) = (own.pem.as_bytes(), own.key.as_bytes());
-    assert!(said(pem, other.key.as_bytes()).contains("does not belong to the certificate in"));
+    assert!(said(pem, other.key.as_bytes()).contains("does not match the certificate in"));
     assert_eq!(said(key, pem), "expected a certificate in PEM, found a private key");
     assert_eq!(said(pem, pem), "expected a private key in PEM, found a certificate");
     let encrypted = own.key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
@@ -126,7 +126,7 @@ fn keys_that_do_not_fit_are_told_apart() {
         include_bytes!("../../testdata/p521-test-only.pem"),
         include_bytes!("../../testdata/p521-test-only.key"),
     );
-    assert!(p521.starts_with("cannot use the private key of the kind ECDSA on P-521; supported"), "{p521}");
+    assert!(p521.starts_with("cannot use the private key of type ECDSA on P-521; use RSA"), "{p521}");
     assert!(said(pem, &[0x30, 0x82, 0x01, 0xff]).contains("convert DER"), "DER");
 }
 

@@ -48,13 +48,13 @@ fn each_way_to_spoil_a_file_has_its_own_words() {
         ("", "the file is empty"),
         (" \n", "the file is empty"),
         ("MIIB", "expected a certificate in PEM, found no PEM section"),
-        ("LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCg==", "base64 of a PEM file"),
-        (&*pem("CERTIFICATE", "\\n"), "line 1 has the two characters \\n"),
+        ("LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCg==", "base64-encoded PEM"),
+        (&*pem("CERTIFICATE", "\\n"), "line 1 contains a literal \\n"),
         (&*pem("PRIVATE KEY", "\n"), "found a private key"),
         (&*pem("CERTIFICATE REQUEST", "\n"), "found a certificate request"),
-        (&*format!("{certificate}\n{cut}"), "begins in line 5 has no matching END line"),
-        (&*format!("{cut}{certificate}"), "begins in line 1 has no matching END line"),
-        (&*certificate.replace("AAEC", "AA!C"), "begins in line 1 is not valid base64"),
+        (&*format!("{certificate}\n{cut}"), "begins on line 5 has no matching END line"),
+        (&*format!("{cut}{certificate}"), "begins on line 1 has no matching END line"),
+        (&*certificate.replace("AAEC", "AA!C"), "begins on line 1 is not valid base64"),
     ];
     for (text, words) in rows {
         let said = certificates(text).unwrap_err();

@@ -124,7 +124,7 @@ fn another_kind_or_way_to_the_room_breaks() {
     );
     assert_eq!(
         between(of(enter, false), of(to, true)),
-        ["!route A.b: finds its room in another way", "!room A: `many` changed"]
+        ["!route A.b: selects its room differently", "!room A: `many` changed"]
     );
 }
 

@@ -112,20 +112,20 @@ impl<'a> Values<'a> {
                 _ => self.bounds(place, "range", old.range, new.range),
             },
             (Shape::Text(old), Shape::Text(new)) => {
-                self.bounds(place, "range of lengths", old.len, new.len);
+                self.bounds(place, "length range", old.len, new.len);
                 new.rules
                     .difference(&old.rules)
-                    .for_each(|rule| self.narrowed(place, format!("has to fit `{rule}`")));
+                    .for_each(|rule| self.narrowed(place, format!("must now match `{rule}`")));
                 old.rules
                     .difference(&new.rules)
-                    .for_each(|rule| self.widened(place, format!("need not fit `{rule}`")));
+                    .for_each(|rule| self.widened(place, format!("no longer has to match `{rule}`")));
             }
             (Shape::List(old, old_len), Shape::List(new, new_len)) => {
-                self.bounds(place, "range of lengths", *old_len, *new_len);
+                self.bounds(place, "length range", *old_len, *new_len);
                 self.compare(&format!("{place}[]"), old, new);
             }
             (Shape::Tuple(old), Shape::Tuple(new)) => {
-                self.bounds(place, "range of lengths", old.len, new.len);
+                self.bounds(place, "length range", old.len, new.len);
                 let (old, new) = (
                     old.items.iter().chain(old.rest.as_deref()),
                     new.items.iter().chain(new.rest.as_deref()),

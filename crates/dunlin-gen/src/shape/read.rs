@@ -13,13 +13,13 @@ const DEPTH_MAX: usize = 64;
 /// Why a schema cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ShapeError {
-    #[error("`{0}` is not a schema, which is an object or `true`")]
+    #[error("`{0}` is not a schema; expected an object or `true`")]
     NotSchema(String),
-    #[error("`{0}` is not a type of JSON Schema")]
+    #[error("`{0}` is not a JSON Schema type")]
     UnknownType(String),
-    #[error("the reference `{0}` is not `#/$defs/NAME` with a name from the `$defs` of the document")]
+    #[error("the reference `{0}` is not `#/$defs/NAME` with a name from the document's `$defs`")]
     UnknownReference(String),
-    #[error("the type is defined by itself, or nests more than {DEPTH_MAX} levels")]
+    #[error("the type's definition is circular, or nests more than {DEPTH_MAX} levels")]
     TooDeep,
 }
 

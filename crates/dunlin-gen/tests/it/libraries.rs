@@ -27,12 +27,7 @@ fn a_change_in_any_part_of_these_schemas_is_found() {
         ("order", r#"["a","b"]"#, r#"["a"]"#, r#"payload.stock, keys: can no longer be "b""#),
         ("order", r#""minimum":0"#, r#""exclusiveMinimum":0"#, "payload.price: range narrowed"),
         ("order", r#""minimum":0"#, r#""minimum":0,"multipleOf":5"#, "payload.price: `multipleOf` added"),
-        (
-            "tuples",
-            r#""maxItems":2,"minItems":1"#,
-            r#""minItems":2"#,
-            "payload.short: range of lengths narrowed",
-        ),
+        ("tuples", r#""maxItems":2,"minItems":1"#, r#""minItems":2"#, "payload.short: length range narrowed"),
         (
             "tuples",
             r#""items":{"type":"number"}"#,

@@ -137,7 +137,7 @@ impl Service<Uri> for ViaProxy {
     fn call(&mut self, proxy: Uri) -> Self::Future {
         let this = self.clone();
         Box::pin(async move {
-            let authority = proxy.authority().ok_or("the proxy's URI names no host")?;
+            let authority = proxy.authority().ok_or("the proxy URI has no host")?;
             let scheme = if let Kind::Http(scheme) = this.kind { scheme } else { Scheme::Http };
             let mut target = Target::new(scheme, authority);
             if this.kind == Kind::Socks5 && authority.port().is_none() {

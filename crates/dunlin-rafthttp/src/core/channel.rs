@@ -67,7 +67,7 @@ impl fmt::Display for Channel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stream(kind) => write!(f, "{kind} stream"),
-            Self::Reader(kind) => write!(f, "reader of the {kind} stream"),
+            Self::Reader(kind) => write!(f, "{kind} stream reader"),
             Self::Pipeline => f.write_str("pipeline"),
             Self::Snapshot => f.write_str("snapshot"),
         }

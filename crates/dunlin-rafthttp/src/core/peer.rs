@@ -38,7 +38,7 @@ pub(crate) enum Report {
 #[non_exhaustive]
 pub(crate) enum SendError {
     /// The queue of the message's channel is full.
-    #[error("the queue of the {channel} is full")]
+    #[error("the {channel} queue is full")]
     QueueFull {
         /// The channel.
         channel: Channel,

@@ -23,19 +23,19 @@ pub enum UrlError {
     #[error("a peer needs at least one URL")]
     None,
     /// The list has more than [`PEER_URLS_MAX`] entries.
-    #[error("{urls} URLs of a peer are over the limit of {PEER_URLS_MAX}")]
+    #[error("a peer has {urls} URLs, over the limit of {PEER_URLS_MAX}")]
     TooMany {
         /// The number of URLs at which reading stopped.
         urls: usize,
     },
     /// A URL is longer than [`PEER_URL_LEN_MAX`].
-    #[error("a peer's URL of {url_len} bytes is over the limit of {PEER_URL_LEN_MAX}")]
+    #[error("peer URL of {url_len} bytes is over the limit of {PEER_URL_LEN_MAX}")]
     TooLong {
         /// The length of the URL in bytes.
         url_len: usize,
     },
     /// A URL does not parse.
-    #[error("a peer's URL does not parse: {url}")]
+    #[error("invalid peer URL: {url}")]
     Syntax {
         /// The URL without its secrets.
         url: String,
@@ -47,13 +47,13 @@ pub enum UrlError {
         url: String,
     },
     /// A URL has no host, no port, or contains a user name.
-    #[error("a peer's URL must name host and port: {url}")]
+    #[error("a peer's URL must include a host and a port: {url}")]
     Authority {
         /// The URL without its secrets.
         url: String,
     },
     /// The scheme of a URL differs from the one that this node uses for its peers.
-    #[error("this node connects to its peers by {scheme} only: {url}")]
+    #[error("this node connects to its peers only over {scheme}: {url}")]
     Security {
         /// The scheme that this node uses.
         scheme: &'static str,

@@ -166,7 +166,7 @@ pub(crate) struct LocalNode {
 #[non_exhaustive]
 pub(crate) enum Incompatible {
     /// The peer is older than the oldest version that this node is compatible with.
-    #[error("peer of version {remote} is older than {min_cluster}, the oldest compatible version")]
+    #[error("peer version {remote} is older than {min_cluster}, the oldest compatible version")]
     TooOld {
         /// The version of the peer.
         remote: ServerVersion,
@@ -174,7 +174,7 @@ pub(crate) enum Incompatible {
         min_cluster: ServerVersion,
     },
     /// The oldest version that the peer is compatible with is newer than this node.
-    #[error("peer requires version {remote_min_cluster} or newer, and this node has {local}")]
+    #[error("peer requires version {remote_min_cluster} or newer, but this node runs {local}")]
     TooNew {
         /// The oldest version that the peer is compatible with.
         remote_min_cluster: ServerVersion,
@@ -233,7 +233,7 @@ pub(crate) fn check_compatible(local: &LocalNode, remote_headers: &HeaderMap) ->
 
 /// An older peer does not support a stream. The transport stops using the URL that answered, and keeps the peer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("peer of version {remote} has no {kind} stream")]
+#[error("peer version {remote} does not support the {kind} stream")]
 pub struct UnsupportedStream {
     /// The version of the peer.
     pub remote: ServerVersion,

@@ -109,7 +109,7 @@ pub(crate) fn answer_version<B>(node: &Node, response: &mut Response<B>) {
 pub(crate) enum PeerRefusal {
     #[error("the member has been permanently removed from the cluster")]
     Removed,
-    #[error("the version of the peer is incompatible with this node's")]
+    #[error("the peer's version is incompatible with this node's")]
     IncompatibleVersion,
     #[error("the peer belongs to another cluster")]
     ClusterIdMismatch,
@@ -121,7 +121,7 @@ pub(crate) enum PeerRefusal {
     UnsupportedStream(#[source] UnsupportedStream),
     #[error("the peer announced an invalid version")]
     Version(#[source] VersionError),
-    #[error("the peer answered with status {0}")]
+    #[error("the peer responded with status {0}")]
     Status(StatusCode),
 }
 

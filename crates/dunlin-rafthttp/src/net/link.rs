@@ -140,7 +140,7 @@ impl Link {
             Outcome::Discarded => {}
             Outcome::Dropped(error, reports) => {
                 self.traffic.not_sent();
-                tracing::warn!(peer = %self.id, %error, "dropped a message");
+                tracing::warn!(peer = %self.id, %error, "dropped an outgoing Raft message");
                 self.report(&reports);
             }
         }
@@ -240,7 +240,7 @@ impl Link {
         {
             tracing::error!(
                 member = %self.id, one = other, other = urls,
-                "two voters run with the same id; stop the one whose `cluster.voter.id` is wrong"
+                "two voters are running with the same ID; stop the one whose `cluster.voter.id` is wrong"
             );
         }
     }

@@ -72,7 +72,7 @@ impl Outgoing {
             match self.encode(message) {
                 Ok(()) => encoded += 1,
                 Err(error) => {
-                    tracing::error!(peer = %self.link.id, %error, "a message cannot be encoded");
+                    tracing::error!(peer = %self.link.id, %error, "cannot encode a Raft message");
                     self.link.report(&vec![Report::Unreachable]);
                 }
             }

@@ -18,9 +18,9 @@ use crate::raftpb::{self, Message, MessageType};
 pub(crate) enum PostError {
     #[error("the request failed")]
     Http(#[source] dunlin_http::Error),
-    #[error("the peer refused the message")]
+    #[error("the peer rejected the message")]
     Refused(#[source] PeerRefusal),
-    #[error("the peer did not answer in time")]
+    #[error("request timed out")]
     Timeout,
 }
 
@@ -56,7 +56,7 @@ async fn send(link: &Link, message: Message) {
                 link.node.removed(link.id);
             }
             let reason = chain(&error);
-            tracing::debug!(peer = %link.id, reason, "a message could not be posted");
+            tracing::debug!(peer = %link.id, reason, "cannot post a Raft message");
             link.posted(Channel::Pipeline, &message, Err(&reason));
         }
     }

@@ -18,11 +18,11 @@ use crate::core::{ProbeAnswer, ProbeAnswerError, ProbeHealth, Probed, Prober};
 enum ProbeError {
     #[error("the request failed")]
     Http(#[source] dunlin_http::Error),
-    #[error("the peer did not answer in time")]
+    #[error("the probe timed out")]
     Timeout,
-    #[error("the peer answered with status {0}")]
+    #[error("the peer responded with status {0}")]
     Status(StatusCode),
-    #[error("the peer's answer is invalid")]
+    #[error("the peer's response is invalid")]
     Answer(#[source] ProbeAnswerError),
     #[error("the peer reports that it is unhealthy")]
     Unhealthy,
@@ -52,10 +52,16 @@ pub(crate) async fn run(link: Arc<Link>, client: Transport) {
 fn status(link: &Link, prober: &mut Prober) {
     let Some(status) = prober.poll_report(Instant::now()) else { return };
     if let ProbeHealth::Unhealthy { reason, .. } = &status.health {
-        tracing::warn!(peer = %link.id, round_trip = ?status.round_trip, reason, "the peer does not answer probes");
+        tracing::warn!(
+            peer = %link.id, round_trip = ?status.round_trip, reason,
+            "peer is failing health probes"
+        );
     }
     if let Some(drift) = status.drift {
-        tracing::warn!(peer = %link.id, ?drift, "the clock of the peer differs from this node's");
+        tracing::warn!(
+            peer = %link.id, ?drift,
+            "the peer's clock differs from this node's; check time synchronization"
+        );
     }
 }
 

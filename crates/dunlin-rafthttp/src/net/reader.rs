@@ -20,11 +20,11 @@ use crate::limits::REFUSAL_LEN_MAX;
 /// Why a stream could not be opened or ended.
 #[derive(Debug, thiserror::Error)]
 enum StreamEnd {
-    #[error("the stream could not be requested")]
+    #[error("the stream request failed")]
     Dial(#[source] dunlin_http::Error),
-    #[error("the peer refused the stream")]
+    #[error("the peer rejected the stream")]
     Refused(#[source] PeerRefusal),
-    #[error("the connection of the stream failed")]
+    #[error("the stream's connection failed")]
     Broken(#[source] dunlin_http::Error),
     #[error("the message stream is invalid")]
     Message(#[from] MessageStreamError),
@@ -65,7 +65,7 @@ fn record_end(link: &Link, kind: StreamKind, url: &Uri, end: &StreamEnd) {
     if let StreamEnd::Refused(PeerRefusal::Removed) = end {
         link.node.removed(link.id);
     }
-    tracing::debug!(peer = %link.id, %channel, %url, reason, "stream ended and will be dialled again");
+    tracing::debug!(peer = %link.id, %channel, %url, reason, "stream ended; reconnecting");
 }
 
 async fn read_once(link: &Arc<Link>, kind: StreamKind, url: &Uri, backoff: &mut Backoff) -> StreamEnd {

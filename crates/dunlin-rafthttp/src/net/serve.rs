@@ -32,7 +32,7 @@ pub(crate) async fn serve(node: Arc<Node>, mut listener: TcpListener, shutdown: 
 fn warn_if_open(node: &Node, listener: &TcpListener) {
     let Ok(addr) = listener.local_addr() else { return };
     if node.config.tls.is_none() && !is_near(addr.ip()) {
-        tracing::warn!(%addr, "peers are served in plain text on a public address; set up TLS");
+        tracing::warn!(%addr, "serving Raft peers in plain text on a public address; set up TLS");
     }
 }
 
@@ -63,6 +63,6 @@ async fn serve_connection(node: Arc<Node>, stream: TcpStream) {
         .serve_connection(TokioIo::new(io), service)
         .await;
     if let Err(error) = served {
-        tracing::debug!(%error, "the connection of a peer ended with an error");
+        tracing::debug!(%error, "peer connection failed");
     }
 }

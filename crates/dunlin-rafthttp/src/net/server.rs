@@ -183,7 +183,7 @@ fn not_processed(error: ProcessError, failure: &str) -> Answer {
 }
 
 fn refused(node: &Node, sender: MemberId, refusal: &Refusal) -> Answer {
-    tracing::warn!(%sender, %refusal, "a message was refused");
+    tracing::warn!(%sender, %refusal, "rejected a Raft message");
     if let Some(link) = node.peer(sender) {
         link.traffic.not_received();
     }
@@ -272,7 +272,7 @@ async fn begin(node: &Node, message: &Message) -> Result<Incoming, NotReceived> 
 }
 
 fn save_failed(error: &std::io::Error) -> NotReceived {
-    tracing::error!(%error, "a snapshot could not be saved");
+    tracing::error!(%error, "cannot save a received snapshot");
     NotReceived::Save("it could not be written")
 }
 

@@ -139,7 +139,10 @@ pub(crate) async fn send(link: Arc<Link>, snapshot: Snapshot) -> bool {
                 link.node.removed(link.id);
             }
             let reason = chain(&error);
-            tracing::warn!(peer = %link.id, index = message.snapshot.metadata.index, reason, "sending a snapshot failed");
+            tracing::warn!(
+                peer = %link.id, index = message.snapshot.metadata.index, reason,
+                "cannot send a snapshot"
+            );
             link.posted(Channel::Snapshot, &message, Err(&reason));
             false
         }

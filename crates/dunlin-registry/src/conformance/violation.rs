@@ -33,7 +33,7 @@ pub enum Violation {
         expected: String,
     },
     /// A statement is false.
-    #[error("this is false: {what}")]
+    #[error("assertion failed: {what}")]
     DoesNotHold {
         /// The statement.
         what: &'static str,

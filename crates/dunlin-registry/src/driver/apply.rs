@@ -32,7 +32,7 @@ pub enum ApplyError {
         source: prost::DecodeError,
     },
     /// The store rejects a change of members.
-    #[error("cannot apply the change of members in entry {index}")]
+    #[error("cannot apply the membership change in entry {index}")]
     Change {
         /// Index of the entry.
         index: LogIndex,
@@ -40,7 +40,7 @@ pub enum ApplyError {
         source: MemberError,
     },
     /// The data of a configuration change cannot be decoded.
-    #[error("malformed change of members in entry {index}")]
+    #[error("malformed membership change in entry {index}")]
     NoChange {
         /// Index of the entry.
         index: LogIndex,

@@ -15,7 +15,7 @@ use crate::limits::PROMOTE_LAG_MAX;
 #[non_exhaustive]
 pub enum ChangeError {
     /// An earlier change is not applied yet.
-    #[error("another change of members is in progress")]
+    #[error("another membership change is in progress")]
     OneAtATime,
     /// Too few of the remaining voters are active to form a quorum.
     #[error("only {active} of {voters} remaining voters are active, but a quorum needs {quorum}")]
@@ -29,7 +29,8 @@ pub enum ChangeError {
     },
     /// A learner must have nearly the whole log before it becomes a voter.
     #[error(
-        "member {id:x} has the log up to index {matched} of {last_index}; it must catch up before it becomes a voter"
+        "member {id:x} has replicated the log up to index {matched} of {last_index}; it must catch up \
+         before it becomes a voter"
     )]
     Behind {
         /// ID of the learner.
@@ -40,7 +41,7 @@ pub enum ChangeError {
         last_index: LogIndex,
     },
     /// A member must be a learner before it becomes a voter.
-    #[error("member {id:x} is not a learner; it must be one before it becomes a voter")]
+    #[error("member {id:x} is not a learner; only a learner can be promoted to voter")]
     NotLearner {
         /// ID of the member.
         id: u64,

@@ -19,16 +19,16 @@ use crate::store::MemberError;
 #[non_exhaustive]
 pub enum ForwardedChangeError {
     /// The change cannot be decoded.
-    #[error("malformed change of members")]
+    #[error("malformed membership change")]
     Unreadable,
     /// The state machine rejects the change.
-    #[error("the state machine rejects the change of members")]
+    #[error("the state machine rejected the membership change")]
     Member(#[from] MemberError),
     /// The change is not safe.
-    #[error("the change of members is not safe now")]
+    #[error("the membership change is not safe right now")]
     Change(#[from] ChangeError),
     /// The core does not accept the proposal.
-    #[error("the Raft core does not accept the change of members")]
+    #[error("the Raft core rejected the membership change")]
     Core(#[from] CoreError),
 }
 

@@ -14,7 +14,9 @@ use crate::consensus::RaftCore;
 pub enum OldCopy {
     /// The log of this member lacks entries that it has acknowledged.
     #[error(
-        "the directory of voter {id} is an old copy: its log ends at entry {last_index}, but according to voter {by} it has acknowledged entry {acknowledged}; use its current directory, or run `dunlin members replace {id}` and start it with an empty one"
+        "the directory of voter {id} is an old copy: its log ends at entry {last_index}, but voter {by} \
+         saw it acknowledge entry {acknowledged}; use its current directory, or run `dunlin members \
+         replace {id}` and start it with an empty one"
     )]
     Own {
         /// ID of this member.
@@ -28,7 +30,10 @@ pub enum OldCopy {
     },
     /// The log of the leader contradicts committed entries of this member, so the voters that elected the leader had lost some.
     #[error(
-        "the log of leader {leader} differs at entry {index} from what voter {id} has committed: a voter was started from an old copy of its directory, and the leader lacks acknowledged writes; to keep the data of this voter, stop all voters and run `dunlin restore --from-dir` here; to keep that of the leader, run `dunlin members replace {id}` and start this voter with an empty directory"
+        "the log of leader {leader} differs at entry {index} from what voter {id} has committed: a voter \
+         was started from an old copy of its directory, and the leader lacks acknowledged writes; to keep \
+         this voter's data, stop all voters and run `dunlin restore --from-dir` here; to keep the \
+         leader's, run `dunlin members replace {id}` and start this voter with an empty directory"
     )]
     Diverged {
         /// ID of this member.

@@ -56,7 +56,7 @@ pub(super) fn stream(image: Image, permit: OwnedSemaphorePermit) -> Chunks {
         for data in image.chunks() {
             let sending = chunks.send_timeout(Ok(BackupResponse { data }), BACKUP_CHUNK_TIMEOUT);
             if runtime.block_on(sending).is_err() {
-                tracing::warn!("ended a backup: its client has disconnected or stalled");
+                tracing::warn!("backup aborted: the client disconnected or stalled");
                 break;
             }
         }
@@ -70,10 +70,10 @@ pub(super) fn stream(image: Image, permit: OwnedSemaphorePermit) -> Chunks {
 #[non_exhaustive]
 pub enum BackupError {
     /// No voter accepted the request.
-    #[error("no voter began a backup")]
+    #[error("cannot start a backup on any voter")]
     Begin(#[from] RegistryError),
     /// All voters that respond run a version without backups.
-    #[error("the voters that answer run a version that cannot stream a backup; upgrade one of them")]
+    #[error("the reachable voters run a version that cannot stream a backup; upgrade one of them")]
     Unsupported,
     /// The stream ended with an error of the voter.
     #[error("the voter ended the backup early")]
@@ -82,7 +82,7 @@ pub enum BackupError {
     #[error("the voter sent nothing for {0:?}")]
     Stalled(Duration),
     /// The image is damaged or incomplete.
-    #[error("the received backup is damaged")]
+    #[error("the received backup is corrupt")]
     Damaged(#[from] ImageError),
 }
 

@@ -26,14 +26,14 @@ impl Numbered for RemoteRegistry {
             let operation = Some(begin_client());
             let request = ExecuteRequest { client, sequence: 1, operation, timeout_ms: self.timeout_ms() };
             let sending = tokio::spawn(async move {
-                let late = |_| Status::deadline_exceeded("registration of the client timed out");
+                let late = |_| Status::deadline_exceeded("client registration timed out");
                 timeout(limit, member.execute(request)).await.map_err(late)??;
                 tell.send_replace(client);
                 Ok::<_, Status>(client)
             });
             async move {
                 let client = tokio::select! {
-                    sent = sending => sent.map_err(|_| Status::unavailable("registration of the client failed"))??,
+                    sent = sending => sent.map_err(|_| Status::unavailable("client registration failed"))??,
                     Ok(client) = async { any.wait_for(|client| *client != 0).await.map(|client| *client) } => client,
                 };
                 Ok(Response::new(client))

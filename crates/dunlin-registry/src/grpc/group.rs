@@ -32,7 +32,7 @@ impl ClientGroup {
     pub(super) fn change(&self, to: GroupId) {
         let before = GroupId::new(self.0.swap(to.get(), Ordering::Relaxed));
         if let Some(before) = before.filter(|before| *before != to) {
-            tracing::warn!(%before, now = %to, "the voters belong to a new group; watches start over");
+            tracing::warn!(%before, now = %to, "the voters formed a new Raft group; restarting watches");
         }
     }
 }

@@ -34,7 +34,7 @@ use crate::watch::Watch;
 #[non_exhaustive]
 pub enum RemoteError {
     /// The URL of a member is invalid.
-    #[error("invalid URL of a registry member: {url}")]
+    #[error("invalid registry member URL: {url}")]
     Url {
         /// The URL without its secrets.
         url: String,
@@ -293,10 +293,7 @@ impl RemoteRegistry {
                 break;
             }
         }
-        tracing::debug!(
-            reason = self.last_failure(),
-            "the registry request timed out; the reason is that of the last member"
-        );
+        tracing::debug!(reason = self.last_failure(), "registry request timed out");
         Err(RegistryError::TimedOut)
     }
 

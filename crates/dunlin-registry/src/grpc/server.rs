@@ -156,7 +156,7 @@ impl Service for Served {
                 return Ok(Response::new(ChangeMemberResponse { successor }));
             }
             Ok(MemberChange::Unknown) | Err(_) => {
-                return Err(Status::invalid_argument("unknown kind of change of members"));
+                return Err(Status::invalid_argument("unknown kind of membership change"));
             }
         };
         changed.map_err(|error| status(&error))?;

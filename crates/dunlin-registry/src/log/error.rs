@@ -51,7 +51,7 @@ pub enum LogError {
         source: io::Error,
     },
     /// An earlier operation failed. The member must stop.
-    #[error("the log is closed for writes because the disk failed before")]
+    #[error("the log rejects writes after a previous disk failure")]
     Poisoned,
 }
 
@@ -102,7 +102,7 @@ impl fmt::Display for Step {
             Self::Sync => "sync",
             Self::Truncate => "truncate",
             Self::Remove => "remove",
-            Self::SyncDirectory => "sync the directory after a change of",
+            Self::SyncDirectory => "sync the directory after changing",
         })
     }
 }
@@ -156,10 +156,10 @@ pub enum BatchError {
 #[non_exhaustive]
 pub enum Damage {
     /// A file has the extension of segments, but not a valid name.
-    #[error("invalid name of a segment")]
+    #[error("invalid segment name")]
     Name,
     /// The segment before this one is missing.
-    #[error("segment {sequence:016x} before it is missing")]
+    #[error("the preceding segment {sequence:016x} is missing")]
     MissingSegment {
         /// Number of the missing segment.
         sequence: u64,
@@ -174,13 +174,13 @@ pub enum Damage {
     #[error("the first frame is incomplete, but segments before it were removed")]
     NoFirstFrame,
     /// The header of a frame is neither valid nor all zeros.
-    #[error("wrong checksum of a frame header")]
+    #[error("frame header checksum mismatch")]
     HeaderChecksum,
     /// The payload of a frame has changed, and no sector of it is missing.
-    #[error("wrong checksum of a frame payload")]
+    #[error("frame payload checksum mismatch")]
     PayloadChecksum,
     /// The padding of a frame contains other bytes than zeros.
-    #[error("invalid padding of a frame")]
+    #[error("invalid frame padding")]
     Padding,
     /// A frame is out of sequence.
     #[error("found frame {number} instead of frame {expected}")]
@@ -205,13 +205,13 @@ pub enum Damage {
     #[error("malformed frame payload")]
     Payload,
     /// The first frame of a segment lacks the state before the segment.
-    #[error("the first frame does not contain the identity of the log")]
+    #[error("the first frame does not contain the log's identity")]
     NoStart,
     /// A frame other than the first contains the state before the segment.
-    #[error("a frame other than the first contains the identity of the log")]
+    #[error("a frame other than the first contains the log's identity")]
     StartInside,
     /// The state at the beginning of a segment is not that at the end of the segment before.
-    #[error("the segment does not continue the state of the one before")]
+    #[error("the segment does not continue from the previous one")]
     StartDiffers,
     /// The batch in a frame contradicts the frames before it.
     #[error("the frame does not continue the log")]

@@ -55,7 +55,7 @@ pub(super) enum Applied {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ApplyError {
     /// The file of a snapshot cannot be read.
-    #[error("cannot install the snapshot of index {index}")]
+    #[error("cannot install the snapshot at index {index}")]
     Install { index: LogIndex, source: ImageError },
     /// An entry cannot be applied.
     #[error(transparent)]

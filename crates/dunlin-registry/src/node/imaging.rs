@@ -71,7 +71,7 @@ impl Runner {
                 if self.snapshot_failure.replace(why.clone()).is_none() {
                     tracing::error!(
                         member = %self.shared.id, why,
-                        "a snapshot could not be written, so the log grows; retrying"
+                        "cannot write a snapshot; the Raft log will grow until a retry succeeds"
                     );
                 }
             }

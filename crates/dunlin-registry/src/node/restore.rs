@@ -84,7 +84,7 @@ pub enum RestoreError {
         source: ImageError,
     },
     /// The directory contains no log of a voter.
-    #[error("{path} contains no data of a voter", path = .path.display())]
+    #[error("{path} contains no voter data", path = .path.display())]
     NoVoter {
         /// The directory.
         path: PathBuf,
@@ -106,7 +106,7 @@ pub enum RestoreError {
         source: ApplyError,
     },
     /// The revisions of the data are near the end of their range.
-    #[error("the data was restored too often: its revisions have no room left")]
+    #[error("the data was restored too many times: its revision numbers are exhausted")]
     Exhausted,
     /// A file of the new voter cannot be written.
     #[error("cannot write {path}", path = .path.display())]
@@ -117,7 +117,7 @@ pub enum RestoreError {
         source: io::Error,
     },
     /// The directory of the new log cannot be used.
-    #[error("cannot use the directory of the new log")]
+    #[error("cannot use the new log directory")]
     LogDirectory(#[from] DirectoryError),
     /// The new log cannot be written.
     #[error("cannot write the new log")]

@@ -191,11 +191,11 @@ impl Runner {
         let why = match end {
             Ok(End::Asked) => shared.failure.get().cloned(),
             Ok(End::Failed(why)) => Some(why),
-            Ok(End::ThreadEnded(thread)) => Some(format!("{thread} has ended")),
+            Ok(End::ThreadEnded(thread)) => Some(format!("{thread} exited unexpectedly")),
             Err(panic) => Some(format!("the Raft core panicked: {}", text_of(panic.as_ref()))),
         };
         if let Some(why) = &why {
-            tracing::error!(member = %shared.id, why, "the member stops");
+            tracing::error!(member = %shared.id, why, "voter stopped after a fatal error");
         }
         // First, so that callers whose requests fail find the reason.
         shared.state.send_modify(|state| state.stop(why));
@@ -255,7 +255,7 @@ impl Runner {
                     is_read = input.is_read();
                     self.handle_input(input);
                 }
-                else => return End::ThreadEnded("a thread of the member"),
+                else => return End::ThreadEnded("one of the voter's threads"),
             }
             // Everything that other tasks have ready after one turn of the runtime shares the next step of the driver: one write, one append
             // to each member, and one wake-up of each thread. Reads wait for each other in the driver.
@@ -374,7 +374,7 @@ impl Runner {
             self.early_change = changes.map(|changes| (changes, until));
         } else {
             let why = chain(&error);
-            tracing::warn!(member = %self.shared.id, from, why, "rejected a forwarded change of members");
+            tracing::warn!(member = %self.shared.id, from, why, "rejected a forwarded membership change");
         }
     }
 
@@ -441,7 +441,7 @@ impl Runner {
             }
             Written::Full(why) => {
                 let why = match &self.snapshot_failure {
-                    Some(failure) => format!("{why}; the log cannot be shortened: {failure}"),
+                    Some(failure) => format!("{why}; the log cannot be compacted: {failure}"),
                     None => why,
                 };
                 tracing::error!(member = %self.shared.id, why, "the disk is full: writes are suspended until there is free space");

@@ -35,7 +35,7 @@ impl Raft for Sink {
             let (snapshots, index) = (self.snapshots.clone(), message.snapshot.metadata.index);
             let checked = tokio::task::spawn_blocking(move || snapshots.check(index)).await;
             if let Some(error) = checked.ok().and_then(Result::err) {
-                tracing::error!(index, error = %error, "rejected an invalid snapshot of a leader");
+                tracing::error!(index, error = %error, "rejected an invalid snapshot from the leader");
                 return Err(ProcessError::Overloaded);
             }
         }

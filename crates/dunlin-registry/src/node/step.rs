@@ -68,7 +68,10 @@ impl Runner {
         if is_behind != std::mem::replace(&mut self.is_behind, is_behind) {
             self.driver.set_behind(is_behind);
             let (unwritten, unapplied) = (self.unwritten_len, self.unapplied_len);
-            tracing::debug!(member = %self.shared.id, is_behind, unwritten, unapplied, "bytes wait for the disk and the store");
+            tracing::debug!(
+                member = %self.shared.id, is_behind, unwritten, unapplied,
+                "write backpressure changed"
+            );
         }
     }
 
@@ -82,7 +85,7 @@ impl Runner {
                     self.unapplied.push_front(job);
                     break;
                 }
-                Err(TrySendError::Closed(_)) => return Err(End::ThreadEnded("the thread of the store")),
+                Err(TrySendError::Closed(_)) => return Err(End::ThreadEnded("the store thread")),
             }
         }
         Ok(())
@@ -115,7 +118,7 @@ impl Runner {
             self.unwritten_len += len;
             self.unwritten.push_back(Unwritten { number, messages, snapshot, len });
             let job = WriteJob::Step { number, persist };
-            self.to_write.try_send(job).map_err(|_| End::ThreadEnded("the thread of the log"))?;
+            self.to_write.try_send(job).map_err(|_| End::ThreadEnded("the log thread"))?;
         }
         if !step.committed.is_empty() {
             self.unapplied_len += len_of(&step.committed);

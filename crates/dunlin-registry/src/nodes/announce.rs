@@ -288,7 +288,7 @@ impl Announcer {
             pause = self.ttl / 3;
             if let Err(error) = self.while_renewing(self.keep_once()).await {
                 let (node, error) = (self.sender.borrow().name.clone(), chain(&error));
-                tracing::warn!(node, error, "cannot renew the node's record in the registry; trying again");
+                tracing::warn!(node, error, "cannot renew the node's record in the registry; retrying");
                 pause = self.ttl / 10;
             }
         }
@@ -320,7 +320,7 @@ impl Announcer {
         }
         tracing::warn!(
             node = announced.name,
-            "the node's record is no longer in the registry; announcing the node again"
+            "the node's record is no longer in the registry; registering again"
         );
         self.absences.send_replace(Some(Instant::now()));
         // A lease that has outlived the record still reserves this node's number. Usually it is gone.
@@ -356,7 +356,7 @@ pub async fn remove_earlier(registry: &impl Registry, node: &NodeRecord) -> Resu
         tracing::info!(
             node = node.name,
             id = earlier.id,
-            "removing the record of an earlier incarnation of this node"
+            "removing the record that this node's previous process left behind"
         );
         // This may be the only node, so no other one would notice the crash.
         if earlier.state() == NodeState::Up {

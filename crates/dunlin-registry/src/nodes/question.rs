@@ -98,7 +98,10 @@ pub(super) async fn respond(registry: &impl Registry, node: NodeId, on_asked: im
         match responding.await {
             Ok(_) => on_asked(),
             Err(error) => {
-                tracing::debug!(error = chain(&error), "cannot watch for questions to this node; retrying");
+                tracing::debug!(
+                    error = chain(&error),
+                    "cannot watch the registry for queries to this node; retrying"
+                );
                 sleep(PAUSE).await;
             }
         }

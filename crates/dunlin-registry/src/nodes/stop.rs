@@ -40,7 +40,7 @@ pub async fn ask_to_stop(registry: &impl Registry, id: impl Into<NodeId>) -> Res
 pub async fn stop_asked(registry: &impl Registry, id: impl Into<NodeId>) {
     let key = key_of(id.into());
     while let Err(error) = wait_for(registry, &key).await {
-        tracing::debug!(error = chain(&error), "the watch for stop requests has ended; retrying");
+        tracing::debug!(error = chain(&error), "the watch for stop requests was interrupted; retrying");
         sleep(PAUSE).await;
     }
 }

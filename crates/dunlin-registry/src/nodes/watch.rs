@@ -90,13 +90,13 @@ async fn follow(registry: impl Registry, mut next: u64, tell: watch::Sender<Arc<
         if matches!(error, RegistryError::Stopped) {
             return;
         }
-        tracing::debug!(error = chain(&error), "the watch of node records has ended");
+        tracing::debug!(error = chain(&error), "the watch on node records was interrupted");
         sleep(PAUSE).await;
         // The registry may have been compacted or restored from an older state, so the old revision is meaningless. If it has no quorum
         // now, the watch continues from the old revision.
         match read(&registry, Consistency::Linearizable, &tell).await {
             Ok(fresh) => next = fresh,
-            Err(error) => tracing::debug!(error = chain(&error), "cannot read the node records again"),
+            Err(error) => tracing::debug!(error = chain(&error), "cannot reload the node records"),
         }
     }
 }

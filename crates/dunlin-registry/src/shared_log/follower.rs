@@ -88,8 +88,8 @@ enum Failure {
     #[error(transparent)]
     Log(#[from] SharedLogError),
     #[error(
-        "entry {0} of the registry's log is damaged, or was written by a later version of dunlin; \
-         upgrade this node, or restart all nodes with another cluster name"
+        "entry {0} of the registry log is corrupt, or was written by a newer version of dunlin; upgrade \
+         this node, or restart all nodes with another cluster name"
     )]
     Unreadable(u64),
 }
@@ -166,7 +166,7 @@ impl Follower {
 
     /// Rejects all requests from now on. Skipping an entry would let this store diverge from the others.
     async fn halt(mut self, reason: String, mut inbox: mpsc::Receiver<Request>) {
-        tracing::error!(error = reason, "cannot follow the log of the registry");
+        tracing::error!(error = reason, "cannot follow the registry log");
         self.status.failure.send_replace(Some(reason.clone()));
         self.status.replica.send_replace(None);
         self.status.halted.cancel();
@@ -216,7 +216,8 @@ impl Follower {
             self.discard_replica();
             // Loading it again at once would probably have the same result.
             return if is_just_loaded {
-                Err(SharedLogError::Unavailable("the log lacks the entries after its image".into()).into())
+                Err(SharedLogError::Unavailable("the log is missing the entries after its snapshot".into())
+                    .into())
             } else {
                 Ok(false)
             };
@@ -224,7 +225,7 @@ impl Follower {
         if !is_poll {
             self.proposals.values_mut().for_each(|(proposal, _)| proposal.is_appended = true);
         } else if page.entries.is_empty() && position.number < page.last {
-            let gap = format!("the log lacks entry {}", position.number + 1);
+            let gap = format!("the log is missing entry {}", position.number + 1);
             return Err(SharedLogError::Unavailable(gap.into()).into());
         }
         for Entry { tag, command } in page.entries {
@@ -304,7 +305,7 @@ impl Follower {
             let image = image.chunks().collect::<Vec<_>>().concat().into();
             if let Err(error) = log.save_image(position, image).await {
                 let error = chain(&error);
-                tracing::warn!(error, "cannot save an image of the registry; its log is shortened later");
+                tracing::warn!(error, "cannot save a registry snapshot; log compaction is postponed");
             }
         });
     }
@@ -315,7 +316,7 @@ impl Follower {
         self.status.replica.send_replace(Some(self.replica.clone()));
         self.status.failure.send_replace(None);
         if std::mem::take(&mut self.has_warned) {
-            tracing::info!("the log of the registry is available again");
+            tracing::info!("the registry log is available again");
         }
         self.reads.drain(..).for_each(|read| drop(read.send(Ok(Answered::default()))));
         if !self.status.is_observer.load(Ordering::Relaxed) {
@@ -332,7 +333,7 @@ impl Follower {
             self.refuse_waiting(&reason);
         } else if self.warnings.admit().is_some() {
             self.has_warned = true;
-            tracing::warn!(error = reason, "the log of the registry is unavailable; trying again");
+            tracing::warn!(error = reason, "the registry log is unavailable; retrying");
         }
         self.fail_unrepeatable();
     }
@@ -342,7 +343,7 @@ impl Follower {
         if self.status.replica.send_replace(None).is_some() {
             tracing::warn!(
                 entry = self.position.map(|position| position.number),
-                "the log of the registry was restored, or this node fell behind; loading the registry again"
+                "the registry log was restored, or this node fell behind; reloading the registry"
             );
         }
         self.replica.outdated.cancel();

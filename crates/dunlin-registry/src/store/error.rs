@@ -22,7 +22,7 @@ pub enum StoreError {
         value_len: usize,
     },
     /// The store is full; keys have to be deleted first.
-    #[error("the store is full: it has {len} of at most {len_max} bytes")]
+    #[error("the store is full: {len} of {len_max} bytes used")]
     Full {
         /// Current length of the store in bytes.
         len: usize,
@@ -42,13 +42,13 @@ pub enum StoreError {
         lease: u64,
     },
     /// The lease was renewed after the given entry, so it has not expired.
-    #[error("lease {lease:x} was renewed meanwhile")]
+    #[error("lease {lease:x} was renewed in the meantime")]
     LeaseRenewed {
         /// ID of the lease.
         lease: u64,
     },
     /// The lease exists already.
-    #[error("lease {lease:x} exists already")]
+    #[error("lease {lease:x} already exists")]
     LeaseExists {
         /// ID of the lease.
         lease: u64,
@@ -80,7 +80,7 @@ pub enum StoreError {
     },
     /// The command was applied before, and its response was too long to be kept.
     #[error(
-        "the command was applied before, at revision {revision}, but its response is no longer available"
+        "the command was already applied at revision {revision}, but its response is no longer available"
     )]
     AnswerGone {
         /// Revision of the store after the command.

@@ -116,16 +116,16 @@ struct End {
 #[non_exhaustive]
 pub enum ImageError {
     /// An IO error.
-    #[error("cannot read the image")]
+    #[error("cannot read the snapshot")]
     Read(#[source] io::Error),
     /// The image is incomplete.
-    #[error("the image ends prematurely after {records} records")]
+    #[error("the snapshot is truncated after {records} records")]
     CutShort {
         /// Number of complete records.
         records: u64,
     },
     /// A record is too long.
-    #[error("record {position} of the image has {record_len} bytes, over the limit of {RECORD_LEN_MAX}")]
+    #[error("snapshot record {position} is {record_len} bytes, over the limit of {RECORD_LEN_MAX}")]
     RecordTooLong {
         /// Position of the record.
         position: u64,
@@ -133,22 +133,22 @@ pub enum ImageError {
         record_len: u32,
     },
     /// A record is malformed, or not allowed at its position.
-    #[error("record {position} of the image is invalid")]
+    #[error("snapshot record {position} is invalid")]
     Record {
         /// Position of the record.
         position: u64,
     },
     /// The image has a newer format.
-    #[error("the image has format version {version}, but this program supports only {VERSION}")]
+    #[error("the snapshot has format version {version}, but this program supports only {VERSION}")]
     Version {
         /// Format version of the image.
         version: u32,
     },
     /// The content of the image has changed.
-    #[error("wrong checksum of the image")]
+    #[error("snapshot checksum mismatch")]
     Checksum,
     /// The input contains more than the image.
-    #[error("unexpected data after the end of the image")]
+    #[error("unexpected data after the end of the snapshot")]
     Trailing,
 }
 

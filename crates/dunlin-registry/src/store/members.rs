@@ -54,13 +54,13 @@ pub enum MemberError {
         successor: u64,
     },
     /// The member was removed without a successor, so its URLs are no longer known.
-    #[error("member {id} was removed before; specify the URL of its successor")]
+    #[error("member {id} was already removed; specify its successor's URL")]
     NoUrl {
         /// ID of the removed member.
         id: u64,
     },
     /// This version does not know the type of the change.
-    #[error("unknown type {change_type} of a change of members")]
+    #[error("unknown membership change type {change_type}")]
     UnknownChange {
         /// The type.
         change_type: i32,

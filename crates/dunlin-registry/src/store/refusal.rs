@@ -40,7 +40,7 @@ impl Refusal {
 
 /// The code belongs to no error that this version knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("unknown error code of the store")]
+#[error("unknown store error code")]
 pub struct UnknownRefusal;
 
 impl TryFrom<Refusal> for StoreError {

@@ -170,7 +170,7 @@ impl FsDisk {
         if Path::new(name).file_name() == Some(name.as_ref()) {
             Ok(self.path.join(name))
         } else {
-            Err(io::Error::new(io::ErrorKind::InvalidInput, "not the name of a file"))
+            Err(io::Error::new(io::ErrorKind::InvalidInput, "invalid file name"))
         }
     }
 
