@@ -209,6 +209,12 @@ impl Cluster {
         ended.unwrap_or_else(|| Err(Status::unavailable("the login timed out")))
     }
 
+    /// Lists the unavailable members, each with its cause.
+    pub(crate) fn failures(&self) -> Option<String> {
+        let failures: Vec<String> = self.members.iter().filter_map(Member::failure).collect();
+        (!failures.is_empty()).then(|| failures.join("; "))
+    }
+
     /// Whether requests use the token of an earlier login.
     pub(crate) fn has_token(&self) -> bool {
         matches!(*self.login.lock(), Login::Token(_))

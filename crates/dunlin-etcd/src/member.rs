@@ -1,9 +1,9 @@
 //! A member of a cluster. Changes of its availability are logged.
 
 use std::error::Error as _;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use dunlin_lock::Mutex;
 use tokio::runtime::Handle;
 use tonic::Status;
 use tonic::transport::Endpoint;
@@ -22,8 +22,8 @@ pub(crate) struct Member {
     tls: Option<Connector>,
     /// `host:port`, without the other parts of its URL.
     addr: String,
-    /// Whether the last request failed because the member could not serve it.
-    is_failing: AtomicBool,
+    /// Why the member is unavailable; `None` once a request succeeds.
+    failure: Mutex<Option<String>>,
     /// Locked while a login runs at this member.
     pub(crate) login_permit: Arc<tokio::sync::Mutex<()>>,
 }
@@ -47,7 +47,7 @@ impl Member {
             endpoint: endpoint.clone(),
             tls,
             addr,
-            is_failing: AtomicBool::new(false),
+            failure: Mutex::new(None),
             login_permit: Arc::default(),
         }
     }
@@ -65,9 +65,15 @@ impl Member {
         self.client.get_or_init(|| (Etcd::new(channel()), Handle::current()))
     }
 
+    /// Describes why the member is unavailable, if it is.
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failure.lock().as_ref().map(|cause| format!("etcd member {}: {cause}", self.addr))
+    }
+
     /// Notes a response.
     pub(crate) fn answered(&self) {
-        if self.is_failing.swap(false, Ordering::Relaxed) {
+        let was_failing = self.failure.lock().take().is_some();
+        if was_failing {
             tracing::info!(member = self.addr, "etcd member is available again");
         }
     }
@@ -75,7 +81,14 @@ impl Member {
     /// Notes that the member could not serve a request. Only the first such failure is logged.
     pub(crate) fn failed(&self, status: Option<&Status>) {
         let why = || status.map_or_else(|| "request timed out".to_owned(), cause);
-        if !self.is_failing.swap(true, Ordering::Relaxed) {
+        let mut failure = self.failure.lock();
+        let is_first = failure.is_none();
+        // A request's last attempt may get only a moment, so its timeout must not hide a known cause.
+        if is_first || status.is_some() {
+            *failure = Some(why());
+        }
+        drop(failure);
+        if is_first {
             tracing::warn!(member = self.addr, error = why(), "etcd member is unavailable");
         }
     }
@@ -102,5 +115,16 @@ mod tests {
         let refused = Failed(io::Error::other("refused"));
         assert_eq!(cause(&Status::from_error(Box::new(refused))), "no connection: refused");
         assert_eq!(cause(&Status::unavailable("etcdserver: no leader")), "etcdserver: no leader");
+    }
+
+    #[test]
+    fn the_cause_of_a_failure_outlasts_a_timeout_but_not_a_response() {
+        let member = Member::new(&Endpoint::from_static("https://127.0.0.1:1"), None);
+        member.failed(None);
+        member.failed(Some(&Status::unavailable("invalid peer certificate")));
+        member.failed(None);
+        assert_eq!(member.failure().unwrap(), "etcd member 127.0.0.1:1: invalid peer certificate");
+        member.answered();
+        assert_eq!(member.failure(), None);
     }
 }

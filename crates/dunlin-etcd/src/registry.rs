@@ -361,6 +361,10 @@ impl Registry for EtcdRegistry {
         Box::pin(EtcdSource::watch(self.clone(), range, from_revision))
     }
 
+    fn outage_cause(&self) -> Option<String> {
+        self.cluster.failures()
+    }
+
     fn certificates(&self) -> Vec<UsedCertificate> {
         self.tls.as_ref().map(Connector::certificates).unwrap_or_default()
     }

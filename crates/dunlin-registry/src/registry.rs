@@ -116,6 +116,12 @@ pub trait Registry: fmt::Debug + Send + Sync + 'static {
         None
     }
 
+    /// Describes why the registry is unavailable, for logs and diagnostics. Defaults to
+    /// [`last_failure`](Self::last_failure), but never affects which error a starting node returns.
+    fn outage_cause(&self) -> Option<String> {
+        self.last_failure()
+    }
+
     /// Waits until the registry has stopped for good, and returns the cause. A node cannot continue then. By default it never returns.
     ///
     /// # Cancel safety
@@ -167,6 +173,10 @@ impl<R: Registry + ?Sized> Registry for Arc<R> {
 
     fn last_failure(&self) -> Option<String> {
         (**self).last_failure()
+    }
+
+    fn outage_cause(&self) -> Option<String> {
+        (**self).outage_cause()
     }
 
     fn halted(&self) -> BoxFuture<'_, String> {

@@ -167,7 +167,7 @@ impl RelayedRegistry {
             let Some(relay) = found else { continue };
             tracing::warn!(
                 relay = relay.name(),
-                error = self.direct.last_failure(),
+                error = self.direct.outage_cause(),
                 "this node cannot reach the registry; relaying through another node"
             );
             self.route.send_replace(Route::Through(relay));
@@ -282,6 +282,10 @@ impl Registry for RelayedRegistry {
 
     fn last_failure(&self) -> Option<String> {
         self.direct.last_failure()
+    }
+
+    fn outage_cause(&self) -> Option<String> {
+        self.direct.outage_cause()
     }
 
     fn halted(&self) -> BoxFuture<'_, String> {

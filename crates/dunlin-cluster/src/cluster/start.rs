@@ -315,7 +315,7 @@ async fn announce(
     };
     let is_temporary = |error: &AnnounceError| match error {
         AnnounceError::Registry(error) if error.is_retryable() => {
-            tracing::warn!(%error, reason = registry.last_failure(), "waiting for the registry");
+            tracing::warn!(%error, reason = registry.outage_cause(), "waiting for the registry");
             true
         }
         _ => false,
@@ -324,7 +324,13 @@ async fn announce(
         Ok(announced) => announced.map_err(|error| cause_of(voter, error.into())),
         Err(_) => Err(match registry.last_failure() {
             Some(reason) => StartError::NoVoter { waited: timing.join_timeout, reason },
-            None => StartError::Announce(RegistryError::NoLeader.into()),
+            None => {
+                // Programs match this variant, which has no field for the cause.
+                if let Some(reason) = registry.outage_cause() {
+                    tracing::error!(reason, "timed out waiting for the registry");
+                }
+                StartError::Announce(RegistryError::NoLeader.into())
+            }
         }),
     }
 }

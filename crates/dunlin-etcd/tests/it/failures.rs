@@ -183,3 +183,19 @@ async fn a_login_from_a_blocked_runtime_does_not_block_other_requests() {
     blocked.shutdown_background();
     put.unwrap();
 }
+
+#[tokio::test]
+async fn an_unreachable_member_is_reported_with_its_address_and_the_cause() {
+    let addr = dunlin_test_ports::reserve().unwrap().to_string();
+    let url = format!("http://{addr}");
+    let registry = EtcdRegistry::new([url.as_str()]).unwrap().with_timeout(TIMEOUT);
+    assert_eq!(registry.outage_cause(), None);
+    let reported = async {
+        // On a busy machine, a request can time out before its connection is refused.
+        while !registry.outage_cause().is_some_and(|cause| cause.contains("refused")) {
+            registry.put("key", "", 0).await.unwrap_err();
+        }
+    };
+    tokio::time::timeout(PATIENCE, reported).await.unwrap();
+    assert!(registry.outage_cause().unwrap().contains(&addr));
+}
