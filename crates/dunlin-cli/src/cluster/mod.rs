@@ -70,9 +70,14 @@ pub(crate) async fn run(query: Query) -> Result<ExitCode> {
         RegistryClient::Etcd(registry) => Arc::new(registry.clone()),
         RegistryClient::Postgres(registry) => Arc::new(registry.clone()),
     };
-    let answered = ask(&client, &registry, tls.as_ref(), &query).await;
-    let is_by_settings = query.at().config.is_some() || !matches!(client, RegistryClient::Voters(_));
-    answered.map_err(|error| advised(error, query.at(), is_by_settings, &asked, registry.last_failure()))
+    let error = match ask(&client, &registry, tls.as_ref(), &query).await {
+        Err(error) if is_unavailable(&error) => error,
+        result => return result,
+    };
+    let cause = registry.outage_cause();
+    let reason = cause.map_or_else(|| format!("{error:#}"), |cause| format!("{error}: {cause}"));
+    let advice = advice(&client, &query).await;
+    Err(anyhow!("{reason}; tried {} for {:?}; {advice}", listed(&asked), query.at().timeout))
 }
 
 async fn ask(
@@ -105,32 +110,83 @@ fn no_voters(registry: &str, tool: &str) -> Error {
     anyhow!("this cluster has no voters: its registry is {registry}; use `{tool}`")
 }
 
-/// Adds the cause and advice to an error that means that no voter answered.
-fn advised(
-    error: Error,
-    at: &RegistryArgs,
-    is_by_settings: bool,
-    asked: &[String],
-    reason: Option<String>,
-) -> Error {
-    match error.downcast_ref() {
-        Some(RegistryError::TimedOut | RegistryError::NoLeader) => {
-            let (asked, timeout) = (listed(asked), at.timeout);
-            let advice = match (is_by_settings, &at.tls.tls_authority) {
-                (true, _) => "increase --timeout",
-                (false, Some(_)) => "check --at and the files for TLS, or increase --timeout",
-                (false, None) => {
-                    "check --at, which needs https:// for a cluster with TLS, or increase --timeout"
-                }
-            };
-            let reason = reason.map_or_else(|| format!("{error:#}"), |reason| format!("{error}: {reason}"));
-            anyhow!("{reason}; asked {asked} for {timeout:?}: {advice}")
+fn is_unavailable(error: &Error) -> bool {
+    matches!(error.downcast_ref::<RegistryError>(), Some(RegistryError::TimedOut | RegistryError::NoLeader))
+}
+
+/// Says what to check when the registry is unavailable.
+async fn advice(client: &RegistryClient, query: &Query) -> &'static str {
+    let voters = match client {
+        RegistryClient::Voters(voters) => voters,
+        RegistryClient::Etcd(_) => return "check that etcd is running, and the settings in `cluster.etcd`",
+        RegistryClient::Postgres(_) => return "check that the database is running and reachable",
+    };
+    // A voter reports its status even without a quorum, which rules out a wrong address.
+    let is_change = matches!(query, Query::Members(args) if args.command.is_some());
+    if is_change && voters.status().await.is_ok() {
+        return "a voter is reachable, but a membership change needs a quorum: start a majority of the \
+                voters, or use `dunlin restore --from-dir` if they are permanently lost";
+    }
+    match (&query.at().config, &query.at().tls.tls_authority) {
+        (Some(_), _) => "check that a majority of the voters is running, or increase --timeout",
+        (None, Some(_)) => "check --at and the TLS files, and that a majority of the voters is running",
+        (None, None) => {
+            "check --at (a TLS cluster needs https://), and that a majority of the voters is running"
         }
-        _ => error,
     }
 }
 
 /// Prints a line of the answer.
 fn print_line(out: &mut impl Write, line: std::fmt::Arguments<'_>) -> Result<()> {
     writeln!(out, "{line}").context(OutputClosed)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+    use dunlin::{App, ClusterConfig, VoterConfig};
+
+    use super::*;
+    use crate::cli::{Cli, Command, Tool};
+
+    fn parse_query(line: &str) -> Query {
+        match Cli::try_parse_from(line.split(' ')).unwrap().command {
+            Command::Tool(Tool::Members(args)) => Query::Members(args),
+            Command::Tool(Tool::Nodes(args)) => Query::Nodes(args),
+            _ => panic!("{line}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn an_unreachable_database_or_etcd_is_named_instead_of_the_timeout() {
+        let (dir, addr) = (tempfile::tempdir().unwrap(), dunlin_test_ports::reserve().unwrap());
+        let file = dir.path().join("node.toml");
+        let database = format!("cluster.registry = 'postgres'\nstore.postgres_url = 'postgres://a@{addr}/b'");
+        let etcd = format!("cluster.etcd.members = ['http://{addr}']");
+        for (settings, expected) in [(database, "check that the database"), (etcd, "etcd member 127.")] {
+            std::fs::write(&file, settings).unwrap();
+            let query = parse_query(&format!("dunlin nodes --timeout 100ms --config {}", file.display()));
+            let error = Box::pin(run(query)).await.unwrap_err().to_string();
+            assert!(error.contains(expected) && !error.contains("--timeout"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failed_membership_change_blames_the_address_only_if_no_voter_responds() {
+        let (dir, addr) = (tempfile::tempdir().unwrap(), dunlin_test_ports::reserve().unwrap());
+        let url = format!("http://{addr}");
+        let query = parse_query(&format!("dunlin members replace 3 --at {url} --timeout 100ms"));
+        let error = Box::pin(run(query)).await.unwrap_err().to_string();
+        assert!(error.contains("check --at"), "{error}");
+
+        let cluster = ClusterConfig::new("alone", addr.to_string())
+            .voters([(1, url.as_str())])
+            .voter(VoterConfig::new(1, dir.path().join("voter")));
+        let node = App::new().cluster(cluster).start().await.unwrap();
+        let query = parse_query(&format!("dunlin members replace 3 --at {url} --timeout 30s"));
+        let (client, ..) = registry_client(query.at()).unwrap();
+        let text = advice(&client, &query).await;
+        assert!(text.contains("needs a quorum") && !text.contains("--at"), "{text}");
+        node.stop().await;
+    }
 }
