@@ -3,12 +3,13 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, Subcommand};
-use dunlin::FileStore;
+use dunlin::{FileStore, FileStoreError};
 use dunlin_files::read_text;
 use dunlin_node::cli::{OutputClosed, block_on, path};
 use dunlin_postgres::{Copied, Postgres, migrations_sql};
+use tracing::subscriber::{NoSubscriber, with_default};
 
 /// Flags of `store`.
 #[derive(Debug, Clone, Args)]
@@ -58,8 +59,13 @@ async fn copy(directory: &Path, url_file: &Path) -> Result<String> {
     );
     // The store would create it.
     ensure!(directory.is_dir(), "{} is not a directory", directory.display());
-    let files =
-        FileStore::open(directory).context("cannot open the directory; its node has to be stopped")?;
+    // If the directory is locked, the store logs advice for a second server, which doesn't apply here.
+    let files = match with_default(NoSubscriber::default(), || FileStore::open(directory)) {
+        Err(FileStoreError::InUse { .. }) => {
+            bail!("{} is in use by a running node; stop the node first", directory.display())
+        }
+        opened => opened?,
+    };
     ensure!(
         !files.rooms().await?.is_empty(),
         "{} has no saved rooms or channels; pass the node's `store.directory`",
@@ -89,6 +95,6 @@ mod tests {
         assert!(!refusal(dir.path(), "postgres://u:hunter2@db/app").await.contains("hunter2"));
         assert!(refusal(dir.path(), "url").await.contains("has no saved rooms"));
         let _node = FileStore::open(dir.path()).unwrap();
-        assert!(refusal(dir.path(), "url").await.contains("its node has to be stopped"));
+        assert!(refusal(dir.path(), "url").await.contains("stop the node first"));
     }
 }

@@ -82,3 +82,16 @@ fn no_error_shows_the_password_or_the_query_of_a_url() {
         }
     }
 }
+
+#[test]
+fn store_copy_beside_a_running_node_says_only_to_stop_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let _node = dunlin::FileStore::open(dir.path()).unwrap();
+    let path = dir.path().display();
+    let output = run(&format!("store copy {path} --url-file url"));
+    let (_, error) = output.split_once('\n').unwrap();
+    assert_eq!(
+        error,
+        format!("error: {path} is in use by a running node; stop the node first\nexit code 1\n")
+    );
+}
