@@ -56,8 +56,10 @@ impl Failure {
         match error {
             ConnectError::Url(_) => Self::new(Kind::Input, error, "; use a URL such as ws://127.0.0.1:3250/"),
             ConnectError::Tcp { .. } => Self::new(Kind::Connection, error, "; is a server running there?"),
-            ConnectError::Tls { .. } => {
-                Self::new(Kind::Connection, error, "; to trust a private CA, use --tls-authority")
+            ConnectError::Tls { source, .. } => Self::new(Kind::Connection, error, tls_hint(source)),
+            // A TLS port responds to plain text with an alert, which is neither HTTP nor a packet.
+            ConnectError::UpgradeHttp(_) | ConnectError::Protocol(_) => {
+                Self::new(Kind::Connection, error, "; if the port uses TLS, connect with wss:// or tls://")
             }
             ConnectError::TimedOut { .. } => {
                 Self::new(Kind::Timeout, error, "; check the URL's scheme and port, or increase --timeout")
@@ -180,6 +182,18 @@ impl Failure {
     pub(crate) fn report(&self, is_json: bool, err: &mut impl Write) -> Result<ExitCode> {
         writeln!(err, "{}", self.line(is_json)).context("cannot write to standard error")?;
         Ok(ExitCode::from(self.exit_code()))
+    }
+}
+
+/// Advice for a failed TLS handshake.
+fn tls_hint(error: &std::io::Error) -> &'static str {
+    match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidCertificate(_)) => "; to trust a private CA, use --tls-authority",
+        // A plain port closes the connection, or responds with something other than TLS.
+        None | Some(rustls::Error::InvalidMessage(_)) => {
+            "; if the port does not use TLS, connect with ws:// or tcp://"
+        }
+        Some(_) => "",
     }
 }
 

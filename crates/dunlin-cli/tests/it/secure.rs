@@ -68,3 +68,24 @@ async fn commands_with_these_certificates_can_connect_to_a_node_with_them() {
     assert_eq!(stdout(&dunlin(request, Vec::new()).await), "7\n");
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_client_with_the_wrong_scheme_suggests_the_right_one() {
+    let dir = tempfile::tempdir().unwrap();
+    dunlin(vec!["certs".to_owned(), dir.path().display().to_string()], Vec::new()).await;
+    let (secure, _) = node(dir.path()).await;
+    let plain = App::new().listen("127.0.0.1:0").start().await.unwrap();
+    for (scheme, server, hint) in [
+        ("ws", &secure, "connect with wss:// or tls://"),
+        ("tcp", &secure, "connect with wss:// or tls://"),
+        ("wss", &secure, "--tls-authority"),
+        ("wss", &plain, "connect with ws:// or tcp://"),
+    ] {
+        let line = format!("client {scheme}://{} request Echo.ping --timeout 30s", server.addrs()[0]);
+        let output = dunlin(words(&line), Vec::new()).await;
+        assert!(String::from_utf8_lossy(&output.stderr).contains(hint), "{line}: {output:?}");
+        assert_eq!(output.status.code(), Some(5));
+    }
+    plain.stop().await;
+    secure.stop().await;
+}
