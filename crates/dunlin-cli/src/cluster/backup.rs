@@ -186,7 +186,8 @@ mod tests {
         assert_eq!((&report["members"][0]["id"], &report["stale"]), (&json!(1), &json!(false)));
         let refused = backup(&line).await.unwrap_err().to_string();
         assert!(refused.ends_with("exists; use --force to overwrite it"), "{refused}");
-        backup(&format!("{line} --force")).await.unwrap();
+        let forced = backup(&format!("{line} --force")).await.unwrap();
+        let report: serde_json::Value = serde_json::from_str(&forced).unwrap();
         assert_eq!(names(files.path()), ["backup"]);
         let mode = std::os::unix::fs::MetadataExt::mode(&files.path().join("backup").metadata().unwrap());
         assert_eq!(mode & 0o077, 0, "readable by its owner alone");
@@ -206,6 +207,10 @@ mod tests {
         restore(&args, &mut out).unwrap();
         let out = String::from_utf8(out).unwrap();
         assert!(out.ends_with("Next:\n  start voter 1\n"), "{out}");
+        assert!(
+            out.contains(&format!(" of {} keys;", report["keys"])) && out.contains("\nskipped "),
+            "{out}"
+        );
         let node = start(&target, addr).await;
         let entry = at(&url).get("motd", Consistency::Linearizable).await.unwrap();
         assert_eq!(entry.unwrap().value, "hello");

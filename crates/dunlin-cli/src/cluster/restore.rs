@@ -66,11 +66,17 @@ fn target(config: &Config) -> Result<Restore> {
 
 fn report(restore: &Restore, restored: &Restored, out: &mut impl Write) -> Result<()> {
     let (id, dir) = (restore.id.0, restore.dir.display());
-    let Restored { keys, revision, replaced, .. } = restored;
+    let Restored { keys, keys_skipped, revision, replaced, .. } = restored;
+    let total = keys + keys_skipped;
     print_line(
         out,
-        format_args!("restored voter {id} in {dir}: {keys} keys; revisions continue after {revision}"),
+        format_args!(
+            "restored voter {id} in {dir}: {keys} of {total} keys; revisions continue after {revision}"
+        ),
     )?;
+    if *keys_skipped > 0 {
+        print_line(out, format_args!("skipped {keys_skipped} keys of the old nodes, which register again"))?;
+    }
     if let Some(replaced) = replaced {
         print_line(out, format_args!("moved the directory's previous contents to {}", replaced.display()))?;
     }

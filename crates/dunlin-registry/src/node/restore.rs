@@ -55,6 +55,8 @@ pub struct Restored {
     pub revision: Revision,
     /// Number of keys.
     pub keys: u64,
+    /// Number of keys that were not restored because they belonged to the old cluster's running nodes.
+    pub keys_skipped: u64,
     /// Folder with the previous files of the directory, after a restore in place.
     pub replaced: Option<PathBuf>,
 }
@@ -174,6 +176,7 @@ impl Restore {
         if !self.members.iter().any(|member| member.id == self.id.0) {
             return Err(RestoreError::NotNamed { id: self.id.0 });
         }
+        let keys_before = store.count();
         let group = GroupId::new(fastrand::u64(1..));
         let store = group.and_then(|group| store.into_new_group(group, &self.members, is_of_process));
         let store = store.ok_or(RestoreError::Exhausted)?;
@@ -188,7 +191,9 @@ impl Restore {
         if written.is_err() {
             remove(&prepared).ok();
         }
-        Ok(Restored { group, revision: store.revision(), keys: store.count(), replaced: written? })
+        let keys = store.count();
+        let keys_skipped = keys_before - keys;
+        Ok(Restored { group, revision: store.revision(), keys, keys_skipped, replaced: written? })
     }
 
     /// Writes snapshot and log into a folder of their own.
