@@ -223,6 +223,18 @@ impl Transport {
             .collect()
     }
 
+    /// The latest known contact with each peer: its last successful probe, or the time it became active if
+    /// that is later. Probes are seconds apart, so they alone miss a peer that has just started.
+    #[must_use]
+    pub fn last_contacts(&self) -> Vec<(MemberId, Instant)> {
+        let directory = self.node.directory.read();
+        let contacts = directory.peers().filter_map(|link| {
+            let active_since = link.peer.lock().status().active_since();
+            Some((link.id, link.probe_answered_at().max(active_since)?))
+        });
+        contacts.collect()
+    }
+
     /// The time of the latest successful probe of each peer.
     #[deprecated(note = "renamed to `last_probe_answers`")]
     #[must_use]
@@ -321,6 +333,7 @@ mod tests {
     use std::time::Instant;
 
     use super::Transport;
+    use crate::core::StreamKind;
     use crate::raft::{ProcessError, Raft, SnapshotStatus};
     use crate::raftpb::{Entry, Message, MessageType};
     use crate::{ClusterId, MemberId};
@@ -359,5 +372,17 @@ mod tests {
         transport.stop().await;
         transport.node.received(Instant::now(), &link, proposal());
         assert_eq!(link.traffic.totals().received_failures, 1);
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_connects_is_in_contact_before_its_next_probe() {
+        let builder = Transport::builder(MemberId(1), ClusterId(7)).plain_text();
+        let (transport, id) = (builder.start(IgnoringRaft).unwrap(), MemberId(2));
+        transport.add_peer(id, ["http://127.0.0.1:1"]).unwrap();
+        assert!(transport.last_contacts().is_empty());
+        transport.node.peer(id).unwrap().reading(StreamKind::Message, Ok(()));
+        assert_eq!(transport.last_contacts(), [(id, transport.active_since(id).unwrap())]);
+        assert!(transport.last_probe_answers().is_empty());
+        transport.stop().await;
     }
 }

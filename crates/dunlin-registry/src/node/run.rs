@@ -520,7 +520,7 @@ impl Runner {
             applied: self.driver.applied(),
             sync_took: self.sync_took,
             progress: self.driver.progress(),
-            heard: self.transport.last_probe_answers().into_iter().map(|(id, at)| (id.0, at)).collect(),
+            heard: self.transport.last_contacts().into_iter().map(|(id, at)| (id.0, at)).collect(),
             received_from: self.transport.received_from().into_iter().map(|id| id.0).collect(),
             snapshot_failure: self.snapshot_failure.clone(),
         };
