@@ -92,7 +92,7 @@ pub(super) fn parse(text: &str) -> Result<Line, String> {
 fn message(word: &str, rest: &str) -> Result<(String, String), String> {
     let (route, body) = split_word(rest);
     if route.is_empty() {
-        return Err(format!("missing route; for example: `{word} Chat.join {{\"room\":\"r\"}}`"));
+        return Err(format!("expected a route, such as `{word} Chat.join {{\"room\":\"r\"}}`"));
     }
     let body = if body.is_empty() { EMPTY_BODY } else { body };
     Ok((route.to_owned(), body.to_owned()))
