@@ -328,7 +328,7 @@ mod tests {
             ),
             (
                 route(json!({ "kind": "notify", "in": { "type": "str" } })),
-                "routes.A.b.in: `str` is not a type",
+                "routes.A.b.in: `str` is not a JSON Schema type",
             ),
             (
                 route(json!({ "kind": "notify", "in": own })),
