@@ -202,7 +202,7 @@ test("useChannel in Chromium", { skip, timeout: 120_000 }, async (t) => {
     await show({ name: "chat:later" });
     await shows([]);
     await show({ name: "pond" });
-    assert.match(await tab.innerText("p[title=failed]"), /invalid name of a channel/);
+    assert.match(await tab.innerText("p[title=failed]"), /invalid channel name/);
     // React logs the errors that a boundary catches.
     complaints.length = 0;
   });

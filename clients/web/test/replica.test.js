@@ -140,7 +140,7 @@ test("patches cannot grow a value beyond 8 Mi, and what they remove is free agai
   for (let round = 0; round < 2; round += 1) {
     // The name, the list and the text count 1 each.
     for (let count = 0; count < 32; count += 1) append(count === 0 ? (1 << 18) - 3 : 1 << 18);
-    assert.throws(() => append(1), /size of the value/);
+    assert.throws(() => append(1), /value's size/);
     room.time -= 50;
     replica.apply(room.push(50, round === 0 ? [...text("a"), 9, 2, 11, 6, 0] : [...text("a"), 9, 8, 6, 0]));
   }

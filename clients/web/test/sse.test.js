@@ -39,7 +39,7 @@ test("a stream that cannot be completed fails with the cause", async (t) => {
   for (const [answer, cause, giveUpMs] of [
     [stream('id: 5-5\nevent: $reset\ndata: {"channel":"answer:1"}\n\n'), /no longer has/],
     [new Response("the token has expired", { status: 401 }), /401 the token has expired/],
-    [stream(""), /no server has answered/, -1],
+    [stream(""), /no server has responded/, -1],
   ]) {
     serve(t, stream(`retry: 0\n\n${EVENTS[0]}`), answer);
     await assert.rejects((await fetch(URL, { giveUpMs })).text(), cause);

@@ -109,7 +109,7 @@ namespace Dunlin
                 {
                     repeat.Clear();
                     bool isDead = error is DunlinException { Kind: ErrorKind.Timeout } && _link == link;
-                    if (isDead) Disconnect(new DunlinException(ErrorKind.Silent, "no answer from the server to a check"), 0);
+                    if (isDead) Disconnect(new DunlinException(ErrorKind.Silent, "no response from the server to a connection check"), 0);
                     result.SetResult(error == null);
                 }
             }
@@ -176,7 +176,7 @@ namespace Dunlin
                 }
                 catch (Exception cause)
                 {
-                    result.TrySetException(DunlinException.Malformed($"answer to {route}", cause));
+                    result.TrySetException(DunlinException.Malformed($"response to {route}", cause));
                 }
             }
         }
@@ -227,8 +227,8 @@ namespace Dunlin
             if (!isQueued)
             {
                 if (State != ClientState.Connected) throw new DunlinException(ErrorKind.NotConnected, $"the client is not connected: its state is {State}");
-                if (_away != null) throw new DunlinException(ErrorKind.NotConnected, "the server shuts down");
-                if (IsCongested) throw new DunlinException(ErrorKind.Overflow, "too many bytes are not sent yet");
+                if (_away != null) throw new DunlinException(ErrorKind.NotConnected, "the server is shutting down");
+                if (IsCongested) throw new DunlinException(ErrorKind.Overflow, "the send buffer is full");
             }
             if (_calls.Count >= _options.MaxInFlight) throw new DunlinException(ErrorKind.Overflow, $"{_calls.Count} requests are in flight");
         }

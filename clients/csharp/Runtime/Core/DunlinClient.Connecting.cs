@@ -151,7 +151,7 @@ namespace Dunlin
             }
             // The server stops, and wants the client to reconnect within this time. It still answers earlier requests.
             double delay = Scheduler.RandomUpTo(Math.Min(kick["away_ms"].AsDouble(), AwayMaxMs));
-            _leaveReason = new DunlinException(ErrorKind.Away, kick["reason"].Text ?? "the server shuts down", kick);
+            _leaveReason = new DunlinException(ErrorKind.Away, kick["reason"].Text ?? "the server is shutting down", kick);
             if (_options.Reconnect) _leave.Set(delay);
             _gatherer?.HandleAway();
             // If another gate continues the session, the client uses this one until it leaves.

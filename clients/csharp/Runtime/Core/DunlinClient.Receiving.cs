@@ -113,7 +113,7 @@ namespace Dunlin
         {
             if (message.Type == MessageType.Push) HandlePush(message.Route, message.Payload);
             else if (message.Type == MessageType.Response) HandleResponse(message);
-            else throw new FormatException($"unexpected type of message {(int)message.Type}");
+            else throw new FormatException($"unexpected message type {(int)message.Type}");
         }
 
         private void HandleResponse(Message message)

@@ -20,7 +20,7 @@ namespace Dunlin
 
         internal void SwitchTo(Link link, JsonValue user)
         {
-            ReleaseLink(new DunlinException(ErrorKind.Away, "the session moves to the node of its room"));
+            ReleaseLink(new DunlinException(ErrorKind.Away, "the session is moving to its room's node"));
             (_link, link.User, _isSwitching) = (link, user, true);
             (_lostAt, _movingUntil) = (Scheduler.Now, Scheduler.Now + MoveMs);
             _slowSwitch.SetDeadline(SwitchQuietMs);

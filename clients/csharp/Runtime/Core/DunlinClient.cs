@@ -177,12 +177,12 @@ namespace Dunlin
         private static Uri ParseAddress(string url)
         {
             // The messages omit the URL, which may contain a token.
-            if (!Uri.TryCreate(url, UriKind.Absolute, out var address)) throw new ArgumentException("invalid URL of the gate", nameof(url));
+            if (!Uri.TryCreate(url, UriKind.Absolute, out var address)) throw new ArgumentException("invalid gate URL", nameof(url));
             return address.Scheme switch
             {
                 "ws" or "wss" or "http" or "https" => new UriBuilder(address) { Scheme = address.Scheme is "ws" or "http" ? "ws" : "wss", Fragment = "" }.Uri,
                 "tcp" or "tls" when address.Port > 0 => address,
-                _ => throw new ArgumentException("the URL of the gate must be ws://, wss://, tcp://HOST:PORT or tls://HOST:PORT", nameof(url)),
+                _ => throw new ArgumentException("the gate URL must be ws://, wss://, tcp://HOST:PORT or tls://HOST:PORT", nameof(url)),
             };
         }
 

@@ -86,7 +86,7 @@ namespace Dunlin
         }
 
         internal static DunlinException FromRefusal(JsonValue answer) =>
-            new(ErrorKind.Refused, answer["message"].Text ?? $"handshake refused with code {answer["code"]}", answer) { Code = CodeOf(answer["code"]) };
+            new(ErrorKind.Refused, answer["message"].Text ?? $"handshake rejected with code {answer["code"]}", answer) { Code = CodeOf(answer["code"]) };
 
         internal static DunlinException TooLong(string what, int length, int limit) =>
             new(ErrorKind.TooLong, $"{what} of {length} bytes exceeds the limit of {limit}");

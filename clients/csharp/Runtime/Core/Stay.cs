@@ -166,7 +166,7 @@ namespace Dunlin
             }
             catch (FormatException cause)
             {
-                error = DunlinException.Malformed($"answer to {_request.Route}", cause);
+                error = DunlinException.Malformed($"response to {_request.Route}", cause);
             }
             if (error == null) HandleAnswer(answer);
             else HandleError(error);

@@ -77,12 +77,12 @@ namespace Dunlin
         {
             string[] lines = response.Split("\r\n");
             string status = lines[0].Split(' ').ElementAtOrDefault(1) is { Length: 3 } code && code.All(char.IsDigit) ? code : "unknown";
-            if (status != "101") throw new WebSocketException($"the server refused the WebSocket with the status {status}");
+            if (status != "101") throw new WebSocketException($"the server rejected the WebSocket upgrade with status {status}");
             using var sha1 = SHA1.Create();
             string accept = Convert.ToBase64String(sha1.ComputeHash(Encoding.ASCII.GetBytes(key + KeySuffix)));
             var headers = lines.Select(line => line.Split(':', 2))
                 .Where(header => header[0].Equals("Sec-WebSocket-Accept", StringComparison.OrdinalIgnoreCase));
-            if (!headers.Any(header => header[^1].Trim() == accept)) throw new WebSocketException("the server's answer has a wrong Sec-WebSocket-Accept");
+            if (!headers.Any(header => header[^1].Trim() == accept)) throw new WebSocketException("the server's response has an invalid Sec-WebSocket-Accept");
         }
 
         /// <summary>Reads byte by byte, so that no byte of the first frame is taken.</summary>
@@ -95,7 +95,7 @@ namespace Dunlin
                 if (read == 0) throw new WebSocketException("the server closed the connection during the WebSocket upgrade");
                 if (length >= 4 && head[length - 1] == '\n' && head[length - 3] == '\n') return Encoding.ASCII.GetString(head, 0, length);
             }
-            throw new WebSocketException($"the server's answer to the WebSocket upgrade exceeds {ResponseLengthMax} bytes");
+            throw new WebSocketException($"the server's response to the WebSocket upgrade exceeds {ResponseLengthMax} bytes");
         }
     }
 }

@@ -9,7 +9,7 @@ namespace Dunlin
     {
         private static BrowserSocket OpenDefaultSocket(Uri address) => address.Scheme is "ws" or "wss"
             ? new BrowserSocket(address)
-            : throw new PlatformNotSupportedException("a browser has no TCP; use ws:// or wss://");
+            : throw new PlatformNotSupportedException("browsers do not support TCP; use ws:// or wss://");
     }
 
     internal sealed class BrowserSocket : ISocket

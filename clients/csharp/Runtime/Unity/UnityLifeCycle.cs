@@ -50,7 +50,7 @@ namespace Dunlin
             var loop = PlayerLoop.GetCurrentPlayerLoop();
             var phases = loop.subSystemList ?? Array.Empty<PlayerLoopSystem>();
             int phase = Array.FindIndex(phases, system => system.type == typeof(UnityEngine.PlayerLoop.Update));
-            if (phase < 0) throw new InvalidOperationException("the player loop has no phase Update");
+            if (phase < 0) throw new InvalidOperationException("the player loop has no Update phase");
             phases[phase].subSystemList = change(phases[phase].subSystemList ?? Array.Empty<PlayerLoopSystem>());
             PlayerLoop.SetPlayerLoop(loop);
         }

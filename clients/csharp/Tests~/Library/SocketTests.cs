@@ -24,9 +24,9 @@ namespace Dunlin.Tests
 
         public static IEnumerable<Case> A_failed_upgrade_is_reported_with_its_cause() => new[]
         {
-            ("HTTP/1.1 403 Forbidden\r\n\r\n", "the server refused the WebSocket with the status 403"),
-            ("HTTP/1.1 101 Switching Protocols\r\nsec-websocket-accept: x\r\n\r\n", "the server's answer has a wrong Sec-WebSocket-Accept"),
-            (new string('x', 16 << 10), "the server's answer to the WebSocket upgrade exceeds 16384 bytes"),
+            ("HTTP/1.1 403 Forbidden\r\n\r\n", "the server rejected the WebSocket upgrade with status 403"),
+            ("HTTP/1.1 101 Switching Protocols\r\nsec-websocket-accept: x\r\n\r\n", "the server's response has an invalid Sec-WebSocket-Accept"),
+            (new string('x', 16 << 10), "the server's response to the WebSocket upgrade exceeds 16384 bytes"),
         }.Select(test => new Case(test.Item2, () => Serve("ws", (client, stream) =>
         {
             stream.Write(Wire.Bytes(test.Item1));

@@ -125,7 +125,7 @@ namespace Dunlin
         /// <summary>As <see cref="SetInfo"/>, but keeps the fields that are not named. Null removes a field.</summary>
         public void UpdateInfo(JsonValue fields)
         {
-            if (fields.Kind != JsonKind.Map) throw new ArgumentException("the fields of an info are a JSON object", nameof(fields));
+            if (fields.Kind != JsonKind.Map) throw new ArgumentException("the info fields must be a JSON object", nameof(fields));
             string[] removed = fields.Keys.Where(name => fields[name].Kind == JsonKind.Null).ToArray();
             var given = fields.Without(fields.Keys.Where(name => !fields[name].HasValue).ToArray());
             lock (Client.SyncRoot) SetInfo(new JsonObject().With(_seat.Info ?? JsonValue.Null).With(given).Without(removed));

@@ -19,7 +19,7 @@ namespace Dunlin
             static bool IsOfNamespace(char letter) => letter < 128 && (char.IsLetterOrDigit(letter) || letter is '_' or '-');
             if (colon < 1 || colon == name.Length - 1 || !name.Take(colon).All(IsOfNamespace))
             {
-                throw new ArgumentException($"invalid name of a channel \"{name}\": use a namespace, a colon and a key, such as \"chat:pond\"", nameof(name));
+                throw new ArgumentException($"invalid channel name \"{name}\": use a namespace, a colon and a key, such as \"chat:pond\"", nameof(name));
             }
             (_client, _name, Service, Key) = (client, name, $"$channel:{name[..colon]}", name[(colon + 1)..]);
         }

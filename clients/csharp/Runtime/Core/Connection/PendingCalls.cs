@@ -75,7 +75,7 @@ namespace Dunlin
             _calls.Add(call);
             call.BeganAt = _scheduler.Now;
             double timeout = call.Timeout.TotalMilliseconds;
-            call.Deadline = new(_scheduler, () => Fail(call, new DunlinException(ErrorKind.Timeout, $"no answer within {timeout:0} ms")));
+            call.Deadline = new(_scheduler, () => Fail(call, new DunlinException(ErrorKind.Timeout, $"no response within {timeout:0} ms")));
             call.Deadline.SetDeadline(timeout);
             call.Registration = call.Token.Register(_cancelled);
         }

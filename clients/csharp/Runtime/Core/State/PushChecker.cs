@@ -35,7 +35,7 @@ namespace Dunlin
                 else if (!isSnapshot && root[name] is StateNode part) size += CheckChange(ref reader, op.Code, part, 0) - part.Size;
                 else throw new FormatException("invalid operation for a part");
             }
-            if (size > SizeMax) throw new FormatException($"the size of the value exceeds the limit of {SizeMax}");
+            if (size > SizeMax) throw new FormatException($"the value's size exceeds the limit of {SizeMax}");
         }
 
         private static long Skip(ref ByteReader reader, int length)
@@ -55,7 +55,7 @@ namespace Dunlin
             OpCode.Edit when node.Kind is JsonKind.Array or JsonKind.Map => CheckEdit(ref reader, node, depth + 1),
             OpCode.Append when node.Kind == JsonKind.Text => node.Size + Utf8.CountChars(reader.ReadCounted()),
             OpCode.Add when node.IsInteger && node.Number.TryGetInt64(out long value) && IsAddend(value) && IsAddend(value + reader.ReadSigned()) => 1,
-            _ => throw new FormatException("an operation does not fit its value"),
+            _ => throw new FormatException("an operation does not match its value's type"),
         };
 
         private long CheckEdit(ref ByteReader reader, StateNode node, int depth)
@@ -99,7 +99,7 @@ namespace Dunlin
                 Tag.Double => Skip(ref reader, 8),
                 Tag.Text => 1 + Utf8.CountChars(reader.ReadCounted()),
                 Tag.List or Tag.Map => CheckChildren(ref reader, tag == Tag.Map, depth + 1),
-                _ => throw new FormatException($"unknown type of value {(int)tag}"),
+                _ => throw new FormatException($"unknown value type {(int)tag}"),
             };
         }
 

@@ -25,7 +25,7 @@ namespace Dunlin
             var reader = new ByteReader(bytes);
             _flags = reader.ReadByte();
             Type = (MessageType)((_flags >> 1) & 7);
-            if (Type > MessageType.Push) throw new FormatException($"unknown type of message {(int)Type}");
+            if (Type > MessageType.Push) throw new FormatException($"unknown message type {(int)Type}");
             Id = HasId(Type) ? reader.ReadVarint() : 0;
             if (Type == MessageType.Response) Route = "";
             else if ((_flags & CodeFlag) != 0) Route = routes.RouteOf((reader.ReadByte() << 8) | reader.ReadByte());

@@ -20,7 +20,7 @@ namespace Dunlin
             catch (DecoderFallbackException)
             {
                 // The cause is omitted, because its message quotes the input.
-                throw new FormatException("a text is not UTF-8");
+                throw new FormatException("a string is not UTF-8");
             }
         }
     }
