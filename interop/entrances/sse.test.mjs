@@ -191,7 +191,7 @@ test("readers in Python and Go never take a deployment or a reset for the end of
   // This namespace keeps 100 items.
   await publish("orders:long", range(101).map(() => chunks[0]));
   const [reset, [openai, ...resuming]] = ["orders:long", "answers:2"].map(start);
-  for (const { got, failure } of reset) assert.deepEqual([/are missing/.test(await failure), got], [true, []]);
+  for (const { got, failure } of reset) assert.deepEqual([/missed channel items/.test(await failure), got], [true, []]);
   await publish("answers:2", chunks.slice(0, 2));
   for (const { got } of [openai, ...resuming]) await eventually(() => assertNumbers(got, 2, "a reader"));
   await cluster.restart(NODES);

@@ -183,10 +183,10 @@ impl Command {
         }
         match &self {
             Self::Join(Membership { channel: Some(_), .. }) => {
-                Err("field `channel`: clients subscribe by themselves")
+                Err("field `channel`: not supported, because only a client can subscribe itself")
             }
             Self::Join(Membership { group, .. }) if group.is_empty() => {
-                Err("field `group`: expected a value that is not empty")
+                Err("field `group`: must not be empty")
             }
             Self::Leave(Membership { group, channel, .. })
             | Self::Members(Members { group, channel, .. })
@@ -195,7 +195,7 @@ impl Command {
                 Err("expected either `group` or `channel`")
             }
             Self::Pass(Publish { id: Some(_), .. } | Publish { author: Some(_), .. }) => {
-                Err("a passing event has no `id` or `author`, because no history keeps it")
+                Err("a passing (ephemeral) event cannot have an `id` or `author`, because it is not stored")
             }
             _ => Ok(self),
         }
@@ -233,7 +233,7 @@ impl<'de> Deserialize<'de> for Command {
         let mut commands = commands.into_iter().flatten();
         match (commands.next(), commands.next()) {
             (Some(command), None) => command.checked().map_err(D::Error::custom),
-            _ => Err(D::Error::custom("expected one field with the name of a method")),
+            _ => Err(D::Error::custom("expected exactly one field that names a method")),
         }
     }
 }

@@ -125,9 +125,12 @@ async fn authenticate(
     certificate: Option<&ClientCertificate>,
 ) -> Result<Arc<Key>> {
     if headers.contains_key(ORIGIN) {
-        return Err(Error::forbidden("requests of web pages are refused, because a page reveals its key"));
+        return Err(Error::forbidden(
+            "browser requests are rejected, because a web page would expose its API key",
+        ));
     }
-    let unusable = || Error::unavailable("the node cannot use its file of keys; its log has the cause");
+    let unusable =
+        || Error::unavailable("the node cannot load its API key file; check its log for the cause");
     let keys = keys.current().await.ok_or_else(unusable)?;
     let key = match bearer_token(headers) {
         Some(text) => keys.by_text(text),
@@ -145,7 +148,7 @@ fn check(key: &Key, name: &str, headers: &HeaderMap, body: &[u8]) -> Result<(Opt
     let header = header.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
     if task.commands().iter().filter_map(Command::id).chain(header.as_deref()).any(|id| id.len() > ID_LEN_MAX)
     {
-        return Err(Error::bad_request(format!("an id has more than {ID_LEN_MAX} bytes")));
+        return Err(Error::bad_request(format!("an id is longer than {ID_LEN_MAX} bytes")));
     }
     Ok((header.or_else(|| task.id().map(str::to_owned)), task))
 }

@@ -153,7 +153,7 @@ impl Key {
             if command.channels().is_none_or(|names| names.iter().any(is_foreign)) {
                 let (name, list) = (&self.name, namespaces.join(", "));
                 return Err(Error::forbidden(format!(
-                    "the key `{name}` is only for channels of the namespaces [{list}]"
+                    "the key `{name}` is restricted to channels in the namespaces [{list}]"
                 )));
             }
         }
@@ -261,12 +261,12 @@ fn add_table(path: &Path, name: &str, may: &[String], lines: &str) -> Result<Str
         return Err(KeysError::Key {
             path: path.to_owned(),
             name: name.to_owned(),
-            fault: "it exists already",
+            fault: "it already exists",
         });
     }
     let mut bytes = [0; KEY_LEN];
     let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map_err(|_| write_error(io::Error::other("the system has no random bytes")))?;
+    filled.map_err(|_| write_error(io::Error::other("the system's random number generator failed")))?;
     let key = format!("{PREFIX}{}", hex(&bytes));
     if !text.is_empty() {
         text.push_str(if text.ends_with('\n') { "\n" } else { "\n\n" });

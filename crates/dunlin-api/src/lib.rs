@@ -56,10 +56,10 @@ pub enum ApiError {
         source: io::Error,
     },
     /// The certificate of the port cannot be used.
-    #[error("cannot use the certificate of the server API")]
+    #[error("cannot load the server API's certificate")]
     Tls(#[from] TlsError),
     /// The file of keys cannot be used.
-    #[error("cannot use the keys of the server API")]
+    #[error("cannot load the server API's keys")]
     Keys(#[from] KeysError),
     /// The application was built without [`ServerApi::server_api`].
     #[error("the application has no server API")]

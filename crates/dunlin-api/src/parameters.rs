@@ -249,7 +249,7 @@ fn null() -> Box<RawValue> {
 
 /// Reads a name that must be set.
 fn required<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    lenient::id(deserializer)?.ok_or_else(|| D::Error::custom("expected a value that is not empty"))
+    lenient::id(deserializer)?.ok_or_else(|| D::Error::custom("must not be empty"))
 }
 
 /// Reads a name that is empty if it is unset.
@@ -273,7 +273,7 @@ fn client(user: Option<String>, session: Option<String>) -> Result<Client> {
 fn session_id(field: &str, text: &str) -> Result<u64> {
     let shown = text.escape_debug();
     text.parse()
-        .map_err(|_| Error::bad_request(format!("field `{field}`: `{shown}` is not the id of a session")))
+        .map_err(|_| Error::bad_request(format!("field `{field}`: `{shown}` is not a valid session ID")))
 }
 
 pub(crate) fn page_len(limit: Option<usize>) -> Result<usize> {

@@ -54,7 +54,7 @@ impl Repetitions {
         running: impl Future<Output = Answer> + Send + 'static,
     ) -> Answer {
         let Some(answer) = self.0.lock().begin(Instant::now(), &id, digest) else {
-            return Answer::failed(&Error::conflict("another command has the same id"));
+            return Answer::failed(&Error::conflict("this id was already used for a different command"));
         };
         let kept = self.clone();
         let task = tokio::spawn(async move {

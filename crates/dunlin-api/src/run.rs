@@ -88,7 +88,7 @@ impl Runner {
             Ok(Done { body, count }) => (Answer { status: 200, body }, count),
             Err(error) => {
                 if error.code() == Error::INTERNAL {
-                    tracing::error!(method, error = chain(&error), "a command of the server API failed");
+                    tracing::error!(method, error = chain(&error), "a server API command failed");
                 }
                 (Answer::failed(&error), 0)
             }
@@ -176,7 +176,7 @@ impl Runner {
         let text =
             if answer.is_empty() { "null".to_owned() } else { String::from_utf8_lossy(&answer).into() };
         let body = RawValue::from_string(text)
-            .map_err(|error| Error::internal("the answer of the route is not JSON").with_cause(error))?;
+            .map_err(|error| Error::internal("the route's response is not JSON").with_cause(error))?;
         Ok(Done { body, count: 0 })
     }
 }

@@ -134,8 +134,8 @@ impl Application {
         if let Ok(place) = self.places.try_acquire() {
             return Ok(place);
         }
-        let waiting =
-            Waiting::begin(self).ok_or_else(|| Error::overloaded("too many calls wait for the service"))?;
+        let waiting = Waiting::begin(self)
+            .ok_or_else(|| Error::overloaded("too many calls are queued for the service"))?;
         let timeout = self.settings.timeout;
         // A notification that is sent late has still arrived.
         let left = if matches!(request.kind, Kind::Notify) { Duration::ZERO } else { timeout / 10 };
@@ -152,12 +152,12 @@ impl Application {
                     service,
                     route,
                     left_out,
-                    "a call waited too long for the web application, and was not sent"
+                    "a call timed out in the queue and was not sent to the web application"
                 );
             }
             // The reason shows the client that the call has not run.
             let details = serde_json::json!({ "reason": "expired" });
-            Error::timeout("the service did not answer in time").with_details(details)
+            Error::timeout("the service did not respond in time").with_details(details)
         })
     }
 
@@ -202,10 +202,16 @@ impl Application {
                 if (*is_misconfigured || !self.has_replied.load(Ordering::Relaxed))
                     && self.refusal_log_limit.admit().is_some() =>
             {
-                tracing::warn!(service, route, %url, reason, "the web application refused a call; check the setup");
+                tracing::warn!(
+                    service,
+                    route,
+                    %url,
+                    reason,
+                    "the web application rejected a call; check the setup"
+                );
             }
             Outcome::Refused(error) | Outcome::Rejected { error, .. } => {
-                tracing::debug!(service, route, code = error.code(), "the web application refused a call");
+                tracing::debug!(service, route, code = error.code(), "the web application rejected a call");
             }
             Outcome::Unreachable { reason } | Outcome::Unavailable { reason, .. } if is_due() => {
                 tracing::warn!(service, route, %url, reason, "the web application is unavailable");
@@ -214,7 +220,7 @@ impl Application {
                 tracing::warn!(service, route, %url, reason, "the web application closed the connection");
             }
             Outcome::TimedOut { reason } if is_due() => {
-                tracing::warn!(service, route, %url, reason, "the web application did not answer in time");
+                tracing::warn!(service, route, %url, reason, "the web application did not respond in time");
             }
             Outcome::Faulty { reason } if is_due() => {
                 tracing::error!(service, route, %url, reason, "the web application failed");
@@ -256,12 +262,19 @@ impl Drop for Passed<'_> {
         let service = &*application.endpoint.name;
         match (was_open, is_open) {
             (false, true) if end == End::Unreachable => {
-                tracing::warn!(service, "the web application keeps failing: calls are refused for a while");
+                tracing::warn!(
+                    service,
+                    "the web application keeps failing; the circuit breaker is rejecting calls"
+                );
             }
             (false, true) => {
-                tracing::warn!(service, route, "a method keeps failing: its calls are refused for a while");
+                tracing::warn!(
+                    service,
+                    route,
+                    "a method keeps failing; the circuit breaker is rejecting its calls"
+                );
             }
-            (true, false) => tracing::info!(service, route, "the web application answers again"),
+            (true, false) => tracing::info!(service, route, "the web application is responding again"),
             _ => {}
         }
     }

@@ -23,7 +23,7 @@ pub(crate) fn explain(url: &Url, response: &Response<Bytes>) -> String {
         format!("status {status}, location {}; redirects are not followed: {advice}", one_line(&location))
     } else if status.is_server_error() {
         // Pages for developers show requests, variables and passwords.
-        format!("status {status}; the log of the application has the cause")
+        format!("status {status}; check the application's log for the cause")
     } else {
         let advice = known_cause(response).or_else(|| slash_advice(url, status).map(str::to_owned));
         let advice = advice.map(|advice| format!(" ({advice})")).unwrap_or_default();
@@ -73,7 +73,8 @@ pub(crate) fn is_unrouted(response: &Response<Bytes>) -> bool {
 /// Advice for a URL with a final slash that the application does not have.
 pub(crate) fn slash_advice(url: &Url, status: StatusCode) -> Option<&'static str> {
     let is_unknown = matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
-    (is_unknown && has_final_slash(url)).then_some("remove the final slash from `url` if the route has none")
+    (is_unknown && has_final_slash(url))
+        .then_some("remove the trailing slash from `url` if the route has none")
 }
 
 fn has_final_slash(url: &Url) -> bool {
@@ -83,9 +84,9 @@ fn has_final_slash(url: &Url) -> bool {
 fn redirect_advice(url: &Url, location: &str) -> &'static str {
     let (uri, target) = (url.uri(), location.split('?').next().unwrap_or_default());
     if target.ends_with(&format!("{}/", uri.path())) {
-        "end the path of `url` with a slash, for a service with `{method}/`"
+        "end the path of `url` with a slash (`{method}/` for a service)"
     } else if has_final_slash(url) && target.ends_with(uri.path().trim_end_matches('/')) {
-        "remove the final slash from `url`"
+        "remove the trailing slash from `url`"
     } else if target.starts_with("https:") && uri.scheme_str() == Some("http") && target.ends_with(uri.path())
     {
         "use https in `url`, or set `x-forwarded-proto = \"https\"` in `fixed_headers`"

@@ -144,9 +144,9 @@ impl Effects {
             // Clients can cause it with their input.
             Err(error @ ShareError::TooLong { .. }) => {
                 if self.log_limit.admit().is_some() {
-                    tracing::warn!(route, %error, "cannot apply the field `set` of a reply");
+                    tracing::warn!(route, %error, "cannot apply a reply's `set` field");
                 }
-                Err(Error::new(TOO_LONG, "the attributes of the session would be too long"))
+                Err(Error::new(TOO_LONG, "the session's attributes would exceed their size limit"))
             }
             shared => Ok(shared?),
         }
@@ -171,8 +171,8 @@ fn warn_of_ignored_null(route: &str) {
 
 fn warn_of_ignored_empty() {
     tracing::warn!(
-        "admitted a client whose login reply has `\"uid\": \"\"` beside other fields; set \
-         `empty_values = \"literal\"` to refuse such clients, or `\"unset\"` if they are guests"
+        "admitted a client whose login reply has `\"uid\": \"\"` along with other fields; set \
+         `empty_values = \"literal\"` to reject such clients, or `\"unset\"` if they are guests"
     );
 }
 

@@ -94,7 +94,7 @@ impl Endpoint {
     ) -> Result<Response<Bytes>, Failure> {
         let observed = self.observer.as_ref().map(|observer| (observer, Instant::now()));
         let sent = timeout(limit, self.send(attempt)).await;
-        let sent = sent.unwrap_or_else(|_| Err(Failure::TimedOut("no response in time".to_owned())));
+        let sent = sent.unwrap_or_else(|_| Err(Failure::TimedOut("the request timed out".to_owned())));
         if let Some((observer, begin)) = observed {
             observer.report(attempt, call, &sent, begin.elapsed());
         }
@@ -117,7 +117,7 @@ impl Endpoint {
         match Limited::new(body, self.response_max).collect().await {
             Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
             Err(error) => {
-                let reason = format!("cannot read the body of the response: {}", chain(&*error));
+                let reason = format!("cannot read the response body: {}", chain(&*error));
                 Err(Failure::Unreadable(reason))
             }
         }

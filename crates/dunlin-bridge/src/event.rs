@@ -98,7 +98,7 @@ impl From<Option<lenient::Id>> for Field {
 pub(crate) enum EventError {
     #[error("`event` is longer than {ROUTE_LEN_MAX} bytes")]
     Name,
-    #[error("`session` is not the id of a session")]
+    #[error("`session` is not a valid session ID")]
     Session,
     #[error(transparent)]
     TooLong(PushError),
@@ -112,11 +112,12 @@ impl Event {
     /// Checks that the fields fit each other.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         match self.is_for_channels() {
-            true if self.names_clients() || self.except_caller => Err(
-                "with `channel` it is for all subscribers, and can have no other receiver or `except_caller`",
-            ),
+            true if self.names_clients() || self.except_caller => {
+                Err("`channel` sends to all subscribers, so it cannot be combined with another recipient or \
+                 `except_caller`")
+            }
             true if self.passing && (self.id.is_named() || self.author.is_named()) => {
-                Err("a passing event has no `id` or `author`, because no history keeps it")
+                Err("a passing (ephemeral) event cannot have an `id` or `author`, because it is not stored")
             }
             false if self.id.is_named() => Err("`id` needs a `channel`"),
             false if self.has_fields_of_item() => Err("`author` and `passing` need a `channel`"),

@@ -58,7 +58,7 @@ fn read_value(name: &str, path: &Path) -> Result<String, SetupError> {
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     match (lines.next(), lines.next()) {
         (Some(value), None) => Ok(value.to_owned()),
-        _ => Err(invalid(name, "its file must have one line with the value")),
+        _ => Err(invalid(name, "its file must contain the value on one line")),
     }
 }
 
@@ -68,7 +68,7 @@ fn insert(headers: &mut HeaderMap, name: &str, value: &str) -> Result<(), SetupE
         return Err(invalid(name, "the node sets this header itself"));
     }
     let value = HeaderValue::try_from(value.trim());
-    let mut value = value.map_err(|_| invalid(name, "its value has a control character"))?;
+    let mut value = value.map_err(|_| invalid(name, "its value contains a control character"))?;
     value.set_sensitive(true);
     headers.insert(header, value).map_or(Ok(()), |_| Err(invalid(name, "it is set twice")))
 }

@@ -70,7 +70,7 @@ pub(crate) fn with_detail(error: Error, name: &str, value: Value) -> Error {
 }
 
 fn phrase(status: StatusCode) -> &'static str {
-    status.canonical_reason().unwrap_or("the call was refused")
+    status.canonical_reason().unwrap_or("the call was rejected")
 }
 
 /// A text, or a list of texts in one line.

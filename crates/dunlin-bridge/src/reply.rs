@@ -81,11 +81,11 @@ pub(crate) enum Uid {
 pub(crate) enum ReplyError {
     #[error(transparent)]
     Json(#[from] ParseError),
-    #[error("unknown field `{0}`: the answer to the client belongs into `body`")]
+    #[error("unknown field `{0}`: put the response for the client in `body`")]
     UnknownField(String),
-    #[error("expected an object: the answer to the client belongs into `body`")]
+    #[error("expected an object: put the response for the client in `body`")]
     NotAnObject,
-    #[error("field `expires_in`: only the reply to a login can have it")]
+    #[error("field `expires_in`: allowed only in a login reply")]
     Expiry,
     #[error(
         "field `uid`: 0 often means no user; write the user 0 as \"0\", or set `empty_values = \"unset\"`"
@@ -94,7 +94,8 @@ pub(crate) enum ReplyError {
     #[error("field `push[{0}]`: {1}")]
     Event(usize, &'static str),
     #[error(
-        "a subscription is allowed by an object with any of `info`, `hidden` and `may_send`, and refused by the status 403"
+        "to allow a subscription, return an object with any of `info`, `hidden` and `may_send`; to deny \
+         it, return status 403"
     )]
     NotAPermission,
 }
@@ -295,7 +296,10 @@ mod tests {
             (r#"{"info":{"name":"Ann"}}"#, "unknown field `info`"),
             (r#"{"push":[{"event":"a"},{"event":"b","id":7}]}"#, "field `push[1]`: `id` needs a `channel`"),
             (r#"{"push":[{"event":"a","passing":true}]}"#, "`passing` need a `channel`"),
-            (r#"{"push":[{"event":"a","channel":"a:b","passing":true,"id":7}]}"#, "a passing event has no"),
+            (
+                r#"{"push":[{"event":"a","channel":"a:b","passing":true,"id":7}]}"#,
+                "a passing (ephemeral) event cannot have",
+            ),
             (r#"{"push":[{"event":"a","channels":["a:b"],"user":7}]}"#, "field `push[0]`: with `channel`"),
             (r#"{"push":[{"event":"a","channel":"a:b","user":7}]}"#, "field `push[0]`: with `channel`"),
             (

@@ -105,8 +105,8 @@ impl Outcome {
             Self::Refused(error) | Self::Rejected { error, .. } => error,
             Self::Unreachable { .. } => unavailable(),
             Self::Unavailable { retry_after, .. } => with_retry_after(unavailable(), retry_after),
-            Self::Lost { .. } => Error::timeout("the service did not answer; it may have handled the call"),
-            Self::TimedOut { .. } => Error::timeout("the service did not answer in time"),
+            Self::Lost { .. } => Error::timeout("the service did not respond; it may have handled the call"),
+            Self::TimedOut { .. } => Error::timeout("the service did not respond in time"),
             Self::Faulty { .. } => Error::internal("internal error"),
         })
     }
@@ -184,11 +184,15 @@ mod tests {
             (&html[..], "<b>Warning</b>:\n x\n{}", "(text/html) begins with: <b>Warning</b>: x {}"),
             (&[("content-encoding", "gzip")], "\x1fa", "compressed with gzip"),
             (&[], r#"{"push":[{"event":"a"},{"event":"b","group":true}]}"#, "field `push[1].group`"),
-            (&[], r#"{"members":["ann"]}"#, "the answer to the client belongs into `body`"),
+            (&[], r#"{"members":["ann"]}"#, "put the response for the client in `body`"),
         ] {
             let Outcome::Faulty { reason } = outcome(200, headers, body) else { panic!("{body}") };
             assert!(reason.contains(expected), "{reason}");
-            assert_eq!(reason.contains("belongs into"), expected.contains("belongs into"), "{reason}");
+            assert_eq!(
+                reason.contains("put the response"),
+                expected.contains("put the response"),
+                "{reason}"
+            );
         }
     }
 

@@ -39,7 +39,7 @@ const LEN: usize = 32;
 pub fn new_secret() -> io::Result<String> {
     let mut bytes = [0; LEN];
     let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map_err(|_| io::Error::other("the system has no random bytes"))?;
+    filled.map_err(|_| io::Error::other("the system's random number generator failed"))?;
     Ok(format!("{PREFIX}{}", STANDARD.encode(bytes)))
 }
 
@@ -51,7 +51,7 @@ pub enum SecretError {
     #[error(transparent)]
     File(#[from] FileError),
     /// The file has no secret, or too many.
-    #[error("expected 1 to {SECRETS_MAX} secrets in {}, one a line, found {count}", path.display())]
+    #[error("expected 1 to {SECRETS_MAX} secrets in {}, one per line, found {count}", path.display())]
     Count {
         /// The file.
         path: PathBuf,

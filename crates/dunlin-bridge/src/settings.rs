@@ -53,9 +53,7 @@ pub enum SetupError {
         source: FileError,
     },
     /// There is no secret.
-    #[error(
-        "a web application needs a file with the secret that signs its requests, or that secret as a value"
-    )]
+    #[error("no secret to sign requests to the web application; set `secret_file` or `secret`")]
     NoSecret,
     /// The secret cannot be read.
     #[error("cannot read the secret")]
@@ -67,13 +65,16 @@ pub enum SetupError {
     #[error("cannot set up TLS")]
     TlsSetup(#[source] rustls::Error),
     /// There is no such event.
-    #[error("there is no event `{name}`; the events are {}", crate::webhooks::event_names().collect::<Vec<_>>().join(", "))]
+    #[error(
+        "unknown event `{name}`; the events are {}",
+        crate::webhooks::event_names().collect::<Vec<_>>().join(", ")
+    )]
     Event {
         /// The name.
         name: String,
     },
     /// The webhooks of another protocol have no such event.
-    #[error("there is no event `{name}`; the events are {}", .known.join(", "))]
+    #[error("unknown event `{name}`; the events are {}", .known.join(", "))]
     ProtocolEvent {
         /// The name.
         name: String,

@@ -83,7 +83,7 @@ fn checked(text: &str) -> Result<Uri, &'static str> {
     let authority = uri.authority().filter(|authority| is_http && !authority.host().is_empty());
     let authority = authority.ok_or(MALFORMED)?;
     if authority.as_str().contains('@') {
-        return Err("it has a user or password; send them in a fixed header `authorization` instead");
+        return Err("it contains a user or password; send them in the fixed header `authorization` instead");
     }
     let has_port = authority.as_str().trim_end_matches(':') != authority.host();
     if has_port && authority.port_u16().is_none_or(|port| port == 0) {

@@ -162,7 +162,9 @@ impl Channel {
     #[request(to = key)]
     async fn set_info(&mut self, room: Room, session: Session, Msg(ask): Msg<SetInfo>) -> Result<()> {
         if self.is_for_entrance() {
-            return Err(dunlin::Error::forbidden("the application signs the info of this channel's users"));
+            return Err(dunlin::Error::forbidden(
+                "cannot change presence info in this channel, because the application signs it",
+            ));
         }
         // This call can overtake `log_out`, so apply a pending logout first.
         if self.subscription(&session)?.uid.as_deref() != session.uid().as_deref() {
@@ -390,7 +392,7 @@ impl Channel {
         if room.token().to_bytes() > ask.token {
             tracing::warn!(
                 channel = &*self.place()?.name,
-                "a node that was paused or cut off has taken items of a channel, so its clients start anew"
+                "channel history diverged while a node was paused or partitioned; subscribers were reset"
             );
             room.end();
         }

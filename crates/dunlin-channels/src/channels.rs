@@ -104,7 +104,7 @@ impl Channels {
     #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
     pub fn now_us(&self) -> Result<u64> {
         let host = self.namespaces.as_deref().and_then(Namespaces::host);
-        Ok(host.ok_or_else(|| refusal::internal("the node has no channels"))?.now_us())
+        Ok(host.ok_or_else(|| refusal::internal("channels are not set up on this node"))?.now_us())
     }
 
     /// Lists up to `count` of this node's adapter channels that have subscribers, with their user counts.

@@ -59,7 +59,7 @@ pub(crate) async fn erase(cluster: &Cluster, channel: &str, what: Erase, is_by_s
 /// Returns the number of erased items. `own` contains this node's namespaces.
 pub(crate) async fn erase_user(cluster: &Cluster, own: Option<&Namespaces>, uid: &str) -> Result<usize> {
     if uid.is_empty() {
-        return Err(Error::bad_request("the user whose items are erased may not be empty"));
+        return Err(Error::bad_request("cannot erase items for an empty user ID"));
     }
     // Search twice: a channel that moves during the first round can be missed by both of its nodes.
     let mut rounds = if cluster.other_nodes_with(SERVICE).is_empty() { 1 } else { 2 };
@@ -89,13 +89,13 @@ async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count
         answered.insert(node.node);
         match node.answer {
             Ok(answer) => *count += serde_json::from_slice::<usize>(&answer).map_err(refusal::internal)?,
-            Err(error) => result = Err(unconfirmed("a node has failed or does not answer").with_cause(error)),
+            Err(error) => result = Err(unconfirmed("a node failed or is not responding").with_cause(error)),
         }
     }
     let in_memory = own.iter().flat_map(|own| own.0.values()).filter(|namespace| namespace.store.is_none());
     let mut hosts = in_memory.flat_map(|of| cluster.other_nodes_with(&[SERVICE_PREFIX, &of.name].concat()));
     if hosts.any(|node| !answered.contains(&node)) {
-        return Err(unconfirmed("a node is new, or has an earlier version"));
+        return Err(unconfirmed("a node just joined or runs an older version"));
     }
     if cluster.may_have_been_absent(began) {
         return Err(unconfirmed("this node has lost contact with the registry"));
@@ -133,7 +133,10 @@ impl OfUser {
                 return Ok(count);
             }
             if names == fruitless {
-                return Err(refusal::unconfirmed("erasure", "the database still has items of the user"));
+                return Err(refusal::unconfirmed(
+                    "erasure",
+                    "the database still contains items from the user",
+                ));
             }
             let erased = self.erase_in(cluster, Some((own, store)), names.clone()).await?;
             fruitless = if erased == 0 { names } else { Vec::new() };

@@ -45,11 +45,11 @@ impl Follower {
         metrics::histogram!("dunlin_store_seconds", "kind" => "history_store").record(began.elapsed());
         metrics::gauge!("dunlin_channel_store_up").set(f64::from(u8::from(behind.is_ok())));
         match (&behind, was_down) {
-            (Ok(_), true) => tracing::info!("the store of channels is available again"),
+            (Ok(_), true) => tracing::info!("the channel store is available again"),
             (Err(error), was_down) if self.failures.admit().is_some() || !was_down => {
                 tracing::error!(
                     error = chain(error),
-                    "cannot poll the store of channels; open channels get no new items"
+                    "cannot poll the channel store; open channels receive no new items"
                 );
             }
             _ => {}
@@ -83,7 +83,7 @@ impl Follower {
         if !names.is_empty() {
             tracing::warn!(
                 count = names.len(),
-                "channels cannot get their items; their clients were notified"
+                "channels cannot read from the store; their subscribers were notified"
             );
         }
     }
@@ -99,7 +99,7 @@ impl Follower {
                 tracing::warn!(
                     namespace = namespace.name,
                     error = chain(&error),
-                    "cannot delete expired items of channels"
+                    "cannot delete expired channel items"
                 );
             }
         }
@@ -122,7 +122,7 @@ impl Follower {
     /// Reports new items for a channel that isn't stored here, unless another node may store it.
     fn report_stray(&self, cluster: &Cluster, namespaces: &Namespaces, channel: &str) {
         const CAUSE: &str =
-            "the database has items for a namespace that is unknown or not `stored`; no client gets them";
+            "the database has items for a namespace that is unknown or not `stored`; they are not delivered";
         let (namespace, _) = channel.split_once(':').unwrap_or_default();
         if namespaces.0.contains_key(namespace)
             || cluster.other_nodes_with(&[SERVICE_PREFIX, namespace].concat()).is_empty()

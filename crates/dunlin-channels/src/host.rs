@@ -93,7 +93,7 @@ impl Host {
     pub(crate) fn report(&self, channel: &str, event: ChannelEvent<'_>) {
         for hook in &self.hooks {
             if catch_unwind(AssertUnwindSafe(|| hook(channel, event))).is_err() {
-                tracing::error!(channel, "a hook for the events of channels has panicked");
+                tracing::error!(channel, "a channel event hook panicked");
             }
         }
     }
@@ -241,7 +241,7 @@ impl Namespace {
 pub(crate) async fn limited<T>(call: StoreFuture<'_, T>) -> Result<T> {
     let result = timeout(STORE_TIMEOUT, call)
         .await
-        .unwrap_or_else(|_| Err(format!("no answer within {STORE_TIMEOUT:?}").into()));
+        .unwrap_or_else(|_| Err(format!("no response within {STORE_TIMEOUT:?}").into()));
     result.map_err(|cause| {
         counter!("dunlin_channel_store_errors_total").increment(1);
         if cause.is::<ChannelLocked>() { refusal::locked(cause) } else { refusal::no_store(cause) }

@@ -27,11 +27,13 @@ impl Info {
             return Err(refusal::too_large("info", text.len(), len_max));
         }
         if depth(value) > INFO_DEPTH_MAX {
-            return Err(Error::bad_request(format!("the info may have {INFO_DEPTH_MAX} levels")));
+            return Err(Error::bad_request(format!(
+                "presence info is nested deeper than {INFO_DEPTH_MAX} levels"
+            )));
         }
         // `serde_json` treats keys with this prefix specially.
         if text.contains("\"$serde_json::") {
-            return Err(Error::bad_request("the info has a reserved key"));
+            return Err(Error::bad_request("presence info contains a reserved key"));
         }
         Ok(Self(text.into()))
     }
@@ -57,7 +59,7 @@ impl Info {
                 Self::new(&own.into())
             }
             _ => Err(Error::forbidden(
-                "the application has set the info; a client can only add fields to an object",
+                "the application set this presence info; a client can only add fields, and only to an object",
             )),
         }
     }

@@ -54,7 +54,7 @@ impl LastingRemovals {
             spans.retain(|_, span| span.until_us > cutoff);
             tracing::warn!(
                 limit = LASTING_REMOVALS_MAX,
-                "too many removals: a quarter ends before `removal_lasts`"
+                "removal list is full; dropped a quarter of its entries before `removal_lasts` elapsed"
             );
         }
         spans.insert(removal, span);
@@ -109,7 +109,7 @@ impl LastingRemovals {
 /// Returns the page of this node's removals that follows the requested one. Both are always JSON.
 pub(crate) async fn list(State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
     let after: Option<Removal> = serde_json::from_slice(&body).map_err(refusal::internal)?;
-    let host = own.host().ok_or_else(|| refusal::internal("the node has no channels"))?;
+    let host = own.host().ok_or_else(|| refusal::internal("channels are not set up on this node"))?;
     let start = after.map_or(Bound::Unbounded, Bound::Excluded);
     let spans = host.lasting.spans.lock();
     let page: Vec<_> = spans.range((start, Bound::Unbounded)).take(PAGE_COUNT_MAX).collect();

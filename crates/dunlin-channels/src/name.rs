@@ -11,7 +11,7 @@ pub const SERVICE_PREFIX: &str = "$channel:";
 /// The error for an invalid namespace name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "invalid namespace of channels {name:?}: use 1 to {NAMESPACE_LEN_MAX} ASCII letters, digits, `_` and `-`"
+    "invalid channel namespace {name:?}: use 1 to {NAMESPACE_LEN_MAX} ASCII letters, digits, `_` and `-`"
 )]
 pub struct NamespaceError {
     name: String,
@@ -36,7 +36,7 @@ pub fn check_namespace(name: &str) -> Result<(), NamespaceError> {
 pub fn split_name(name: &str) -> Result<(&str, &str)> {
     let parts = name.split_once(':').filter(|(namespace, _)| check_namespace(namespace).is_ok());
     let (namespace, key) = parts.ok_or_else(refusal::bad_name)?;
-    check_label("key of a channel", key, KEY_LEN_MAX)?;
+    check_label("channel key", key, KEY_LEN_MAX)?;
     Ok((namespace, key))
 }
 

@@ -110,7 +110,7 @@ impl OpenChannels {
                 limit,
                 share,
                 left_out,
-                "the histories of channels have reached the memory limit, so the longest are shortened"
+                "channel histories reached the memory limit; trimming the longest ones"
             );
         }
     }

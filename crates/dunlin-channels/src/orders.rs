@@ -78,14 +78,7 @@ impl Orders {
                 Order::EraseUser(_) => ("erase_user", None),
                 Order::Reload(channel) => ("reload", Some(channel)),
             };
-            tracing::warn!(
-                kind,
-                channel,
-                error,
-                is_retried,
-                left_out,
-                "cannot carry out an order from the database"
-            );
+            tracing::warn!(kind, channel, error, is_retried, left_out, "queued SQL command failed");
         }
         if has_ended {
             // If this fails, the command runs again.

@@ -9,7 +9,7 @@ use crate::refusal;
 
 /// The error for an invalid channel name pattern.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid pattern of channels {pattern:?}: {cause}")]
+#[error("invalid channel pattern {pattern:?}: {cause}")]
 pub struct PatternError {
     pattern: String,
     cause: &'static str,
@@ -42,7 +42,7 @@ impl Patterns {
             return Ok(());
         }
         session.uid().ok_or_else(refusal::no_user)?;
-        Err(Error::forbidden("the login does not permit this channel"))
+        Err(Error::forbidden("this login has no access to the channel"))
     }
 
     /// Whether a value contains a character that follows its placeholder in any pattern.
@@ -60,7 +60,7 @@ fn parse(pattern: &str) -> Result<Vec<Part>, &'static str> {
     let (mut rest, has_rest) = pattern.strip_suffix('*').map_or((pattern, false), |start| (start, true));
     if has_rest && rest.ends_with('}') {
         // Otherwise user 7 could read the channels of user 77.
-        return Err("put a separator between a value and `*`, as in \"org:{claims.org_id}/*\"");
+        return Err("put a separator between a placeholder and `*`, as in \"org:{claims.org_id}/*\"");
     }
     let mut parts = Vec::new();
     while !rest.is_empty() {
@@ -70,7 +70,7 @@ fn parse(pattern: &str) -> Result<Vec<Part>, &'static str> {
                 None if name == "uid" => Part::Uid,
                 Some(("claims", path)) if !path.is_empty() => Part::Claim(path.into()),
                 Some(("attributes", path)) if !path.is_empty() => Part::Attribute(path.into()),
-                _ => return Err("a value is {uid}, {claims.NAME} or {attributes.NAME}"),
+                _ => return Err("a placeholder must be {uid}, {claims.NAME} or {attributes.NAME}"),
             };
             (part, after)
         } else {
@@ -84,7 +84,7 @@ fn parse(pattern: &str) -> Result<Vec<Part>, &'static str> {
         rest = after;
     }
     if parts.iter().all(|part| matches!(part, Part::Text(_))) {
-        return Err("it has no value of the login, so it would admit all clients");
+        return Err("it has no placeholder, so it would allow all clients");
     }
     parts.extend(has_rest.then_some(Part::Rest));
     Ok(parts)

@@ -20,7 +20,7 @@ pub struct Position {
 
 /// The error for a string that isn't a valid [`Position`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a position is two numbers with a hyphen, such as \"77-1798223400123456\"")]
+#[error("a position must be two numbers joined by a hyphen, such as \"77-1798223400123456\"")]
 #[non_exhaustive]
 pub struct PositionError;
 

@@ -18,19 +18,19 @@ pub(crate) fn is(error: &Error, reason: &str) -> bool {
 }
 
 pub(crate) fn bad_name() -> Error {
-    Error::bad_request("the name of a channel is a namespace, a colon and a key, such as `chat:pond`")
+    Error::bad_request("a channel name must be a namespace, a colon and a key, such as `chat:pond`")
 }
 
 pub(crate) fn bad_label(what: &str, len_max: usize) -> Error {
-    Error::bad_request(format!("the {what} has 1 to {len_max} bytes, and no control characters"))
+    Error::bad_request(format!("the {what} must be 1 to {len_max} bytes long, without control characters"))
 }
 
 pub(crate) fn too_large(what: &str, len: usize, len_max: usize) -> Error {
-    refused(TOO_LARGE, format!("the {what} has {len} bytes, and may have {len_max}"), "too_large")
+    refused(TOO_LARGE, format!("the {what} is {len} bytes long; the limit is {len_max}"), "too_large")
 }
 
 pub(crate) fn no_namespace(namespace: &str) -> Error {
-    refused(Error::NOT_FOUND, format!("no node has channels in the namespace `{namespace}`"), "no_namespace")
+    refused(Error::NOT_FOUND, format!("no node serves the channel namespace `{namespace}`"), "no_namespace")
 }
 
 pub(crate) fn no_user() -> Error {
@@ -46,24 +46,28 @@ pub(crate) fn not_subscribed() -> Error {
 }
 
 pub(crate) fn no_presence() -> Error {
-    refused(Error::CONFLICT, "the namespace of this channel has no presence", "no_presence")
+    refused(Error::CONFLICT, "presence is not enabled for this channel's namespace", "no_presence")
 }
 
 pub(crate) fn no_store(cause: impl Into<StoreError>) -> Error {
-    refused(Error::UNAVAILABLE, "the store of channels is not available", "no_store").with_cause(cause)
+    refused(Error::UNAVAILABLE, "channel store unavailable", "no_store").with_cause(cause)
 }
 
 pub(crate) fn locked(cause: StoreError) -> Error {
-    refused(Error::UNAVAILABLE, "a transaction in the database keeps the channel locked", "no_store")
+    refused(Error::UNAVAILABLE, "the channel is locked by a database transaction", "no_store")
         .with_cause(cause)
 }
 
 pub(crate) fn unknown_position() -> Error {
-    refused(Error::CONFLICT, "the channel does not have the items after this position", "unknown_position")
+    refused(
+        Error::CONFLICT,
+        "the items after this position are not in the channel's history",
+        "unknown_position",
+    )
 }
 
 pub(crate) fn earlier_version() -> Error {
-    again("a node of an earlier version has the channel; repeat the call after the upgrade")
+    again("the channel's node runs an older version; retry after the upgrade")
 }
 
 /// A transient failure that the caller should retry.
@@ -72,7 +76,7 @@ pub(crate) fn again(message: &'static str) -> Error {
 }
 
 pub(crate) fn unconfirmed(what: &str, cause: &str) -> Error {
-    refused(Error::UNAVAILABLE, format!("cannot confirm the {what}, because {cause}; repeat it"), "again")
+    refused(Error::UNAVAILABLE, format!("cannot confirm the {what}, because {cause}; try again"), "again")
 }
 
 pub(crate) fn internal(cause: impl Into<StoreError>) -> Error {

@@ -75,8 +75,9 @@ impl Removal {
                         count += serde_json::from_slice::<usize>(&answer).map_err(refusal::internal)?;
                     }
                     Err(error) => {
-                        failure =
-                            Some(refusal::unconfirmed("removal", "a node does not answer").with_cause(error));
+                        failure = Some(
+                            refusal::unconfirmed("removal", "a node is not responding").with_cause(error),
+                        );
                     }
                 }
             }

@@ -113,7 +113,7 @@ pub trait HistoryStore: Send + Sync + 'static {
 
 /// The [`StoreError`] to return when a call gives up waiting for another writer's lock on its channel.
 #[derive(Debug, Clone, Copy, Default, thiserror::Error)]
-#[error("another transaction keeps the channel locked")]
+#[error("the channel is locked by another transaction")]
 #[non_exhaustive]
 pub struct ChannelLocked;
 

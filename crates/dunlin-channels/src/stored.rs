@@ -144,7 +144,7 @@ impl Namespace {
         if items.iter().zip(before.number + 1..).all(|(item, number)| item.position.number == number) {
             return Ok(());
         }
-        let cause = format!("the items of {name} after {before} have a hole");
+        let cause = format!("the history of {name} has a gap after {before}");
         self.host.failures.add(name, cause.clone());
         Err(refusal::no_store(cause))
     }

@@ -65,7 +65,7 @@ struct Target {
 #[non_exhaustive]
 pub enum SubscriptionError {
     /// The name has no colon.
-    #[error("the name of a channel is a namespace, a colon and a key, such as `chat:pond`")]
+    #[error("a channel name must be a namespace, a colon and a key, such as `chat:pond`")]
     Name,
     /// The call has failed, for example with 403, or with 404 because the server lacks the namespace.
     #[error("failed to subscribe")]

@@ -240,7 +240,7 @@ impl Connection {
                 Some(check) = checks.recv(), if self.checks.len() < CHECKS_MAX => self.handle_check(check),
                 hit = finding.as_mut(), if self.can_switch() => {
                     found = Some(hit);
-                    let cause = io::Error::other("the client has left for the node of its room");
+                    let cause = io::Error::other("the client switched to its room's node");
                     break CloseReason::Lost(Arc::new(cause));
                 }
                 () = has_room(self.full_queue.as_ref()) => {}

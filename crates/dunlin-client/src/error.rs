@@ -40,10 +40,10 @@ pub enum ConnectError {
     #[cfg(feature = "tls")]
     TlsConfig(#[source] rustls::Error),
     /// The address needs TLS, but the crate was built without the feature `tls`.
-    #[error("built without support for TLS")]
+    #[error("built without TLS support")]
     TlsUnsupported,
     /// No certificate can be valid for the host of the address.
-    #[error("no certificate can be valid for host {host:?}")]
+    #[error("host {host:?} is not a valid TLS server name")]
     TlsName {
         /// Host of the address.
         host: String,
@@ -74,7 +74,7 @@ pub enum ConnectError {
     #[error("failed to encode the handshake")]
     Handshake(#[source] SendError),
     /// The server refused the handshake.
-    #[error("server refused the handshake with code {code}{}", message_suffix(message))]
+    #[error("server rejected the handshake with code {code}{}", message_suffix(message))]
     Refused {
         /// Code of the refusal; [`ConnectError::is_retryable`] tells temporary ones from permanent ones.
         code: u16,
@@ -102,7 +102,7 @@ pub enum ConnectError {
     #[error("protocol violation by the server during the handshake")]
     Protocol(#[source] ProtocolFault),
     /// Connecting took longer than the timeout.
-    #[error("connecting took longer than {timeout:?}")]
+    #[error("connection timed out after {timeout:?}")]
     TimedOut {
         /// The timeout, see [`ClientBuilder::connect_timeout`](crate::ClientBuilder::connect_timeout).
         timeout: Duration,
@@ -165,16 +165,16 @@ pub enum ProtocolFault {
 #[non_exhaustive]
 pub enum RequestError {
     /// The server answered with an error.
-    #[error("server answered with an error")]
+    #[error("server returned an error")]
     Server(#[source] ServerError),
     /// No answer arrived within the timeout. The server may have processed the request.
-    #[error("no answer within {timeout:?}")]
+    #[error("no response within {timeout:?}")]
     TimedOut {
         /// Timeout of the request.
         timeout: Duration,
     },
     /// The connection ended before the answer arrived. The server may have processed the request.
-    #[error("connection lost before the answer")]
+    #[error("connection lost before the response arrived")]
     Disconnected,
     /// The client is reconnecting. The request was not sent.
     #[error("not connected")]
@@ -187,7 +187,7 @@ pub enum RequestError {
         reason: CloseReason,
     },
     /// Too many requests have no answer yet. The request was not sent.
-    #[error("{in_flight_max} requests are in flight")]
+    #[error("too many requests in flight (limit {in_flight_max})")]
     TooManyInFlight {
         /// The limit, see [`ClientBuilder::in_flight_max`](crate::ClientBuilder::in_flight_max).
         in_flight_max: usize,
@@ -199,7 +199,7 @@ pub enum RequestError {
     #[error("failed to serialize the request to JSON")]
     Serialize(#[source] serde_json::Error),
     /// The answer does not have the expected type, or is not JSON.
-    #[error("failed to deserialize the answer to {route}")]
+    #[error("failed to deserialize the response to {route}")]
     Deserialize {
         /// Route of the request.
         route: String,

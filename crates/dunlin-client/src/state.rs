@@ -56,7 +56,7 @@ pub enum CloseReason {
         reason: String,
     },
     /// The server shuts down and asked the client to connect again, to another server if there is one.
-    #[error("server shuts down and asked the client to reconnect within {within:?}")]
+    #[error("server is shutting down and asked the client to reconnect within {within:?}")]
     SentAway {
         /// Upper bound of the random delay before the client reconnects.
         within: Duration,
@@ -74,7 +74,7 @@ pub enum CloseReason {
         silent: Duration,
     },
     /// The server refused a reconnect.
-    #[error("server refused the reconnect with code {code}")]
+    #[error("server rejected the reconnect with code {code}")]
     Refused {
         /// Code of the handshake, or HTTP status of the upgrade.
         code: u16,
@@ -94,7 +94,7 @@ pub enum CloseReason {
         source: Arc<ConnectError>,
     },
     /// The runtime that ran the client was shut down.
-    #[error("runtime of the client was shut down")]
+    #[error("client's runtime was shut down")]
     RuntimeGone,
 }
 

@@ -55,7 +55,7 @@ pub struct Synced<T> {
 #[non_exhaustive]
 pub enum SyncError {
     /// The first snapshot has not arrived yet.
-    #[error("no state of the room has arrived yet")]
+    #[error("no room state has arrived yet")]
     NoValue,
     /// The entering call or `$sync` has failed, for example with 403, or with 404 because the service has no synchronized parts.
     #[error("request {route} failed")]
@@ -70,7 +70,7 @@ pub enum SyncError {
     #[error("synchronization has ended: {0}")]
     Ended(StayEnd),
     /// The state does not have the expected type.
-    #[error("failed to deserialize the state of the room")]
+    #[error("failed to deserialize the room state")]
     Deserialize(#[source] Arc<serde_json::Error>),
 }
 

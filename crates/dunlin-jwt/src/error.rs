@@ -21,14 +21,15 @@ pub enum KeyError {
         source: io::Error,
     },
     /// A key file exceeds the size limit.
-    #[error("{} is too long: a file of keys may have {FILE_LEN_MAX} bytes", path.display())]
+    #[error("{} is too long: the limit for a key file is {FILE_LEN_MAX} bytes", path.display())]
     TooLong {
         /// The path.
         path: PathBuf,
     },
     /// A file contains no usable key. The error doesn't quote the file.
     #[error(
-        "{} has neither a public key in PEM nor a key set; for a shared secret, write it as the only line of a file and set `algorithms` to HS256 alone",
+        "{} contains neither a PEM public key nor a key set (JWKS); for a shared secret, write it as the \
+         only line of a file and set `algorithms` to HS256 alone",
         path.display()
     )]
     NoKey {
@@ -65,7 +66,10 @@ pub enum KeyError {
         found: String,
     },
     /// There is no signature key, or there are too many keys.
-    #[error("{} has no key for signatures (`use` is `sig` or absent), or more than {KEYS_MAX} keys", path.display())]
+    #[error(
+        "{} contains no signing key (`use` is `sig` or absent), or more than {KEYS_MAX} keys",
+        path.display()
+    )]
     NoneFits {
         /// The path.
         path: PathBuf,
@@ -80,15 +84,15 @@ pub enum KeyError {
         path: PathBuf,
     },
     /// The key URL is unusable. The error omits the URL, because it may contain a password.
-    #[error("the URL of the keys {fault}")]
+    #[error("the JWKS URL {fault}")]
     Url {
         /// What is wrong with the URL.
         fault: &'static str,
     },
     /// The file passed to [`Builder::authority`](crate::Builder::authority) is unusable.
-    #[error("cannot use the authority for the URL of the keys")]
+    #[error("cannot load the CA certificate for the JWKS URL")]
     Authority(#[source] FileError),
     /// Fetching keys from a URL requires a running tokio runtime.
-    #[error("keys at a URL must be set up within a tokio runtime")]
+    #[error("a JWKS URL must be set up within a tokio runtime")]
     NoRuntime,
 }

@@ -111,13 +111,13 @@ async fn follow(url: KeyUrl, state: watch::Sender<State>) {
             }
             Err(error) => {
                 let effect = match state.borrow().keys {
-                    Some(_) => "the last ones stay in use",
-                    None => "logins are refused with code 503",
+                    Some(_) => "the cached keys stay in use",
+                    None => "logins are rejected with code 503",
                 };
                 tracing::error!(
                     url = url.shown,
                     error = chain(&error),
-                    "cannot fetch the keys for tokens; {effect}"
+                    "cannot fetch the JWT keys; {effect}"
                 );
                 (None, backoff.pause(fastrand::f64()))
             }
@@ -142,6 +142,6 @@ async fn follow(url: KeyUrl, state: watch::Sender<State>) {
 fn log_keys(url: &KeyUrl, keys: &KeySet, before: &State) {
     let names = keys.names();
     if before.is_failing || before.keys.as_ref().is_none_or(|before| before.names() != names) {
-        tracing::info!(url = url.shown, kids = ?names, "fetched the keys for tokens");
+        tracing::info!(url = url.shown, kids = ?names, "fetched the JWT keys");
     }
 }

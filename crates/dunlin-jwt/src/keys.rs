@@ -242,7 +242,7 @@ fn json_keys(path: &Path, text: &str) -> Result<Vec<Key>, KeyError> {
     match fault {
         Some(found) if keys.is_empty() => return Err(unsuitable(found)),
         // One unsupported key doesn't invalidate the others (RFC 7517, 5).
-        Some(found) => tracing::warn!(found, "ignoring a key of the key set for tokens"),
+        Some(found) => tracing::warn!(found, "ignoring an unusable key in the JWT key set"),
         None => {}
     }
     Ok(keys)
@@ -301,7 +301,7 @@ fn jwk_key(jwk: &Value) -> Result<Option<Key>, &'static str> {
         algorithms.retain(|algorithm| only.to_string().parse() == Ok(*algorithm));
     }
     if algorithms.is_empty() {
-        return Err("a key whose `alg` or `crv` is not a supported one for signatures");
+        return Err("a key whose `alg` or `crv` is not supported for signatures");
     }
     Ok(Some(Key { name: common.key_id.clone(), algorithms, key }))
 }

@@ -37,13 +37,13 @@ pub enum Refused {
         claim: String,
     },
     /// A required claim has none of the accepted values.
-    #[error("the claim `{claim}` of the token has a value that is not accepted")]
+    #[error("the token's `{claim}` claim has a value that is not accepted")]
     ClaimValue {
         /// The claim's name.
         claim: String,
     },
     /// The token's key is unknown, and keys can't be fetched right now. Clients receive code 503 and retry.
-    #[error("the key of the token cannot be fetched now; try again later")]
+    #[error("cannot fetch the token's signing key; try again later")]
     KeyUnavailable,
     /// The token is malformed, or its signature is wrong.
     #[error("the token is invalid")]

@@ -32,13 +32,13 @@ pub(crate) enum FetchError {
     Request(#[source] dunlin_http::Error),
     #[error("no complete response within {FETCH_TIMEOUT:?}")]
     TimedOut,
-    #[error("the response has the status {0}")]
+    #[error("the server returned status {0}")]
     Status(StatusCode),
-    #[error("the response has the status {0}; redirects are not followed, so configure the final URL")]
+    #[error("the server returned status {0}; redirects are not followed, so configure the final URL")]
     Redirect(StatusCode),
-    #[error("cannot read a response of at most {FILE_LEN_MAX} bytes")]
+    #[error("the response is unreadable or exceeds {FILE_LEN_MAX} bytes")]
     Body(#[source] BoxError),
-    #[error("the response is not keys in JSON or PEM")]
+    #[error("the response contains no keys in JSON or PEM format")]
     NotKeys,
     #[error(transparent)]
     Keys(KeyError),
@@ -103,7 +103,8 @@ impl KeyUrl {
 
 /// Parses the location's URL. The error describes what is wrong with it.
 fn checked(location: &Location) -> Result<Uri, &'static str> {
-    const MALFORMED: &str = "is malformed; a valid one is https://login.example/.well-known/jwks.json";
+    const MALFORMED: &str =
+        "is malformed; expected a URL such as https://login.example/.well-known/jwks.json";
     let uri: Uri = location.path.to_string_lossy().trim().parse().map_err(|_| MALFORMED)?;
     let authority = uri.authority().filter(|authority| !authority.host().is_empty()).ok_or(MALFORMED)?;
     if authority.as_str().contains('@') {
@@ -120,7 +121,7 @@ fn checked(location: &Location) -> Result<Uri, &'static str> {
         return Ok(uri);
     }
     Err(match is_plain {
-        true => "must begin with https://; http:// is for this machine, or needs `allow_plain_http`",
+        true => "must begin with https://; http:// requires a loopback host or `allow_plain_http`",
         false => "must begin with https://",
     })
 }

@@ -16,7 +16,7 @@ pub(crate) fn service_of(route: &str) -> &str {
 /// Calls one of the game's rooms with the timeout [`CALL_TIME`].
 pub(crate) async fn in_time<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
     let outcome = tokio::time::timeout(CALL_TIME, call).await;
-    outcome.map_err(|late| Error::timeout("the room of the game does not answer").with_cause(late))?
+    outcome.map_err(|late| Error::timeout("the game room is not responding").with_cause(late))?
 }
 
 /// An error for an application bug. The client sees only code 500, and the cause goes to the log.
@@ -41,7 +41,7 @@ pub(crate) fn explain_opening(route: &str, error: Error) -> Error {
         "mark it as `#[request(internal, open)]`"
     } else if error.code() == Error::BAD_REQUEST && error.message().starts_with("the payload cannot be read")
     {
-        "name the route that takes the wish, or the `LineupCall` with the queue's type"
+        "use the route that takes the wish (filter), or the `LineupCall` with the queue's type"
     } else {
         return error;
     };

@@ -161,7 +161,7 @@ impl<T> Lineup<T> {
             is_free = CurrentMatch::claim(rooms, route, room.key(), &player.user).await?;
         }
         if !is_free {
-            return Err(conflict("the user is in a match already", "in_match"));
+            return Err(conflict("the user is already in a match", "in_match"));
         }
         if let Some(place) = self.teams.iter_mut().flatten().find(|other| other.user == leaver) {
             *place = player;
@@ -217,7 +217,7 @@ async fn report_start(queue: RoomRef, route: String, start: LineupStart) {
     if let Err(error) = queue.call::<()>(&route, &start).await
         && reason(&error) != Some("no_room")
     {
-        let remedy = "the route has to be that of the queue which calls `Queue::handle`";
+        let remedy = "use the queue's route that calls `Queue::handle`";
         tracing::warn!(route, key = start.key, %error, remedy, "cannot report the start of a match");
     }
 }
@@ -241,7 +241,7 @@ fn dismiss(room: &Room, user: &str) {
 }
 
 fn not_a_player() -> Error {
-    Error::not_found("the user is in no team of the match")
+    Error::not_found("the user is not on any team in this match")
 }
 
 fn conflict(message: &'static str, reason: &str) -> Error {

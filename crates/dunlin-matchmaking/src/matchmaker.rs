@@ -104,15 +104,15 @@ impl Matchmaker {
         let reserved = in_time(rooms.reserve_listed(room.key(), &key, &users, SEAT_TIME)).await;
         let info = reserved.map_err(|error| match error.code() {
             Error::NOT_FOUND => {
-                mistake(format!("the room that `{open_route}` has opened is unlisted, or has ended"))
+                mistake(format!("the room that `{open_route}` opened is unlisted or has ended"))
             }
             _ => error,
         })?;
         // A room that doesn't match its own filter would never be reused: each player would get a new one.
         if let Some(info) = info.filter(|info| !fits(info, &wish)) {
             return Err(mistake(format!(
-                "`{open_route}` has opened a room whose information {info} does not fit the wish: \
-                 call `room.set_info` there with each field of the wish"
+                "`{open_route}` opened a room whose info {info} does not match the wish (filter): call \
+                 `room.set_info` there with each field of the wish"
             )));
         }
         Ok(self.vacancies.handle_reserved(room.age(), key, &users, wish))

@@ -87,7 +87,7 @@ impl PartyRoom {
             return Err(Error::forbidden("only the party's leader can start a search"));
         }
         if mode.len() > ROOM_KEY_LEN_MAX {
-            return Err(Error::bad_request(format!("a mode has at most {ROOM_KEY_LEN_MAX} bytes")));
+            return Err(Error::bad_request(format!("the mode is longer than {ROOM_KEY_LEN_MAX} bytes")));
         }
         // A retry or a double click must not restart the search.
         if search.as_ref().is_none_or(|search| search.mode != mode) {

@@ -341,7 +341,7 @@ fn form_matches<T: Clone>(
         let teams: Vec<Vec<Player<T>>> = teams.iter().map(players).collect();
         let users: BTreeSet<&String> = teams.iter().flatten().map(|player| &player.user).collect();
         if users.is_empty() || users.len() < teams.iter().flatten().count() {
-            let cause = "the rule of a queue has returned a match without tickets, or with one ticket twice";
+            let cause = "a queue's rule returned a match with no tickets or a duplicate ticket";
             return Err(mistake(cause.to_owned()));
         }
         tickets.retain(|ticket| !ticket.players.iter().any(|player| users.contains(&player.user)));

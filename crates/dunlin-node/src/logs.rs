@@ -54,10 +54,10 @@ pub(crate) enum LogError {
     #[error(transparent)]
     Level(#[from] LevelError),
     /// The process has a log already.
-    #[error("the process has a log already")]
+    #[error("logging is already initialized in this process")]
     AlreadyStarted(#[from] TryInitError),
     /// The writing thread cannot start.
-    #[error("cannot start the thread that writes the log")]
+    #[error("cannot start the log writer thread")]
     Thread(#[source] io::Error),
     /// Traces cannot be sent.
     #[cfg(feature = "otel")]
@@ -70,10 +70,10 @@ pub(crate) enum LogError {
     },
     /// The file of the collector's authority cannot be used.
     #[cfg(feature = "otel")]
-    #[error("invalid certificate of the collector's authority")]
+    #[error("cannot load the trace collector's CA certificate")]
     Authority(#[from] dunlin_files::FileError),
     /// The log has ended.
-    #[error("the log has ended")]
+    #[error("logging has shut down")]
     Ended(#[from] reload::Error),
 }
 

@@ -49,7 +49,7 @@ pub struct Copied {
 #[non_exhaustive]
 pub enum CopyError {
     /// The directory cannot be read.
-    #[error("cannot list the rooms of the directory")]
+    #[error("cannot list the rooms in the store directory")]
     List(#[source] RoomStoreError),
     /// A room cannot be read or written.
     #[error("cannot copy the room {key:?} of `{service}`")]

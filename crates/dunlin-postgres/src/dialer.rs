@@ -136,7 +136,7 @@ impl Dialer {
             tracing::warn!(
                 database = &*dialed.place,
                 error = chain(failure),
-                "skipped a host of the database"
+                "cannot use a database host; connected to another one"
             );
         }
         self.preferred = Some(address);
@@ -148,7 +148,7 @@ impl Dialer {
             Ok(Ok(target)) => self.target = Arc::new(target),
             Ok(Err(error)) if self.unread.admit().is_some() => tracing::warn!(
                 error = chain(&error),
-                "cannot read the files of the database again; new connections use their earlier content"
+                "cannot reload the database connection files; new connections use their previous contents"
             ),
             _ => {}
         }

@@ -14,28 +14,28 @@ use tokio_postgres::error::SqlState;
 #[non_exhaustive]
 pub enum UrlError {
     /// The text has another scheme, or no host.
-    #[error("the URL of a database has the form postgres://USER:PASSWORD@HOST:PORT/DATABASE")]
+    #[error("expected a database URL of the form postgres://USER:PASSWORD@HOST:PORT/DATABASE")]
     Form,
     /// A part is malformed.
-    #[error("invalid URL of the database; special characters of a password have to be percent-encoded")]
+    #[error("invalid database URL; special characters in the password must be percent-encoded")]
     Part(#[source] Box<dyn Error + Send + Sync>),
     /// The text is empty, has more than the URL, or has a wrong separator.
-    #[error("invalid URL of the database: {0}")]
+    #[error("invalid database URL: {0}")]
     Syntax(&'static str),
     /// A parameter has an invalid value.
-    #[error("invalid URL of the database: invalid value of `{0}`")]
+    #[error("invalid database URL: invalid value for `{0}`")]
     Value(&'static str),
     /// A parameter for TLS is unknown or invalid.
-    #[error("invalid URL of the database: {0}")]
+    #[error("invalid database URL: {0}")]
     Tls(&'static str),
     /// The URL, or a variable of libpq such as `PGGSSENCMODE`, demands something that this store cannot do.
-    #[error("the URL of the database, or a variable of libpq, demands {0}, which is not supported")]
+    #[error("the database URL or a libpq environment variable requires {0}, which is not supported")]
     Unsupported(&'static str),
     /// A file with the URL, certificates or a key cannot be used.
     #[error(transparent)]
     File(#[from] FileError),
     /// The system has refused a thread.
-    #[error("cannot start the thread for connections to the database")]
+    #[error("cannot start the database connection thread")]
     Thread(#[source] io::Error),
 }
 
@@ -51,21 +51,22 @@ pub(crate) enum Failure {
     Connect { server: Arc<str>, source: Arc<tokio_postgres::Error> },
     #[error("cannot connect to the database {server}")]
     Lookup { server: Arc<str>, source: Arc<io::Error> },
-    #[error("the database {server} has not answered within {time:?}")]
+    #[error("the database {server} did not respond within {time:?}")]
     Timeout { server: Arc<str>, time: Duration },
-    #[error("the database has not taken the item in time")]
+    #[error("timed out writing the item to the database")]
     Late,
-    #[error("a statement of the store has failed")]
+    #[error("database query failed")]
     Statement(#[source] Arc<tokio_postgres::Error>),
     #[error(
-        "the database has version {found} of the schema, and this program needs {needed}: apply the output of `dunlin store sql`"
+        "the database schema is at version {found}, but this program needs {needed}: apply the output of \
+         `dunlin store sql`"
     )]
     Schema { found: i32, needed: i32 },
     #[error("cannot migrate the schema `dunlin`")]
     Migration(#[source] Box<Self>),
-    #[error("the database has returned an invalid {0}")]
+    #[error("the database returned an invalid {0}")]
     Invalid(&'static str),
-    #[error("a task of the store has ended")]
+    #[error("a background database task has stopped")]
     Ended,
 }
 

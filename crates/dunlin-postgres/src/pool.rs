@@ -109,7 +109,7 @@ impl Pool {
         statement: &str,
         parameters: &Parameters<'_>,
     ) -> Result<Row, Failure> {
-        self.query(time, statement, parameters).await?.pop().ok_or(Failure::Invalid("number of rows"))
+        self.query(time, statement, parameters).await?.pop().ok_or(Failure::Invalid("row count"))
     }
 
     pub(crate) fn timeout(&self, time: Duration) -> Failure {

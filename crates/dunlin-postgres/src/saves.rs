@@ -67,7 +67,7 @@ impl Saves {
             return Ok(is_saved);
         }
         let mut results = send(&self.pool, &[&save], IfLocked::Wait, SAVE_TIME).await?;
-        results.pop().flatten().ok_or(Failure::Invalid("result of a save"))
+        results.pop().flatten().ok_or(Failure::Invalid("save result"))
     }
 }
 

@@ -51,11 +51,9 @@ pub(crate) async fn prepare(pool: &Pool, migrate: bool) -> Result<(), Failure> {
         return Err(Failure::Schema { found, needed });
     }
     match pool.query(SCAN_TIME, &migrations_sql(), &[]).await {
-        Ok(_) => tracing::info!(
-            database = &*pool.server(),
-            version = needed,
-            "the schema of the store is up to date"
-        ),
+        Ok(_) => {
+            tracing::info!(database = &*pool.server(), version = needed, "the database schema is up to date")
+        }
         // With a stricter isolation level the statement does not see what another node has applied during its wait.
         Err(_) if version(pool).await.is_ok_and(|found| found >= needed) => {}
         Err(failure) => return Err(Failure::Migration(Box::new(failure))),

@@ -107,7 +107,9 @@ impl Settings {
                 || value.starts_with(b"verify-")
         };
         if values.rest().any(is_about_tls) {
-            return Err(UrlError::Tls("the parameters for TLS are sslmode, sslrootcert, sslcert and sslkey"));
+            return Err(UrlError::Tls(
+                "the supported TLS parameters are sslmode, sslrootcert, sslcert and sslkey",
+            ));
         }
         Ok(settings)
     }
@@ -220,7 +222,7 @@ fn tls(values: &mut Values) -> Result<(SslMode, TlsSettings), UrlError> {
         Some("verify-ca" | "verify-full") => (SslMode::Require, Check::Name),
         Some(_) => {
             return Err(UrlError::Tls(
-                "sslmode is disable, allow, prefer, require, verify-ca or verify-full",
+                "sslmode must be disable, allow, prefer, require, verify-ca or verify-full",
             ));
         }
     };
@@ -239,7 +241,7 @@ fn mode(values: &mut Values) -> Result<Option<String>, UrlError> {
     match values.take("sslaccept").as_deref() {
         Some("strict") if mode.as_deref() != Some("disable") => Ok(Some("verify-full".to_owned())),
         None | Some("strict" | "accept_invalid_certs") => Ok(mode),
-        Some(_) => Err(UrlError::Tls("sslaccept is strict or accept_invalid_certs")),
+        Some(_) => Err(UrlError::Tls("sslaccept must be strict or accept_invalid_certs")),
     }
 }
 

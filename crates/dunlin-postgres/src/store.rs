@@ -118,7 +118,7 @@ impl Postgres {
             Err(error) if error.is_retryable() => {
                 tracing::warn!(
                     error = chain(&error),
-                    "starting without the database; calls that need it get 503"
+                    "starting without the database; calls that need it fail with 503"
                 );
                 Ok(())
             }

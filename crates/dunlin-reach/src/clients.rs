@@ -313,8 +313,8 @@ impl Clients {
                     answered.insert(node.node);
                 }
                 // A node of another version may not know the request.
-                Ok(Err(error)) => tracing::debug!(node = node.node, %error, "malformed answer of a node"),
-                Err(error) => tracing::debug!(node = node.node, %error, "a node did not answer"),
+                Ok(Err(error)) => tracing::debug!(node = node.node, %error, "malformed response from a node"),
+                Err(error) => tracing::debug!(node = node.node, %error, "a node did not respond"),
             }
         }
         let missing = missing(&nodes, self.0.cluster.node_id(), &answered);
@@ -323,7 +323,7 @@ impl Clients {
         if R::IS_FOR_GATES && !unable.is_empty() && self.0.sessions.is_warning_due() {
             tracing::warn!(
                 nodes = unable.join(", "),
-                "cannot reach the clients of gates without an HTTP service, webhook or server API"
+                "cannot reach clients on gates that have no HTTP service, webhook or server API configured"
             );
         }
         Ok(Reached { answer, missing: missing.iter().map(|node| node.name.clone()).collect() })

@@ -148,7 +148,7 @@ async fn concurrency(stores: [&dyn HistoryStore; 2], channel: &str) {
         numbers.push(one.position.number);
     }
     numbers.sort_unstable();
-    assert!(numbers.into_iter().eq((1..).take(count)), "concurrent items get numbers without holes");
+    assert!(numbers.into_iter().eq((1..).take(count)), "concurrent items get numbers without gaps");
     let page = before(stores[0], channel, u64::MAX, count).await;
     assert_eq!(
         (page.before.number, page.items.len()),

@@ -29,12 +29,15 @@ pub async fn check_rooms(store: &impl RoomStore) {
 pub async fn check_late_saves(store: &impl RoomStore) {
     let service = new_name();
     let room = Room { store, service: &service, key: "pond" };
-    assert!(room.save(1, 5, Some("5")).await && room.save(1, 5, Some("5")).await, "a save can be repeated");
-    assert!(!room.save(1, 4, Some("4")).await && !room.save(1, 4, None).await, "a smaller number is refused");
-    assert_eq!(room.load(1).await.as_deref(), Some("5"), "a refused save changes nothing");
+    assert!(room.save(1, 5, Some("5")).await && room.save(1, 5, Some("5")).await, "a save can be retried");
+    assert!(
+        !room.save(1, 4, Some("4")).await && !room.save(1, 4, None).await,
+        "a smaller number is rejected"
+    );
+    assert_eq!(room.load(1).await.as_deref(), Some("5"), "a rejected save changes nothing");
     assert!(!room.save(1, 4, Some("4")).await, "a load with the same token keeps the number");
     room.load(2).await;
-    assert!(room.save(2, 1, None).await, "numbers begin anew with a greater token");
+    assert!(room.save(2, 1, None).await, "numbers restart with a greater token");
     assert!(
         !room.save(1, 9, Some("9")).await && !room.save(2, 0, Some("0")).await,
         "a closed room keeps its ID"
@@ -155,22 +158,18 @@ async fn tokens(store: &impl RoomStore) {
     let service = new_name();
     let room = Room { store, service: &service, key: "pond" };
     room.save(0x7f, 1, Some("1")).await;
-    assert_eq!(
-        room.load(0x80).await.as_deref(),
-        Some("1"),
-        "the bytes of tokens are compared without a sign"
-    );
+    assert_eq!(room.load(0x80).await.as_deref(), Some("1"), "tokens are compared as unsigned bytes");
     assert!(
         !room.save(0x7f, 2, Some("2")).await && !room.save(0x7f, 3, None).await,
-        "a load refuses the earlier room"
+        "a load rejects saves from the room's previous instance"
     );
     let loaded = store.load(&service, "pond", token(0x7f)).await;
     assert!(
         matches!(loaded, Err(RoomStoreError::Superseded)),
-        "a load with a smaller token is refused: {loaded:?}"
+        "a load with a smaller token is rejected: {loaded:?}"
     );
     assert!(room.token().await.is_none_or(|stored| stored == token(0x80)), "the greatest token is reported");
-    assert_eq!(room.load(0x100).await.as_deref(), Some("1"), "refused calls change nothing");
+    assert_eq!(room.load(0x100).await.as_deref(), Some("1"), "rejected calls change nothing");
     let later_view = store.load(&service, "pond", RoomToken::new(2, 0)).await;
     assert!(
         later_view.is_ok() && !room.save(u64::MAX, 1, Some("3")).await,

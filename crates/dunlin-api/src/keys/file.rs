@@ -90,12 +90,12 @@ impl KeysFile {
         match after {
             Ok(Content { keys, .. }) => {
                 let (file, keys) = (self.path.display(), keys.by_name.len());
-                tracing::info!(%file, keys, "read the changed keys of the server API");
+                tracing::info!(%file, keys, "reloaded the server API keys");
             }
             Err(error) if before.as_ref().err() == Some(error) => {}
             Err(error) => tracing::error!(
                 error,
-                "the server API refuses all requests until its file of keys can be used"
+                "cannot load the key file; the server API rejects all requests until it is fixed"
             ),
         }
     }

@@ -94,7 +94,7 @@ fn unread(error: Error) -> Error {
         return error;
     }
     Error::unavailable(
-        "the node that keeps the answer for this id cannot read the command; it may have an older version",
+        "the node that caches the response for this id cannot parse the command; it may run an older version",
     )
 }
 

@@ -265,12 +265,21 @@ impl Delivery {
             self.queue.lock().count_lost();
         }
         let (webhook, url, event) = (&*self.endpoint.name, &self.endpoint.url, one_line(event));
-        tracing::error!(webhook, %url, reason, event, "dropped an event that the web application keeps refusing");
+        tracing::error!(
+            webhook,
+            %url,
+            reason,
+            event,
+            "dropped a webhook event that the web application keeps rejecting"
+        );
         self.count("lost", 1);
     }
 
     fn give_up(&self) {
-        tracing::warn!(webhook = self.endpoint.name, "no more events until the next start: status 410");
+        tracing::warn!(
+            webhook = self.endpoint.name,
+            "webhook disabled until the node restarts: the web application returned status 410"
+        );
         self.is_gone.send_replace(true);
         self.queue.lock().clear();
         self.waiting.send_replace(0);
@@ -279,7 +288,13 @@ impl Delivery {
     fn log_waiting(&self, reason: &str) {
         if self.log_limit.admit().is_some() {
             let (webhook, url, waiting) = (&*self.endpoint.name, &self.endpoint.url, *self.waiting.borrow());
-            tracing::warn!(webhook, %url, reason, waiting, "events wait: the web application does not accept them");
+            tracing::warn!(
+                webhook,
+                %url,
+                reason,
+                waiting,
+                "webhook delivery failed; events are queued for retry"
+            );
         }
     }
 
@@ -295,7 +310,7 @@ impl Delivery {
                     tracing::error!(
                         webhook,
                         events,
-                        "dropped events that were not accepted before the stop ended"
+                        "dropped webhook events that could not be delivered before shutdown"
                     );
                     self.0.count("lost", events);
                 }

@@ -46,7 +46,7 @@ impl Channel {
         let is_new = subscription.uid.as_deref().is_some_and(|uid| !self.members.is_listed(uid));
         let users_max = self.place()?.namespace.rules.sizes.users;
         if subscription.is_listed && is_new && self.members.user_count() >= users_max {
-            return Err(Error::forbidden(format!("the channel has {users_max} users, and takes no more")));
+            return Err(Error::forbidden(format!("the channel has reached its limit of {users_max} users")));
         }
         Ok(())
     }

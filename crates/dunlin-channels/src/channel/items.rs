@@ -59,7 +59,7 @@ impl Channel {
     pub(super) fn item_of(&self, session: &Session, ask: SendItem, is_open: bool) -> Result<Item> {
         let subscription = self.subscription(session)?;
         if !subscription.may_send && !is_open {
-            return Err(Error::forbidden("this subscription may not send"));
+            return Err(Error::forbidden("this subscription is not allowed to send"));
         }
         // Without a sender, members couldn't tell this item from one that the application published.
         let from = subscription.uid.as_deref().filter(|uid| session.uid().as_deref() == Some(uid));
@@ -155,7 +155,7 @@ impl Channel {
     pub(super) async fn load(&mut self) -> Result<()> {
         let Place { name, namespace, .. } = self.place()?.clone();
         if self.is_stalled() {
-            return Err(refusal::no_store("the channel has not been able to read its items for some time"));
+            return Err(refusal::no_store("the channel is stalled because it cannot read from its store"));
         }
         let Some(store) = namespace.store.as_ref().filter(|_| !self.history.lock().has_begun()) else {
             return Ok(());
@@ -191,9 +191,13 @@ impl Channel {
         let (has_begun, last) = self.current(|history| (history.has_begun(), history.last()))?;
         let Some(store) = namespace.store.as_ref().filter(|_| has_begun) else { return Ok(false) };
         let Some(items) = self.read(store.read_after(&name, last)).await? else {
-            tracing::warn!(channel = &*name, %last, "the store lacks the last item of a channel, so its clients start anew");
+            tracing::warn!(
+                channel = &*name,
+                %last,
+                "a channel's last item is missing from the store; subscribers were reset"
+            );
             room.end();
-            return Err(refusal::again("the store of the channel has changed"));
+            return Err(refusal::again("the channel's stored history has changed"));
         };
         namespace.check_order(&name, last, &items)?;
         items.iter().try_for_each(|item| self.add(room, item))?;
@@ -202,7 +206,7 @@ impl Channel {
 
     async fn read<T>(&mut self, call: StoreFuture<'_, T>) -> Result<T> {
         if self.read_failed_at.is_some_and(|at| at.elapsed() < STORE_PAUSE) {
-            return Err(refusal::no_store("the last read of this channel has failed"));
+            return Err(refusal::no_store("this channel's last read from the store failed"));
         }
         let Place { name, namespace, .. } = self.place()?;
         let result = namespace.host.limited(name, call).await;

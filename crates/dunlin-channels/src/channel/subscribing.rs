@@ -33,7 +33,7 @@ pub(super) struct Permit {
 
 impl Permit {
     pub(super) async fn ask(namespace: &Namespace, session: &Session, mut ask: Subscribe) -> Result<Self> {
-        check_label("key of a channel", &ask.key, KEY_LEN_MAX)?;
+        check_label("channel key", &ask.key, KEY_LEN_MAX)?;
         let (rules, name) = (&namespace.rules, namespace.channel(&ask.key));
         let (user, claims, began) = (session.uid(), session.get(), Instant::now());
         let keeps_data = rules.basis == Basis::Application && !ask.data.is_null();
@@ -82,10 +82,10 @@ impl Permit {
         let uid = self.subscription.uid.as_deref().filter(|_| self.entrant.is_none());
         let Some(uid) = uid else { return Ok(()) };
         if session.uid().as_deref() != Some(uid) {
-            return Err(refusal::again("the user logged out while the permission was checked"));
+            return Err(refusal::again("the user logged out during the permission check"));
         }
         if place.namespace.host.removals.has_since(&Removal::new(&place.name, uid), self.began) {
-            return Err(refusal::again("the user was removed while the permission was checked"));
+            return Err(refusal::again("the user was removed during the permission check"));
         }
         Ok(())
     }
@@ -125,7 +125,7 @@ impl Channel {
         let (answer, result) = self.current(|history| pages::subscription(history, window.as_ref(), &ask))?;
         // The session left during this call. The pending `left` hook would end the new subscription.
         if self.members.subscription(session.id()).is_some() && !room.contains(session) {
-            return Err(refusal::again("the earlier subscription is ending"));
+            return Err(refusal::again("the previous subscription is still closing"));
         }
         if permit.entrant.is_some() {
             self.check_list(&permit.subscription)?;

@@ -301,7 +301,7 @@ async fn subscribe_reports_why_it_was_refused() {
         (&["subscribe", "pond"][..], 2, "such as `chat:pond`"),
         (&["subscribe", "none:pond"], 4, "namespace"),
         (&["subscribe", "inbox:bob"], 4, "error 403"),
-        (&["subscribe", "news:all", "--presence"], 4, "no presence"),
+        (&["subscribe", "news:all", "--presence"], 4, "presence is not enabled"),
     ] {
         let failure = once(&args(&url, flags)).await.0.unwrap_err();
         assert!(failure.exit_code() == exit_code && failure.line(false).contains(text), "{failure:?}");

@@ -85,7 +85,7 @@ impl Channels {
         match route {
             _ if self.takes(route) => match serde_json::from_slice::<ItemFields>(payload) {
                 Ok(fields) => self.handle_item(fields, route == PASSING_ROUTE),
-                Err(error) => tracing::warn!(%error, "ignored a malformed item of a channel"),
+                Err(error) => tracing::warn!(%error, "ignored a malformed channel item"),
             },
             REMOVED_ROUTE => {
                 let Ok(Removed { channel }) = serde_json::from_slice(payload) else { return };

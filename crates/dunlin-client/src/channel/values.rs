@@ -26,7 +26,7 @@ pub struct ChannelPosition {
 
 /// A text is not a [`ChannelPosition`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a position is two numbers with a hyphen, such as 77-1798223400123456")]
+#[error("a position must be two numbers joined by a hyphen, such as 77-1798223400123456")]
 #[non_exhaustive]
 pub struct ChannelPositionError;
 

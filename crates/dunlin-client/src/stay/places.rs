@@ -45,10 +45,10 @@ impl fmt::Display for StayEnd {
         f.write_str(match self {
             Self::Closed => "the room was closed",
             Self::Removed => "the session was removed from the room",
-            Self::Replaced => "a later session of the user has taken the seat",
+            Self::Replaced => "the user's newer session took over the seat",
             Self::ClientClosed => "the client is closed",
-            Self::Refused => "a call was refused",
-            Self::Switched => "the session has entered another room of the service",
+            Self::Refused => "a call was rejected",
+            Self::Switched => "the session entered another room in the same service",
             Self::Unsubscribed => "the client has unsubscribed",
         })
     }

@@ -87,7 +87,7 @@ impl ApiRequest {
         let segments: Vec<_> = segments.iter().map(|segment| &**segment).collect();
         let Some((_, operation)) = segments.split_first().filter(|(id, _)| **id == self.account.app_id)
         else {
-            return Err(Error::not_found("the ID in the path is not that of the setting pusher.app_id"));
+            return Err(Error::not_found("the app ID in the path does not match the setting pusher.app_id"));
         };
         let mut parameters: Vec<_> = query(request).collect();
         parameters.sort_by(|one, other| one.0.cmp(&other.0));
@@ -109,7 +109,7 @@ impl ApiRequest {
             ("GET", ["connections"]) => ("connections", Some(json!({}))),
             ("GET", ["channels", name]) => ("channel", Some(json!([name, info]))),
             ("GET", ["channels", name, "users"]) => ("users", Some(json!(name))),
-            _ => return Err(Error::not_found("the API has no such method and path")),
+            _ => return Err(Error::not_found("unknown API method or path")),
         };
         let (len, body_md5) = (body_len(request)?, get(&parameters, "body_md5").map(str::to_owned));
         if len > 0 && body_md5.is_none() {
@@ -125,7 +125,7 @@ impl ApiRequest {
     fn authenticate(&self, request: &Request<'_>, parameters: &Parameters<'_>) -> Result<()> {
         if get(parameters, "auth_key") != Some(&self.account.key) {
             let message =
-                format!("auth_key is missing, or is not the setting {}.key", self.account.section());
+                format!("auth_key is missing or does not match the setting {}.key", self.account.section());
             return Err(Error::unauthenticated(message));
         }
         let time = get(parameters, "auth_timestamp").and_then(|time| time.parse::<u64>().ok());
@@ -148,7 +148,7 @@ impl ApiRequest {
             return Ok(());
         }
         Err(Error::unauthenticated(
-            "invalid auth_signature: the secret differs, or a proxy has changed the path",
+            "invalid auth_signature: the secret is wrong, or a proxy rewrote the path",
         ))
     }
 
@@ -189,7 +189,7 @@ fn body_len(request: &Request<'_>) -> Result<usize> {
         match digits.filter(|_| lengths.next().is_none()).and_then(|digits| digits.parse().ok()) {
             None => Err(Error::bad_request("malformed or repeated content-length")),
             Some(len) if len > BODY_LEN_MAX => {
-                Err(Error::new(413, format!("the body has {len} bytes, and may have {BODY_LEN_MAX}")))
+                Err(Error::new(413, format!("the body is {len} bytes long; the limit is {BODY_LEN_MAX}")))
             }
             Some(len) => Ok(len),
         }
@@ -219,7 +219,7 @@ impl Entrance for ApiRequest {
     fn handle_message(&mut self, body: &[u8], effects: &mut Effects<'_>) {
         let Some(Checked { operation, payload, fields, body_md5 }) = self.checked.take() else { return };
         if body_md5.is_some_and(|signed| !signed.eq_ignore_ascii_case(&hex(&Md5::digest(body)))) {
-            return self.refuse(Error::unauthenticated("body_md5 is not that of the body"), effects);
+            return self.refuse(Error::unauthenticated("body_md5 does not match the body"), effects);
         }
         let payload = payload.map_or_else(|| with_fields(body, fields), String::into_bytes);
         effects.call(1, self.account.route(operation), payload);
@@ -245,7 +245,7 @@ impl Entrance for ApiRequest {
         if !self.is_answered {
             self.keeps_connection = false;
             let error = match reason {
-                CloseReason::HandshakeTimeout => Error::new(408, "the body took too long"),
+                CloseReason::HandshakeTimeout => Error::new(408, "timed out reading the request body"),
                 _ => Error::unavailable(reason.to_string()),
             };
             self.respond_error(&error, effects);

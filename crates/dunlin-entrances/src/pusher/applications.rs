@@ -26,7 +26,7 @@ impl Extension for Applications {
             let (Account { app_id, key, .. }, section) = (&*pusher.account, pusher.account.section());
             for (what, value) in [("name", &section), ("ID", app_id), ("key", key)] {
                 if !seen.insert((what, value.clone())) {
-                    return Err(format!("two Pusher applications have the {what} `{value}`").into());
+                    return Err(format!("two Pusher applications share the {what} `{value}`").into());
                 }
             }
             // With another ID or key, two applications would share channels; with another name, one would
@@ -75,7 +75,7 @@ impl Absence {
                 let channels = channels.end_occupied_here();
                 tracing::warn!(
                     channels,
-                    "the node was outside of the cluster, so its channels of Pusher's protocol start anew"
+                    "the node lost contact with the cluster for a while; its Pusher channels were reset"
                 );
             }
             async {}

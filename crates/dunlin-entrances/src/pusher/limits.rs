@@ -92,7 +92,7 @@ impl PusherLimits {
         let (name_max, data_max) = (self.event_name_len_max, self.event_data_len_max);
         if !(1..=name_max).contains(&name.len()) || name.contains(|sign: char| sign.is_ascii_control()) {
             let message =
-                format!("the name of an event has 1 to {name_max} bytes, and no control characters");
+                format!("the event name must be 1 to {name_max} bytes long, without control characters");
             return Err(Error::bad_request(message));
         }
         // Most events are short enough even with their escapes, and need not be parsed.
@@ -100,7 +100,7 @@ impl PusherLimits {
             let text = serde_json::from_str::<String>(data.get()).ok();
             let len = text.as_ref().map_or_else(|| data.get().len(), String::len);
             if len > data_max {
-                let message = format!("the data of an event has {len} bytes, and may have {data_max}");
+                let message = format!("the event data is {len} bytes long; the limit is {data_max}");
                 return Err(Error::new(413, message));
             }
             // This drops the optional escapes, with which the item could be too long for a page.

@@ -45,7 +45,7 @@ impl Incoming<'_> {
         let json = self.data.map_or("null", RawValue::get);
         let inner = serde_json::from_str::<String>(json).ok();
         let data = serde_json::from_str(inner.as_deref().unwrap_or(json));
-        data.map_err(|error| Error::bad_request(format!("malformed data of {}: {error}", self.event)))
+        data.map_err(|error| Error::bad_request(format!("malformed data in {}: {error}", self.event)))
     }
 }
 

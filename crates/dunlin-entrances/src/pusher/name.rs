@@ -83,7 +83,9 @@ impl Account {
     /// The channel of dunlin for a name. Its key is the name, or else the prefixes of that and its hash.
     pub(super) fn channel_of(&self, name: &str) -> Result<String> {
         if !(1..=NAME_LEN_MAX).contains(&name.len()) {
-            return Err(Error::bad_request(format!("the name of a channel has 1 to {NAME_LEN_MAX} bytes")));
+            return Err(Error::bad_request(format!(
+                "the channel name must be 1 to {NAME_LEN_MAX} bytes long"
+            )));
         }
         let ((kind, rest), [separator, app]) = (split(name), self.suffix("_"));
         let namespace = if kind == Kind::Presence { PRESENCE_NAMESPACE } else { NAMESPACE };

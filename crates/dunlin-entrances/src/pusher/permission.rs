@@ -57,7 +57,7 @@ pub(super) fn verify(account: &Account, socket: &str, auth: Option<&str>, signed
         return Ok(());
     }
     Err(Error::unauthenticated(
-        "invalid signature: it is for another socket, channel or data, or by another secret",
+        "invalid signature: it was made for another socket, channel or data, or with another secret",
     ))
 }
 
@@ -71,7 +71,7 @@ pub(super) fn verify_channel(
 ) -> Result<()> {
     // A name that has a colon could otherwise take the signature of another name with its data.
     if name.contains(":{") {
-        return Err(Error::bad_request("the name of a channel with a signature must not contain `:{`"));
+        return Err(Error::bad_request("a signed channel's name must not contain `:{`"));
     }
     // And the signature of `private-team:7` would open `private-team`, with the data `7`.
     if data.is_some_and(|data| !data.starts_with('{')) {
@@ -89,7 +89,7 @@ pub(super) fn rules(account: Arc<Account>, has_presence: bool) -> ChannelRules {
 }
 
 fn forbidden() -> Error {
-    Error::forbidden("only for clients of Pusher's protocol")
+    Error::forbidden("only Pusher clients can subscribe to this channel")
 }
 
 /// Fails unless the gate of the session confirms the ticket.

@@ -55,7 +55,8 @@ pub(super) fn check(
     let kind = name::split(key).0;
     if matches!(kind, Kind::Encrypted | Kind::User) || key.contains(HASHED) {
         return Err(Error::forbidden(
-            "only Pusher's clients can read encrypted channels, channels of users, and names with `~`",
+            "only Pusher clients can read encrypted channels, user channels, and channels with `~` in \
+             their name",
         ));
     }
     if has_presence != (kind == Kind::Presence) {

@@ -168,7 +168,7 @@ impl Operations {
 async fn ask_others<T: DeserializeOwned>(cluster: &Cluster, route: &str, body: String) -> Result<Vec<T>> {
     let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
     let unanswered =
-        |cause: Error| Error::unavailable("a node with channels does not answer").with_cause(cause);
+        |cause: Error| Error::unavailable("a node that hosts channels is not responding").with_cause(cause);
     let mut responses = Vec::new();
     for node in cluster.call_others_raw(route, body, &options).await? {
         let response = serde_json::from_slice(&node.answer.map_err(unanswered)?);
@@ -192,7 +192,9 @@ async fn publish(account: &Account, channels: &Channels, triggers: Vec<Trigger>)
     let count: usize = triggers.iter().map(|trigger| trigger.channels.len().max(1)).sum();
     let count_max = account.limits.events_per_request_max;
     if count > count_max {
-        return Err(Error::bad_request(format!("a request has at most {count_max} events or channels")));
+        return Err(Error::bad_request(format!(
+            "a request can contain at most {count_max} events or channels"
+        )));
     }
     let mut items = BTreeMap::<String, Vec<Item>>::new();
     for mut trigger in triggers {
@@ -236,7 +238,7 @@ impl Trigger {
         item.from = match socket_id.as_deref() {
             None | Some("") => None,
             Some(id) if is_socket(id) => Some(sender(id, None)),
-            Some(_) => return Err(Error::bad_request("a socket_id is two numbers with a dot")),
+            Some(_) => return Err(Error::bad_request("socket_id must be two numbers joined by a dot")),
         };
         Ok(item)
     }

@@ -58,11 +58,11 @@ impl Socket {
         let key = request.head.path_only().strip_prefix(PATH).unwrap_or_default().trim_end_matches('/');
         let account = &self.subscriptions.client.account;
         if key != account.key {
-            return Err(Error::new(UNKNOWN_KEY, "the key in the URL is not that of the setting pusher.key"));
+            return Err(Error::new(UNKNOWN_KEY, "the key in the URL does not match the setting pusher.key"));
         }
         let is_supported = |version: &str| matches!(version, "4" | "5" | "6" | "7");
         if query(request).any(|(name, version)| name == "protocol" && !is_supported(&version)) {
-            return Err(Error::new(UNSUPPORTED_VERSION, "unsupported version of the protocol: use 4 to 7"));
+            return Err(Error::new(UNSUPPORTED_VERSION, "unsupported protocol version: use 4 to 7"));
         }
         if account
             .limits
@@ -87,7 +87,7 @@ impl Socket {
             Kind::User
                 if self.signed_in().is_some_and(|user| channel.strip_prefix(OF_USER) == Some(&user.id)) => {}
             Kind::User => {
-                return Err(Error::forbidden("the channel is not that of the user who has signed in"));
+                return Err(Error::forbidden("the channel does not belong to the signed-in user"));
             }
             Kind::Private | Kind::Encrypted | Kind::Presence => {
                 let Client { account, socket, .. } = &self.subscriptions.client;
@@ -124,7 +124,7 @@ impl Socket {
         verify(account, socket, Some(&auth), &format!(":user::{user_data}"))?;
         let member = member_of(&user_data, "id")?;
         if self.user.as_ref().is_some_and(|user| user.member.id != member.id) {
-            return Err(Error::conflict("the connection has signed in as another user"));
+            return Err(Error::conflict("the connection is already signed in as another user"));
         }
         let route = self.subscriptions.client.account.route("sign_in");
         effects.call(SIGN_IN, route, json!(member.id).to_string());
@@ -151,7 +151,9 @@ impl Socket {
         let interval = 1_000 / rate_max;
         let rested_at = self.rested_at.max(effects.now).plus(interval);
         if rested_at.since(effects.now) > interval * rate_max {
-            return Err(Error::rate_limited(format!("a client may send {rate_max} events a second")));
+            return Err(Error::rate_limited(format!(
+                "rate limit exceeded: a client can send {rate_max} events per second"
+            )));
         }
         self.rested_at = rested_at;
         let data = message.data.unwrap_or(RawValue::NULL).to_owned();
@@ -186,7 +188,7 @@ impl Socket {
                     );
                 }
             }
-            _ => return Err(Error::bad_request("unknown event: those of a client begin with `client-`")),
+            _ => return Err(Error::bad_request("unknown event: client events must begin with `client-`")),
         }
         Ok(())
     }

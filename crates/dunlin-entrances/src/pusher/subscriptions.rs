@@ -150,7 +150,9 @@ impl Subscriptions {
                 index
             }
             Err(_) if self.list.len() >= count_max => {
-                return Err(Error::conflict(format!("a connection has at most {count_max} channels")));
+                return Err(Error::conflict(format!(
+                    "a connection can subscribe to at most {count_max} channels"
+                )));
             }
             Err(index) => {
                 let alias = channel.split_once(':').is_none_or(|(_, key)| key != name).then(|| name.into());
@@ -269,7 +271,7 @@ impl Subscriptions {
                 self.stop(effects);
             }
             News::Removed => {
-                let error = Error::forbidden("the application has ended the subscription");
+                let error = Error::forbidden("the application ended the subscription");
                 message::write_subscription_error(self.list.remove(index).name(), &error, effects.out);
                 self.close_if_parked(effects);
             }

@@ -59,14 +59,14 @@ impl Query {
             }
         }
         if names.is_empty() {
-            return Err(Error::bad_request("name a channel in the URL, such as ?channel=orders:7"));
+            return Err(Error::bad_request("specify a channel in the URL, such as ?channel=orders:7"));
         }
         if options.is_strict && !request.head.is_http_1_1 {
             return Err(Error::bad_request("strict=true needs HTTP/1.1: set proxy_http_version in nginx"));
         }
         options.is_from_start = since.take_if(|since| since == "start").is_some();
         if options.is_from_start && names.len() > 1 {
-            return Err(Error::bad_request("since=start is for a single channel"));
+            return Err(Error::bad_request("since=start works only with a single channel"));
         }
         options.last = options.is_from_start.then_some(u32::MAX).or(options.last);
 
@@ -88,11 +88,11 @@ impl Query {
 fn add_channel(names: &mut Vec<String>, name: &str) -> Result<()> {
     split_name(name)?;
     if names.len() == CHANNELS_MAX {
-        return Err(Error::bad_request(format!("a stream has at most {CHANNELS_MAX} channels")));
+        return Err(Error::bad_request(format!("a stream can subscribe to at most {CHANNELS_MAX} channels")));
     }
     if names.iter().any(|other| other == name) {
         return Err(
-            Error::bad_request("a channel is in the URL twice").with_details(json!({ "channel": name }))
+            Error::bad_request("the URL lists a channel twice").with_details(json!({ "channel": name }))
         );
     }
     names.push(name.to_owned());

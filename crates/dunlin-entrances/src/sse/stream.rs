@@ -96,7 +96,7 @@ impl Stream {
         }
         if request.head.method != "GET" || request.head.is_upgrade {
             opening.headers.push_str("allow: GET, OPTIONS\r\n");
-            return Err(Error::new(405, "a stream of events is a GET without an upgrade"));
+            return Err(Error::new(405, "an event stream requires a GET request without an upgrade"));
         }
         let Query { channels, options, token, is_complete } = query?;
         if is_complete {
@@ -211,7 +211,7 @@ impl Stream {
             self.readers[index].shown = if page.items.is_empty() { page.position } else { UNKNOWN };
             let data = if self.options.is_strict {
                 // OpenAI's libraries ignore the name of an event, but raise an exception for this field.
-                json!({ "channel": channel, "error": { "message": "items of the channel are missing" } })
+                json!({ "channel": channel, "error": { "message": "the stream has missed channel items" } })
             } else {
                 json!({ "channel": channel })
             };

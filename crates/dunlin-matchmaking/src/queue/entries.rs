@@ -102,13 +102,15 @@ impl<T: Clone> Entries<T> {
     /// How many players a party lacks once this user joins. Only room members count.
     pub(super) fn count_missing(&self, user: &str, party: &Party, members: &BTreeSet<String>) -> Result<u16> {
         if party.size == 0 || party.id.len() > PARTY_ID_LEN_MAX {
-            let message = format!("a party has players, and an ID of up to {PARTY_ID_LEN_MAX} bytes");
+            let message =
+                format!("a party needs at least one player, and an ID of at most {PARTY_ID_LEN_MAX} bytes");
             return Err(Error::bad_request(message));
         }
         let mut friends = self.in_parties(members).filter(|(other, own)| *other != user && *own == party);
         let missing = friends.try_fold(party.size - 1, |missing, _| missing.checked_sub(1));
         missing.ok_or_else(|| {
-            Error::conflict("the party is complete").with_details(json!({ "reason": "party_complete" }))
+            Error::conflict("the party already has all its players")
+                .with_details(json!({ "reason": "party_complete" }))
         })
     }
 

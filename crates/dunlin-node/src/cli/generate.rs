@@ -133,7 +133,7 @@ pub(super) fn with_api_id(app: App) -> App {
 
 /// The document of the program, and the places without a schema.
 fn of_program(app: &App, version: Option<&str>) -> Result<(Document, Vec<String>)> {
-    let own = app.api_document().context("cannot describe the routes of this program")?;
+    let own = app.api_document().context("cannot describe this program's routes")?;
     let mut json = own.json;
     if ["routes", "events", "channels"]
         .iter()
@@ -151,7 +151,7 @@ fn of_program(app: &App, version: Option<&str>) -> Result<(Document, Vec<String>
         .untyped
         .iter()
         .map(|(place, name)| format!("{place}: derive `schemars::JsonSchema` for `{name}`; in a closure route, use `RouteOptions::schema`"));
-    Ok((Document::from_json(json).context("cannot read the schemas of this program")?, untyped.collect()))
+    Ok((Document::from_json(json).context("cannot read this program's schemas")?, untyped.collect()))
 }
 
 fn read(file: &Path) -> Result<Document> {
@@ -203,6 +203,6 @@ fn namespace(text: &str) -> Result<String, &'static str> {
     if text.split('.').all(is_name) {
         Ok(text.to_owned())
     } else {
-        Err("a namespace is names with dots between them, such as Pond.Api")
+        Err("expected a dot-separated namespace, such as Pond.Api")
     }
 }

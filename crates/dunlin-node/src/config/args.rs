@@ -48,5 +48,5 @@ impl ConfigArgs {
 
 fn setting(text: &str) -> Result<(String, String), String> {
     let pair = text.split_once('=').map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
-    pair.ok_or_else(|| "write a key and a value, such as clients.listen=0.0.0.0:3250".to_owned())
+    pair.ok_or_else(|| "expected KEY=VALUE, such as clients.listen=0.0.0.0:3250".to_owned())
 }

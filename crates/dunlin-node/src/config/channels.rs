@@ -171,7 +171,8 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
 pub(super) fn apply(app: App, config: &Config) -> anyhow::Result<App> {
     let app = if config.cluster.confirms_removals { app } else { app.state(UnconfirmedRemovals) };
     config.channels.iter().try_fold(app, |app, (name, section)| {
-        let rules = section.rules(name).with_context(|| format!("cannot set up the channels of {name}"))?;
+        let rules =
+            section.rules(name).with_context(|| format!("cannot set up the channel namespace {name}"))?;
         Ok(app.channels(name, rules))
     })
 }
@@ -183,7 +184,7 @@ impl ChannelSection {
         let errors = [
             (
                 asks && self.url.is_none(),
-                "allow = \"application\" needs `url`, which decides each subscription",
+                "allow = \"application\" needs `url`, the endpoint that authorizes subscriptions",
             ),
             (
                 asks && !self.has_secret(),
@@ -191,11 +192,12 @@ impl ChannelSection {
             ),
             (
                 !asks && self.url.is_some(),
-                "`url` would not be asked; write allow = \"application\", or remove it",
+                "`url` would never be called; set allow = \"application\", or remove `url`",
             ),
             (
                 (self.allow == Allow::Matching) == self.patterns.is_empty(),
-                "allow = \"matching\" and `patterns` need each other, such as patterns = [\"{claims.channels}\"]",
+                "allow = \"matching\" and `patterns` must be set together, such as patterns = \
+                 [\"{claims.channels}\"]",
             ),
             (
                 self.allow == Allow::Matching
@@ -242,7 +244,8 @@ impl ChannelSection {
             (
                 self.allow == Allow::Matching
                     && config.clients.jwt.as_ref().is_some_and(|jwt| !jwt.ends_sessions),
-                "a token permits its channels beyond its expiry; set clients.jwt.ends_sessions = true",
+                "clients keep access to channels after their token expires; set clients.jwt.ends_sessions \
+                 = true",
             ),
             (self.linger.is_some() && !self.presence, "linger has no effect without presence = true"),
             (
@@ -255,11 +258,11 @@ impl ChannelSection {
             ),
             (
                 self.history > HISTORY_COUNT_MAX,
-                "a channel keeps 2.5 MiB in memory, which is less than `history` asks for; PostgreSQL keeps all items",
+                "`history` exceeds the 2.5 MiB that a channel keeps in memory; PostgreSQL keeps all items",
             ),
             (
                 self.history_age.0 >= CENTURY && !self.stored,
-                "channels in memory never end with history_age = \"none\"; add stored = true",
+                "in-memory channels are never freed with history_age = \"none\"; add stored = true",
             ),
         ];
         let warnings = warnings.into_iter().filter(|(is_so, _)| *is_so);
@@ -274,8 +277,9 @@ impl ChannelSection {
         let is_foreign =
             |pattern: &&String| !pattern.starts_with('{') && !pattern.starts_with(&format!("{name}:"));
         let foreign = self.patterns.iter().find(is_foreign);
-        let foreign = foreign
-            .map(|pattern| format!("the pattern {pattern:?} has to begin with `{name}:` or with a value"));
+        let foreign = foreign.map(|pattern| {
+            format!("the pattern {pattern:?} must begin with `{name}:` or with a placeholder")
+        });
         let invalid = ChannelRules::matching(&texts(&self.patterns)).err().map(|error| error.to_string());
         invalid.or(foreign).map(|message| Problem::error("channels", message))
     }
@@ -318,7 +322,7 @@ impl ChannelSection {
 
     #[cfg(not(feature = "http-services"))]
     fn application(&self, _name: &str) -> anyhow::Result<ChannelRules> {
-        anyhow::bail!("the feature `http-services` is off")
+        anyhow::bail!("the `http-services` feature is disabled")
     }
 }
 
@@ -340,23 +344,19 @@ mod tests {
     fn settings_that_cannot_have_their_effect_are_reported_with_their_namespace() {
         for (settings, severity, text) in [
             ("history = 5, stored = true", Severity::Error, "`stored` needs store.directory"),
-            ("url = 'http://a'", Severity::Error, "`url` would not be asked"),
+            ("url = 'http://a'", Severity::Error, "`url` would never be called"),
             ("history_age = '0s'", Severity::Error, "history_age must be longer than zero"),
             ("presence = true, linger = '61m'", Severity::Error, "linger must be at most 1h"),
             ("subscriptions_max = 0", Severity::Error, "members_max, channels_max and"),
             ("linger = '5s'", Severity::Warning, "linger has no effect"),
-            ("history = 100000000", Severity::Warning, "a channel keeps 2.5 MiB"),
-            ("history_age = 'none'", Severity::Warning, "channels in memory never end"),
+            ("history = 100000000", Severity::Warning, "`history` exceeds the 2.5 MiB"),
+            ("history_age = 'none'", Severity::Warning, "in-memory channels are never freed"),
             ("recheck_every = '10ms'", Severity::Error, "recheck_every must be"),
             ("patterns = '{uid}'", Severity::Error, "allow = \"matching\" and `patterns`"),
             ("allow = 'matching'", Severity::Error, "allow = \"matching\" and `patterns`"),
-            (
-                "allow = 'matching', patterns = 'org:{uid}'",
-                Severity::Error,
-                "the pattern \"org:{uid}\" has to",
-            ),
+            ("allow = 'matching', patterns = 'org:{uid}'", Severity::Error, "the pattern \"org:{uid}\" must"),
             ("allow = 'matching', patterns = '{claims.channels}'", Severity::Warning, "no client has claims"),
-            ("allow = 'matching', patterns = 'chat:{org}'", Severity::Error, "invalid pattern"),
+            ("allow = 'matching', patterns = 'chat:{org}'", Severity::Error, "invalid channel pattern"),
         ] {
             let allow = if settings.starts_with("allow") { "" } else { "allow = 'users'," };
             let found = check(&format!("channels.chat = {{ {allow} {settings} }}"));
@@ -368,7 +368,7 @@ mod tests {
         }
         for name in ["", "chat:pond", "a.b", "$chat", "grüße"] {
             let found = check(&format!("channels.'{name}'.allow = 'anyone'"));
-            assert!(found.len() == 1 && found[0].1.contains("invalid namespace"), "{found:?}");
+            assert!(found.len() == 1 && found[0].1.contains("invalid channel namespace"), "{found:?}");
         }
     }
 

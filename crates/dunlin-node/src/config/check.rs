@@ -96,8 +96,10 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     let Config { node, clients, cluster, admin, log, .. } = config;
     checker.problems.extend(features::problems(config));
     if clients.listen.is_empty() && cluster.listen.is_none() {
-        checker
-            .add("clients.listen", "no client and no node could connect; set this, cluster.listen, or both");
+        checker.add(
+            "clients.listen",
+            "is empty, so nothing can connect to this node; set clients.listen, cluster.listen, or both",
+        );
     }
     // The gate shortens the default window by itself.
     let is_default = clients.drain_window == ClientsSection::default().drain_window;
@@ -159,7 +161,7 @@ impl Checker {
             let mut listening = self.listening.iter();
             let shared = listening.find(|(other, taken)| *other != key && is_shared(*taken, addr)).copied();
             if let Some((other, _)) = shared {
-                self.add(key, format!("{listen} is also the address of `{other}`"));
+                self.add(key, format!("{listen} is already used by `{other}`"));
             }
             self.listening.push((key, addr));
         }
@@ -185,14 +187,20 @@ impl Checker {
         }
         for origin in clients.origins.iter().filter(|origin| *origin != "*") {
             if !OriginPolicy::is_valid_entry(origin) {
-                self.add("clients.origins", format!("`{origin}` matches no page; {}", valid_origin(origin)));
+                self.add(
+                    "clients.origins",
+                    format!("`{origin}` is not a valid origin; {}", valid_origin(origin)),
+                );
             }
         }
         if clients.websocket_path.as_ref().is_some_and(|path| !path.starts_with('/')) {
             self.add("clients.websocket_path", "must begin with /");
         }
         if clients.heartbeat_interval.0 < Duration::from_secs(1) {
-            self.add("clients.heartbeat_interval", "must be at least 1s: the protocol has whole seconds");
+            self.add(
+                "clients.heartbeat_interval",
+                "must be at least 1s, because the protocol counts in whole seconds",
+            );
         }
         self.resume(clients);
         self.proxy_header(clients);
@@ -208,12 +216,12 @@ impl Checker {
         if header.is_empty()
             || !header.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
         {
-            self.add("clients.proxy_header", "is not the name of one header, such as X-Forwarded-For");
+            self.add("clients.proxy_header", "must be a single header name, such as X-Forwarded-For");
         }
         if clients.proxies.is_empty() {
             self.add(
                 "clients.proxy_header",
-                "needs clients.proxies, the addresses of the proxies that write it",
+                "needs clients.proxies, the addresses of the proxies that set this header",
             );
         }
     }
@@ -223,7 +231,7 @@ impl Checker {
         if let Some(url) = &clients.resume_url
             && !["ws://", "wss://", "tcp://", "tls://"].iter().any(|scheme| url.starts_with(scheme))
         {
-            let message = format!("`{url}` is not a URL for clients, such as wss://gate-2.game.example/");
+            let message = format!("`{url}` is not a valid client URL, such as wss://gate-2.game.example/");
             self.add("clients.resume_url", message);
         }
         let is_set = [
@@ -303,7 +311,7 @@ fn valid_origin(origin: &str) -> String {
     let scheme = if origin.starts_with("http://") { "http" } else { "https" };
     let meant = format!("{scheme}://{host}");
     if host.contains('*') {
-        "write the origin of each host by itself, or `*` for all pages".to_owned()
+        "wildcard hosts are not supported, so list each origin, or use `*` to allow all".to_owned()
     } else if OriginPolicy::is_valid_entry(&meant) {
         format!("write `{meant}`")
     } else {

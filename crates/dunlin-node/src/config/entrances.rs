@@ -28,12 +28,12 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
     let mut errors = Vec::new();
     if let Some(SseSection { path }) = &config.sse {
         let is_path = path.starts_with('/') && !path.ends_with('/') && path.split('/').all(is_plain);
-        errors.push((!is_path, "sse.path", "must be a path without a slash at its end, such as /events"));
+        errors.push((!is_path, "sse.path", "must be a path without a trailing slash, such as /events"));
         let is_taken = config.clients.websocket_path.as_ref() == Some(path);
         errors.push((is_taken, "sse.path", "must differ from clients.websocket_path"));
         let is_taken = pusher::sections(config).next().is_some()
             && (path.starts_with("/app/") || path.starts_with("/apps/"));
-        errors.push((is_taken, "sse.path", "the paths below /app and /apps belong to [pusher]"));
+        errors.push((is_taken, "sse.path", "paths under /app and /apps are reserved for [pusher]"));
     }
     let errors =
         errors.into_iter().filter(|(is_so, ..)| *is_so).map(|(_, key, message)| Problem::error(key, message));
@@ -54,9 +54,9 @@ pub(super) fn apply(mut app: dunlin::App, config: &Config) -> anyhow::Result<dun
     #[cfg(feature = "pusher")]
     for (name, section) in pusher::sections(config) {
         use anyhow::Context as _;
-        let pusher = section.settings().context("cannot read the secret for Pusher's protocol")?;
+        let pusher = section.settings().context("cannot read the Pusher secret")?;
         let pusher = name.into_iter().fold(pusher, dunlin_entrances::Pusher::named);
-        app = pusher.add_to(app).context("cannot set up Pusher's webhooks")?;
+        app = pusher.add_to(app).context("cannot set up Pusher webhooks")?;
     }
     Ok(app)
 }
@@ -116,9 +116,15 @@ mod tests {
         assert_eq!((&*blog.key, blog.limits.limits()), ("Blog", limits));
         let found =
             check("pusher = { KEYS }\npusher_apps.blog = { app_id = 8, key = 'blog', secret = 'hunter2' }");
-        assert!(found.iter().any(|problem| problem.contains("a secret of another application")), "{found:?}");
+        assert!(
+            found.iter().any(|problem| problem.contains("shares a secret with another application")),
+            "{found:?}"
+        );
         let found = check("pusher = { KEYS }\npusher_apps.blog = { KEYS }");
-        assert!(found.len() == 2 && found[1].contains("pusher_apps.blog.key: belongs to"), "{found:?}");
+        assert!(
+            found.len() == 2 && found[1].contains("pusher_apps.blog.key: is already used by"),
+            "{found:?}"
+        );
     }
 
     #[test]

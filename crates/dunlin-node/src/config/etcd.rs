@@ -112,7 +112,7 @@ mod with_feature {
             if self.members.is_empty() {
                 add(
                     "cluster.etcd.members",
-                    "is empty; name at least one, such as http://10.0.0.1:2379".to_owned(),
+                    "is empty; list at least one member, such as http://10.0.0.1:2379".to_owned(),
                 );
             }
             for url in &self.members {
@@ -123,7 +123,7 @@ mod with_feature {
             if self.prefix.is_empty() {
                 add(
                     "cluster.etcd.prefix",
-                    "is empty, so all keys of the etcd cluster would belong to dunlin".to_owned(),
+                    "is empty, so dunlin would own every key in the etcd cluster".to_owned(),
                 );
             }
             match (&self.user, &self.password_file) {
@@ -170,7 +170,8 @@ mod with_feature {
     fn url_problem(url: &str, has_tls: bool) -> Option<String> {
         if url.contains('@') {
             return Some(
-                "has a URL with a user; use cluster.etcd.user and cluster.etcd.password_file".to_owned(),
+                "contains a URL with credentials; use cluster.etcd.user and cluster.etcd.password_file"
+                    .to_owned(),
             );
         }
         let Some((scheme @ ("http" | "https"), addr)) = url.split_once("://") else {
@@ -178,7 +179,7 @@ mod with_feature {
         };
         if has_tls != (scheme == "https") {
             return Some(match has_tls {
-                true => format!("`{url}` must begin with https://, according to cluster.etcd.tls"),
+                true => format!("`{url}` must begin with https://, because cluster.etcd.tls is set"),
                 false => format!("`{url}` requires cluster.etcd.tls.authority"),
             });
         }
@@ -212,7 +213,7 @@ mod tests {
     #[test]
     fn problems_are_reported_by_their_keys() {
         for (text, key, why) in [
-            ("members = []", "members", "name at least one"),
+            ("members = []", "members", "list at least one"),
             ("members = ['10.0.0.1:2379']", "members", "not a URL"),
             ("members = ['http://10.0.0.1']", "members", "no port"),
             ("members = ['http://a b:2379']", "members", "not a valid URL"),

@@ -38,7 +38,7 @@ impl ConfigFile {
         if let Some(key) = ["pusher", "pusher_apps"].into_iter().find(is_list) {
             let from = file.place(key).unwrap_or_else(|| path.display().to_string());
             let message =
-                "is not a list; write [pusher], and [pusher_apps.NAME] for each further application";
+                "is not a list; write [pusher], and [pusher_apps.NAME] for each additional application";
             return Err(ConfigError::Value { from, key: key.to_owned(), message: message.to_owned() });
         }
         match unknown("", &file.table) {
@@ -109,9 +109,9 @@ fn line_index(text: &str, at: usize) -> usize {
 fn pasted_character(text: &str, at: usize) -> &'static str {
     let line = text.lines().nth(line_index(text, at)).unwrap_or_default();
     if line.contains(|character: char| character.is_whitespace() && !character.is_ascii()) {
-        "; the line has a no-break space or another special one, replace it with a plain space"
+        "; the line contains a no-break space or similar character, so replace it with a plain space"
     } else if line.contains(['“', '”', '‘', '’']) {
-        "; the line has typographic quotes, replace them with plain ones"
+        "; the line contains typographic quotes, so replace them with straight ones"
     } else {
         ""
     }

@@ -136,7 +136,7 @@ mod with_feature {
             let mut add =
                 |message: &str| problems.push(Problem::error("http_services", format!("{name}: {message}")));
             if name.is_empty() || name.contains(['.', '$']) {
-                add("is not a valid name of a service");
+                add("is not a valid service name");
             }
             if section.timeout.0 >= config.clients.request_timeout.0 {
                 add("timeout must be shorter than clients.request_timeout");

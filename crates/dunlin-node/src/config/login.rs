@@ -97,7 +97,8 @@ mod with_feature {
         let mut problems = Vec::new();
         let Some(login) = &config.clients.login else { return problems };
         if login.uses_cookies() && config.clients.origins.iter().any(|origin| origin == "*") {
-            let message = "`*` with a login by cookie lets any web page connect as its visitor; list the origins of your pages";
+            let message = "`*` with cookie-based login lets any web page connect as its visitor; \
+                           list your own origins instead";
             problems.push(Problem::warning("clients.origins", message));
         }
         if let Err(error) = login.service().check() {
@@ -109,6 +110,6 @@ mod with_feature {
     /// Adds the login to an application.
     pub(in crate::config) fn apply(app: App, config: &Config) -> anyhow::Result<App> {
         let Some(login) = &config.clients.login else { return Ok(app) };
-        app.http_login(login.service()).context("cannot use the application of clients.login")
+        app.http_login(login.service()).context("cannot set up the clients.login endpoint")
     }
 }

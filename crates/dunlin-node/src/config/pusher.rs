@@ -178,7 +178,7 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
         let (plain, presence) = (format!("pusher{suffix}"), format!("pusher-presence{suffix}"));
         if config.channels.contains_key(&plain) || config.channels.contains_key(&presence) {
             let owner = name.map_or_else(|| "pusher".to_owned(), |name| format!("pusher_apps.{name}"));
-            let message = format!("the namespaces {plain} and {presence} belong to [{owner}]");
+            let message = format!("the namespaces {plain} and {presence} are reserved for [{owner}]");
             problems.push(Problem::error("channels", message));
         }
     }
@@ -193,8 +193,10 @@ impl PusherSection {
         others: &[&Self],
     ) -> impl Iterator<Item = (&'static str, String)> + use<> {
         let is_origin = |origin: &String| origin == "*" || dunlin::OriginPolicy::is_valid_entry(origin);
-        let (signs, taken) =
-            ("must have only letters, digits and the signs - . _ ~", "belongs to another application too");
+        let (signs, taken) = (
+            "may contain only letters, digits and the characters - . _ ~",
+            "is already used by another application",
+        );
         let errors = [
             (self.app_id.is_empty() || !is_plain(&self.app_id), "pusher.app_id", signs),
             (self.key.is_empty() || !is_plain(&self.key), "pusher.key", signs),
@@ -205,7 +207,11 @@ impl PusherSection {
                 "pusher.origins",
                 "must be origins, such as https://shop.example",
             ),
-            (self.history == 0, "pusher.history", "must be at least 1, for cache channels"),
+            (
+                self.history == 0,
+                "pusher.history",
+                "must be at least 1, because cache channels keep their last event",
+            ),
             (self.webhook_delay.0 > Duration::from_secs(3), "pusher.webhook_delay", "must be at most 3s"),
             (
                 self.stored && !config.store.is_set(),
@@ -260,7 +266,8 @@ pub(super) mod with_pusher {
             };
             let Some((first, others)) = secrets.split_first() else {
                 anyhow::bail!(
-                    "{} has no secret: neither as a line, nor as the value of {}; `dunlin secret` creates one",
+                    "{} contains no secret, either on its own line or as the value of {}; `dunlin secret` \
+                     creates one",
                     self.secret_file.display(),
                     VARIABLES.join(" or ")
                 );
@@ -287,7 +294,10 @@ pub(super) mod with_pusher {
             let Ok(own) = settings else { return errors };
             // A signature does not cover the key, so only the secret ties it to one application.
             if loaded.iter().any(|(key, other)| *key != self.key && other.shares_secret_with(&own)) {
-                errors.push(("pusher.secret_file", "has a secret of another application".to_owned()));
+                errors.push((
+                    "pusher.secret_file",
+                    "shares a secret with another application; give each its own".to_owned(),
+                ));
             }
             loaded.push((self.key.clone(), own));
             errors

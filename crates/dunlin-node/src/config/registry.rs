@@ -56,7 +56,7 @@ fn choose(listen: IpAddr, routed: &[IpAddr], own: &BTreeSet<IpAddr>) -> Result<V
     let ips: Vec<_> = candidates.filter(|ip| seen.insert(**ip)).take(ADDRESSES_MAX).copied().collect();
     ensure!(
         !ips.is_empty(),
-        "cannot find an address for other nodes among [{}]; set {}",
+        "cannot find an address to advertise to other nodes among [{}]; set {}",
         own.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
         if listen.is_ipv4() {
             "cluster.listen to *:PORT for IPv6, or cluster.advertise"

@@ -219,7 +219,7 @@ pub(crate) fn from_text(text: &str) -> Config {
 pub(super) fn message(error: &toml::de::Error) -> String {
     let message = error.message();
     if message.contains("-----BEGIN ") {
-        return "expected the path of a file, found the text of a PEM file".to_owned();
+        return "expected a file path, found the contents of a PEM file".to_owned();
     }
     let quoted = message.find(['`', '"']).and_then(|at| message.split_at_checked(at));
     let line = match quoted {
@@ -258,7 +258,7 @@ impl PutError {
             Self::NotASection => ConfigError::Value {
                 from,
                 key,
-                message: "is within a setting that is not a section".to_owned(),
+                message: "is nested under a setting that is not a section".to_owned(),
             },
         }
     }
@@ -414,8 +414,8 @@ mod tests {
     fn errors_name_quoted_numbers_and_characters_that_were_pasted_from_a_page() {
         for (text, cause) in [
             ("node.shards = \"2\"", "invalid type: string, expected a whole number without quotes or sign"),
-            ("[node]\nname\u{a0}= \"a\"", "the line has a no-break space"),
-            ("node.name = “a”", "the line has typographic quotes"),
+            ("[node]\nname\u{a0}= \"a\"", "the line contains a no-break space"),
+            ("node.name = “a”", "the line contains typographic quotes"),
         ] {
             let file = file(text);
             let error =

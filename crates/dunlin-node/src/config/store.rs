@@ -72,10 +72,11 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
     }
     let message = match &store.directory {
         Some(path) if path.to_string_lossy().contains("://") => {
-            "is a URL; write it into a file, and name that in store.postgres_url_file"
+            "is a URL; save it in a file, and set store.postgres_url_file to that file's path"
         }
         Some(_) if config.cluster.listen.is_some() => {
-            "is for a node without a cluster; set store.postgres_url_file instead, and copy the rooms with `dunlin store copy`"
+            "cannot be used in a cluster; set store.postgres_url_file instead, and copy the rooms with \
+             `dunlin store copy`"
         }
         Some(path) if path.exists() && !path.is_dir() => "is not a directory",
         #[cfg(feature = "postgres")]
@@ -165,7 +166,10 @@ mod tests {
     fn a_directory_is_for_one_node_and_excludes_a_database() {
         assert_eq!(check("store.directory = 'no/such'"), [""; 0]);
         for (settings, text) in [
-            ("store.directory = 'a'\ncluster.listen = 'a:1'", "`store.directory`: is for a node without"),
+            (
+                "store.directory = 'a'\ncluster.listen = 'a:1'",
+                "`store.directory`: cannot be used in a cluster",
+            ),
             ("store.directory = 'Cargo.toml'", "`store.directory`: is not a directory"),
             ("store.directory = 'postgres://db/app'", "`store.directory`: is a URL"),
             ("store = { directory = 'a', postgres_url_file = 'b' }", "`store`: set only one"),

@@ -69,7 +69,7 @@ pub(super) mod with_feature {
     use super::JwtSection;
     use crate::config::check::Problem;
 
-    const UNUSABLE_KEYS: &str = "cannot use the keys for tokens";
+    const UNUSABLE_KEYS: &str = "cannot load the JWT keys";
 
     /// Returns what cannot work in the section.
     pub(in crate::config) fn problem(section: &JwtSection) -> Option<Problem> {
@@ -97,7 +97,7 @@ pub(super) mod with_feature {
         for (claim, values) in &section.claims {
             anyhow::ensure!(
                 !values.is_empty(),
-                "the claim `{claim}` has no accepted value, so all tokens would be refused"
+                "the claim `{claim}` has no accepted value, so all tokens would be rejected"
             );
             builder = builder.claim(claim, values);
         }

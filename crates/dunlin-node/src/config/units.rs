@@ -199,7 +199,7 @@ impl<'de> Deserialize<'de> for Limit {
             type Value = Limit;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a number from 1 on, or \"none\" for no limit")
+                f.write_str("a positive integer, or \"none\" for no limit")
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Limit, E> {

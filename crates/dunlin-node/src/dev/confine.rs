@@ -46,7 +46,8 @@ pub(super) fn confine(mut config: Config, role: &Role<'_>) -> Result<Config, Pro
     };
     if let Some(directory) = role.store.filter(|_| config.store.is_set()) {
         if role.voter.is_some() {
-            let message = "several nodes need a database in common; add --store to let them write to that of store.postgres_url_file";
+            let message = "multiple nodes need a shared database; \
+                           add --store to let them write to the one in store.postgres_url_file";
             return Err(Problem::error("store", message));
         }
         let (directory, history_memory_max) = (Some(directory.to_owned()), config.store.history_memory_max);
@@ -61,9 +62,7 @@ fn refuse_remote_cluster(cluster: &ClusterSection) -> Result<(), Problem> {
     let etcd = cluster.etcd.iter().flat_map(|etcd| &etcd.members).map(|url| ("cluster.etcd.members", url));
     let nano = cluster.nano_master.iter().map(|addr| ("cluster.nano_master", addr));
     match voters.chain(etcd).chain(nano).find(|(_, url)| !is_local(url)) {
-        Some((key, _)) => {
-            Err(Problem::error(key, "names another machine; `dev` needs settings for this one"))
-        }
+        Some((key, _)) => Err(Problem::error(key, "points to another machine; `dev` needs local addresses")),
         None => Ok(()),
     }
 }

@@ -67,10 +67,7 @@ impl Content {
     /// A report about lines that were dropped because the consumer of the log was too slow, or did not take them.
     pub(super) fn dropped(Dropped { lines, audit_lines }: Dropped) -> Self {
         let fields = vec![("lines", lines.into()), ("audit_lines", audit_lines.into())];
-        Self {
-            message: "dropped lines, because the reader of the log was too slow or failed".to_owned(),
-            fields,
-        }
+        Self { message: "dropped lines because the log output was blocked or failed".to_owned(), fields }
     }
 
     fn add(&mut self, field: &Field, value: impl Into<Value>) {

@@ -49,7 +49,7 @@ fn write(log: &Direct, limits: &SharedRateLimits<u64>, panic: &PanicHookInfo<'_>
     // Captured only if `RUST_BACKTRACE` is set.
     let backtrace = Backtrace::capture();
     if backtrace.status() == BacktraceStatus::Captured {
-        log.whole_error(TARGET, format!("backtrace of the panic\n{backtrace}"));
+        log.whole_error(TARGET, format!("panic backtrace\n{backtrace}"));
     }
     log.queue.flush(WRITE_TIME_MAX);
 }

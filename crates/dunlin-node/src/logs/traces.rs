@@ -77,7 +77,7 @@ impl Traces {
     /// Sends the remaining traces.
     pub(super) fn flush_traces(&self) {
         if let Err(error) = self.0.shutdown() {
-            tracing::warn!(%error, "cannot send the last traces");
+            tracing::warn!(%error, "cannot flush the remaining traces");
         }
     }
 }

@@ -170,8 +170,8 @@ pub(crate) async fn serve(
 ) -> Result<()> {
     // Signals are caught before the node starts: the first process of a container receives only those that it catches, and an uncaught SIGHUP would end a
     // node that has just started.
-    let mut signals = StopSignals::catch().context("cannot catch SIGINT and SIGTERM")?;
-    let hangups = signal(SignalKind::hangup()).context("cannot catch SIGHUP")?;
+    let mut signals = StopSignals::catch().context("cannot install the SIGINT and SIGTERM handlers")?;
+    let hangups = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     let admin = start_admin(&config.admin, &log).await?;
     let sources = Sources { program: Program::of(&app), ..args.sources() };
     let Configured { mut app, name, cluster, limit } = apply(&config, app).await?;
@@ -191,7 +191,7 @@ pub(crate) async fn serve(
     if let Some(admin) = &admin {
         admin.watch(&name, &node);
     }
-    node.echo(FIRST_ECHO_TIMEOUT).await.context("the node has started but does not answer")?;
+    node.echo(FIRST_ECHO_TIMEOUT).await.context("the node started but is not responding")?;
     #[cfg(feature = "api")]
     let api = start_api(&config, &node).await?;
     #[cfg(feature = "api")]
@@ -216,7 +216,7 @@ pub(crate) async fn serve(
     log.flush_traces();
     match served {
         Err(error) if is_unclean_stop(&error) => Err(error.into()),
-        served => served.context("the node stopped without a signal"),
+        served => served.context("the node stopped unexpectedly"),
     }
 }
 

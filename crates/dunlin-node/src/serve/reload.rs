@@ -78,7 +78,7 @@ impl Reload {
         } else {
             tracing::warn!(
                 settings = waiting.join(", "),
-                "reloaded the settings; these take effect after a restart"
+                "reloaded the settings; some changes take effect only after a restart"
             );
         }
     }

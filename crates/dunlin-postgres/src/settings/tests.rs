@@ -110,10 +110,10 @@ fn an_error_names_the_mistake() {
         ("DATABASE_URL=\"postgres://db/app\"\nSECRET=a", "it has more than one line"),
         ("postgres://u:p@a/app\npostgres://u:p@b/app", "it has more than one line"),
         ("host='db", "a quote is not closed"),
-        ("postgres://db/app?connect_timeout=2s", "invalid value of `connect_timeout`"),
+        ("postgres://db/app?connect_timeout=2s", "invalid value for `connect_timeout`"),
     ] {
         let Err(error) = parse_with(url, &[]) else { panic!("{url} is accepted") };
-        assert_eq!(error.to_string(), format!("invalid URL of the database: {mistake}"));
+        assert_eq!(error.to_string(), format!("invalid database URL: {mistake}"));
     }
 }
 

@@ -30,7 +30,7 @@ impl Visitor<'_> for IdVisitor {
     type Value = String;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("text or a whole number")
+        formatter.write_str("a string or an integer")
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<String, E> {

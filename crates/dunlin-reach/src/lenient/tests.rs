@@ -83,7 +83,7 @@ fn errors_name_the_field() {
         assert_eq!(refusal(document).field(), field, "{document}");
     }
     let text = refusal(r#"{"user":true}"#).to_string();
-    assert!(text.starts_with("field `user`: ") && text.contains("expected text or a whole number"), "{text}");
+    assert!(text.starts_with("field `user`: ") && text.contains("expected a string or an integer"), "{text}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ async fn a_directory_passes_the_suite() {
 
 /// A directory needs no numbers, because its calls keep their order.
 #[tokio::test]
-#[should_panic(expected = "a smaller number is refused")]
+#[should_panic(expected = "a smaller number is rejected")]
 async fn the_suite_finds_a_store_that_accepts_late_saves() {
     let dir = tempfile::tempdir().unwrap();
     check_late_saves(&FileStore::open(dir.path()).unwrap()).await;

@@ -50,7 +50,8 @@ impl Checker {
             (None, Some(_)) => self.no_voters(cluster, "cluster.etcd"),
             (None, None) if voters.is_empty() => self.add(
                 "cluster.voters",
-                "is empty; name at least one, such as { 1 = \"http://10.0.0.1:7001\" }, or set cluster.registry or cluster.etcd",
+                "is empty; list at least one voter, such as { 1 = \"http://10.0.0.1:7001\" }, or set \
+                 cluster.registry or cluster.etcd",
             ),
             (None, None) => {}
         }
@@ -72,13 +73,10 @@ impl Checker {
         let scheme = if cluster.tls.is_some() { "https://" } else { "http://" };
         for (id, url) in &cluster.voters {
             if id.parse::<u64>().map_or(true, |id| id == 0) {
-                self.add("cluster.voters", format!("`{id}` is not a valid ID; IDs are numbers from 1 on"));
+                self.add("cluster.voters", format!("`{id}` is not a valid ID; use a positive integer"));
             }
             if !url.starts_with(scheme) {
-                self.add(
-                    "cluster.voters",
-                    format!("`{url}` must begin with {scheme}, according to cluster.tls"),
-                );
+                self.add("cluster.voters", format!("`{url}` must begin with {scheme} to match cluster.tls"));
             } else if PeerUrls::new([url.as_str()]).is_err() {
                 self.add(
                     "cluster.voters",
@@ -98,10 +96,11 @@ impl Checker {
         self.not_zero("cluster.voter.tick", voter.tick);
         let dir = &*voter.dir;
         if dir.as_os_str().is_empty() {
-            self.add("cluster.voter.dir", "is empty; write the path of a directory");
+            self.add("cluster.voter.dir", "is empty; set it to a directory path");
         } else if dir.starts_with("~") {
             let message = format!(
-                "`{0}` begins with ~, which only a shell replaces; write the whole path, or ./{0} for a directory of this name",
+                "`{0}` begins with ~, which only a shell expands; use the full path, or ./{0} for a \
+                 directory with that name",
                 dir.display()
             );
             self.add("cluster.voter.dir", message);
@@ -117,7 +116,7 @@ impl Checker {
         if timing.silence_max.0 < timing.heartbeat.0 * 2 {
             self.add(
                 "cluster.timing.silence_max",
-                "must be at least two heartbeats, or a late heartbeat ends the link",
+                "must be at least two heartbeat intervals, or one late heartbeat closes the link",
             );
         }
         let (min, max) = (Duration::from_millis(LEASE_TTL_MS_MIN), Duration::from_millis(LEASE_TTL_MS_MAX));
@@ -131,7 +130,7 @@ impl Checker {
         if cluster.voter.is_some() {
             self.add(
                 "cluster.voter",
-                format!("cannot be set together with {other}: no node would read the registry of the voter"),
+                format!("cannot be set together with {other}: no node would use this voter's registry"),
             );
         }
         if !cluster.voters.is_empty() {

@@ -110,11 +110,15 @@ fn settings_of_clients_that_can_never_match_are_refused_with_the_right_form() {
     for (set, key, words) in [
         ("origins = ['https://game.example/']", "origins", "write `https://game.example`"),
         ("origins = 'game.example:8443'", "origins", "write `https://game.example:8443`"),
-        ("origins = ['https://*.game.example']", "origins", "each host by itself"),
+        ("origins = ['https://*.game.example']", "origins", "list each origin"),
         ("proxies = 'localhost'", "proxies", "use a form like 10.0.0.7"),
         ("proxies = ['10.0.0.*']", "proxies", "`10.0.0.*`"),
         ("proxy_header = 'Forwarded'", "proxy_header", "needs clients.proxies"),
-        ("proxies = '::1'\nclients.proxy_header = 'Forwarded, X-Real-IP'", "proxy_header", "of one header"),
+        (
+            "proxies = '::1'\nclients.proxy_header = 'Forwarded, X-Real-IP'",
+            "proxy_header",
+            "single header name",
+        ),
         ("websocket_path = 'ws'", "websocket_path", "begin with /"),
         ("request_timeout = '0s'", "request_timeout", "longer than zero"),
         ("resume_grace = '1m'\nclients.resume_url = 'gate-2:3250'", "resume_url", "such as wss://"),
@@ -140,7 +144,7 @@ fn settings_of_a_cluster_that_a_node_cannot_start_with_are_refused() {
         ("timing.lease_ttl = '0s'", "timing.lease_ttl", "from 1s"),
         ("timing.heartbeat = '0s'", "timing.heartbeat", "longer than zero"),
         ("voter.tick = '0s'", "voter.tick", "longer than zero"),
-        ("voter.dir = '~/data'", "voter.dir", "whole path, or ./~/data"),
+        ("voter.dir = '~/data'", "voter.dir", "full path, or ./~/data"),
         ("voter.dir = ''", "voter.dir", "is empty"),
     ] {
         let voter = ["id = 1", if set.starts_with("voter.dir") { "" } else { "voter.dir = '/log'" }];
@@ -176,7 +180,7 @@ fn a_key_from_a_pipe_is_not_read_by_the_check() {
 
 #[test]
 fn ports_of_two_kinds_with_one_address_are_refused() {
-    refused("clients.listen = '0.0.0.0:7070'", "admin.listen", "of `clients.listen`");
+    refused("clients.listen = '0.0.0.0:7070'", "admin.listen", "already used by `clients.listen`");
     assert_eq!(
         found("clients.listen = ['127.0.0.1:0', '127.0.0.1:3250']\nadmin.listen = '127.0.0.1:0'"),
         [""; 0]

@@ -107,10 +107,7 @@ async fn a_bulk_arrives_once_in_order_and_waits_only_for_its_own_channel() {
         SELECT dunlin.enqueue('chat:lake', 'onLine', '1', gen_random_uuid())");
     await_rows(&server, "SELECT count(*) FROM dunlin.items WHERE channel = 'chat:lake'", "1").await;
     let error = nodes[0].extract::<Channels>().unwrap().publish_item("chat:sea", line(2)).await.unwrap_err();
-    assert_eq!(
-        (error.code(), error.message()),
-        (503, "a transaction in the database keeps the channel locked")
-    );
+    assert_eq!((error.code(), error.message()), (503, "the channel is locked by a database transaction"));
     locker.batch_execute("COMMIT").await.unwrap();
     reader.expect(1..=1_250).await;
     assert_eq!(read_pages(&connect().await, Some(start), 0).await, (false, json!(Vec::from_iter(0..=1_250))));

@@ -49,9 +49,9 @@ async fn malformed_request_is_explained() {
         ("push", json!({ "event": "e", "user": "", "group": "", "all": null }), "expected one of `group`"),
         ("push", json!({ "event": "e", "users": ["a", 1.5] }), "field `users[1]`: "),
         ("push", json!({ "event": "e", "all": true, "except": ["x"] }), "field `except`: `x` is not"),
-        ("join", json!({ "group": "", "user": "a" }), "field `group`: expected a value"),
+        ("join", json!({ "group": "", "user": "a" }), "field `group`: must not be empty"),
         ("kick", json!({ "user": "", "session": "" }), "expected either `user` or `session`"),
-        ("kick", json!({ "session": "x" }), "field `session`: `x` is not the id of a session"),
+        ("kick", json!({ "session": "x" }), "field `session`: `x` is not a valid session ID"),
         ("online", json!({ "users": Vec::from_iter(0..1_001) }), "field `users`: the list has 1001 items"),
         (
             "members",

@@ -139,7 +139,7 @@ async fn every_response_but_a_clear_permission_refuses_the_subscription() {
         assert_eq!(code(&ask(&client, "history", json!({})).await.unwrap_err()) / 100, 4, "{status} {text}");
     }
     let line = &log.lines("the web application failed")[0];
-    assert!(line.contains("$channel:chat") && line.contains("refused by the status 403"), "{line}");
+    assert!(line.contains("$channel:chat") && line.contains("to deny it, return status 403"), "{line}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -296,7 +296,7 @@ async fn missing_route_is_logged_and_that_of_a_proxy_does_not_end_the_subscripti
         let gate = gate(&app);
         subscribe(&gate.connect().await.unwrap(), 200, "{}").await.unwrap();
         assert_eq!(code(&subscribe(&gate.connect().await.unwrap(), 404, text).await.unwrap_err()), expected);
-        assert_eq!(log.lines("refused a call; check the setup").len(), lines, "{text}");
+        assert_eq!(log.lines("rejected a call; check the setup").len(), lines, "{text}");
     }
 }
 

@@ -38,7 +38,7 @@ async fn login_with_only_an_empty_uid_or_with_the_number_0_is_refused() {
             assert_eq!(outcome, expected.map(str::to_owned), "{meaning:?}: {reply}");
         }
     }
-    assert_eq!(log.lines("to refuse such clients").len(), 1);
+    assert_eq!(log.lines("to reject such clients").len(), 1);
     assert_eq!(log.lines("0 often means no user").len(), 4);
 }
 

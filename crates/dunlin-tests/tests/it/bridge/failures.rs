@@ -129,6 +129,8 @@ async fn name_of_a_method_cannot_lead_to_another_path_and_a_payload_that_is_not_
 async fn service_without_a_usable_secret_or_url_is_refused_when_the_application_is_built() {
     let app = WebApp::own("127.0.0.1:9".parse().unwrap());
     let error = |service| App::new().http_service("Chat", service).unwrap_err().to_string();
-    assert!(error(dunlin_bridge::HttpService::new("http://127.0.0.1:9")).contains("a file with the secret"));
+    assert!(
+        error(dunlin_bridge::HttpService::new("http://127.0.0.1:9")).contains("no secret to sign requests")
+    );
     assert!(error(app.service().secret_file("/does/not/exist")).contains("secret"));
 }

@@ -120,6 +120,6 @@ async fn log_suggests_removing_a_final_slash_that_the_route_lacks() {
         let app = WebApp::start(move |_| async move { (status, [("location", "/login")], body) }).await;
         let log = Log::begin();
         App::new().http_login(app.at_path(path)).unwrap().connect().await.unwrap_err();
-        assert_eq!(log.lines("remove the final slash").len(), hints, "{path}: {:#?}", log.lines(""));
+        assert_eq!(log.lines("remove the trailing slash").len(), hints, "{path}: {:#?}", log.lines(""));
     }
 }

@@ -222,7 +222,7 @@ async fn items_that_no_client_can_get_are_reported_with_their_channel() {
     store.lock().items("caht:pond");
     pause(1.0).await;
     let failures = channels(&node).failures();
-    for (name, cause) in [("chat:pond", "have a hole"), ("caht:pond", "unknown or not `stored`")] {
+    for (name, cause) in [("chat:pond", "has a gap after"), ("caht:pond", "unknown or not `stored`")] {
         assert!(failures.iter().any(|of| of.channel == name && of.cause.contains(cause)), "{failures:?}");
     }
 }

@@ -30,7 +30,7 @@ async fn a_request_that_differs_from_its_signature_or_is_malformed_has_no_effect
         (signed("auth_key=key&auth_timestamp=1700000000"), 401, "auth_timestamp"),
         (signed(&without_md5), 401, "body_md5"),
         (good.replace("/apps/7", "/apps/8"), 404, "pusher.app_id"),
-        (request("PUT", "/events", "", EVENT), 404, "no such"),
+        (request("PUT", "/events", "", EVENT), 404, "unknown API method"),
         (good.replace("content-length: 37", "transfer-encoding: chunked"), 411, "content-length"),
         (good.replace("length: 37", "length: 37\r\ncontent-length: 37"), 400, "repeated"),
         (good.replace("length: 37", "length: +37"), 400, "malformed"),
@@ -40,7 +40,7 @@ async fn a_request_that_differs_from_its_signature_or_is_malformed_has_no_effect
         (post(r#"{"name":"n","channel":"a","data":"1","socket_id":"x"}"#), 400, "socket_id"),
         (post(&json!({"name": "n", "channel": "a", "data": "x".repeat(70_000)}).to_string()), 413, "65536"),
         (post(&json!({"name": "n", "channels": vec!["a"; 101], "data": "1"}).to_string()), 400, "100"),
-        (request("POST", "/batch_events", "", &batch.to_string()), 400, "name of an event"),
+        (request("POST", "/batch_events", "", &batch.to_string()), 400, "event name"),
         (request("GET", "/channels/a/users", "", ""), 400, "presence-"),
         (request("GET", "/channels", "&info=user_count", ""), 400, "presence-"),
     ] {

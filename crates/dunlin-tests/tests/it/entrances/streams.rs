@@ -238,7 +238,7 @@ async fn failures_that_pass_end_a_stream_of_200_and_lasting_ones_have_their_stat
         ("channel=inbox:ann&token=bob", 403, "another user"),
         ("channel=pusher:public", 403, "Pusher"),
         ("channel=other:a", 404, "namespace"),
-        ("", 400, "name a channel"),
+        ("", 400, "specify a channel"),
         ("channel=news", 400, "a colon"),
         ("channel=news:a&channel=news:a", 400, "twice"),
         ("channel=news:a&last=all", 400, "`last`"),

@@ -259,7 +259,7 @@ async fn a_token_needs_each_required_claim_with_one_of_its_values() {
         let lacking = connect(&app, json!({ "token": signer.sign(&claims) })).await;
         assert_eq!(lacking, Err((401, format!("the token lacks the claim `{name}`"))));
         claims[name] = value;
-        let refusal = (401, format!("the claim `{name}` of the token has a value that is not accepted"));
+        let refusal = (401, format!("the token's `{name}` claim has a value that is not accepted"));
         let refused = connect(&app, json!({ "token": signer.sign(&claims) })).await.err();
         assert_eq!(refused, (!is_accepted).then_some(refusal), "{claims}");
     }

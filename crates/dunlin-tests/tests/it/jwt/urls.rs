@@ -159,13 +159,13 @@ async fn a_failed_fetch_keeps_the_last_keys_and_logs_its_cause() {
     let (issuer, old, new) = (Issuer::start(None).await, Signer::ed("old"), Signer::ed("new"));
     let (keys, long) = (key_set(&[&new]), " ".repeat(1 << 20));
     for (status, body, cause) in [
-        ("500 Internal Server Error", &*keys, "has the status 500"),
+        ("500 Internal Server Error", &*keys, "returned status 500"),
         ("302 Found\r\nlocation: /other", "", "redirects are not followed"),
         ("200 OK", "<html>Under maintenance</html>", "found HTML"),
-        ("200 OK", "Under maintenance", "not keys in JSON or PEM"),
+        ("200 OK", "Under maintenance", "no keys in JSON or PEM"),
         ("200 OK", r#"{"keys":[]}"#, "found an empty key set"),
         ("200 OK", r#"{"issuer":"a","jwks_uri":"b"}"#, "use the URL in its field `jwks_uri`"),
-        ("200 OK", &*format!("{keys}{long}"), "at most 1048576 bytes"),
+        ("200 OK", &*format!("{keys}{long}"), "exceeds 1048576 bytes"),
         ("nonsense", "", "the request failed"),
     ] {
         issuer.respond("200 OK", &key_set(&[&old]));
@@ -174,7 +174,7 @@ async fn a_failed_fetch_keeps_the_last_keys_and_logs_its_cause() {
         issuer.respond(status, body);
         jump(11).await;
         assert_eq!((code(&app, &new).await, code(&app, &old).await), (503, 200), "{cause}");
-        let is_about = |line: &str| line.contains("the last ones stay in use") && line.contains(cause);
+        let is_about = |line: &str| line.contains("the cached keys stay in use") && line.contains(cause);
         assert!(log.text().lines().any(is_about), "{cause}: {}", log.text());
     }
     assert!(log.text().contains("/keys/@app") && !log.text().contains("hunter2"), "{}", log.text());
@@ -193,7 +193,7 @@ async fn while_the_issuer_hangs_at_the_start_logins_get_503_and_the_keys_are_fet
     assert_eq!(refused, 503);
     assert_eq!(connect(&app, json!({ "token": "nonsense" })).await.unwrap_err().0, 401);
     assert!(
-        log.text().contains("refused with code 503") && log.text().contains("within 5s"),
+        log.text().contains("rejected with code 503") && log.text().contains("within 5s"),
         "{}",
         log.text()
     );

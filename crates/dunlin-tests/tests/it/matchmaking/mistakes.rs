@@ -63,7 +63,7 @@ const OF_BOTH: [(&str, &str); 4] = [
     ("Small.opn", "check its spelling"),
     ("Smal.open", "check its spelling"),
     ("Small.closed", "#[request(internal, open)]"),
-    ("Small.join", "name the route that takes"),
+    ("Small.join", "use the route that takes"),
 ];
 
 fn assert_names(error: &str, route: &str, remedy: &str) {
