@@ -32,6 +32,7 @@ use dunlin_reach::Clients;
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
+use self::delivery::Undelivered;
 use self::events::{Events, NodeData};
 use self::followers::BACKUP_ROUTE;
 pub use self::formatted::EventQueue;
@@ -214,9 +215,9 @@ struct Sender {
 }
 
 impl Sender {
-    async fn finish(&self, cluster: &Cluster) -> dunlin::Result<()> {
+    async fn finish(&self, cluster: &Cluster, undelivered: &Undelivered) -> dunlin::Result<()> {
         self.watch.end(cluster);
-        join_all(self.events.deliveries.iter().map(|delivery| delivery.finish())).await;
+        join_all(self.events.deliveries.iter().map(|delivery| delivery.finish(undelivered))).await;
         Ok(())
     }
 }
@@ -236,7 +237,12 @@ impl Service for Sender {
         service.hook(
             Stage::Shutdown,
             |_| {},
-            |service, parts| Box::pin(async move { service.finish(&Cluster::from_app(parts)?).await }),
+            |service, parts| {
+                Box::pin(async move {
+                    let (cluster, undelivered) = (Cluster::from_app(parts)?, Undelivered::from_app(parts)?);
+                    service.finish(&cluster, &undelivered).await
+                })
+            },
         );
         service.done();
     }

@@ -1,9 +1,11 @@
 //! Sends events to one application: one request at a time, again until it accepts them or `retry.rs` decides otherwise.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dunlin::service::{AppParts, FromApp};
 use dunlin_lock::Mutex;
 use dunlin_net::{Backoff, LogLimit};
 use http::StatusCode;
@@ -49,6 +51,15 @@ enum Outcome {
     Replaced,
 }
 
+/// Counts the events that a shutdown drops, so that the node's last line can name them.
+pub(super) struct Undelivered(Arc<AtomicUsize>);
+
+impl FromApp for Undelivered {
+    fn from_app(app: &AppParts) -> dunlin::Result<Self> {
+        Ok(Self(app.undelivered_webhook_events()))
+    }
+}
+
 /// The way of events to one application.
 #[derive(Debug)]
 pub(super) struct Delivery {
@@ -64,6 +75,8 @@ pub(super) struct Delivery {
     is_stopping: watch::Sender<bool>,
     /// Whether the application has asked for no more events.
     is_gone: watch::Sender<bool>,
+    /// Why delivery last failed, unless a batch has been accepted since.
+    last_failure: Mutex<Option<String>>,
     log_limit: LogLimit,
 }
 
@@ -83,6 +96,7 @@ impl Delivery {
             waiting: watch::Sender::new(0),
             is_stopping: watch::Sender::new(false),
             is_gone: watch::Sender::new(false),
+            last_failure: Mutex::default(),
             log_limit: LogLimit::default(),
         })
     }
@@ -183,6 +197,7 @@ impl Delivery {
         // Whether the application has just accepted a request without events.
         let mut is_working = false;
         while let Err(Refusal { cause, reason, pause }) = self.send(&id, &body).await {
+            *self.last_failure.lock() = Some(reason.clone());
             let Some(cause) = cause else {
                 self.give_up();
                 return Outcome::Replaced;
@@ -213,6 +228,7 @@ impl Delivery {
                 self.pause(backoff.pause(fastrand::f64()), pause).await;
             }
         }
+        *self.last_failure.lock() = None;
         self.count("sent", batch.len());
         // An application can accept a report without its database.
         if !batch.iter().all(|event| is_report_of_loss(event)) {
@@ -299,25 +315,30 @@ impl Delivery {
     }
 
     /// Waits until all events are sent, and no longer pauses between attempts.
-    pub(super) async fn finish(&self) {
+    pub(super) async fn finish(&self, undelivered: &Undelivered) {
         /// Logs the events that are left when the stop no longer waits.
-        struct Unsent<'a>(&'a Delivery);
+        struct Unsent<'a>(&'a Delivery, &'a AtomicUsize);
 
         impl Drop for Unsent<'_> {
             fn drop(&mut self) {
                 let (webhook, events) = (&*self.0.endpoint.name, *self.0.waiting.borrow());
                 if events > 0 {
+                    let (url, failure) = (&self.0.endpoint.url, self.0.last_failure.lock().take());
+                    let reason = failure.as_deref().unwrap_or("no response before the shutdown timeout");
                     tracing::error!(
                         webhook,
+                        %url,
+                        reason,
                         events,
                         "dropped webhook events that could not be delivered before shutdown"
                     );
                     self.0.count("lost", events);
+                    self.1.fetch_add(events, Ordering::Relaxed);
                 }
             }
         }
 
-        let _unsent = Unsent(self);
+        let _unsent = Unsent(self, &undelivered.0);
         self.is_stopping.send_replace(true);
         self.waiting.subscribe().wait_for(|len| *len == 0).await.ok();
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use dunlin::{App, service};
 use tokio::task::JoinSet;
 
-use super::delivery::Delivery;
+use super::delivery::{Delivery, Undelivered};
 use crate::request::EventFormat;
 use crate::settings::{HttpService, SetupError};
 
@@ -63,8 +63,8 @@ impl Sender {
     }
 
     #[shutdown]
-    async fn finish(&self) -> dunlin::Result<()> {
-        self.delivery.finish().await;
+    async fn finish(&self, undelivered: Undelivered) -> dunlin::Result<()> {
+        self.delivery.finish(&undelivered).await;
         Ok(())
     }
 }

@@ -1,7 +1,8 @@
 //! Counts what a node lost during shutdown. Each component logs its own details and adds to these totals.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use dunlin_lock::Mutex;
 
@@ -21,12 +22,15 @@ pub(crate) struct Losses {
     pub(crate) hooks: usize,
     /// Background tasks that were aborted, and shards that were blocked or had panicked.
     pub(crate) tasks: usize,
+    /// Webhook events that were still queued when their service's hook timed out.
+    pub(crate) webhook_events: usize,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct LossCounter {
     losses: Mutex<Losses>,
     is_stopping: AtomicBool,
+    pub(super) webhook_events: Arc<AtomicUsize>,
 }
 
 impl LossCounter {
@@ -43,7 +47,12 @@ impl LossCounter {
     }
 
     pub(crate) fn get(&self) -> Losses {
-        *self.losses.lock()
+        let mut losses = *self.losses.lock();
+        // This count explains a failed hook. On its own, it must not change the exit code.
+        if losses.hooks > 0 {
+            losses.webhook_events = self.webhook_events.load(Ordering::Relaxed);
+        }
+        losses
     }
 }
 
@@ -57,6 +66,7 @@ impl fmt::Display for Losses {
             ("gaps caused", self.gaps),
             ("hooks failed", self.hooks),
             ("tasks aborted", self.tasks),
+            ("webhook events not delivered", self.webhook_events),
         ];
         let mut separator = "";
         for (name, count) in counts.into_iter().filter(|(_, count)| *count > 0) {

@@ -3,6 +3,7 @@
 use std::any::{Any, TypeId, type_name};
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use dunlin_net::LogLimit;
@@ -52,6 +53,13 @@ impl AppParts {
             expulsions: LogLimit::default(),
             pauses: LogLimit::default(),
         }
+    }
+
+    /// Returns the counter of undelivered webhook events, which the shutdown summary reports.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-bridge`.
+    #[must_use]
+    pub fn undelivered_webhook_events(&self) -> Arc<AtomicUsize> {
+        self.losses.webhook_events.clone()
     }
 
     /// Stops all timers and aborts all background tasks, without waiting.

@@ -11,7 +11,7 @@ use dunlin_bridge::{HttpServices as _, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::bridge::rig::WebApp;
+use crate::bridge::rig::{Log, WebApp};
 
 /// An application whose clients log in and join a group by themselves, and whose events go to `app`.
 fn gate(app: &WebApp) -> App {
@@ -266,4 +266,18 @@ async fn unknown_event_is_refused_with_the_names_of_all() {
         Webhook::new(WebApp::own("127.0.0.1:9".parse().unwrap()).service()).events(["session.open"]);
     let error = App::new().webhooks("solo", [("app".to_owned(), webhook)]).unwrap_err().to_string();
     assert!(error.contains("`session.open`") && error.contains("session.opened, session.login"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_with_the_receiver_down_reports_the_undelivered_events_and_the_cause() {
+    let log = Log::begin();
+    let app = WebApp::start(|_| async { StatusCode::BAD_GATEWAY }).await;
+    let gate = paused_gate(&app);
+    let node = gate.local().await.unwrap();
+    wait_for(&app, "node.started", 2).await;
+
+    let summary = node.stop().await.to_string();
+    assert!(summary.contains("webhook events not delivered: 1"), "{summary}");
+    let lines = log.lines("could not be delivered before shutdown");
+    assert!(lines.len() == 1 && lines[0].contains("status 502"), "{lines:?}");
 }
