@@ -76,8 +76,32 @@ pub(super) fn of_certificates<E: std::error::Error>(
     }
 }
 
-/// Returns a problem if the settings name a service that the program does not have.
+/// Returns a problem if the program lacks the services that the settings rely on.
 pub(crate) fn missing_services(config: &Config, app: &App) -> Option<Problem> {
+    unknown_service(config, app).or_else(|| idle_node(config, app))
+}
+
+/// Warns about a cluster node without any role. Backends and voters need no client port.
+fn idle_node(config: &Config, app: &App) -> Option<Problem> {
+    let Config { clients, cluster, .. } = config;
+    let has_role = !clients.listen.is_empty()
+        || cluster.voter.is_some()
+        || cluster.nano_master.is_some()
+        || config.api.is_some()
+        || config.pusher.is_some()
+        || !config.pusher_apps.is_empty()
+        || !config.channels.is_empty()
+        || !config.http_services.is_empty()
+        || !config.webhooks.is_empty()
+        || !app.serves_nothing();
+    let message = "is empty, and this node runs no services and is not a voter; \
+                   set an address such as 0.0.0.0:3250 to accept clients";
+    // Outside a cluster, an empty `clients.listen` is already an error.
+    (cluster.listen.is_some() && !has_role).then(|| Problem::warning("clients.listen", message))
+}
+
+/// Returns a problem if the settings name a service that the program does not have.
+fn unknown_service(config: &Config, app: &App) -> Option<Problem> {
     let routes = app.routes().unwrap_or_default();
     let has = |service: &str| routes.iter().any(|route| route.service() == service);
     let missing = config.node.services.iter().flatten().find(|service| !has(service))?;
@@ -105,6 +129,13 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     let is_default = clients.drain_window == ClientsSection::default().drain_window;
     if !is_default && clients.drain_window.0 > node.stop_timeout.0 / 2 {
         checker.add("clients.drain_window", "must be at most half of node.stop_timeout");
+    }
+    let delay_max = node.stop_timeout.0 / 2;
+    if node.stop_delay.is_some_and(|delay| delay.0 > delay_max) {
+        let message = format!(
+            "is capped at {delay_max:?}, half of node.stop_timeout; lower it, or raise node.stop_timeout"
+        );
+        checker.problems.push(Problem::warning("node.stop_delay", message));
     }
     checker.clients(clients);
     checker.cluster(cluster);
@@ -192,6 +223,10 @@ impl Checker {
                     format!("`{origin}` is not a valid origin; {}", valid_origin(origin)),
                 );
             }
+        }
+        if clients.origins_exact && clients.origins.is_empty() {
+            let message = "rejects all browsers, because clients.origins is empty; list your origins there";
+            self.problems.push(Problem::warning("clients.origins_exact", message));
         }
         if clients.websocket_path.as_ref().is_some_and(|path| !path.starts_with('/')) {
             self.add("clients.websocket_path", "must begin with /");

@@ -470,6 +470,15 @@ impl App {
         self.with(|parts| parts.listens.push(listen.into()))
     }
 
+    /// Whether the application has not started, and has no listener, service or startup callback.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-node`.
+    #[must_use]
+    pub fn serves_nothing(&self) -> bool {
+        self.parts.lock().as_ref().is_some_and(|parts| {
+            parts.listens.is_empty() && parts.on_started.is_empty() && !parts.services.has_services()
+        })
+    }
+
     /// Returns each route's name, kind, types and docs, for tools.
     ///
     /// # Errors

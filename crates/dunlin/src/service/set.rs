@@ -205,6 +205,14 @@ impl ServiceSet {
         self.routes.push(handler.pending(name.into(), options));
     }
 
+    /// Whether the set has any service, route or fallback.
+    pub(crate) fn has_services(&self) -> bool {
+        !(self.routes.is_empty()
+            && self.components.is_empty()
+            && self.catch_all.is_empty()
+            && self.fallback.is_none())
+    }
+
     /// Keeps only the services for whose name `is_kept` returns `true`.
     pub fn retain(&mut self, mut is_kept: impl FnMut(&str) -> bool) {
         self.routes.retain(|route| is_kept(service_name(&route.name)));

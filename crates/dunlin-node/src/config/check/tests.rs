@@ -210,3 +210,43 @@ fn settings_for_resumed_sessions_warn_without_a_grace_period() {
     let both = format!("{set}resume_grace = '1m'\nresume_trust_reloads = true");
     assert_eq!(keys(&both), [("clients.resume_trust_reloads", Severity::Warning)]);
 }
+
+/// Returns the problems of a gate with these extra settings, all of which must be warnings.
+fn gate_warnings(text: &str) -> Vec<String> {
+    let problems = problems(&from_text(&format!("clients.listen = '127.0.0.1:0'\n{text}")));
+    assert!(problems.iter().all(|problem| problem.severity == Severity::Warning), "{problems:#?}");
+    problems.iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn exact_origins_warn_without_a_list() {
+    let exact = "clients.origins_exact = true";
+    let said = gate_warnings(exact).concat();
+    assert!(said.starts_with("`clients.origins_exact`: rejects all browsers"), "{said}");
+    assert_eq!(gate_warnings(&format!("{exact}\nclients.origins = 'https://game.example'")), [""; 0]);
+}
+
+#[test]
+fn a_stop_delay_warns_only_above_its_cap() {
+    let said = gate_warnings("node = { stop_timeout = '10s', stop_delay = '6s' }").concat();
+    assert!(said.starts_with("`node.stop_delay`: is capped at 5s"), "{said}");
+    assert_eq!(gate_warnings("node = { stop_timeout = '10s', stop_delay = '5s' }"), [""; 0]);
+}
+
+#[test]
+fn a_missing_client_port_warns_only_on_a_node_without_another_role() {
+    let check = |text: &str, app: App| {
+        let config = from_text(&format!("cluster.listen = '127.0.0.1:7001'\n{text}"));
+        missing_services(&config, &app).map(|problem| (problem.key, problem.severity))
+    };
+    assert_eq!(check("", App::new()), Some(("clients.listen", Severity::Warning)));
+    for role in [
+        "clients.listen = '127.0.0.1:0'",
+        "cluster.voter = { id = 1, dir = 'log' }",
+        "channels.chat.allow = 'anyone'",
+    ] {
+        assert_eq!(check(role, App::new()), None, "{role}");
+    }
+    assert_eq!(check("", App::new().listen("127.0.0.1:0")), None);
+    assert_eq!(check("", App::new().route("Chat.ping", || async { Ok(()) })), None);
+}
