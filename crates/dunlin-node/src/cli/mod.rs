@@ -106,11 +106,31 @@ impl Command {
 /// With a `version`, `--version` prints it together with the name of the program's file and the version of dunlin.
 #[must_use]
 pub fn parse<C: Parser>(version: Option<&str>) -> C {
-    let parsed = version.map_or_else(C::try_parse, |version| {
-        let name = program_name().unwrap_or_else(|| NAME.to_owned());
-        C::from_arg_matches(&named(C::command(), name, version).try_get_matches()?)
+    let name = program_name().unwrap_or_else(|| NAME.to_owned());
+    let mut command = with_own_examples(C::command(), &name);
+    if let Some(version) = version {
+        command = named(command, name, version);
+    }
+    let parsed = command.try_get_matches().and_then(|mut matches| {
+        C::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut C::command()))
     });
     parsed.unwrap_or_else(|error| without_secrets(error).exit())
+}
+
+/// Puts the program's name in the help examples, since `dunlin serve` would not run its services.
+fn with_own_examples(command: clap::Command, program: &str) -> clap::Command {
+    // The examples of `gen` already distinguish between a project and the `dunlin` command.
+    const RENAMED: [&str; 4] = ["serve", "check-config", "dev", "health"];
+    command.mut_subcommands(|subcommand| {
+        let help = subcommand.get_after_help().map(ToString::to_string);
+        let Some(mut help) = help.filter(|_| RENAMED.contains(&subcommand.get_name())) else {
+            return subcommand;
+        };
+        for name in RENAMED {
+            help = help.replace(&format!("{NAME} {name} "), &format!("{program} {name} "));
+        }
+        subcommand.after_help(help)
+    })
 }
 
 /// An error repeats the argument that it is about, which may be a URL.
@@ -190,6 +210,16 @@ mod tests {
         assert_eq!(without("pond-chat"), format!("dunlin {own}\n"), "scripts may read it");
         let with = named(Cli::command(), "pond-chat".to_owned(), "1.2.0").render_version();
         assert_eq!(with, format!("pond-chat 1.2.0 with dunlin {own}\n"));
+    }
+
+    #[test]
+    fn help_examples_use_the_name_of_the_program() {
+        let command = with_own_examples(Cli::command(), "pond-chat");
+        for name in ["serve", "check-config", "health"] {
+            let help = command.find_subcommand(name).unwrap().get_after_help().unwrap().to_string();
+            assert!(help.contains(&format!("  pond-chat {name} ")), "{help}");
+            assert!(help.contains("dunlin.toml") && !help.contains("dunlin "), "{help}");
+        }
     }
 
     #[test]
