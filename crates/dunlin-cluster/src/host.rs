@@ -45,7 +45,8 @@ pub trait Host: Send + Sync + 'static {
     /// Answers a request that has come without a link, from a tool of an operator.
     fn answer(&self, call: Call) -> BoxFuture<'static, Outcome> {
         let message = format!("the node does not know the request `{}`", call.route);
-        let refusal = Refusal { code: 404, message, details: String::new() };
+        let refusal =
+            Refusal { code: 404, message, details: String::new(), is_from_application: Some(false) };
         Box::pin(ready(Outcome::Refusal(refusal)))
     }
 

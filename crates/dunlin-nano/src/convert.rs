@@ -155,7 +155,12 @@ pub(crate) fn refusal(status: &tonic::Status) -> Outcome {
         }
         _ => (UNAVAILABLE, "the service does not accept the call"),
     };
-    Outcome::Refusal(Refusal { code, message: message.to_owned(), details: String::new() })
+    Outcome::Refusal(Refusal {
+        code,
+        message: message.to_owned(),
+        details: String::new(),
+        is_from_application: Some(false),
+    })
 }
 
 /// The frame for a push of a Go node to a dunlin session.
@@ -235,8 +240,12 @@ mod tests {
     #[test]
     fn an_error_is_a_response_with_its_code_and_message_as_json() {
         let refusal = |details: &str| {
-            let refusal =
-                Refusal { code: 404, message: "no \"such\"".to_owned(), details: details.to_owned() };
+            let refusal = Refusal {
+                code: 404,
+                message: "no \"such\"".to_owned(),
+                details: details.to_owned(),
+                ..Refusal::default()
+            };
             match response(GoSessionId(1), CallId(2), Outcome::Refusal(refusal)) {
                 UnaryCall::Response(response) => String::from_utf8(response.data.to_vec()).unwrap(),
                 other => panic!("{other:?}"),

@@ -53,6 +53,7 @@ struct Inner {
     message: Cow<'static, str>,
     details: Option<serde_json::Value>,
     cause: Option<Cause>,
+    is_from_application: bool,
     #[cfg(feature = "cluster")]
     is_undelivered: bool,
 }
@@ -89,6 +90,7 @@ impl Error {
             message: message.into(),
             details: None,
             cause: None,
+            is_from_application: false,
             #[cfg(feature = "cluster")]
             is_undelivered: false,
         }))
@@ -203,6 +205,28 @@ impl Error {
         self.0.cause.as_deref()
     }
 
+    /// Returns whether a call failed in your own code, on any node: its handler or `admit` function returned
+    /// this error, or a hook failed while its room was opening. That includes a framework error that your
+    /// code passed on with `?`.
+    ///
+    /// Check this before you retry a 503 or 504, because your handlers can return the same codes as a crash
+    /// causes. `false` doesn't mean that the handler didn't run: it may have timed out, or its response may
+    /// be lost. Rejections by layers and extractors are `false` too.
+    ///
+    /// Nodes up to 0.1.3 don't report this. Their error responses from your routes count as the
+    /// application's, unless they say that the room is unavailable.
+    #[must_use]
+    pub fn is_from_application(&self) -> bool {
+        self.0.is_from_application
+    }
+
+    /// Attributes the error to the application if `condition` holds. It never clears the flag, so that a
+    /// built-in service can pass on the application's error.
+    pub(crate) fn blame_application_if(mut self, condition: bool) -> Self {
+        self.0.is_from_application |= condition;
+        self
+    }
+
     /// Flags that the call may not have reached its handler's node.
     #[cfg(feature = "cluster")]
     pub(crate) fn undelivered(mut self) -> Self {
@@ -217,7 +241,8 @@ impl Error {
 
     /// Copies the error for another caller, without its cause.
     pub(crate) fn copied(&self) -> Self {
-        let copy = Self::new(self.code(), self.message().to_owned());
+        let copy = Self::new(self.code(), self.message().to_owned())
+            .blame_application_if(self.is_from_application());
         match self.details() {
             Some(details) => copy.with_details(details),
             None => copy,

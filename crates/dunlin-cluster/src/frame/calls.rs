@@ -203,6 +203,9 @@ pub struct Refusal {
     /// Details as JSON; empty without any.
     #[prost(string, tag = "3")]
     pub details: String,
+    /// Whether the application's code failed the call, if the sender knows. Nodes up to 0.1.3 never set it.
+    #[prost(bool, optional, tag = "4")]
+    pub is_from_application: Option<bool>,
 }
 
 /// A push to sessions of the receiver.

@@ -64,7 +64,7 @@ impl LinkHandler for Echo {
                 "Room.refuse" => Some(Outcome::Refusal(Refusal {
                     code: 418,
                     message: "no".to_owned(),
-                    details: String::new(),
+                    ..Refusal::default()
                 })),
                 _ => None,
             };

@@ -77,8 +77,8 @@ pub(crate) use losses::Losses;
 pub use meter::{MeterLayer, Metered};
 pub(crate) use mount::RouteOwner;
 pub use mount::{Mount, RouteSpec, Service};
-pub(crate) use output::logged;
 pub use output::{NotifyOutput, RequestOutput};
+pub(crate) use output::{handler_error, is_application_name};
 #[cfg(test)]
 pub(crate) use pace::tests::Quick;
 pub use parts::{AppParts, Needs};

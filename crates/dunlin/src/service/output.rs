@@ -48,7 +48,7 @@ where
     fn finish(self, call: &Call) -> Result<Reply> {
         match self {
             Ok(value) => value.into_reply(call.serializer()).map_err(|error| logged(call, error)),
-            Err(error) => Err(logged(call, error.into())),
+            Err(error) => Err(handler_error(call, error.into())),
         }
     }
 
@@ -75,15 +75,25 @@ impl<E: Into<Error> + Send + 'static> NotifyOutput for Result<(), E> {
 ///
 /// Returns the handler's error.
 pub fn finish_notify<R: NotifyOutput>(output: R, call: &Call) -> Result<Reply> {
-    output.outcome().map_err(|error| logged(call, error))?;
+    output.outcome().map_err(|error| handler_error(call, error))?;
     match call.kind() {
         CallKind::Notify => Ok(Reply::empty()),
         CallKind::Request => ().into_reply(call.serializer()),
     }
 }
 
+/// Records who returned a handler's error, and logs its cause.
+pub(crate) fn handler_error(call: &Call, error: Error) -> Error {
+    logged(call, error).blame_application_if(is_application_name(call.route()))
+}
+
+/// Whether the application defines this service or route. Built-in services and methods start with `$`.
+pub(crate) fn is_application_name(name: &str) -> bool {
+    !name.split('.').any(|part| part.starts_with('$'))
+}
+
 /// Logs the error if it has a cause, because the client never sees that.
-pub(crate) fn logged(call: &Call, error: Error) -> Error {
+fn logged(call: &Call, error: Error) -> Error {
     if error.cause().is_some() {
         call.session().app().call_log.failed_handler(call.route(), &error, call.session());
     }

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use dunlin_cluster::frame::{Address, Close, Ended, Outcome, Push, Refusal, Reply as SentReply};
 use dunlin_ids::NodeId;
 
+use super::delivery::ROOM_REASONS;
 use crate::error::{Error, Result};
 use crate::service::Reply;
 use crate::session::{CloseReason, PushContent, SessionId};
@@ -49,6 +50,7 @@ pub(in crate::cluster) fn refusal(error: &Error) -> Refusal {
         code: error.code(),
         message: error.message().to_owned(),
         details: error.details().map(ToString::to_string).unwrap_or_default(),
+        is_from_application: Some(error.is_from_application()),
     }
 }
 
@@ -57,8 +59,8 @@ pub(in crate::cluster) fn result(outcome: Outcome) -> Result<Reply> {
         Outcome::Reply(SentReply { body, is_text: true }) => Ok(Reply::text(body)),
         Outcome::Reply(SentReply { body, is_text: false }) => Ok(Reply::raw(body)),
         Outcome::Address(Address { host }) => Ok(Reply::address(NodeId(host))),
-        Outcome::Refusal(Refusal { code, message, details }) => {
-            let error = Error::new(code, message);
+        Outcome::Refusal(Refusal { code, message, details, is_from_application }) => {
+            let error = Error::new(code, message).blame_application_if(is_from_application == Some(true));
             match serde_json::from_str::<serde_json::Value>(&details) {
                 Ok(details) => Err(error.with_details(details)),
                 // The error has no details.
@@ -66,6 +68,19 @@ pub(in crate::cluster) fn result(outcome: Outcome) -> Result<Reply> {
             }
         }
     }
+}
+
+/// Same as [`result`], but infers who failed if the frame doesn't say. Neither the room directory nor a node
+/// up to 0.1.3 does. A node that responds hasn't crashed, so if the call `targets_application`, the error is
+/// the application's unless its room was unavailable.
+pub(in crate::cluster) fn attributed_result(outcome: Outcome, targets_application: bool) -> Result<Reply> {
+    let is_unknown = matches!(outcome, Outcome::Refusal(Refusal { is_from_application: None, .. }));
+    result(outcome).map_err(|error| {
+        let reason = error.details().and_then(|details| details.get("reason")?.as_str());
+        let is_unavailable =
+            reason.is_some_and(|reason| reason == "not_loaded" || ROOM_REASONS.contains(&reason));
+        error.blame_application_if(is_unknown && targets_application && !is_unavailable)
+    })
 }
 
 /// The detail that signals [`Session::has_client_left`](crate::Session::has_client_left), for causes that
@@ -197,6 +212,21 @@ mod tests {
         for sent in reasons {
             assert_eq!(reason(ended(SessionId::of(7), &sent, true)), sent);
         }
+    }
+
+    #[test]
+    fn who_failed_is_inferred_only_if_the_sender_does_not_say() {
+        let blames = |sent, targets_application| {
+            attributed_result(Outcome::Refusal(sent), targets_application).unwrap_err().is_from_application()
+        };
+        let older = |error: Error| Refusal { is_from_application: None, ..refusal(&error) };
+        let lost = || Error::unavailable("gone").with_details(serde_json::json!({ "reason": "lost" }));
+        assert!(blames(refusal(&lost().blame_application_if(true)), false));
+        assert!(!blames(refusal(&Error::timeout("late")), true));
+        assert!(blames(older(Error::unavailable("busy")), true));
+        assert!(blames(older(Error::timeout("late")), true));
+        assert!(!blames(older(lost()), true));
+        assert!(!blames(older(Error::timeout("late")), false), "a built-in service may pass on a crash");
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::session::{Home, Session};
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// Values of `details.reason` that mean the call never reached its room.
-const ROOM_REASONS: [&str; 4] = ["lost", "no_host", "moved", "cut_off"];
+pub(super) const ROOM_REASONS: [&str; 4] = ["lost", "no_host", "moved", "cut_off"];
 
 /// The caller's session, if the call is a notification whose loss should be reported.
 pub(in crate::cluster) struct Delivery(Option<Session>);

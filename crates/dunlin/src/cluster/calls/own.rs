@@ -16,7 +16,7 @@ use super::target::Target;
 use crate::cluster::{ClusterHost, rooms};
 use crate::context::{AppContext, NodeAnswer, OwnCall};
 use crate::error::{Error, Result};
-use crate::service::{Reply, service_name, traceparent};
+use crate::service::{Reply, is_application_name, service_name, traceparent};
 use crate::session::SessionId;
 
 pub(in crate::cluster) enum Sent {
@@ -147,13 +147,14 @@ pub(in crate::cluster) fn frame_of(call: &OwnCall<'_>) -> frame::Call {
 pub(in crate::cluster) async fn send(peer: &Arc<Peer>, call: frame::Call, deadline: Instant) -> Sent {
     let timeout = deadline.saturating_duration_since(Instant::now());
     let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
+    let targets_application = is_application_name(&call.route);
     let mut answering = match peer.call(frame::Call { timeout_ms, trace: traceparent(), ..call }) {
         Ok(answering) => answering,
         Err(SendError::Overloaded) => return Sent::Answered(Err(overloaded())),
         Err(_) => return Sent::Unreachable,
     };
     match timeout_at(deadline, &mut answering).await {
-        Ok(Ok(outcome)) => Sent::Answered(convert::result(outcome)),
+        Ok(Ok(outcome)) => Sent::Answered(convert::attributed_result(outcome, targets_application)),
         Ok(Err(_)) if answering.is_unsent() => Sent::Unreachable,
         Ok(Err(_)) => Sent::Lost,
         Err(_) => Sent::Answered(Err(Error::timeout("the node did not respond in time"))),

@@ -29,10 +29,10 @@ fn id_of(service: &str, key: &str, token: &[u8]) -> Option<RoomId> {
 }
 
 pub(super) fn refusal(RoomError { code, message, details }: RoomError) -> Refusal {
-    Refusal { code, message, details }
+    Refusal { code, message, details, is_from_application: None }
 }
 
-pub(super) fn error_of(Refusal { code, message, details }: Refusal) -> RoomError {
+pub(super) fn error_of(Refusal { code, message, details, .. }: Refusal) -> RoomError {
     RoomError { code, message, details }
 }
 

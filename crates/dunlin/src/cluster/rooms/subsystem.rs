@@ -28,8 +28,8 @@ use crate::context::Directory as _;
 use crate::error::Result;
 use crate::room::{Left, RemoteRoom, Room, RoomCluster, refusal as room_refusal};
 use crate::serializer::exact::reads_format_2;
-use crate::service::codegen::route_fn;
 use crate::service::{BoxFuture, Reply, RoomOrder, RouteEntry, Router};
+use crate::service::{codegen::route_fn, is_application_name};
 use crate::session::{Session, SessionId};
 
 impl Subsystem for Rooms {
@@ -106,11 +106,15 @@ impl RoomCluster for ClusterHost {
         Box::pin(async move {
             self.wait_until_begun().await;
             let node = self.rooms.node.get().ok_or_else(|| room_refusal::no_host("the node is starting"))?;
+            let targets_application = is_application_name(&key.service);
             match node.find(key, mode).await {
                 Found::At { host, .. } => Ok(Some(host)),
                 Found::NoRoom => Ok(None),
                 Found::Lost => Err(room_refusal::lost()),
-                Found::Failed(error) => convert::result(Outcome::Refusal(refusal(error))).map(|_| None),
+                Found::Failed(error) => {
+                    convert::attributed_result(Outcome::Refusal(refusal(error)), targets_application)
+                        .map(|_| None)
+                }
                 Found::NoHost | Found::NewerView | Found::Unavailable => {
                     Err(room_refusal::no_host("no node is available to host the room"))
                 }

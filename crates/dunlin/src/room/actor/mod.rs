@@ -36,7 +36,8 @@ use super::state::{EndReason, Left, Next, refusal};
 use super::sync::Syncer;
 use crate::error::{Error, Result};
 use crate::service::{
-    AnyValue, AppParts, Code, EndedTick, Job, Stage, TickOwner, Ticks, contain, hand_over_timers, run_limited,
+    AnyValue, AppParts, Code, EndedTick, Job, Stage, TickOwner, Ticks, contain, hand_over_timers,
+    is_application_name, run_limited,
 };
 use crate::session::Session;
 
@@ -240,7 +241,10 @@ impl Actor {
         for hook in self.host.hooks.of(stage) {
             let_other_rooms_go(&self.parts).await;
             let name = Some((Code::Hook, &*self.host.table.name));
-            run_limited("hook", name, &self.parts, hook(value, room, &self.parts)).await??;
+            let outcome = run_limited("hook", name, &self.parts, hook(value, room, &self.parts)).await;
+            if let Err(error) | Ok(Err(error)) = outcome {
+                return Err(error.blame_application_if(is_application_name(&self.host.table.name)));
+            }
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::{Located, RoomTarget, host_of};
 use crate::error::{Error, Result};
 use crate::room::handle::{Room, due_call};
-use crate::service::{BoxFuture, Call, Extract, IntoReply, Needs, Reply, RequestOutput, logged};
+use crate::service::{BoxFuture, Call, Extract, IntoReply, Needs, Reply, RequestOutput, handler_error};
 
 /// A function for a handler's `admit` option: it is async, takes up to six extractors, and returns a
 /// `Result`.
@@ -84,7 +84,7 @@ pub async fn admit<Args, F: AdmitFn<Args>>(
     };
     function.run(&mut call).await.map(ControlFlow::Continue).map_err(|error| {
         room.iter().for_each(Room::handle_refused);
-        logged(&call, error)
+        handler_error(&call, error)
     })
 }
 
@@ -151,7 +151,7 @@ pub fn deferral<T: IntoReply + Send + 'static>(
     let (sender, mut receiver) = oneshot::channel();
     let defer = move |output: Result<Deferred<T>, Error>, call: &Call| {
         // The caller may have canceled.
-        sender.send(output.map_err(|error| logged(call, error))?).ok();
+        sender.send(output.map_err(|error| handler_error(call, error))?).ok();
         Ok(Reply::empty())
     };
     let finish = move |reply| -> BoxFuture<'static, Result<Reply>> {
