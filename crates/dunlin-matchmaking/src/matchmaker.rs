@@ -38,7 +38,9 @@ impl Matchmaker {
     /// `#[request(internal, open)]` of the same service, and must set the room's info.
     ///
     /// A retry within the 15 seconds returns the same room. After code 503 or 504, such as when a node has
-    /// crashed, this function retries for up to 6 seconds.
+    /// crashed, this function retries for up to 6 seconds. An error that
+    /// [your code returned](Error::is_from_application) is final. `open_route` must respond within 2 seconds,
+    /// or it is retried as if its node had crashed.
     ///
     /// # Errors
     ///
@@ -66,7 +68,8 @@ impl Matchmaker {
                 let remedy = "add `.rooms::<Matchmaker>()` to the `App`";
                 return Err(mistake(format!("no node has the matchmaker for `{open_route}`: {remedy}")));
             }
-            if !matches!(error.code(), Error::UNAVAILABLE | Error::TIMEOUT) || began.elapsed() >= RETRY_TIME {
+            let is_transient = matches!(error.code(), Error::UNAVAILABLE | Error::TIMEOUT);
+            if !is_transient || error.is_from_application() || began.elapsed() >= RETRY_TIME {
                 return Err(error);
             }
             sleep(RETRY_PAUSE).await;

@@ -6,6 +6,7 @@ mod exclusive;
 mod mistakes;
 mod parties;
 mod queue;
+mod retries;
 mod seats;
 mod stored;
 mod support;
