@@ -140,3 +140,35 @@ async fn migrations_keep_the_columns_and_functions_that_nodes_of_schema_1_use() 
     let lost: Vec<_> = before.lines().filter(|line| !after.lines().any(|kept| kept == *line)).collect();
     assert!(lost.is_empty() && before.lines().count() > 30, "{lost:#?}");
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn a_node_logs_the_statements_that_complete_a_revocation_by_the_older_names() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
+    // With a single subscriber, another test that reaches the log statement first would turn it off.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+    let _guard = tracing::subscriber::set_default(lines.finish());
+    let advice = || -> Vec<String> {
+        let logged = std::fs::read_to_string(log.path()).unwrap();
+        logged
+            .lines()
+            .filter_map(|line| Some(line[line.find("REVOKE")?..=line.rfind(';')?].to_owned()))
+            .collect()
+    };
+    let server = Server::new(Way::Direct);
+    let store = server.store().await;
+    server.sql(&format!("CREATE ROLE web; {}", grants("web")));
+    store.prepare(false).await.unwrap();
+    assert!(advice().is_empty());
+
+    server.sql("REVOKE EXECUTE ON FUNCTION dunlin.erase, dunlin.erase_user, dunlin.remove FROM web");
+    store.prepare(false).await.unwrap();
+    let expected = ["erase", "erase_user", "remove"]
+        .map(|name| format!("REVOKE EXECUTE ON FUNCTION dunlin.{name}_as_text FROM web;"));
+    assert_eq!(advice(), expected);
+
+    server.sql(&expected.concat());
+    store.prepare(false).await.unwrap();
+    assert_eq!(advice(), expected, "the node has nothing to add");
+}
