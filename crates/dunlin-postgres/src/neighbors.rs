@@ -42,7 +42,7 @@ impl Postgres {
                 let id = hash.as_ref().iter().fold(0, |id, byte| id << 8 | i64::from(*byte));
                 (id | i64::MIN, format!("the cluster `{cluster}`"))
             }
-            None => (fastrand::i64(..0), format!("the single server `{name}`")),
+            None => (self.neighbor_id, format!("the single server `{name}`")),
         };
         self.pool.runtime.spawn(keep_looking(self.pool.clone(), id, name, cluster.is_some()));
     }

@@ -9,7 +9,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, Type};
 
 use crate::error::Failure;
-use crate::limits::{CALL_TIME, DELETE_COUNT_MAX, SCAN_TIME};
+use crate::limits::{CALL_TIME, DELETE_COUNT_MAX, FORGET_EVERY, SCAN_TIME};
 use crate::pool::{Parameters, bigint};
 use crate::saves::Save;
 use crate::store::Postgres;
@@ -17,6 +17,23 @@ use crate::store::Postgres;
 const LOAD: &str = "CALL dunlin.load_room($1, $2, $3, NULL, NULL)";
 
 const CLAIM: &str = "CALL dunlin.claim_due_rooms($1, $2, $3, $4, NULL, NULL)";
+
+/// Returns whether another server may be running, and the earliest wake time. Both come from one snapshot, so
+/// a server that saves a wake time and then stops shows up in at least one of them.
+///
+/// It also records the caller for other servers, without making its holds live. An idle server does that
+/// once per pause, so it counts as running for `$5` seconds. The rows from `neighbors.rs` reveal idle
+/// clusters and older releases.
+const PAUSE: &str = "WITH own AS (
+    INSERT INTO dunlin.holders AS h (id, name, until) VALUES ($2, $3, now())
+    ON CONFLICT (id) DO UPDATE SET until = greatest(h.until, now()) WHERE isfinite(h.until)
+)
+SELECT EXISTS (
+    SELECT FROM dunlin.holders WHERE id NOT IN ($2, $4)
+    AND until > now() - CASE WHEN id < 0 THEN interval '1 minute' ELSE make_interval(secs => $5) END
+), (
+    SELECT min((SELECT min(due_ms) FROM dunlin.wake_times WHERE service = s.name)) FROM unnest($1) s (name)
+)";
 
 const STATE: &str = "SELECT value IS NOT NULL, token FROM dunlin.rooms WHERE service = $1 AND key = $2";
 
@@ -143,6 +160,29 @@ impl RoomStore for Postgres {
         let (services, keys): (Vec<String>, Vec<&[u8]>) = (column(&row, 0)?, column(&row, 1)?);
         let keys = keys.into_iter().map(|key| String::from_utf8_lossy(key).into_owned());
         Ok(services.into_iter().zip(keys).collect())
+    }
+
+    async fn claim_pause(
+        &self,
+        services: &[&str],
+        due: SystemTime,
+        holder: &RoomHolder,
+    ) -> Result<Duration, RoomStoreError> {
+        let parameters: &Parameters<'_> = &[
+            (&services, Type::TEXT_ARRAY),
+            (&bigint(holder.id), Type::INT8),
+            (&holder.name, Type::TEXT),
+            (&self.neighbor_id, Type::INT8),
+            (&(FORGET_EVERY * 2).as_secs_f64(), Type::FLOAT8),
+        ];
+        let row = self.pool.query_one(CALL_TIME, PAUSE, parameters).await?;
+        if column(&row, 0)? {
+            return Ok(Duration::ZERO);
+        }
+        let wait_ms = column::<Option<i64>>(&row, 1)?.unwrap_or(i64::MAX).saturating_sub(unix_ms(due));
+        // The next cleanup wakes the database anyway, so the pause ends with it.
+        let since_cleanup = Duration::from_secs(self.created_at.elapsed().as_secs() % FORGET_EVERY.as_secs());
+        Ok(Duration::from_millis(u64::try_from(wait_ms).unwrap_or(0)).min(FORGET_EVERY - since_cleanup))
     }
 
     async fn contains(&self, service: &str, key: &str) -> Result<bool, RoomStoreError> {

@@ -8,7 +8,7 @@ use dunlin_lock::Mutex;
 use dunlin_net::LogLimit;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::types::Type;
 
 use crate::activity::{Activity, Cursor};
@@ -34,6 +34,10 @@ pub struct Postgres {
     /// What the last poll has seen. Each clone has its own, so that several nodes of one process get all changes.
     pub(crate) cursor: Mutex<Cursor>,
     pub(crate) activity: Arc<Activity>,
+    /// The ID of the row in `holders` by which other servers detect this one, unless it is in a cluster.
+    pub(crate) neighbor_id: i64,
+    /// Cleanups run every [`FORGET_EVERY`] from this time.
+    pub(crate) created_at: Instant,
     /// For the connections of registries.
     #[cfg(feature = "registry")]
     pub(crate) dialer: Arc<Dialer>,
@@ -75,6 +79,8 @@ impl Postgres {
             pool,
             cursor: Mutex::default(),
             activity: Arc::default(),
+            neighbor_id: fastrand::i64(..0),
+            created_at: Instant::now(),
             #[cfg(feature = "registry")]
             dialer: Arc::new(dialer),
             thread: Arc::new(Thread(Some(runtime))),
@@ -170,6 +176,8 @@ impl Clone for Postgres {
             saves: self.saves.clone(),
             cursor: Mutex::default(),
             activity: self.activity.clone(),
+            neighbor_id: self.neighbor_id,
+            created_at: self.created_at,
             #[cfg(feature = "registry")]
             dialer: self.dialer.clone(),
             thread: self.thread.clone(),

@@ -58,6 +58,9 @@ pub(super) const DEADLINE_RETRY_MAX: Duration = Duration::from_secs(5 * 60);
 pub(super) const DEADLINE_NEAR: Duration = Duration::from_secs(30);
 /// Interval at which a node polls the store for due rooms. Deadlines cost an idle node nothing else.
 pub(super) const WAKE_EVERY: Duration = Duration::from_secs(2);
+/// Polls without any work after which a standalone server may pause them. They take a minute, so even a save
+/// that timed out has reached the store by then.
+pub(super) const IDLE_POLLS_MIN: u32 = 30;
 /// Timeout for a wake-up, after which its room is claimed again: about as long as a cluster takes to replace
 /// a dead node.
 pub(super) const WAKE_RETRY: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::server::{Server, Way};
-use super::support::{HOUR, eventually};
+use super::support::{HOUR, await_rows, eventually};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Vault {
@@ -155,4 +155,18 @@ async fn a_server_warns_of_a_running_one_outside_of_its_cluster() {
         [2, 1, 0],
         "{logged}"
     );
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn an_idle_server_without_neighbors_closes_all_its_connections() {
+    let server = Server::new(Way::Direct);
+    let store = server.store().await;
+    store.warn_of_other_servers("idle", None);
+    let app = App::new().rooms::<Vault>().room_store(store);
+    let ann = app.connect().await.unwrap();
+    // The server polls for a minute, and a connection closes after 10 s without a statement.
+    sleep(std::time::Duration::from_secs(70)).await;
+    await_rows(&server, "SELECT count(*) FROM pg_stat_activity WHERE usename = 'dunlin'", "0").await;
+    assert_eq!(eventually(async || enter(&ann, "pond").await).await, 0);
 }

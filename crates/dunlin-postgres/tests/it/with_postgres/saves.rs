@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin::{RoomStore as _, RoomStoreError, RoomToken, SaveId, TimedSave};
+use dunlin::{RoomHolder, RoomStore as _, RoomStoreError, RoomToken, SaveId, TimedSave};
 use dunlin_postgres::Postgres;
 use futures_util::future::join_all;
 
@@ -133,4 +133,24 @@ async fn the_migration_needs_no_lock_on_rooms_and_a_role_with_older_grants_keeps
     save_with_deadline(&store, "due", 1).await;
     store.expire("Table", SystemTime::now() + Duration::from_secs(60)).await.unwrap();
     assert_eq!(claim(&store).await, ["due"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn claims_pause_until_the_next_wake_time_unless_another_server_runs() {
+    let server = Server::new(Way::Pooled);
+    let (store, minute) = (server.store().await, Duration::from_secs(60));
+    let (one, two) = (RoomHolder::new(1, "one"), RoomHolder::new(2, "two"));
+    let due = UNIX_EPOCH + HOUR - minute;
+    let pause = async |holder: &RoomHolder| store.claim_pause(&["Table"], due, holder).await.unwrap();
+    assert!((minute * 2..=HOUR / 2).contains(&pause(&one).await));
+    save_with_deadline(&store, "pond", 1).await;
+    assert_eq!(pause(&one).await, minute);
+    assert_eq!(store.claim_pause(&["Table"], due + HOUR, &one).await.unwrap(), Duration::ZERO);
+
+    assert_eq!([pause(&two).await, pause(&one).await], [Duration::ZERO; 2], "idle servers see each other");
+    store.renew_holder(&two, Duration::ZERO).await.unwrap();
+    assert_eq!(pause(&one).await, minute, "the other server has stopped");
+    server.sql("INSERT INTO dunlin.holders VALUES (-1, 'an idle cluster', now())");
+    assert_eq!(pause(&one).await, Duration::ZERO);
 }

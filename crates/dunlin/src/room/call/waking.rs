@@ -3,6 +3,8 @@
 //! Each node claims due rooms from the store and calls their `$wake` route, which loads a room on some node
 //! like any other call. The room's own schedule then runs the deadline. Only the room's next save replaces
 //! the wake time, so the room is claimed again after any failure or crash.
+//!
+//! An idle standalone server pauses its claims for as long as the store allows.
 
 use std::sync::Arc;
 
@@ -12,10 +14,10 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::{RoomTarget, call_room, room_key};
-use crate::context::{CallOptions, Cluster};
+use crate::context::{CallOptions, Cluster, runtime_unix_ms};
 use crate::error::Result;
 use crate::room::actor::job::Work;
-use crate::room::limits::{WAKE_BATCH_MAX, WAKE_EVERY, WAKE_RETRY};
+use crate::room::limits::{IDLE_POLLS_MIN, WAKE_BATCH_MAX, WAKE_EVERY, WAKE_RETRY};
 use crate::service::{AppParts, Call, Reply, RouteKind, RouteSpec, Router, route_fn};
 
 /// The method that opens a stored room. Its payload is the key.
@@ -46,7 +48,9 @@ pub(crate) fn start_waking(parts: &AppParts) {
 async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
     let services: Vec<&str> = services.iter().map(|service| &**service).collect();
     let (slots, failures) = (Arc::new(Semaphore::new(WAKE_BATCH_MAX)), Arc::new(<LogLimit>::default()));
-    let mut has_more = false;
+    let (mut has_more, mut idle_polls) = (false, 0);
+    // This is wall-clock time, like wake times, so that a machine that was suspended doesn't oversleep.
+    let mut paused_until_ms: Option<u64> = None;
     loop {
         if !has_more {
             sleep(WAKE_EVERY).await;
@@ -55,6 +59,12 @@ async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
         let Ok(parts) = app.own_routes().map(Router::parts) else { return };
         let is_running = !parts.losses.is_stopping() && !parts.tasks.is_over();
         let Some(storage) = parts.rooms.storage.as_ref().filter(|_| is_running) else { return };
+        if storage.take_activity() {
+            idle_polls = 0;
+        } else if paused_until_ms.is_some_and(|until_ms| runtime_unix_ms() < until_ms) {
+            continue;
+        }
+        paused_until_ms = None;
         let due = storage.claim_due(&services).await.unwrap_or_else(|error| {
             if let Some(left_out) = failures.admit() {
                 tracing::warn!(error = chain(&error), left_out, "cannot search the store for due rooms");
@@ -62,6 +72,13 @@ async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
             Vec::new()
         });
         has_more = due.len() >= WAKE_BATCH_MAX;
+        idle_polls = if due.is_empty() && app.room_cluster.get().is_none() { idle_polls + 1 } else { 0 };
+        if idle_polls >= IDLE_POLLS_MIN {
+            paused_until_ms = storage.pause_until_ms(&services).await;
+            if paused_until_ms.is_none() {
+                idle_polls = 0;
+            }
+        }
         for (service, key) in due {
             // A busy room occupies only one slot, so it doesn't delay the others.
             let Ok(slot) = slots.clone().acquire_owned().await else { return };

@@ -271,7 +271,8 @@ pub trait RoomStore: Send + Sync + 'static {
     /// `due`, earliest first. It must atomically postpone their wake times to `retry_at`, which is after
     /// `due`, so that a room that fails to open doesn't block the others. That write needn't survive a crash.
     ///
-    /// Each node calls this every two seconds, so it must be cheap when no room is due.
+    /// Each node calls this every two seconds, except during a [`claim_pause`](Self::claim_pause), so it must
+    /// be cheap when no room is due.
     ///
     /// # Errors
     ///
@@ -285,6 +286,27 @@ pub trait RoomStore: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Vec<(String, String)>, RoomStoreError>> + Send {
         let _ = (services, due, retry_at, count_max);
         std::future::ready(Ok(Vec::new()))
+    }
+
+    /// Returns how long an idle server may stop calling [`claim_due_rooms`](Self::claim_due_rooms), so that a
+    /// database can suspend. A server outside a cluster asks after a minute without loads or saves, and again
+    /// when the pause is over. Its next load or save ends the pause early. The default, zero, never pauses.
+    ///
+    /// Return at most the time from `due` to the earliest wake time of `services`. The caller can't see wake
+    /// times that other servers save during the pause. So return zero while any server other than `holder`
+    /// uses the store, and limit the pause in case one starts later.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`] if the store fails. The server then keeps polling.
+    fn claim_pause(
+        &self,
+        services: &[&str],
+        due: SystemTime,
+        holder: &RoomHolder,
+    ) -> impl Future<Output = Result<Duration, RoomStoreError>> + Send {
+        let _ = (services, due, holder);
+        std::future::ready(Ok(Duration::ZERO))
     }
 
     /// Returns whether all nodes see the same rooms in the store. If not, the node can't join a cluster.
@@ -352,6 +374,12 @@ pub(super) trait AnyStore: Send + Sync {
         due: SystemTime,
         retry_at: SystemTime,
     ) -> StoreFuture<'a, Vec<(String, String)>>;
+    fn pause<'a>(
+        &'a self,
+        services: &'a [&'a str],
+        due: SystemTime,
+        holder: &'a RoomHolder,
+    ) -> StoreFuture<'a, Duration>;
     fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>>;
     fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool>;
     #[cfg(feature = "cluster")]
@@ -395,6 +423,15 @@ impl<T: RoomStore> AnyStore for T {
         retry_at: SystemTime,
     ) -> StoreFuture<'a, Vec<(String, String)>> {
         Box::pin(self.claim_due_rooms(services, due, retry_at, WAKE_BATCH_MAX))
+    }
+
+    fn pause<'a>(
+        &'a self,
+        services: &'a [&'a str],
+        due: SystemTime,
+        holder: &'a RoomHolder,
+    ) -> StoreFuture<'a, Duration> {
+        Box::pin(self.claim_pause(services, due, holder))
     }
 
     fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>> {

@@ -1,6 +1,6 @@
 //! Wraps the application's room store with timeouts, a limit on concurrent saves, and failure logging.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -17,10 +17,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::holds::RoomHolder;
 use super::saves::{SaveGroups, Saved};
 use super::{AnyStore, RoomStore, RoomStoreError, SaveId, TimedSave};
-use crate::context::runtime_unix_ms;
+use crate::context::{ms, runtime_unix_ms};
 use crate::room::limits::{
-    EXPIRE_EVERY, LAST_SAVE_ATTEMPTS_MAX, LAST_SAVE_PATIENCE, LAST_SAVE_TIME, LOAD_TIME, RETRY_PAUSE_MIN,
-    SAVE_TIME, SAVES_MAX, WAKE_EVERY, WAKE_RETRY,
+    DEADLINE_NEAR, EXPIRE_EVERY, LAST_SAVE_ATTEMPTS_MAX, LAST_SAVE_PATIENCE, LAST_SAVE_TIME, LOAD_TIME,
+    RETRY_PAUSE_MIN, SAVE_TIME, SAVES_MAX, WAKE_EVERY, WAKE_RETRY,
 };
 use crate::service::contain;
 
@@ -36,11 +36,13 @@ pub(crate) struct Storage {
     groups: Mutex<SaveGroups>,
     /// When a call to the store last completed without failing.
     worked: Mutex<Option<Instant>>,
+    /// Whether a load or save has begun since the last call to `take_activity`.
+    has_activity: AtomicBool,
     /// The room that was last loaded or saved, whose key the store is known to accept.
     accepted: Mutex<Option<RoomKey>>,
     /// Whether the last health check failed.
     #[cfg(feature = "cluster")]
-    is_failing: std::sync::atomic::AtomicBool,
+    is_failing: AtomicBool,
     failures: LogLimit,
     /// The last save number issued, across all rooms.
     last: AtomicU64,
@@ -70,6 +72,7 @@ impl Storage {
             permits: Semaphore::new(SAVES_MAX),
             groups: Mutex::default(),
             worked: Mutex::default(),
+            has_activity: false.into(),
             accepted: Mutex::default(),
             #[cfg(feature = "cluster")]
             is_failing: false.into(),
@@ -95,6 +98,7 @@ impl Storage {
 
     /// Loads a room, unless another server has it open.
     pub(in crate::room) async fn load(&self, room: &RoomId) -> Result<Option<Bytes>, RoomStoreError> {
+        self.has_activity.store(true, Ordering::Relaxed);
         self.hold(room).await?;
         let loading = self.store.load(&room.key.service, &room.key.key, room.token);
         self.limited(LOAD_TIME, loading).await.inspect(|_| self.note_accepted(room))
@@ -141,6 +145,25 @@ impl Storage {
     ) -> Result<Vec<(String, String)>, RoomStoreError> {
         let due = UNIX_EPOCH + Duration::from_millis(runtime_unix_ms()) + WAKE_EVERY;
         answer(LOAD_TIME, self.store.claim(services, due, due + WAKE_RETRY)).await
+    }
+
+    /// Returns whether a load or save has begun since the last call.
+    pub(in crate::room) fn take_activity(&self) -> bool {
+        self.has_activity.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns the Unix milliseconds until which claims may pause. The pause ends well before the next wake
+    /// time, because a suspended database takes a while to resume.
+    pub(in crate::room) async fn pause_until_ms(&self, services: &[&str]) -> Option<u64> {
+        let (now_ms, holder) = (runtime_unix_ms(), self.holder());
+        let due = UNIX_EPOCH + Duration::from_millis(now_ms) + DEADLINE_NEAR;
+        match answer(WAKE_EVERY, self.store.pause(services, due, &holder)).await {
+            Ok(pause) => (!pause.is_zero()).then_some(now_ms.saturating_add(ms(pause))),
+            Err(error) => {
+                tracing::debug!(error = chain(&error), "failed to ask the room store for a polling pause");
+                None
+            }
+        }
     }
 
     /// Deletes a service's rooms whose last save is older than `time`.
@@ -192,6 +215,7 @@ impl Storage {
     pub(in crate::room) async fn change(&self, change: &Change) -> Saved {
         // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
+        self.has_activity.store(true, Ordering::Relaxed);
         let (service, key) = (&*change.room.key.service, &*change.room.key.key);
         let id = SaveId { token: change.room.token, number: change.number };
         let began = Instant::now();

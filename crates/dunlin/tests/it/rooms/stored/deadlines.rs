@@ -3,6 +3,7 @@
 mod calendar;
 #[cfg(feature = "cluster")]
 mod cluster;
+mod idle;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,11 +1,12 @@
 //! A store in memory that can wake rooms.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use dunlin::bytes::Bytes;
-use dunlin::{RoomStore, RoomStoreError, RoomToken, SaveId, TimedSave};
+use dunlin::{RoomHolder, RoomStore, RoomStoreError, RoomToken, SaveId, TimedSave};
 
 #[derive(Clone)]
 struct Row {
@@ -16,17 +17,31 @@ struct Row {
 
 /// Clones share the rooms, which are all of the service `Duel`.
 #[derive(Clone, Default)]
-pub(super) struct Calendar(Arc<Mutex<BTreeMap<String, Row>>>);
+pub(super) struct Calendar {
+    rows: Arc<Mutex<BTreeMap<String, Row>>>,
+    polls: Arc<AtomicUsize>,
+    pause_max: Duration,
+}
 
 impl Calendar {
+    /// A store that lets an idle server pause its claims for up to `seconds`.
+    pub(super) fn pausing(seconds: u64) -> Self {
+        Self { pause_max: Duration::from_secs(seconds), ..Self::default() }
+    }
+
+    /// Counts the claims and the requests for a pause since the last call.
+    pub(super) fn take_polls(&self) -> usize {
+        self.polls.swap(0, Ordering::Relaxed)
+    }
+
     /// Number of rooms with a wake time.
     pub(super) fn waiting(&self) -> usize {
-        self.0.lock().unwrap().values().filter(|row| row.wake_at.is_some()).count()
+        self.rows.lock().unwrap().values().filter(|row| row.wake_at.is_some()).count()
     }
 
     /// Replaces a text in a stored value, and leaves its wake time.
     pub(super) fn replace(&self, key: &str, old: &str, new: &str) {
-        let mut rows = self.0.lock().unwrap();
+        let mut rows = self.rows.lock().unwrap();
         let stored = rows.get_mut(key).unwrap().value.as_mut().unwrap();
         let text = String::from_utf8(stored.to_vec()).unwrap();
         assert!(text.contains(old), "{text}");
@@ -34,7 +49,7 @@ impl Calendar {
     }
 
     fn put(&self, key: &str, row: Row) -> Result<(), RoomStoreError> {
-        let mut rows = self.0.lock().unwrap();
+        let mut rows = self.rows.lock().unwrap();
         if rows.get(key).is_some_and(|stored| stored.id > row.id) {
             return Err(RoomStoreError::Superseded);
         }
@@ -45,7 +60,7 @@ impl Calendar {
 
 impl RoomStore for Calendar {
     async fn load(&self, _: &str, key: &str, token: RoomToken) -> Result<Option<Bytes>, RoomStoreError> {
-        match self.0.lock().unwrap().get_mut(key) {
+        match self.rows.lock().unwrap().get_mut(key) {
             None => Ok(None),
             Some(row) if row.id.token > token => Err(RoomStoreError::Superseded),
             Some(row) => {
@@ -66,11 +81,11 @@ impl RoomStore for Calendar {
     }
 
     async fn contains(&self, _: &str, key: &str) -> Result<bool, RoomStoreError> {
-        Ok(self.0.lock().unwrap().get(key).is_some_and(|row| row.value.is_some()))
+        Ok(self.rows.lock().unwrap().get(key).is_some_and(|row| row.value.is_some()))
     }
 
     async fn stored_token(&self, _: &str, key: &str) -> Result<Option<RoomToken>, RoomStoreError> {
-        Ok(self.0.lock().unwrap().get(key).map(|row| row.id.token))
+        Ok(self.rows.lock().unwrap().get(key).map(|row| row.id.token))
     }
 
     fn can_wake(&self) -> bool {
@@ -88,7 +103,8 @@ impl RoomStore for Calendar {
         retry_at: SystemTime,
         count_max: usize,
     ) -> Result<Vec<(String, String)>, RoomStoreError> {
-        let mut rows = self.0.lock().unwrap();
+        self.polls.fetch_add(1, Ordering::Relaxed);
+        let mut rows = self.rows.lock().unwrap();
         let is_due = |row: &Row| row.wake_at.is_some_and(|time| time <= due);
         let mut rooms: Vec<_> = rows.iter_mut().filter(|(_, row)| is_due(row)).collect();
         rooms.sort_by_key(|(_, row)| row.wake_at);
@@ -97,5 +113,18 @@ impl RoomStore for Calendar {
             ("Duel".to_owned(), key.clone())
         });
         Ok(claimed.collect())
+    }
+
+    async fn claim_pause(
+        &self,
+        _: &[&str],
+        due: SystemTime,
+        _: &RoomHolder,
+    ) -> Result<Duration, RoomStoreError> {
+        self.polls.fetch_add(1, Ordering::Relaxed);
+        let next = self.rows.lock().unwrap().values().filter_map(|row| row.wake_at).min();
+        Ok(next
+            .map_or(Duration::MAX, |time| time.duration_since(due).unwrap_or_default())
+            .min(self.pause_max))
     }
 }
