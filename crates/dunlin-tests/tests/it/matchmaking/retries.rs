@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use dunlin::{App, Error, Msg, Result, Rooms, State, TestCluster, service};
 use dunlin_matchmaking::Matchmaker;
+use serde_json::json;
 
 use crate::matchmaking::support::pause;
 
@@ -76,8 +77,8 @@ async fn check_retries(rooms: &Rooms, attempts: &Attempts) {
         let count = attempts.0.swap(0, Ordering::Relaxed);
         assert_eq!((error.code(), error.is_from_application(), count), (code, true, 1), "{route}: {error:?}");
     }
-    // To the matchmaker, this looks like a lost machine.
-    let error = Matchmaker::find(rooms, "Arena.freeze", &(), &["ann"]).await.unwrap_err();
+    // To the matchmaker, this looks like a lost machine. The filter keeps it from reusing the late room.
+    let error = Matchmaker::find(rooms, "Arena.freeze", &json!({ "mode": 1 }), &["ann"]).await.unwrap_err();
     assert_eq!((error.code(), error.is_from_application()), (504, false));
     assert!(attempts.0.load(Ordering::Relaxed) > 1);
 }
