@@ -56,6 +56,16 @@ fn a_saved_trace_resets_one_subscription_and_again_if_its_gate_retries() {
 }
 
 #[test]
+fn a_channel_that_471a2bc_saved_keeps_its_traces() {
+    let stored = r#"{"history":{"before":"5-9","items":[]},"members":null,"bookmarks":{"sessions":{},
+        "ambiguous":[],"traces":{
+        "by_mark":{"18446744073709551614":{"count":2,"next":4,"at_s":1800000000}}}}}"#;
+    let channel: crate::channel::Channel = serde_json::from_str(stored).unwrap();
+    let mut bookmarks: Bookmarks = serde_json::from_str(&json!(channel)["bookmarks"].to_string()).unwrap();
+    assert_eq!([1, 2, 3].map(|session| subscribe(&mut bookmarks, session).1), [true, true, false]);
+}
+
+#[test]
 fn a_subscription_takes_no_more_memory_than_without_traces() {
     assert!(size_of::<Marked>() <= size_of::<OlderMarked>());
     assert!(size_of::<Rank>() <= size_of::<Option<u64>>());
