@@ -34,10 +34,11 @@ END IF;
 CREATE TABLE IF NOT EXISTS dunlin.migrations (number integer PRIMARY KEY, applied timestamptz NOT NULL DEFAULT now());
 ";
 
-/// Finds grants on a function from migration 5 whose grantee is denied the older function with the same power.
+/// Finds grants on migration 5's functions whose grantee is denied the older function with the same power.
 /// It lists grantees instead of their members, because only a `REVOKE` from the grantee has an effect.
 const LEFTOVER_GRANTS: &str = "SELECT DISTINCT
-    CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END, f.added, split_part(f.older, '(', 1)
+    CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END,
+    f.added, split_part(f.older, '(', 1)
 FROM (VALUES
     ('dunlin.enqueue_as_text', 'dunlin.enqueue(text, text, text, anycompatible, text)'),
     ('dunlin.publish_row', 'dunlin.enqueue(text, text, text, anycompatible, text)'),
@@ -47,7 +48,8 @@ FROM (VALUES
 ) f (added, older) JOIN pg_proc p ON p.oid = to_regproc(f.added),
     aclexplode(coalesce(p.proacl, acldefault('f', p.proowner))) a
 WHERE NOT has_function_privilege(
-    CASE a.grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(a.grantee) END, to_regprocedure(f.older), 'EXECUTE'
+    CASE a.grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(a.grantee) END,
+    to_regprocedure(f.older), 'EXECUTE'
 ) ORDER BY 1, 2";
 
 /// One SQL statement that applies the migrations which a database lacks. It can be run any number of times.
