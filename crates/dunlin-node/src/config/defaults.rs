@@ -1,4 +1,5 @@
-//! `node.defaults`: the table of each release's recommended values. Read next: `inherit.rs`, which applies it.
+//! `node.defaults`: the table of each release's recommended values. Read next: `inherit.rs`, which applies
+//! it.
 //!
 //! To change a default, add a row here and the same value to its builder's `with_defaults`. Tests compare
 //! this table with the builders and with `docs/reference/defaults.md`. Never edit a released row.

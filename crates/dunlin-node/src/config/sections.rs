@@ -164,8 +164,8 @@ pub struct ClientsSection {
     pub send_queue_packets_max: u32,
     /// What to do when a push does not fit in the send queue.
     pub send_queue_when_full: WhenFull,
-    /// How long a session waits for its client to reconnect. By default, or with `none`, a session closes with
-    /// its connection.
+    /// How long a session waits for its client to reconnect. By default, or with `none`, a session closes
+    /// with its connection.
     #[serde(deserialize_with = "some_time")]
     pub resume_grace: Option<Time>,
     /// How long a shard can be blocked before its reconnecting clients get new sessions. By default, they

@@ -113,7 +113,7 @@ pub(crate) fn check(args: &CheckConfigArgs, app: &App) -> Result<ExitCode> {
     if args.show {
         print_text(&config.shown().context("cannot format the settings")?)?;
     } else {
-        print_text(&format!("the settings of {} fit\n", config.name()))?;
+        print_text(&format!("the configuration is valid: the settings of {} fit\n", config.name()))?;
     }
     Ok(ExitCode::SUCCESS)
 }
