@@ -194,7 +194,7 @@ impl Translator for BackendTranslator<'_> {
 
     fn handle_refused(&self, call: CallId, status: &Status) {
         let name = &self.backend.peer.peer().record().name;
-        tracing::debug!(node = name, %status, "a nano node refused a call");
+        tracing::debug!(node = name, %status, "a nano node rejected a call");
         if call != CallId::NONE {
             self.backend.answer(call, convert::refusal(status));
         }

@@ -291,7 +291,7 @@ impl Translator for Gate {
 
     fn handle_refused(&self, _call: CallId, status: &Status) {
         // Usually the client has just disconnected.
-        tracing::debug!(gate = self.addr, %status, "a nano gate refused an answer or a push");
+        tracing::debug!(gate = self.addr, %status, "a nano gate rejected a response or a push");
     }
 }
 

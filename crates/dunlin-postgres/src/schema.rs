@@ -99,7 +99,7 @@ async fn ensure_version(pool: &Pool, migrate: bool) -> Result<(), Failure> {
     }
     match pool.query(SCAN_TIME, &migrations_sql(), &[]).await {
         Ok(_) => {
-            tracing::info!(database = &*pool.server(), version = needed, "the database schema is up to date")
+            tracing::info!(database = &*pool.server(), version = needed, "the database schema is up to date");
         }
         // With a stricter isolation level the statement does not see what another node has applied during its wait.
         Err(_) if version(pool).await.is_ok_and(|found| found >= needed) => {}

@@ -113,6 +113,7 @@ pub(crate) fn check(args: &CheckConfigArgs, app: &App) -> Result<ExitCode> {
     if args.show {
         print_text(&config.shown().context("cannot format the settings")?)?;
     } else {
+        // Scripts written for older releases match the second half.
         print_text(&format!("the configuration is valid: the settings of {} fit\n", config.name()))?;
     }
     Ok(ExitCode::SUCCESS)

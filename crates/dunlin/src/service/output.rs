@@ -8,8 +8,8 @@ use crate::error::{Error, Result};
 /// A request handler's return type. It must be a `Result`, so that you can't forget to respond.
 #[diagnostic::on_unimplemented(
     message = "a request must return `Result<T>`, where `T: serde::Serialize`, not `{Self}`",
-    label = "not an answer",
-    note = "the client waits for exactly one answer: a value (`Ok`) or an error (`Err`); nothing to say is `Ok(())`"
+    label = "not a response",
+    note = "the client waits for exactly one response: a value (`Ok`) or an error (`Err`); return `Ok(())` for an empty one"
 )]
 pub trait RequestOutput: Send + 'static {
     /// Converts the handler's output into the response.
@@ -29,7 +29,7 @@ pub trait RequestOutput: Send + 'static {
 #[diagnostic::on_unimplemented(
     message = "a notify, hook or tick must return nothing or `Result<()>`, not `{Self}`",
     label = "this value would be dropped",
-    note = "to answer the client, make it a request; to send it something later, push an event"
+    note = "to respond to the client, make it a request; to send it something later, push an event"
 )]
 pub trait NotifyOutput: Send + 'static {
     /// Converts the output into a `Result` for logs and layers.

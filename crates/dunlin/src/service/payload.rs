@@ -65,9 +65,9 @@ impl Extract for Raw {
 /// A value that a request handler can return: any `serde::Serialize` type, [`Proto`](super::Proto), [`Raw`]
 /// or [`Reply`].
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` cannot be the answer to a request",
-    label = "not an answer",
-    note = "derive `serde::Serialize` for it, or answer with `Proto<T>` or `Raw`"
+    message = "`{Self}` cannot be the response to a request",
+    label = "not a response",
+    note = "derive `serde::Serialize` for it, or respond with `Proto<T>` or `Raw`"
 )]
 pub trait IntoReply {
     /// Serializes the value.

@@ -72,5 +72,5 @@ pub(in crate::room) fn bad_key() -> Error {
 }
 
 pub(in crate::room) fn revoked() -> Error {
-    refused(Error::UNAVAILABLE, "the user logged out while the permission was checked", "logged_out")
+    refused(Error::UNAVAILABLE, "the user logged out during the permission check", "logged_out")
 }
