@@ -35,6 +35,6 @@ impl Archive {
     }
 }
 
-pub fn app() -> App {
-    App::new().service(Disk).rooms::<Archive>()
+pub fn app(app: App) -> App {
+    app.service(Disk).rooms::<Archive>()
 }
