@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
+use dunlin::App;
 
 use crate::cli::{EXIT_USAGE, block_on, nonzero_duration};
 use crate::config::ConfigArgs;
@@ -29,8 +30,8 @@ pub struct HealthArgs {
 }
 
 /// Fails unless the node is ready.
-pub(crate) fn run(args: &HealthArgs) -> Result<ExitCode> {
-    let config = match args.config.load() {
+pub(crate) fn run(args: &HealthArgs, app: &App) -> Result<ExitCode> {
+    let config = match args.config.sources(app).load() {
         Ok(config) => config,
         Err(error) => {
             writeln!(stderr(), "error: {:#}", anyhow::Error::from(error)).ok();

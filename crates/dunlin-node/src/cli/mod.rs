@@ -96,7 +96,7 @@ impl Command {
             Self::CheckConfig(args) => run_once("warn", || serve::check(&args, &app)),
             #[cfg(feature = "dev")]
             Self::Dev(args) => crate::dev::run(&args, app),
-            Self::Health(args) => run_once("warn", || health::run(&args)),
+            Self::Health(args) => run_once("warn", || health::run(&args, &app)),
         }
     }
 }

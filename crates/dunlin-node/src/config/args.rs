@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use dunlin::App;
 
+use super::program::Program;
 use super::sections::Config;
 use super::sources::{ConfigError, Sources};
 use crate::cli::path;
@@ -34,15 +36,21 @@ impl ConfigArgs {
     ///
     /// [`ConfigError`] for the first source that cannot be used.
     pub fn load(&self) -> Result<Config, ConfigError> {
-        self.sources().load()
+        self.sources(&App::new()).load()
     }
 
-    /// The sources, with the environment of this process.
-    pub(crate) fn sources(&self) -> Sources {
+    /// The sources, including this process's environment and what the program has configured.
+    pub(crate) fn sources(&self, app: &App) -> Sources {
         let environment = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect();
-        Sources { file: self.config.clone(), environment, set: self.set.clone(), ..Sources::default() }
+        Sources {
+            file: self.config.clone(),
+            environment,
+            set: self.set.clone(),
+            program: Program::of(app),
+            ..Sources::default()
+        }
     }
 }
 

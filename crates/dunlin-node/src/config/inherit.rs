@@ -19,6 +19,8 @@ const IMPLICIT_SECTIONS: [&str; 3] = ["node", "clients", "cluster"];
 pub(crate) struct Inherited {
     from_code: Vec<&'static str>,
     from_defaults: Vec<String>,
+    /// Whether the registry is the code's `ClusterConfig::registry`, which needs no voters.
+    has_own_registry: bool,
     /// Keys that are `none` against the switch, which serializing would omit.
     turned_off: Vec<(String, &'static str)>,
     /// A warning for each value of the code that is lost.
@@ -38,8 +40,11 @@ impl Inherited {
         let Some(defaults) = get(settings, SWITCH).and_then(|release| release.as_str()?.parse().ok()) else {
             return Self { warnings: replaced(settings, program), ..inherited };
         };
+        inherited.has_own_registry = program.has_registry && get(settings, "cluster.voters").is_none();
+        // A setting that chooses a registry overrides both `cluster.voter` and `cluster.voters`.
+        let has_voters = get(settings, "cluster.registry").or(get(settings, "cluster.etcd")).is_none();
         for (key, value) in &program.values {
-            if get(settings, key).is_none() {
+            if get(settings, key).is_none() && (has_voters || !key.starts_with("cluster.voter")) {
                 insert(settings, key, value.clone());
                 inherited.from_code.push(key);
             }
@@ -70,12 +75,17 @@ impl Inherited {
         }
     }
 
-    /// Drops the problems that aren't the operator's, and adds the warnings about replaced values.
+    /// Adjusts the problems of inherited values, and adds the warnings about replaced ones.
     pub(super) fn revise(&self, problems: &mut Vec<Problem>) {
-        // The library validates the code's values itself, and accepts more than the settings do.
+        for problem in problems.iter_mut().filter(|problem| self.from_code.contains(&problem.key)) {
+            // The library validates the code's values itself, and accepts more than the settings do.
+            problem.severity = Severity::Warning;
+            problem.message.push_str(" (your code sets this value)");
+        }
         problems.retain(|Problem { key, severity, .. }| {
             let is_default = self.from_defaults.iter().any(|default| default == key);
-            !self.from_code.contains(key) && (*severity == Severity::Error || !is_default)
+            let is_unused = *key == "cluster.voters" && self.has_own_registry;
+            !is_unused && (*severity == Severity::Error || !is_default)
         });
         problems.extend(self.warnings.iter().cloned());
     }

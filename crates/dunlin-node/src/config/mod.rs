@@ -56,7 +56,6 @@ pub use self::etcd::{EtcdSection, EtcdTlsSection};
 pub use self::http_services::HttpServiceSection;
 pub(crate) use self::keys::{changed, table};
 pub use self::login::LoginSection;
-pub(crate) use self::program::Program;
 pub use self::pusher::{PusherLimitsSection, PusherSection};
 pub(crate) use self::readers::root_only_files;
 pub use self::secrets::Secret;

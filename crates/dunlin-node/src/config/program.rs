@@ -14,6 +14,7 @@ pub(crate) struct Program {
     pub(super) defaults: Option<Defaults>,
     /// The values that differ from those of a new application with these defaults.
     pub(super) values: BTreeMap<&'static str, Value>,
+    pub(super) has_registry: bool,
     /// Changed fields that have no setting, each with the setting that rebuilds their struct.
     pub(super) other_fields: Vec<(&'static str, &'static str)>,
 }
@@ -24,10 +25,9 @@ impl Program {
         let new = defaults.map_or_else(App::new, App::with_defaults);
         let (settings, (cluster, is_balanced)) = (settings_of(app), app.cluster_settings());
         let mut keys = changed(&settings_of(&new), &settings);
-        // These are deliberate even if they equal the default.
+        // This is deliberate although it equals the default.
         keys.extend((is_balanced == Some(false)).then_some("cluster.balance"));
         let has_registry = cluster.as_ref().is_some_and(|cluster| cluster.registry.is_some());
-        keys.extend(has_registry.then_some("cluster.voters"));
 
         let settings = serde_json::to_value(settings).unwrap_or_default();
         let value = |key: &str| to_toml(key.split('.').fold(&settings, |section, name| &section[name]));
@@ -44,7 +44,7 @@ impl Program {
             has_registry.then_some(("ClusterConfig::registry", listen)),
             has_group.then_some(("VoterConfig::group", listen)),
         ];
-        Self { defaults, values, other_fields: other_fields.into_iter().flatten().collect() }
+        Self { defaults, values, has_registry, other_fields: other_fields.into_iter().flatten().collect() }
     }
 }
 

@@ -105,7 +105,9 @@ impl Sources {
                     Some(at) => (overrides[at].from.clone(), overrides[at].path.clone()),
                     None => {
                         let key = error.path().to_string();
-                        (self.place(&key).unwrap_or_else(|| "the configuration".to_owned()), key)
+                        let is_from_code = self.program.values.contains_key(&*key);
+                        let unplaced = if is_from_code { "your code" } else { "the configuration" };
+                        (self.place(&key).unwrap_or_else(|| unplaced.to_owned()), key)
                     }
                 };
                 Err(ConfigError::Value { from, key, message: message(error.inner()) })

@@ -55,13 +55,14 @@ fn run_playground(DevArgs { config, options }: &DevArgs, app: App) -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     }
+    let sources = config.sources(&app);
     // The application may have opened files that its nodes need.
     drop(app);
     // The page shows the failures that its buttons cause.
     run_once("error", || {
         if !options.starts_nodes() {
             project.name = name();
-            project.command = config.load()?.dev.command;
+            project.command = sources.load()?.dev.command;
         }
         block_on(dunlin_dev::run(options, project)).map(|()| ExitCode::SUCCESS)
     })

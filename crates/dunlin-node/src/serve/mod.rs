@@ -26,8 +26,8 @@ pub use self::args::{CheckConfigArgs, ServeArgs};
 use self::reload::Reload;
 use crate::cli::{EXIT_USAGE, print_text};
 use crate::config::{
-    AdminSection, Config, ConfigArgs, Configured, Problem, Program, Severity, Sources, apply,
-    missing_services, problems, root_only_files, table,
+    AdminSection, Config, ConfigArgs, Configured, Problem, Severity, Sources, apply, missing_services,
+    problems, root_only_files, table,
 };
 use crate::logs::{self, Format, LogHandle};
 
@@ -127,7 +127,7 @@ pub(crate) fn load(
     is_starting: bool,
     adjust: impl FnOnce(Config) -> Result<Config, Problem>,
 ) -> Option<(Config, Vec<String>)> {
-    let sources = Sources { program: Program::of(app), ..args.sources() };
+    let sources = args.sources(app);
     let loaded = sources.load().map_err(|error| vec![format!("{:#}", anyhow::Error::from(error))]);
     let format = match &loaded {
         Ok(config) if is_starting => config.log.format.into(),
@@ -174,7 +174,7 @@ pub(crate) async fn serve(
     let mut signals = StopSignals::catch().context("cannot install the SIGINT and SIGTERM handlers")?;
     let hangups = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     let admin = start_admin(&config.admin, &log).await?;
-    let sources = Sources { program: Program::of(&app), ..args.sources() };
+    let sources = args.sources(&app);
     let Configured { mut app, name, cluster, limit } = apply(&config, app).await?;
     if let Some(mut cluster) = cluster {
         if let Some(admin) = &admin {

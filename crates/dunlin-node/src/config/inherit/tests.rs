@@ -9,7 +9,7 @@ use dunlin::{App, ClusterConfig, GateConfig, OriginPolicy, Resume, TlsConfig, Vo
 use dunlin_registry::MemoryRegistry;
 
 use super::Program;
-use crate::config::{Config, Configured, Sources, apply, changed, from_text, problems};
+use crate::config::{Config, Configured, Severity, Sources, apply, changed, from_text, problems};
 
 const SWITCH: (&str, &str) = ("node.defaults", "0.1.4");
 const TIME: Duration = Duration::from_micros(7_777);
@@ -134,7 +134,7 @@ async fn with_the_switch_every_field_of_the_gate_is_kept() {
     for change in GATE_CHANGES {
         let app = App::with_defaults(V0_1_4).configure(change);
         let expected = gate(&app);
-        assert_eq!(problems(&load(&app, &[])), []);
+        assert!(problems(&load(&app, &[])).iter().all(|problem| problem.severity == Severity::Warning));
         assert_eq!(gate(&configured(app, &[]).await.app), expected);
 
         // The setting has the same effect, except that it can't see a change back to an old default.
@@ -204,6 +204,21 @@ async fn a_setting_overrides_only_its_own_value_even_with_the_default() {
     assert_eq!(gate.origin, OriginPolicy::Exact(vec!["https://b.example".to_owned()]));
     assert_eq!(app.cluster_settings().1, Some(false));
     assert!(!load(&App::new().balance(false), &[SWITCH]).cluster.balance);
+}
+
+#[tokio::test]
+async fn values_from_the_code_are_checked_together_with_the_settings() {
+    let app = || App::with_defaults(V0_1_4);
+    let delayed = app().configure(|gate| gate.stop_delay = Some(Duration::from_secs(4)));
+    let short = [("node.stop_timeout", "2s")];
+    assert_eq!(problems(&load(&delayed, &short))[0].key, "node.stop_delay");
+    assert_eq!(problems(&load(&app(), &short)), [], "the operator hasn't chosen that delay");
+
+    let mut own = ClusterConfig::new("one", "127.0.0.1:1");
+    own.registry = Some(Arc::new(MemoryRegistry::new()));
+    assert_eq!(problems(&load(&app().cluster(own), &[])), []);
+    let in_database = load(&app().cluster(cluster()), &[("cluster.registry", "postgres")]).cluster;
+    assert!(in_database.voter.is_none() && in_database.voters.is_empty());
 }
 
 #[test]
