@@ -75,7 +75,7 @@ const CLUSTER_CHANGES: &[fn(&mut ClusterConfig)] = &[
     |cluster| cluster.voters[0].urls.push("http://127.0.0.1:7".to_owned()),
     |cluster| cluster.voter = None,
     |cluster| {
-        cluster.voter = Some(VoterConfig { group: 7, tick: TIME, ..VoterConfig::new(1, "log").joining() })
+        cluster.voter = Some(VoterConfig { group: 7, tick: TIME, ..VoterConfig::new(1, "log").joining() });
     },
     |cluster| cluster.voter_has_moved = true,
     |cluster| cluster.registry = Some(Arc::new(MemoryRegistry::new())),

@@ -94,7 +94,8 @@ impl ClientsSection {
 
 impl Default for ClusterSection {
     fn default() -> Self {
-        Self { listen: None, ..Self::of(&ClusterConfig::new("", "")) }
+        let section = Self::of(&ClusterConfig::new("", ""));
+        Self { listen: None, ..section }
     }
 }
 
