@@ -300,11 +300,17 @@ mod tests {
                 r#"{"push":[{"event":"a","channel":"a:b","passing":true,"id":7}]}"#,
                 "a passing (ephemeral) event cannot have",
             ),
-            (r#"{"push":[{"event":"a","channels":["a:b"],"user":7}]}"#, "field `push[0]`: with `channel`"),
-            (r#"{"push":[{"event":"a","channel":"a:b","user":7}]}"#, "field `push[0]`: with `channel`"),
+            (
+                r#"{"push":[{"event":"a","channels":["a:b"],"user":7}]}"#,
+                "field `push[0]`: `channel` sends to all",
+            ),
+            (
+                r#"{"push":[{"event":"a","channel":"a:b","user":7}]}"#,
+                "field `push[0]`: `channel` sends to all",
+            ),
             (
                 r#"{"push":[{"event":"a","channel":"a:b","except_caller":true}]}"#,
-                "field `push[0]`: with `channel`",
+                "field `push[0]`: `channel` sends to all",
             ),
         ] {
             let error = parse(body).unwrap_err().to_string();

@@ -231,7 +231,7 @@ mod tests {
                 .collect();
             assert_eq!(read(&without), format!("{path} has no valid `{name}` line"));
         }
-        assert!(read(&whole.replace("0000000000000005", "0")).ends_with("`directory`"));
+        assert!(read(&whole.replace("0000000000000005", "0")).ends_with("`directory` line"));
         assert!(read(&whole.replace("format 1", "format 2")).contains("has format 2"));
     }
 }

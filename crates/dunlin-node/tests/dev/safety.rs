@@ -30,7 +30,7 @@ pub(crate) fn settings_with_voters_on_other_machines_are_refused() {
     let dir = folder("cluster = { listen = '127.0.0.1:0', voters.1 = 'http://voter.invalid:7001' }");
     assert_eq!(command(&dir, "dev").args(["--port", "0"]).status().unwrap().code(), Some(2));
     let log = std::fs::read_to_string(dir.path().join("log")).unwrap();
-    assert!(log.contains("dunlin.toml:1: `cluster.voters`: names another machine"), "{log}");
+    assert!(log.contains("dunlin.toml:1: `cluster.voters`: points to another machine"), "{log}");
 }
 
 pub(crate) fn another_site_can_neither_read_nor_change_anything() {

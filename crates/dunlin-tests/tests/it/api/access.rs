@@ -62,7 +62,7 @@ async fn malformed_request_is_explained() {
         (
             "batch",
             json!({ "commands": [{ "groups": {}, "sessions": {} }] }),
-            "field `commands[0]`: expected one",
+            "field `commands[0]`: expected exactly one",
         ),
     ] {
         let (status, answer) = rig.post(0, method, body).await;

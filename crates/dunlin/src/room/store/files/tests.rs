@@ -90,7 +90,7 @@ async fn errors_name_the_file() {
     for (content, expected) in [
         ("", "is invalid"),
         (r#"{"format":2}"#, "has format 2, and this version reads formats up to 1"),
-        (r#"{"format":1,"service":"Table","key":"lake","token":"1"}"#, "but of `lake` of `Table`"),
+        (r#"{"format":1,"service":"Table","key":"lake","token":"1"}"#, "another room: `lake` of `Table`"),
         (r#"{"format":1,"service":"Table","key":"pond","token":"x"}"#, "invalid digit"),
     ] {
         fs::write(&path, content).unwrap();
