@@ -128,7 +128,10 @@ async fn advice(client: &RegistryClient, query: &Query) -> &'static str {
                 voters, or use `dunlin restore --from-dir` if they are permanently lost";
     }
     match (&query.at().config, &query.at().tls.tls_authority) {
-        (Some(_), _) => "check that a majority of the voters is running, or increase --timeout",
+        (Some(_), _) => {
+            "check that a majority of the voters is running, and look for connection or TLS errors in \
+             their logs"
+        }
         (None, Some(_)) => "check --at and the TLS files, and that a majority of the voters is running",
         (None, None) => {
             "check --at (a TLS cluster needs https://), and that a majority of the voters is running"

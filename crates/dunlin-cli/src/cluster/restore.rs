@@ -85,7 +85,7 @@ fn report(restore: &Restore, restored: &Restored, out: &mut impl Write) -> Resul
     print_line(out, format_args!("Next:"))?;
     print_line(out, format_args!("  start voter {id}"))?;
     if !others.is_empty() {
-        let others = others.join(" and ");
+        let others = others.join(" and voter ");
         print_line(out, format_args!("  start voter {others} with an empty directory"))?;
     }
     Ok(())

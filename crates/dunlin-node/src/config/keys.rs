@@ -133,6 +133,10 @@ pub(crate) fn changed(old: &Config, new: &Config) -> Vec<&'static str> {
 /// The most similar key.
 pub(super) fn suggestion(path: &str) -> Option<&'static str> {
     let name = |path: &str| path.rsplit('.').next().unwrap_or_default().to_owned();
+    // The switch affects every section, so people put it in any of them.
+    if name(path) == "defaults" {
+        return Some("node.defaults");
+    }
     let similarity = |key: &Key| {
         let whole = strsim::jaro_winkler(path, &key.path);
         // The right name in the wrong section is a good suggestion.
@@ -278,6 +282,7 @@ mod tests {
         assert_eq!(suggestion("clients.lisen"), Some("clients.listen"));
         assert_eq!(suggestion("clients.heartbeat"), Some("clients.heartbeat_interval"));
         assert_eq!(suggestion("node.token_file"), Some("admin.token_file"));
+        assert_eq!(suggestion("clients.defaults"), Some("node.defaults"));
         assert_eq!(suggestion("zzz"), None);
     }
 

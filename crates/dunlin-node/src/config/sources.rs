@@ -239,6 +239,9 @@ pub(super) fn message(error: &toml::de::Error) -> String {
         Some((before, "u32" | "u64" | "usize")) => {
             format!("{before}expected a whole number without quotes or sign")
         }
+        Some(("invalid float, ", "nothing")) => {
+            "invalid number; a version or an address needs quotes".to_owned()
+        }
         Some((_, "string only")) => "expected a word in quotes".to_owned(),
         _ => line.to_owned(),
     }
@@ -417,6 +420,7 @@ mod tests {
         for (text, cause) in [
             ("node.shards = \"2\"", "invalid type: string, expected a whole number without quotes or sign"),
             ("[node]\nname\u{a0}= \"a\"", "the line contains a no-break space"),
+            ("node.defaults = 0.1.4", "a version or an address needs quotes"),
             ("node.name = “a”", "the line contains typographic quotes"),
         ] {
             let file = file(text);

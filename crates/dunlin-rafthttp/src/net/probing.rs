@@ -33,6 +33,7 @@ pub(crate) async fn run(link: Arc<Link>, client: Transport) {
     let stop = link.stop.clone();
     let probing = async {
         let mut prober = Prober::new(Instant::now());
+        let mut logged = None;
         loop {
             tokio::select! {
                 () = sleep_until(prober.next_probe_at().into()) => {
@@ -42,20 +43,25 @@ pub(crate) async fn run(link: Arc<Link>, client: Transport) {
                     prober.handle_result(Instant::now(), result);
                     link.set_probed(prober.status());
                 }
-                () = sleep_until(prober.next_report_at().into()) => status(&link, &mut prober),
+                () = sleep_until(prober.next_report_at().into()) => status(&link, &mut prober, &mut logged),
             }
         }
     };
     stop.run_until_cancelled(probing).await;
 }
 
-fn status(link: &Link, prober: &mut Prober) {
+/// Logs the peer's problems. `logged` is the reason of the current failure, which isn't repeated.
+fn status(link: &Link, prober: &mut Prober, logged: &mut Option<String>) {
     let Some(status) = prober.poll_report(Instant::now()) else { return };
     if let ProbeHealth::Unhealthy { reason, .. } = &status.health {
-        tracing::warn!(
-            peer = %link.id, round_trip = ?status.round_trip, reason,
-            "peer is failing health probes"
-        );
+        if logged.replace(reason.clone()).as_ref() != Some(reason) {
+            tracing::warn!(
+                peer = %link.id, round_trip = ?status.round_trip, reason,
+                "peer is failing health probes"
+            );
+        }
+    } else {
+        *logged = None;
     }
     if let Some(drift) = status.drift {
         tracing::warn!(

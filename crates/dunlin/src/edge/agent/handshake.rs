@@ -130,7 +130,7 @@ impl Agent {
             }
             RunResult::Overloaded => {
                 stats.overloads.add(1);
-                Refusal::new(503, "try again later")
+                Refusal::new(503, "the node is overloaded; try again later")
             }
         };
         self.refuse(&refusal, &CloseReason::Refused { code: refusal.code() }, ctx);

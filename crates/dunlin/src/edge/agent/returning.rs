@@ -147,7 +147,8 @@ impl Agent {
 
     /// Tells the client to retry, because its session is moving or its shard is blocked.
     pub(crate) fn refuse_for_now(&mut self, ctx: &mut AgentContext<'_>) {
-        self.refuse(&Refusal::new(503, "try again later"), &CloseReason::Refused { code: 503 }, ctx);
+        let refusal = Refusal::new(503, "the session is moving or its node is busy; try again later");
+        self.refuse(&refusal, &CloseReason::Refused { code: 503 }, ctx);
     }
 
     /// Starts a new session for a client that can't resume. Rejects it if its session ended permanently.
