@@ -94,14 +94,14 @@ impl Item {
     }
 
     pub(crate) fn check(&self, sizes: Sizes) -> Result<()> {
-        self.author.iter().try_for_each(|uid| check_label("item's author", uid, AUTHOR_LEN_MAX))?;
-        check_label("event name", &self.event, sizes.event)?;
+        self.author.iter().try_for_each(|uid| check_label("author of an item", uid, AUTHOR_LEN_MAX))?;
+        check_label("event of an item", &self.event, sizes.event)?;
         if self.event == ERASED && self.from.is_none() {
-            return Err(Error::bad_request("the event `$erased` is reserved for erasure notices"));
+            return Err(Error::bad_request("the event `$erased` is reserved for the notices of erasures"));
         }
-        self.id.iter().try_for_each(|id| check_label("item ID", id, LABEL_LEN_MAX))?;
+        self.id.iter().try_for_each(|id| check_label("ID of an item", id, LABEL_LEN_MAX))?;
         match self.body.as_bytes().len() {
-            len if len > sizes.body => Err(refusal::too_large("item body", len, sizes.body)),
+            len if len > sizes.body => Err(refusal::too_large("body of the item", len, sizes.body)),
             _ => Ok(()),
         }
     }

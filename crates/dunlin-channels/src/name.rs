@@ -36,7 +36,7 @@ pub fn check_namespace(name: &str) -> Result<(), NamespaceError> {
 pub fn split_name(name: &str) -> Result<(&str, &str)> {
     let parts = name.split_once(':').filter(|(namespace, _)| check_namespace(namespace).is_ok());
     let (namespace, key) = parts.ok_or_else(refusal::bad_name)?;
-    check_label("channel key", key, KEY_LEN_MAX)?;
+    check_label("key of a channel", key, KEY_LEN_MAX)?;
     Ok((namespace, key))
 }
 

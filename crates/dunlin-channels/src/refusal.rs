@@ -17,16 +17,18 @@ pub(crate) fn is(error: &Error, reason: &str) -> bool {
     error.details().is_some_and(|details| details["reason"] == reason)
 }
 
+// The next three errors match those of the SQL functions, whose released migrations can't change.
+
 pub(crate) fn bad_name() -> Error {
-    Error::bad_request("a channel name must be a namespace, a colon and a key, such as `chat:pond`")
+    Error::bad_request("the name of a channel is a namespace, a colon and a key, such as `chat:pond`")
 }
 
 pub(crate) fn bad_label(what: &str, len_max: usize) -> Error {
-    Error::bad_request(format!("the {what} must be 1 to {len_max} bytes long, without control characters"))
+    Error::bad_request(format!("the {what} has 1 to {len_max} bytes, and no control characters"))
 }
 
 pub(crate) fn too_large(what: &str, len: usize, len_max: usize) -> Error {
-    refused(TOO_LARGE, format!("the {what} is {len} bytes long; the limit is {len_max}"), "too_large")
+    refused(TOO_LARGE, format!("the {what} has {len} bytes, and may have {len_max}"), "too_large")
 }
 
 pub(crate) fn no_namespace(namespace: &str) -> Error {

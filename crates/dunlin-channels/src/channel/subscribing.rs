@@ -33,7 +33,7 @@ pub(super) struct Permit {
 
 impl Permit {
     pub(super) async fn ask(namespace: &Namespace, session: &Session, mut ask: Subscribe) -> Result<Self> {
-        check_label("channel key", &ask.key, KEY_LEN_MAX)?;
+        check_label("key of a channel", &ask.key, KEY_LEN_MAX)?;
         let (rules, name) = (&namespace.rules, namespace.channel(&ask.key));
         let (user, claims, began) = (session.uid(), session.get(), Instant::now());
         let keeps_data = rules.basis == Basis::Application && !ask.data.is_null();
