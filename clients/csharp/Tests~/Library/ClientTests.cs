@@ -194,7 +194,7 @@ namespace Dunlin.Tests
             var first = client.RequestAsync(new Request("Chat.join"), answer => answer.AsString());
             Assert.Equal(ErrorKind.Overflow, FailureOf(client.RequestAsync("Chat.join")).Kind);
             gate.Answer("5");
-            Assert.Equal("malformed answer to Chat.join: expected Text, found Number", FailureOf(first).Message);
+            Assert.Equal("malformed response to Chat.join: expected Text, found Number", FailureOf(first).Message);
             gate.Socket.BufferedLength = (1 << 20) + 1;
             Assert.Equal((false, ClientState.Connected), (client.Notify("Chat.say"), client.State));
         }
