@@ -284,6 +284,9 @@ impl Entrance for Socket {
     }
 
     fn handle_stop(&mut self, effects: &mut Effects<'_>) {
+        // A client that has only just arrived gets no socket ID. It would have its channels signed for that
+        // ID, and pusher-js would send those signatures on its next connection, where they are invalid.
+        effects.actions.retain(|action| !matches!(action, Action::Admit));
         self.subscriptions.stop(effects);
     }
 

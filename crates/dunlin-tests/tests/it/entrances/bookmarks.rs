@@ -334,3 +334,16 @@ async fn a_node_with_a_stop_delay_serves_triggers_and_sends_readers_on_until_its
     assert!(begin.elapsed().as_secs_f64() < 5.0, "{:?}", begin.elapsed());
     assert_eq!(socket.shown().await, ["n=0", "n=1", "n=2"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_draining_node_sends_a_new_client_on_without_a_socket_id() {
+    let app = app().configure(|gate| gate.stop_delay = Some(std::time::Duration::from_secs(2)));
+    let node = app.local().await.unwrap();
+    let arrive = async {
+        tokio::time::sleep(std::time::Duration::from_millis(2_500)).await;
+        let mut socket = Socket::connect(&node).await;
+        assert!(socket.take().await.is_empty());
+        assert_eq!((&*socket.id, socket.close_code), ("", Some(4200)));
+    };
+    assert!(tokio::join!(node.stop(), arrive).0.is_clean);
+}
