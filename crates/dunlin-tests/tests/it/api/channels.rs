@@ -166,7 +166,7 @@ async fn command_that_cannot_run_is_explained() {
             "publish",
             json!({ "channel": pond, "event": "e", "body": "x".repeat(64 << 10) }),
             413,
-            "the limit is 65536",
+            "may have 65536",
         ),
         ("publish", json!({ "channel": "pond", "event": "e" }), 400, "a namespace, a colon and a key"),
         ("publish", json!({ "channel": pond, "event": "" }), 400, "field `event`"),
