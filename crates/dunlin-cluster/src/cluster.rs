@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dunlin_files::UsedCertificate;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{Announced, NodeFault, NodeRecord, NodeReport, NodeState, NodeTable};
+use dunlin_registry::nodes::{Announced, FaultKind, NodeFault, NodeRecord, NodeReport, NodeState, NodeTable};
 use dunlin_registry::relay::RelayedRegistry;
 use dunlin_registry::{Node as Voter, Registry, RegistryError};
 use futures_util::FutureExt as _;
@@ -25,7 +25,7 @@ use crate::core::Lease;
 use crate::error::StartError;
 use crate::limits::STOP_TIMEOUT;
 use crate::link::Peer;
-use crate::membership::Membership;
+use crate::membership::{ISOLATED, Membership};
 use crate::peers::SharedPeers;
 use crate::tls::Tls;
 use crate::{quorum, settings};
@@ -103,7 +103,28 @@ impl Cluster {
     /// What does not work for this node. The registry may not show it yet.
     #[must_use]
     pub fn faults(&self) -> Vec<NodeFault> {
-        self.report.borrow().faults.clone()
+        let mut faults = self.report.borrow().faults.clone();
+        if *self.membership.isolation.borrow() {
+            let mut isolated = NodeFault::new(FaultKind::Links, ISOLATED, Vec::new());
+            isolated.is_own = true;
+            faults.retain(|fault| fault.kind != isolated.kind);
+            faults.insert(0, isolated);
+        }
+        faults
+    }
+
+    /// Why this node is unfit; `None` if it has no fault of its own.
+    #[must_use]
+    pub fn unfit_reason(&self) -> Option<String> {
+        let is_isolated = *self.membership.isolation.borrow();
+        if is_isolated { Some(ISOLATED.to_owned()) } else { self.nodes().unfit_reason(self.node_id()) }
+    }
+
+    /// Whether this node lacks both its lease and most of its links, so that the cluster continues without
+    /// it.
+    #[must_use]
+    pub fn isolation(&self) -> watch::Receiver<bool> {
+        self.membership.isolation.subscribe()
     }
 
     /// The registry of the cluster.
@@ -139,7 +160,8 @@ impl Cluster {
         certificates
     }
 
-    /// The nodes in the registry. One that has announced its stop on a link is draining, whatever its record says.
+    /// The nodes in the registry. One that has announced its stop on a link is draining, whatever its record
+    /// says. One that has lost its record stays for a few seconds if it is connected.
     #[must_use]
     pub fn nodes(&self) -> Arc<NodeTable> {
         self.membership.table.borrow().clone()

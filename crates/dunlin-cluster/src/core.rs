@@ -6,7 +6,7 @@
 //! - `core/replay.rs`: the frames that the next connection resends.
 //! - `core/liveness.rs`: how long a connection may be silent. `core/peer_state.rs`: the state of a link.
 //! - `core/contacts.rs`: which nodes are alive. `core/lease.rs`: whether the others count on this one.
-//! - `core/verdict.rs`: when a fault counts as the node's own.
+//! - `core/roster.rs`: what a missing record means. `core/verdict.rs`: when a fault counts as the node's own.
 
 mod batching;
 mod contacts;
@@ -16,6 +16,7 @@ mod liveness;
 mod peer_state;
 mod queue;
 mod replay;
+mod roster;
 mod verdict;
 
 pub(crate) use self::batching::Batching;
@@ -26,4 +27,5 @@ pub(crate) use self::liveness::{Liveness, until_fallback_ping, until_next_ping};
 pub(crate) use self::peer_state::{LinkState, PeerState};
 pub(crate) use self::queue::{FrameQueue, QueueError};
 pub(crate) use self::replay::{Backlog, Receipt, Replay};
+pub(crate) use self::roster::{Evidence, Roster};
 pub(crate) use self::verdict::Verdict;

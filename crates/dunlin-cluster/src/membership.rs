@@ -1,6 +1,7 @@
-//! The shell of `core/contacts.rs`: feeds it connections and the registry, and removes dead nodes.
+//! The shell of `core/contacts.rs` and `core/roster.rs`: feeds them connections and the registry, and removes
+//! dead nodes.
 //!
-//! All other code reads the result: the table of nodes, and this node's [`Lease`].
+//! All other code reads the result: the table of nodes, this node's [`Lease`], and whether it is isolated.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -9,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{Announced, NodeRecord, NodeState, NodeTable, Nodes, Question, key_of};
+use dunlin_registry::nodes::{Announced, NodeRecord, NodeRole, NodeTable, Nodes, Question, key_of};
 use dunlin_registry::relay::RelayedRegistry;
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{RegistryError, RegistryExt as _};
@@ -18,9 +19,12 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::core::{Contacts, Lease, Life, Listed, Sign};
+use crate::core::{Contacts, Evidence, Lease, Life, Listed, Roster, Sign};
 use crate::retry::retry;
 use crate::waits::Waits;
+
+/// Why an isolated node is unfit.
+pub(crate) const ISOLATED: &str = "it is isolated: it reaches neither the registry nor most other nodes";
 
 /// Which nodes are alive, as this one sees it.
 #[derive(Debug)]
@@ -30,16 +34,26 @@ pub(crate) struct Membership {
     /// Whether this node is draining. `contacts` would forget that while the node's record is missing.
     is_draining: AtomicBool,
     contacts: watch::Sender<Contacts>,
-    /// The registry's records, with the stops that nodes have announced on their links.
+    /// The registry's records, corrected by what the links show.
     pub(crate) table: watch::Sender<Arc<NodeTable>>,
     pub(crate) lease: watch::Sender<Lease>,
+    /// Whether this node lacks both its lease and most of its links.
+    pub(crate) isolation: watch::Sender<bool>,
 }
 
 impl Membership {
     pub(crate) fn new(me: NodeId, waits: Waits) -> Arc<Self> {
         let lease = watch::Sender::new(Lease { since: None, until: Instant::now().into_std() });
         let (contacts, table) = (watch::Sender::new(Contacts::new(waits)), watch::Sender::default());
-        Arc::new(Self { me, waits, is_draining: AtomicBool::new(false), contacts, table, lease })
+        Arc::new(Self {
+            me,
+            waits,
+            is_draining: AtomicBool::new(false),
+            contacts,
+            table,
+            lease,
+            isolation: watch::Sender::default(),
+        })
     }
 
     pub(crate) fn begin_drain(&self) {
@@ -62,23 +76,29 @@ impl Membership {
         timeout(self.waits.record, table.wait_for(|table| table.get(node).is_some())).await.is_ok()
     }
 
-    /// Publishes the first table and lease, and returns the task that keeps them current.
+    /// Publishes the first table and lease, and returns the task that keeps them current. `removed` has the
+    /// nodes that were removed early just before this one started.
     pub(crate) fn follow(
         self: Arc<Self>,
         nodes: Nodes,
+        removed: Vec<NodeRecord>,
         announced: &Announced,
         registry: RelayedRegistry,
     ) -> impl Future<Output = ()> + use<> {
         let (mut renewals, mut absences) = (announced.renewals(), announced.absences());
         let (mut records, mut contacts) = (nodes.subscribe(), self.contacts.subscribe());
-        let (mut shown, can_be_removed) = (None, announced.record().can(NodeRecord::ANSWERS));
-        self.publish_table(nodes.table(), &mut shown);
-        self.publish_lease(*renewals.borrow(), None, can_be_removed);
+        let (reporter, can_be_removed) = (announced.reporter(), announced.record().can(NodeRecord::ANSWERS));
+        let mut roster = Roster::new(Instant::now().into_std(), self.me, self.waits, removed);
+        self.publish_table(&mut roster, &nodes.table(), *renewals.borrow(), None);
+        self.publish_lease(&nodes.table(), *renewals.borrow(), None, can_be_removed);
         async move {
             let (mut removals, mut checks) =
                 (FuturesUnordered::new(), pin!(self.check_own_record(&registry)));
+            let mut was_unlisted = false;
             loop {
-                let due = contacts.borrow().next_timeout();
+                let isolation_due = self.publish_isolation(*renewals.borrow());
+                let due = [contacts.borrow().next_timeout(), roster.next_timeout(), isolation_due];
+                let due = due.into_iter().flatten().min();
                 tokio::select! {
                     biased;
                     Ok(()) = records.changed() => {}
@@ -90,8 +110,14 @@ impl Membership {
                     () = sleep_until(due.map_or_else(Instant::now, Instant::from_std)), if due.is_some() => {}
                     else => return,
                 }
-                self.publish_table(nodes.table(), &mut shown);
-                self.publish_lease(*renewals.borrow(), *absences.borrow(), can_be_removed);
+                let (table, renewed_at, absent_at) = (nodes.table(), *renewals.borrow(), *absences.borrow());
+                let is_unlisted = table.get(self.me).is_none();
+                if !std::mem::replace(&mut was_unlisted, is_unlisted) && is_unlisted {
+                    reporter.renew();
+                }
+                let troubled_at = is_unlisted.then(Instant::now).max(absent_at).max(registry.lost_at());
+                self.publish_table(&mut roster, &table, renewed_at, troubled_at);
+                self.publish_lease(&table, renewed_at, absent_at, can_be_removed);
                 self.contacts.send_if_modified(|contacts| {
                     let broken = std::iter::from_fn(|| contacts.poll_break(Instant::now().into_std()));
                     removals.extend(broken.map(|node| self.handle_break(&registry, node)));
@@ -101,48 +127,67 @@ impl Membership {
         }
     }
 
-    /// `shown` holds the inputs of the last table, so that subscribers are not woken in vain.
     fn publish_table(
         &self,
-        mut table: Arc<NodeTable>,
-        shown: &mut Option<(Arc<NodeTable>, BTreeSet<NodeId>)>,
+        roster: &mut Roster,
+        records: &Arc<NodeTable>,
+        renewed_at: Instant,
+        troubled_at: Option<Instant>,
     ) {
-        let mut draining: BTreeSet<NodeId> = self.contacts.borrow().draining().collect();
-        draining.extend(self.is_draining().then_some(self.me));
-        if shown.as_ref().is_some_and(|shown| Arc::ptr_eq(&shown.0, &table) && shown.1 == draining) {
-            return;
+        let mut update = None;
+        self.contacts.send_if_modified(|contacts| {
+            let mut draining: BTreeSet<NodeId> = contacts.draining().collect();
+            draining.extend(self.is_draining().then_some(self.me));
+            let (now, renewed_at) = (Instant::now().into_std(), renewed_at.into_std());
+            let troubled_at = troubled_at.map(Instant::into_std);
+            update = roster.handle(&Evidence { now, records, contacts, draining, renewed_at, troubled_at });
+            // This forgets the nodes that have left, so it comes after the roster has looked at them.
+            let listed: Listed =
+                records.iter().map(|node| (node.node_id(), node.can(NodeRecord::ANSWERS))).collect();
+            contacts.handle_listed(listed);
+            update.is_some()
+        });
+        let Some(update) = update else { return };
+        for report in update.stopped.iter().filter_map(|node| records.stopped(*node)) {
+            metrics::counter!("dunlin_room_losses_total", "source" => "stop").increment(report.lost_rooms);
+            metrics::counter!("dunlin_sessions_not_moved_total").increment(report.lost_sessions);
         }
-        let listed: Listed =
-            table.iter().map(|node| (node.node_id(), node.can(NodeRecord::ANSWERS))).collect();
-        self.contacts.send_modify(|contacts| contacts.handle_listed(listed));
-        let records = table.clone();
-        draining.iter().for_each(|node| Arc::make_mut(&mut table).set_draining(*node));
-        self.count_departures(&table, &draining);
-        *shown = Some((records, draining));
-        self.table.send_replace(table);
+        if update.crashes > 0 {
+            metrics::counter!("dunlin_node_crashes_total").increment(update.crashes);
+        }
+        self.table.send_replace(update.table);
     }
 
-    /// Counts the crashes and losses of the nodes that are missing from the next table.
-    fn count_departures(&self, next: &NodeTable, draining: &BTreeSet<NodeId>) {
-        let before = self.table.borrow().clone();
-        for node in before.iter().filter(|node| node.node_id() != self.me && next.get(node.id).is_none()) {
-            if let Some(report) = next.stopped(node.node_id()) {
-                metrics::counter!("dunlin_room_losses_total", "source" => "stop")
-                    .increment(report.lost_rooms);
-                metrics::counter!("dunlin_sessions_not_moved_total").increment(report.lost_sessions);
-            } else if node.state() == NodeState::Up && !draining.contains(&node.node_id()) {
-                metrics::counter!("dunlin_node_crashes_total").increment(1);
-            }
-        }
-    }
-
-    fn publish_lease(&self, renewed_at: Instant, absent_at: Option<Instant>, can_be_removed: bool) {
+    fn publish_lease(
+        &self,
+        records: &NodeTable,
+        renewed_at: Instant,
+        absent_at: Option<Instant>,
+        can_be_removed: bool,
+    ) {
         let renewed_at = renewed_at.into_std();
         let exposed_from = self.contacts.borrow().exposed_from().filter(|_| can_be_removed);
-        let unlisted_at = self.table.borrow().get(self.me).is_none().then_some(renewed_at);
+        let unlisted_at = records.get(self.me).is_none().then_some(renewed_at);
         let until = exposed_from.into_iter().chain(unlisted_at).fold(renewed_at + self.waits.lease, Ord::min);
         let lease = Lease { since: absent_at.map(|at| (at + self.waits.doubt).into_std()), until };
         self.lease.send_if_modified(|current| std::mem::replace(current, lease) != lease);
+    }
+
+    /// Returns when this node will become isolated if nothing changes.
+    fn publish_isolation(&self, renewed_at: Instant) -> Option<std::time::Instant> {
+        let from = self.contacts.borrow().isolated_from(renewed_at.into_std());
+        let is_isolated = from.is_some_and(|from| from <= Instant::now().into_std());
+        if self.isolation.send_if_modified(|current| std::mem::replace(current, is_isolated) != is_isolated) {
+            if is_isolated {
+                tracing::error!(
+                    reason = ISOLATED,
+                    "the node is unfit (unhealthy); leaving its work to other nodes"
+                );
+            } else {
+                tracing::info!("the node is no longer isolated");
+            }
+        }
+        from.filter(|_| !is_isolated)
     }
 
     /// Keeps checking that this node is not being removed, as long as it could be. Otherwise the death of one
@@ -188,12 +233,23 @@ impl Membership {
         since: std::time::Instant,
     ) -> Result<bool, RegistryError> {
         let Waits { response, removal, outage, .. } = self.waits;
+        let is_voter = |record: &NodeRecord| record.roles().any(|role| role == NodeRole::Voter);
+        let is_voter = self.table.borrow().get(node).is_some_and(is_voter);
+        let may_remove = |late_at: Option<Instant>| {
+            let (contacts, lost_at) = (self.contacts.borrow(), registry.lost_at().max(late_at));
+            contacts.life(node) == Life::Suspect(since)
+                && contacts.may_remove(since, lost_at.map(Instant::into_std), is_voter)
+        };
+        if !may_remove(None) {
+            return Ok(false);
+        }
         let began = Instant::now();
         let Some(question) = Question::ask(registry, node, outage).await? else { return Ok(false) };
-        // After an outage of the registry, the node may first have to reconnect or find a relay.
-        let response = if began.elapsed() > response { response + self.waits.registry } else { response };
+        let late_at = (began.elapsed() > response).then(Instant::now);
+        // After an election, a voter may first have to find the new leader or a relay.
+        let response = if late_at.is_some() { response + self.waits.registry } else { response };
         sleep_until((Instant::now() + response).max(Instant::from_std(since + removal))).await;
-        if self.contacts.borrow().life(node) != Life::Suspect(since) {
+        if !may_remove(late_at) {
             return Ok(false);
         }
         question.remove_node(registry, self.me).await

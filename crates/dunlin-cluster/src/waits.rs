@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::config::Timing;
-use crate::limits::{HELLO_TIMEOUT, STOP_TIMEOUT};
+use crate::limits::{FITNESS_INTERVAL, HELLO_TIMEOUT, LINKS_PATIENCE, STOP_TIMEOUT};
 
 /// Timeouts that follow from a [`Timing`]. The values in parentheses are those of the default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,8 +17,16 @@ pub struct Waits {
     pub lease_overrun: Duration,
     /// How long a node that is back in the registry may still learn that its rooms were replaced (3 s).
     pub doubt: Duration,
-    /// How long owners keep the rooms of a host that a restored registry lacks (6 s).
+    /// How long a running node gets to restore its record, after an outage or a restore of the registry (6
+    /// s).
     pub missing_host: Duration,
+    /// How long after its last sign of life a node may return with its in-memory rooms (5 s). A node that has
+    /// had no sign of the registry and of most nodes for that long is isolated.
+    pub absence: Duration,
+    /// How long the cluster may need to replace an owner that is frozen or cut off (10 s).
+    pub replacement: Duration,
+    /// How long a connection was silent before this node gave it up (2 s).
+    pub(crate) silence: Duration,
     /// From a node's last closed connection to the question whether it is alive (0.2 s).
     pub(crate) question: Duration,
     /// The least time that the node gets to respond (0.5 s).
@@ -55,6 +63,10 @@ impl Timing {
             lease_overrun: ttl / 10,
             doubt: scaled(3_000),
             missing_host: ttl * 6 / 5,
+            absence: ttl,
+            // An owner that keeps its lease must report its fault and then mark it, before the list changes.
+            replacement: ttl + LINKS_PATIENCE + 2 * FITNESS_INTERVAL + scaled(1_000),
+            silence: self.silence_max.min(year),
             question,
             response,
             removal,
@@ -77,6 +89,11 @@ impl Waits {
             "a strict room stops before its host's record expires"
         );
         assert!(self.missing_host >= ttl, "a running host rewrites its record before its rooms are replaced");
+        assert!(self.absence >= ttl, "an in-memory room is not replaced before its host's lease has ended");
+        assert!(
+            self.replacement > self.outage + LINKS_PATIENCE,
+            "a shutdown outlasts a frozen or unfit owner"
+        );
         assert!(self.removal >= comeback, "a break that a link survives removes no node");
         assert!(self.exposure < self.removal, "a node is in doubt before it can be removed");
         assert!(self.record < self.hello, "a rejected node learns the reason");

@@ -67,10 +67,9 @@ impl<T: Default> Reporters<T> {
         self.reported >= since_view
     }
 
-    /// The same for all nodes but those without a link for which `is_ignored` returns `true`.
-    pub(crate) fn have_others_reported(&self, since_view: u64, is_ignored: impl Fn(NodeId) -> bool) -> bool {
-        let is_awaited = |id, node: &Reporter<T>| node.is_listed && (node.is_linked || !is_ignored(id));
-        self.by_id.iter().all(|(id, node)| node.reported >= since_view || !is_awaited(*id, node))
+    /// The listed nodes that have not reported for this view or a later one.
+    pub(crate) fn lacking(&self, view: u64) -> impl Iterator<Item = NodeId> {
+        self.by_id.iter().filter(move |(_, node)| node.is_listed && node.reported < view).map(|(id, _)| *id)
     }
 
     fn sum_up(&mut self) {

@@ -16,9 +16,11 @@
 //!   to avoid. `rooms/rollback.rs`: the hosts after the registry has gone back.
 //! - `rooms/lists.rs`: lists of rooms, which are independent of the directory.
 //!
-//! Invariants: of two rooms with one key, the one with the smaller token ends, also if the other one has ended; an owner opens a room after all hosts have reported their rooms of its
-//! partition, or have left the registry and the view; an entry outlives a broken link, and ends with the room or with the host's record in the
-//! registry; a search ends at an open room; of two hosts between which a room moves, one goes on with it.
+//! Invariants: of two rooms with one key, the one with the smaller token ends, also if the other one has
+//! ended; an owner opens a room after all hosts have reported their rooms of its partition, or have left the
+//! registry and the view; an entry outlives a broken link, and ends with the room or when its host is neither
+//! listed nor absent; a search ends at an open room; of two hosts between which a room moves, one goes on
+//! with it.
 
 mod absence;
 mod directory;

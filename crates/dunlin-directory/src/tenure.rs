@@ -1,7 +1,7 @@
 //! What this node owns: its partitions, and whether all nodes have reported what they have in them.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use dunlin_ids::NodeId;
@@ -91,22 +91,17 @@ impl<T: Default> Tenure<T> {
         self.since.get(&partition).is_some_and(|since| *since < self.view())
     }
 
-    /// Whether the reports of a partition lack only those of these nodes, which have no link to send them.
-    pub(crate) fn lacks_only(&self, partition: Partition, nodes: &BTreeSet<NodeId>) -> bool {
-        let is_ignored = |node| nodes.contains(&node);
-        !nodes.is_empty()
-            && self
-                .since
-                .get(&partition)
-                .is_some_and(|since| self.reporters.have_others_reported(*since, is_ignored))
+    /// Whether this node owns a partition, and has the reports of all nodes that match `is_awaited`.
+    pub(crate) fn has_reports(&self, partition: Partition, is_awaited: impl Fn(NodeId) -> bool) -> bool {
+        let since = self.since.get(&partition);
+        since.is_some_and(|since| self.reporters.lacking(*since).all(|node| !is_awaited(node)))
     }
 
-    /// Same as [`lacks_only`](Self::lacks_only), for the nodes that know that this node owns the partition.
-    /// `views` maps nodes to the view that each one uses.
+    /// Whether the reports of a partition lack only those of nodes that have no link to send them, but know
+    /// that this node owns it. `views` maps nodes to the view that each one uses.
     pub(crate) fn lacks_only_informed(&self, partition: Partition, views: &BTreeMap<NodeId, u64>) -> bool {
-        self.since.get(&partition).is_some_and(|since| {
-            self.reporters.have_others_reported(*since, |node| views.get(&node) >= Some(since))
-        })
+        let is_uninformed = |node| views.get(&node) < self.since.get(&partition);
+        self.has_reports(partition, |node| self.reporters.is_linked(node) || is_uninformed(node))
     }
 
     /// Whether this node can decide on a request of this view.

@@ -48,6 +48,8 @@ pub struct RelayedRegistry {
     /// How long a request may take before its route is suspect.
     patience: Duration,
     route: watch::Sender<Route>,
+    /// When the route last stopped being suspect.
+    recovered_at: watch::Sender<Option<Instant>>,
 }
 
 #[derive(Debug)]
@@ -62,7 +64,25 @@ impl RelayedRegistry {
     /// Wraps a registry. It looks for a relay once a request fails or takes longer than `patience`.
     #[must_use]
     pub fn new(direct: Arc<dyn Registry>, patience: Duration) -> Self {
-        Self { direct, patience, route: watch::Sender::new(Route::Direct) }
+        Self {
+            direct,
+            patience,
+            route: watch::Sender::new(Route::Direct),
+            recovered_at: watch::Sender::default(),
+        }
+    }
+
+    /// The last moment at which this node had no working route to the registry, if there was one.
+    #[must_use]
+    pub fn lost_at(&self) -> Option<Instant> {
+        let is_lost = matches!(*self.route.borrow(), Route::Suspect);
+        if is_lost { Some(Instant::now()) } else { *self.recovered_at.borrow() }
+    }
+
+    /// Switches to a working route, and returns the previous one.
+    fn switch(&self, route: Route) -> Route {
+        self.recovered_at.send_replace(self.lost_at());
+        self.route.send_replace(route)
     }
 
     /// The node through which requests currently go, if any.
@@ -87,7 +107,7 @@ impl RelayedRegistry {
                 () = self.await_direct() => {}
                 () = self.keep_relay(&relays) => {}
             }
-            if matches!(self.route.send_replace(Route::Direct), Route::Through(_)) {
+            if matches!(self.switch(Route::Direct), Route::Through(_)) {
                 tracing::info!("direct connection to the registry restored");
             }
         }
@@ -170,7 +190,7 @@ impl RelayedRegistry {
                 error = self.direct.outage_cause(),
                 "this node cannot reach the registry; relaying through another node"
             );
-            self.route.send_replace(Route::Through(relay));
+            self.switch(Route::Through(relay));
             self.route_is(|route| matches!(route, Route::Suspect)).await;
             relays.clear();
         }

@@ -11,6 +11,7 @@ use dunlin_net::{is_near, own_addresses};
 use dunlin_registry::grpc::{self, RemoteRegistry};
 use dunlin_registry::nodes::{
     AnnounceError, Announced, NodeRecord, NodeRole, NodeState, NodeTable, Nodes, remove_earlier,
+    removed_early,
 };
 use dunlin_registry::relay::RelayedRegistry;
 use dunlin_registry::{Health, Node as Voter, Registry, RegistryError};
@@ -143,13 +144,13 @@ impl Cluster {
         node.tasks.spawn(async move { port.serve(&mut *listening, &*host).await });
 
         #[expect(deprecated, reason = "programs of earlier versions use it")]
-        let sole_services = options.sole_services;
-        sole::claim(config, &direct, sole_services, &node.stop, &node.tasks).await?;
+        sole::claim(config, &direct, options.sole_services, &node.stop, &node.tasks).await?;
         let announced = announce(&node, &registry, voter.as_ref()).await?;
         let nodes = patiently(config, || Nodes::watch(registry.clone())).await?;
         let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
         let LocalNode { stop, tasks, membership, waits, .. } = node.clone();
-        let following = membership.clone().follow(nodes, &announced, relayed.clone());
+        let removed = patiently(config, || removed_early(&registry)).await?;
+        let following = membership.clone().follow(nodes, removed, &announced, relayed.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(following));
         let table = membership.table.subscribe();
         if let Some(bridge) = &bridge {

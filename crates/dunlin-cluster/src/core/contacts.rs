@@ -105,6 +105,54 @@ impl Contacts {
         }
     }
 
+    pub(crate) fn is_connected(&self, node: NodeId) -> bool {
+        self.by_node.get(&node).is_some_and(|contact| contact.connections > 0)
+    }
+
+    pub(crate) fn has_parted(&self, node: NodeId) -> bool {
+        self.by_node.get(&node).is_some_and(|contact| contact.has_parted)
+    }
+
+    /// The time of a node's last sign of life; `None` if it never had a connection with this one.
+    pub(crate) fn heard_at(&self, now: Instant, node: NodeId) -> Option<Instant> {
+        Some(self.silent_since(self.by_node.get(&node)?).unwrap_or(now))
+    }
+
+    fn silent_since(&self, contact: &Contact) -> Option<Instant> {
+        let since = contact.down_since?;
+        Some(since.checked_sub(self.waits.silence).filter(|_| contact.was_abandoned).unwrap_or(since))
+    }
+
+    /// The nodes with which this one should have a connection.
+    fn partners(&self) -> impl Iterator<Item = &Contact> {
+        // The others have left on purpose, but can't remove their records while the registry is down.
+        self.by_node
+            .values()
+            .filter(|contact| contact.connections > 0 || !(contact.has_parted || contact.is_draining))
+    }
+
+    /// Whether this node may remove another one early, whose connections were closed at `since`. If this node
+    /// has lost most nodes or the registry too, the fault is probably shared, and the others return a bit
+    /// later. Only a voter's death explains a loss of the registry.
+    pub(crate) fn may_remove(
+        &self,
+        since: Instant,
+        registry_lost_at: Option<Instant>,
+        is_voter: bool,
+    ) -> bool {
+        let connected = self.partners().filter(|contact| contact.connections > 0).count();
+        let has_half = 2 * (connected + 1) > self.partners().count();
+        has_half && (is_voter || registry_lost_at.is_none_or(|at| at + self.waits.registry < since))
+    }
+
+    /// The time from which this node is isolated, unless it renews its lease or regains links until then.
+    pub(crate) fn isolated_from(&self, renewed_at: Instant) -> Option<Instant> {
+        let mut silences: Vec<_> = self.partners().filter_map(|contact| self.silent_since(contact)).collect();
+        silences.sort_unstable();
+        let most_silent_since = *silences.get(self.partners().count() / 2)?;
+        Some(most_silent_since.max(renewed_at) + self.waits.absence)
+    }
+
     /// The nodes that have said that they stop, whatever their records say.
     pub(crate) fn draining(&self) -> impl Iterator<Item = NodeId> {
         self.by_node.iter().filter(|(_, contact)| contact.is_draining).map(|(node, _)| *node)
@@ -175,6 +223,40 @@ mod tests {
             assert_eq!(after(now, responds, signs).life(NODE), life, "{responds} {signs:?}");
         }
         assert_eq!(after(now, true, &[]).life(NodeId(3)), Life::Gone);
+    }
+
+    /// This node's contacts with `count` others, of which the first `closed` lost their connection at `now`.
+    fn among(now: Instant, count: u64, closed: u64) -> Contacts {
+        let mut contacts = Contacts::new(Timing::default().waits());
+        (0..count).for_each(|node| contacts.handle_sign(now, NodeId(node), Connected));
+        (0..closed).for_each(|node| contacts.handle_sign(now, NodeId(node), Closed));
+        contacts
+    }
+
+    #[test]
+    fn a_node_that_has_lost_most_nodes_or_the_registry_removes_nobody_early() {
+        let now = Instant::now();
+        let removes = |(count, closed)| among(now, count, closed).may_remove(now, None, true);
+        assert_eq!([(1, 1), (2, 1), (2, 2), (4, 2), (4, 3)].map(removes), [true, true, false, true, false]);
+        let contacts = among(now, 2, 1);
+        assert!(!contacts.may_remove(now, Some(now), false));
+        assert!(contacts.may_remove(now, Some(now), true), "the dead voter may have been the leader");
+        assert!(contacts.may_remove(now + Duration::from_secs(2), Some(now), false));
+    }
+
+    #[test]
+    fn a_node_is_isolated_once_its_lease_and_most_of_its_links_have_been_missing_for_a_ttl() {
+        let now = Instant::now();
+        let at = |seconds| now + Duration::from_secs(seconds);
+        let is_isolated = |(count, closed)| among(now, count, closed).isolated_from(now).is_some();
+        assert_eq!(
+            [(0, 0), (1, 1), (2, 1), (2, 2), (3, 2)].map(is_isolated),
+            [false, true, false, true, true]
+        );
+        assert_eq!(among(at(60), 2, 2).isolated_from(now), Some(at(65)), "a short break in a long outage");
+        assert_eq!(among(now, 2, 2).isolated_from(at(60)), Some(at(65)));
+        assert_eq!(after(at(2), true, &[Abandoned, Abandoned]).isolated_from(now), Some(at(5)));
+        assert_eq!(after(now, true, &[Parted, Closed, Closed]).isolated_from(now), None);
     }
 
     #[test]

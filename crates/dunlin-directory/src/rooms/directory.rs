@@ -235,7 +235,8 @@ impl RoomDirectory {
         self.end_outdated();
     }
 
-    /// Takes the hosts that are unfit. Must be called before a view that lacks them.
+    /// Takes the hosts that are unfit. Must be called before a view that lacks them. After a change of
+    /// the absent ones, call [`handle_hosts`](Self::handle_hosts).
     pub fn handle_unfit(&mut self, now: Time, unfit: Unfit) {
         self.now = now;
         self.absence.is_cut_off = unfit.cut_off.contains(&self.node);
@@ -244,7 +245,7 @@ impl RoomDirectory {
 
     /// Ends the rooms of this node that a lost host may have replaced.
     fn end_outdated(&mut self) {
-        if let Some(view) = self.absence.poll_outdated(|host| self.owner.is_lost(host)) {
+        if let Some(view) = self.absence.poll_outdated(|host| self.owner.is_gone(host)) {
             self.host.end_before(view);
         }
     }

@@ -201,14 +201,17 @@ impl Owner {
             }
         }
         (self.listed, self.hosts) = (hosts.clone(), awaited);
-        self.tenure.reporters.set_listed(&self.hosts.keys().copied().collect(), 0);
+        let reporters = self.hosts.keys().chain(self.unfit.absent.keys()).copied().collect();
+        self.tenure.reporters.set_listed(&reporters, 0);
         self.drop_lost(now);
         self.retry_waiting(now);
     }
 
     pub(super) fn handle_unfit(&mut self, now: Time, unfit: Unfit) {
-        self.unfit = unfit;
-        self.retry_waiting(now);
+        // A host that is no longer absent may have returned, which only the next list shows.
+        if std::mem::replace(&mut self.unfit, unfit).absent == self.unfit.absent {
+            self.retry_waiting(now);
+        }
     }
 
     /// A link from another node has begun or ended. The first message on a link is the report of its rooms.
@@ -356,10 +359,13 @@ impl Owner {
             Authority::SenderIsBehind => return Decision::Answer(Found::NewerView),
             Authority::IsNoOwner => return Decision::Answer(Found::Unavailable),
             Authority::IsBehind => return wait(VIEW_WAIT, Decision::Answer(Found::Unavailable)),
-            // The report of a host that is cut off will not come, and only strict rooms cannot do without it.
-            Authority::IsIncomplete => {
-                self.tenure.lacks_only(key.partition(), &self.unfit.cut_off) && !self.is_strict(&key.service)
-            }
+            Authority::IsIncomplete => self.tenure.has_reports(key.partition(), |host| {
+                // An absent host has neither a room with a new key, nor the room that another host asks
+                // about.
+                let may_have_it =
+                    self.hosts.contains_key(&host) || matches!(mode, FindMode::Enter | FindMode::Look);
+                may_have_it && self.is_awaited(host, &key.service)
+            }),
             Authority::IsComplete => true,
         };
         if !mode.is_by_key() {
@@ -371,7 +377,7 @@ impl Owner {
         match self.entry(key) {
             Some(entry) if entry.opening.is_some() => Decision::Join,
             Some(entry) if self.is_awaited(entry.host, &key.service) => {
-                if self.tenure.reporters.is_linked(entry.host) {
+                if self.hosts.contains_key(&entry.host) && self.tenure.reporters.is_linked(entry.host) {
                     Decision::Answer(entry.found())
                 } else {
                     wait(HOST_WAIT, Decision::Answer(Found::Lost))
@@ -547,23 +553,33 @@ impl Owner {
         }
     }
 
-    /// Whether the room of a host keeps its key. A host that is cut off from this node can neither move nor end
-    /// it, so only a strict room does then.
+    /// Whether a host's rooms keep their keys. An absent host's do if they exist only in its memory. A host
+    /// that is cut off from this node can neither report, move nor end its rooms, so only strict ones do
+    /// then.
     fn is_awaited(&self, host: NodeId, service: &Arc<str>) -> bool {
+        if !self.hosts.contains_key(&host) {
+            return self.unfit.may_still_run(host, service);
+        }
         let is_cut_off = self.unfit.cut_off.contains(&host) && !self.tenure.reporters.is_linked(host);
-        self.hosts.contains_key(&host) && (!is_cut_off || self.is_strict(service))
+        !is_cut_off || self.is_strict(service)
     }
 
     /// Whether a host has left the list and has no link.
-    pub(super) fn is_lost(&self, host: NodeId) -> bool {
+    fn is_lost(&self, host: NodeId) -> bool {
         !self.hosts.contains_key(&host) && !self.tenure.reporters.is_linked(host)
+    }
+
+    /// Whether a host is lost, and is not expected to return.
+    pub(super) fn is_gone(&self, host: NodeId) -> bool {
+        self.is_lost(host) && !self.unfit.absent.contains_key(&host)
     }
 
     /// Removes the entries of lost hosts.
     fn drop_lost(&mut self, now: Time) {
         for key in self.keys_where(None, |entry| self.is_lost(entry.host)) {
-            match self.entry(&key).map(|entry| entry.opening.is_some()) {
-                Some(true) => self.try_another(now, &key),
+            match self.entry(&key) {
+                Some(entry) if entry.opening.is_some() => self.try_another(now, &key),
+                Some(entry) if self.is_awaited(entry.host, &key.service) => {}
                 _ => self.remove(&key, &Found::NoRoom),
             }
         }

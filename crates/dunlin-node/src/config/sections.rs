@@ -95,6 +95,8 @@ pub struct NodeSection {
     /// Also exit with code 6 if a shutdown causes a gap for clients because their state on this node cannot
     /// move.
     pub strict_stop: bool,
+    /// Disconnect and reject clients while the node is cut off from the registry and from most nodes.
+    pub leaves_when_isolated: bool,
     /// Number of threads that serve clients, each with its own connections. 0 means one per core.
     pub shards: usize,
     /// Number of threads for rooms and serial services. 0 means one per core.

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::question::respond;
+use super::removal::log_cause;
 use super::table::key_of;
 use super::{NUMBERS, NodeRecord, NodeReport, NodeState, NodeTable, RECORDS};
 use crate::error::RegistryError;
@@ -185,6 +186,11 @@ impl Reporter {
         self.0.sender.borrow().state()
     }
 
+    /// Renews the lease ahead of time, which restores the record if it is missing.
+    pub fn renew(&self) {
+        self.0.asked.notify_one();
+    }
+
     /// Replaces the report. With `has_joined`, a node that is joining gets the state `Up` in the same step.
     ///
     /// # Errors
@@ -250,6 +256,7 @@ impl Announcer {
         // Another node can remove the record and leave its lease, so any write may be the one that restores it.
         if !is_first && written.answer == Some(Answer::Put(false)) {
             self.absences.send_replace(Some(Instant::now()));
+            tokio::spawn(timeout(self.ttl, log_cause(self.registry.clone(), record.node_id())));
         }
         self.sender.send_replace(record.clone());
         Ok(())
@@ -374,7 +381,7 @@ pub async fn remove_earlier(registry: &impl Registry, node: &NodeRecord) -> Resu
     Ok(())
 }
 
-fn number_key(number: u32) -> String {
+pub(super) fn number_key(number: u32) -> String {
     format!("{NUMBERS}{number:04}")
 }
 

@@ -10,6 +10,7 @@ use dunlin_files::chain;
 use dunlin_ids::NodeId;
 use tokio::time::sleep;
 
+use super::removal::note;
 use super::stop::wait_for;
 use super::table::key_of;
 use crate::error::RegistryError;
@@ -65,7 +66,7 @@ impl Question {
     }
 
     /// Deletes the node's record, unless the node has responded or `asker` has lost its own record.
-    /// Returns whether it was deleted.
+    /// Returns whether it was deleted. The node learns who removed it when it returns.
     ///
     /// # Errors
     ///
@@ -78,9 +79,10 @@ impl Question {
         let exists = |node| compare(key_of(node), Relation::Greater, Compared::CreateRevision(0));
         let is_open = compare(question_key(self.node), Relation::Equal, Compared::Lease(self.lease));
         let delete = |key: String| TxnStep::Delete(KeyRange::key(key)).into();
+        let note = TxnStep::Put(note(registry, self.node, asker).await?).into();
         let txn = Txn {
             compares: vec![is_open, exists(asker), exists(self.node)],
-            then: vec![delete(question_key(self.node)), delete(key_of(self.node))],
+            then: vec![delete(question_key(self.node)), delete(key_of(self.node)), note],
             otherwise: Vec::new(),
         };
         Ok(registry.txn(txn).await?.has_held)
@@ -118,7 +120,7 @@ fn question_key(node: NodeId) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Announced, NodeRecord, Nodes};
+    use super::super::{Announced, NodeRecord, Nodes, removed_early};
     use super::*;
     use crate::memory::MemoryRegistry;
 
@@ -148,6 +150,11 @@ mod tests {
         assert_eq!(later.remove_node(&registry, NodeId(3)).await, Ok(false));
         assert_eq!(later.remove_node(&registry, ASKER).await, Ok(true));
         assert!(Nodes::read(&registry, Consistency::Linearizable).await.unwrap().get(ASKED).is_none());
+
+        assert_eq!(removed_early(&registry).await.unwrap()[0].node_id(), ASKED);
+        sleep(2 * TTL).await;
+        let _heir_of_its_number = announce(&registry, NodeId(3)).await;
+        assert_eq!(removed_early(&registry).await.unwrap(), [], "its lease has ended");
     }
 
     #[tokio::test(start_paused = true)]

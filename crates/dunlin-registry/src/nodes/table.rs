@@ -19,6 +19,7 @@ pub struct NodeTable {
     created: BTreeMap<NodeId, u64>,
     /// The last nodes that left after announcing their stop, each with its last report.
     stopped: VecDeque<(NodeId, NodeReport)>,
+    absent: Vec<NodeRecord>,
     pub(super) revision: u64,
 }
 
@@ -79,6 +80,25 @@ impl NodeTable {
         if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.state() != NodeState::Down) {
             node.set_state(NodeState::Draining);
         }
+    }
+
+    /// Copies a node from an earlier table, because it is known to be running although its record is missing.
+    pub fn keep(&mut self, id: NodeId, earlier: &Self) {
+        self.nodes.extend(earlier.nodes.get(&id).map(|record| (id, record.clone())));
+        self.reports.extend(earlier.reports.get(&id).map(|report| (id, report.clone())));
+        self.created.extend(earlier.created.get(&id).map(|revision| (id, *revision)));
+    }
+
+    /// Sets the nodes that [`absent`](Self::absent) returns.
+    pub fn set_absent(&mut self, absent: Vec<NodeRecord>) {
+        self.absent = absent;
+    }
+
+    /// The last records of the nodes that have left the table, but may still return within their lease. Only
+    /// a running node's table has them.
+    #[must_use]
+    pub fn absent(&self) -> &[NodeRecord] {
+        &self.absent
     }
 
     /// All records, in the order of their IDs.

@@ -11,8 +11,9 @@ impl App {
     /// Creates an application with a release's recommended behavior. Prefer it to [`new`](Self::new).
     ///
     /// With 0.1.4, clients can [resume](GateConfig::resume) their sessions, a shutdown is
-    /// [delayed](GateConfig::stop_delay) by 2 s and [strict](GateConfig::strict_stop), and a cluster
-    /// rebalances. The channels, HTTP services and Pusher apps that you add use the same release's defaults.
+    /// [delayed](GateConfig::stop_delay) by 2 s, is [strict](GateConfig::strict_stop) and may take 20 s, a
+    /// cluster rebalances, and an [isolated](GateConfig::leaves_when_isolated) gate disconnects its clients.
+    /// The channels, HTTP services and Pusher apps that you add use the same release's defaults.
     ///
     /// ```
     /// use dunlin::{App, Defaults};
@@ -27,6 +28,8 @@ impl App {
             if defaults >= Defaults::V0_1_4 {
                 parts.config.stop_delay = Some(Duration::from_secs(2));
                 parts.config.strict_stop = true;
+                parts.config.stop_timeout = Duration::from_secs(20);
+                parts.config.leaves_when_isolated = true;
                 parts.config.resume = Some(Resume::default());
                 #[cfg(feature = "cluster")]
                 parts.cluster.is_balanced.get_or_insert(true);

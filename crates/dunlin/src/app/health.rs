@@ -16,7 +16,8 @@ impl Node {
     /// Checks whether the node can serve clients. It must be running, and a shard must respond within `time`.
     /// A gate must also have reached every service that other nodes announce. That is required only once, so
     /// that a dead backend node doesn't take all gates out of the load balancer. A cluster node isn't ready
-    /// while it has a fault of its own, unless it is a gate and no gate is healthy.
+    /// while it has a fault of its own, unless it is a gate and no gate is healthy. It is never ready
+    /// while it lacks both its lease and most of its links.
     ///
     /// One responsive shard is enough, because it accepts connections for the blocked ones. In a cluster, a
     /// gate stays ready even without one, until the registry shows that it is blocked and another gate isn't.

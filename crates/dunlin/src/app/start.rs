@@ -265,6 +265,7 @@ fn assemble(mut parts: Parts, shard_count: usize) -> Result<Assembled, StartErro
             room_cluster: OnceLock::new(),
             is_stop_asked: watch::Sender::new(false),
             is_readiness_deferred: parts.defers_readiness.into(),
+            rejects_clients: false.into(),
             stats: Stats::default(),
             call_log: CallLog::default(),
             client_log: ClientLog::default(),

@@ -28,7 +28,8 @@ impl ClusterHost {
 
     /// Whether the cluster's health policy lets this node accept clients.
     pub(crate) fn is_fit_for_clients(&self) -> bool {
-        self.nodes().is_fit_for_clients(self.id())
+        self.links().is_none_or(|links| !*links.isolation().borrow())
+            && self.nodes().is_fit_for_clients(self.id())
     }
 
     /// Whether that policy keeps this node in the load balancer even if no shard responds.

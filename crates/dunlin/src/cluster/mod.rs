@@ -1,7 +1,8 @@
 //! Cluster support: forwards calls to services on other nodes, and handles the calls that they forward here.
 //!
 //! - `host.rs` defines [`ClusterHost`], this node's cluster state. Start reading there.
-//! - `health.rs` checks the node's health, and `stop.rs` shuts it down.
+//! - `health.rs` checks the node's health, `isolation.rs` sends its clients away, and `stop.rs` shuts it
+//!   down.
 //! - `threads.rs` runs the link threads, which application code can't block.
 //! - `calls/` handles calls between nodes, and the session copies that they create.
 //! - Subsystems own their state and plug in through `subsystem.rs`. `handover/` moves sessions between gates,
@@ -22,6 +23,7 @@ mod downgrade;
 mod handover;
 mod health;
 mod host;
+mod isolation;
 mod keys;
 mod kicks;
 mod lease;
@@ -44,8 +46,9 @@ pub(crate) use handover::{
 pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};
 pub(crate) use host::ClusterHost;
+pub(crate) use isolation::leave_when_isolated;
 pub(crate) use keys::distributes_by_key;
 pub(crate) use kicks::KICKS_FEATURE;
 pub use operators::{MovedRooms, Operator, RunningRoom};
-pub(crate) use rooms::{FOLLOWERS_FEATURE, logout_feature, order_feature};
+pub(crate) use rooms::{FOLLOWERS_FEATURE, logout_feature, order_feature, stored_feature};
 pub(crate) use threads::LinkThreads;

@@ -42,6 +42,7 @@ use self::orders::Orders;
 pub(crate) use self::orders::order_feature;
 pub(super) use self::routing::{RoomsPin, pin_rooms};
 pub(super) use self::stays::{enter_rooms, gate_after_move, lose_rooms, rooms_of, send_rooms};
+pub(crate) use self::unfit::stored_feature;
 
 #[derive(Default)]
 pub(super) struct Rooms {

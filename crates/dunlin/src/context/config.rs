@@ -73,6 +73,9 @@ pub struct GateConfig {
     /// Whether a shutdown counts as [unclean](crate::Stopped::is_clean) if clients of other gates see a gap
     /// because their values, groups, timers or callbacks on this node can't move. Default `false`.
     pub strict_stop: bool,
+    /// Whether a gate that is cut off from the registry and from most nodes disconnects and rejects clients,
+    /// so that they go to another gate. Default `false`: it only stops being ready.
+    pub leaves_when_isolated: bool,
     /// Period over which a shutdown disconnects clients, so that they don't all reconnect elsewhere at once.
     /// It is capped at half of `stop_timeout`. Up to a few hundred clients are disconnected immediately.
     /// Default 5 s.
@@ -153,6 +156,7 @@ impl Default for GateConfig {
             stop_timeout: Duration::from_secs(10),
             stop_delay: None,
             strict_stop: false,
+            leaves_when_isolated: false,
             drain_window: Duration::from_secs(5),
             packet_body_in_max: dunlin_wire::PACKET_BODY_LEN_IN_DEFAULT,
             packet_body_out_max: dunlin_wire::PACKET_BODY_LEN_MAX,
@@ -217,6 +221,8 @@ pub(crate) struct EdgeLimits {
     pub(crate) stop_delay: Option<Duration>,
     #[cfg(feature = "cluster")]
     pub(crate) strict_stop: bool,
+    #[cfg(feature = "cluster")]
+    pub(crate) leaves_when_isolated: bool,
     pub(crate) request_timeout: Duration,
     /// How long a client's request may be queued.
     pub(crate) wait: Wait,
@@ -255,6 +261,8 @@ impl EdgeLimits {
             stop_delay: config.stop_delay,
             #[cfg(feature = "cluster")]
             strict_stop: config.strict_stop,
+            #[cfg(feature = "cluster")]
+            leaves_when_isolated: config.leaves_when_isolated,
             request_timeout: config.request_timeout,
             wait: Wait::within(config.request_timeout),
             packet_body_in_max: config.packet_body_in_max.min(dunlin_wire::PACKET_BODY_LEN_MAX),

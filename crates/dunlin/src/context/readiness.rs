@@ -54,6 +54,10 @@ impl AppContext {
         Ok(())
     }
 
+    pub(crate) fn rejects_clients(&self) -> bool {
+        self.rejects_clients.load(Ordering::Acquire)
+    }
+
     pub(crate) fn check_running(&self) -> Result<(), NotReady> {
         if *self.is_stop_asked.borrow() {
             return Err(NotReady::Stopping);

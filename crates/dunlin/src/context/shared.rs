@@ -56,6 +56,8 @@ pub(crate) struct AppContext {
     pub(crate) is_stop_asked: watch::Sender<bool>,
     /// Set by [`App::defer_readiness`](crate::App::defer_readiness).
     pub(crate) is_readiness_deferred: AtomicBool,
+    /// Set while an [isolated](crate::GateConfig::leaves_when_isolated) gate sends its clients elsewhere.
+    pub(crate) rejects_clients: AtomicBool,
     pub(crate) stats: Stats,
     pub(crate) call_log: CallLog,
     pub(crate) client_log: ClientLog,

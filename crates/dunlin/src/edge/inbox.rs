@@ -48,6 +48,9 @@ pub(crate) enum ShardMessage {
     /// Asks up to this many clients to leave an overloaded gate, and reports how many were asked.
     #[cfg(feature = "cluster")]
     Shed(usize, tokio::sync::oneshot::Sender<usize>),
+    /// The gate is cut off from its cluster, so all clients must leave.
+    #[cfg(feature = "cluster")]
+    Isolated,
 }
 
 #[derive(Default)]

@@ -33,6 +33,7 @@ const GATE_CHANGES: &[fn(&mut GateConfig)] = &[
     |gate| gate.stop_delay = Some(TIME),
     |gate| gate.stop_delay = None,
     |gate| gate.strict_stop ^= true,
+    |gate| gate.leaves_when_isolated ^= true,
     |gate| gate.drain_window = Duration::from_secs(77),
     |gate| gate.packet_body_in_max = 7,
     |gate| gate.packet_body_out_max = 7,
@@ -139,7 +140,10 @@ async fn with_the_switch_every_field_of_the_gate_is_kept() {
 
         // The setting has the same effect, except that it can't see a change back to an old default.
         let app = App::new().configure(change);
-        if gate(&app) != gate(&App::new()) && !app.gate_config().strict_stop {
+        if gate(&app) != gate(&App::new())
+            && !app.gate_config().strict_stop
+            && !app.gate_config().leaves_when_isolated
+        {
             assert_eq!(gate(&configured(app, &[SWITCH]).await.app), expected);
         }
     }
@@ -229,7 +233,9 @@ fn shown_settings_name_their_source() {
     let marked: Vec<_> = shown.lines().filter(|line| line.contains('#')).collect();
     let expected = [
         "defaults = \"0.1.4\"  # from the program's code",
+        "stop_timeout = \"20s\"  # from node.defaults",
         "stop_delay = \"2s\"  # from node.defaults",
+        "leaves_when_isolated = true  # from node.defaults",
         "shards = 7  # from the program's code",
         "resume_grace = \"none\"  # from the program's code",
         "balance = true  # from node.defaults",

@@ -24,6 +24,7 @@ impl NodeSection {
             stop_timeout: Time(gate.stop_timeout),
             stop_delay: gate.stop_delay.map(Time),
             strict_stop: gate.strict_stop,
+            leaves_when_isolated: gate.leaves_when_isolated,
             shards: gate.shards,
             room_threads: gate.room_threads,
             saves_format_1: gate.saves_format_1,

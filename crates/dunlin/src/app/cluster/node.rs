@@ -96,12 +96,12 @@ impl Node {
         self.cluster_links().map(Links::faults).unwrap_or_default()
     }
 
-    /// Returns why the registry lists this node as *unfit* (unhealthy): the [faults](Self::faults) attributed
+    /// Returns why this node is *unfit* (unhealthy): the [faults](Self::faults) attributed
     /// to it, or `None` if there are none. An unfit node leaves clients and the affected rooms to healthy
     /// nodes.
     #[must_use]
     pub fn unfit_reason(&self) -> Option<String> {
-        self.cluster_links().and_then(|links| links.nodes().unfit_reason(links.node_id()))
+        self.cluster_links().and_then(Links::unfit_reason)
     }
 
     /// Returns why this node's voter stopped unexpectedly: a failed disk, a corrupt log, or its removal from

@@ -13,7 +13,8 @@ use dunlin_registry::nodes::{NodeRecord, RoomService};
 use crate::app::{App, StartError};
 use crate::cluster::{
     BALANCE_FEATURE, ClusterHost, Dispatch, FOLLOWERS_FEATURE, GROUPS_FEATURE, KICKS_FEATURE, LinkThreads,
-    OFFERS_FEATURE, VERSIONS_FEATURE, distributes_by_key, logout_feature, order_feature,
+    OFFERS_FEATURE, VERSIONS_FEATURE, distributes_by_key, leave_when_isolated, logout_feature, order_feature,
+    stored_feature,
 };
 use crate::context::AppContext;
 use crate::edge::Listen;
@@ -168,6 +169,7 @@ impl ClusterSettings {
             service.is_strict = rooms.is_strict();
             // Stored rooms move when their store fails.
             service.may_move |= rooms.is_saved();
+            offer.features.extend(rooms.is_stored().then(|| stored_feature(&service.name)));
             offer.features.extend(rooms.leaves_at_logout().then(|| logout_feature(&service.name)));
         }
         offer.features.extend(router.parts().rooms.orders.values().filter_map(|order| order_feature(order)));
@@ -188,6 +190,9 @@ impl ClusterSettings {
         let links = links.ok_or_else(ended)?.map_err(StartError::Cluster)?;
         shared.session_ids.set_node(u16::try_from(links.record().number).unwrap_or_default());
         stop_at_conflict(&links, shared);
+        if shared.gate.leaves_when_isolated {
+            links.spawn(leave_when_isolated(Arc::downgrade(shared), links.isolation()));
+        }
         host.set_links(links);
         host.begin_subsystems();
         Ok(())

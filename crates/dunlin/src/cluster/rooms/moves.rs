@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use dunlin_cluster::Peer;
 use dunlin_cluster::frame::{self, Frame, Said};
 use dunlin_directory::{Find, FindMode, RoomId, RoomMessage, RoomOutput, Time};
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::NodeState;
+use dunlin_registry::nodes::{NodeRecord, NodeState};
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, FuturesUnordered};
 use tokio::sync::oneshot;
@@ -50,13 +50,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Rooms {
     /// Moves rooms off this draining node for `time`, or up to `time_max` while moves keep completing, since
-    /// ending a room takes just as long. Returns at once if every possible host is also stopping.
+    /// ending a room takes just as long. It also outlasts the replacement of an unreachable node, which may
+    /// own the rooms' keys. Returns at once if every possible host is also stopping.
     ///
     /// Returns whether it timed out. Moves that have started may still complete after that.
     pub(in crate::cluster) async fn move_rooms(
         &self,
         host: &ClusterHost,
-        rooms: Vec<RoomId>,
+        mut rooms: Vec<RoomId>,
         time: Duration,
         time_max: Duration,
     ) -> bool {
@@ -70,14 +71,35 @@ impl Rooms {
             }
         };
         timeout((VIEW_TIME * host.waits.slowness).min(time / 2), replaced).await.ok();
-        let mut moving = pin!(node.move_all(rooms, |has_moved| {
-            moved.fetch_add(has_moved.into(), Ordering::Relaxed);
-        }));
-        let (mut until, mut moved_before) = (time, 0);
+        let is_waiting = AtomicBool::new(false);
+        let mut moving = pin!(async {
+            while !rooms.is_empty() {
+                let on_done = |has_moved: bool| _ = moved.fetch_add(has_moved.into(), Ordering::Relaxed);
+                node.move_all(rooms.clone(), on_done).await;
+                // Attempts that failed while a node was unreachable don't count.
+                if !is_waiting.swap(false, Ordering::Relaxed) {
+                    return;
+                }
+                let unmoved: BTreeSet<_> = movable_rooms(host).into_iter().collect();
+                rooms.retain(|room| unmoved.contains(room));
+            }
+        });
+        let (mut until, mut moved_before, mut logged) = (time, 0, BTreeSet::new());
         while has_taker() && timeout(CHECK_INTERVAL, &mut moving).await.is_err() {
             let (moved, elapsed) = (moved.load(Ordering::Relaxed), began.elapsed());
-            if moved > std::mem::replace(&mut moved_before, moved) {
+            let awaited =
+                if elapsed < host.waits.replacement { unreachable_hosts(host) } else { BTreeSet::new() };
+            is_waiting.fetch_or(!awaited.is_empty(), Ordering::Relaxed);
+            if moved > std::mem::replace(&mut moved_before, moved) || !awaited.is_empty() {
                 until = time.max(elapsed + PROGRESS_TIME * host.waits.slowness);
+            }
+            if !awaited.is_subset(&logged) {
+                let nodes = Vec::from_iter(awaited.clone()).join(", ");
+                tracing::warn!(
+                    nodes,
+                    "waiting for other nodes to respond or be replaced before rooms can move"
+                );
+                logged.extend(awaited);
             }
             if elapsed >= until.min(time_max) {
                 return true;
@@ -121,10 +143,26 @@ pub(in crate::cluster) fn movable_rooms(host: &ClusterHost) -> Vec<RoomId> {
     rooms
 }
 
-/// Whether another node runs `service` and isn't stopping. Its link may be interrupted.
+/// Whether another node runs `service` and isn't stopping. It may be unreachable, but within its lease.
 fn has_other_host(host: &ClusterHost, service: &str) -> bool {
-    let is_staying = |peer: &Arc<Peer>| peer.record().state() == NodeState::Up && !peer.is_lost();
+    let may_return =
+        |peer: &Peer| peer.outage().is_none_or(|outage| outage.since.elapsed() < host.waits.absence);
+    let is_staying =
+        |peer: &Arc<Peer>| peer.record().state() == NodeState::Up && (!peer.is_lost() || may_return(peer));
     host.links().is_some_and(|links| links.peers_with(service).iter().any(is_staying))
+        || host.nodes().absent().iter().any(|node| node.takes(service))
+}
+
+/// Returns the names of the nodes with rooms that should be running, but have no connection to this one.
+fn unreachable_hosts(host: &ClusterHost) -> BTreeSet<String> {
+    let nodes = host.nodes();
+    let is_down = |node: &&NodeRecord| {
+        host.links().and_then(|links| links.peer(node.id)).is_some_and(|peer| !peer.is_up())
+    };
+    let down = nodes.iter().filter(is_down).chain(nodes.absent());
+    down.filter(|node| node.state() == NodeState::Up && !node.rooms.is_empty())
+        .map(|node| node.name.clone())
+        .collect()
 }
 
 impl RoomNode {

@@ -16,7 +16,12 @@ use super::moves::movable_rooms;
 /// Time between attempts to move the remaining rooms. Older owners keep opening new rooms here.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Lists the hosts that are unhealthy for some of their room services.
+/// Returns the feature flag that announces that this service's rooms can continue from a store.
+pub(crate) fn stored_feature(service: &str) -> String {
+    format!("stored/1:{service}")
+}
+
+/// Lists the hosts that are absent, or unhealthy for some of their room services.
 pub(super) fn unfit_hosts(nodes: &NodeTable) -> Unfit {
     let mut unfit = Unfit::default();
     for node in nodes.iter().filter(|node| node.state() == NodeState::Up) {
@@ -25,6 +30,12 @@ pub(super) fn unfit_hosts(nodes: &NodeTable) -> Unfit {
         for service in node.rooms.iter().filter(|service| !nodes.is_fit_for(id, &service.name)) {
             unfit.avoided.entry(service.name.as_str().into()).or_default().insert(id);
         }
+    }
+    for node in nodes.absent().iter().filter(|node| !node.rooms.is_empty()) {
+        // Older nodes don't announce their stored services, so other nodes' records count too.
+        let is_stored = |feature: &str| nodes.iter().chain([node]).any(|node| node.can(feature));
+        let in_memory = node.rooms.iter().filter(|service| !is_stored(&stored_feature(&service.name)));
+        unfit.absent.insert(node.node_id(), in_memory.map(|service| service.name.as_str().into()).collect());
     }
     unfit
 }

@@ -121,10 +121,14 @@ impl Agent {
         self.entered = Some(Box::new(Entered { entrance, actions, message, missing: 0, counted: None }));
         (self.state, self.deadline) = (ConnState::Responding, Millis::MAX);
         self.run_entrance(ctx, |entrance, effects| entrance.handle_request(&request, effects));
-        if self.drain_phase != DrainPhase::Inactive {
+        if self.drain_phase != DrainPhase::Inactive || ctx.app().rejects_clients() {
             self.run_entrance(ctx, |entrance, effects| entrance.handle_stop(effects));
             // A request with a body is served to completion, so its sender won't reconnect.
             ctx.shard.has_sent_on.fetch_or(!head.has_body, Ordering::Relaxed);
+        }
+        if head.has_body && ctx.app().rejects_clients() {
+            // An event that is published here would reach nobody.
+            return self.close(&CloseReason::GateLost, ctx);
         }
         self.act(ctx);
     }
@@ -330,7 +334,7 @@ impl Agent {
     }
 
     /// Whether the connection is waiting for its first or next request.
-    pub(super) const fn awaits_request(&self) -> bool {
+    pub(crate) const fn awaits_request(&self) -> bool {
         matches!(self.state, ConnState::Sniffing | ConnState::HttpHead | ConnState::HttpIdle)
     }
 

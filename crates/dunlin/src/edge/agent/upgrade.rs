@@ -28,6 +28,9 @@ impl Agent {
         if self.state == ConnState::Tcp && self.drain_phase != DrainPhase::Inactive {
             return self.close(&CloseReason::Shutdown, ctx);
         }
+        if self.state == ConnState::Tcp && ctx.app().rejects_clients() {
+            return self.close(&CloseReason::GateLost, ctx);
+        }
         if *first == TLS_HANDSHAKE {
             let fault = "TLS handshake on a plaintext port; use ws://, or enable TLS".to_owned();
             return self.close(&CloseReason::Protocol { fault }, ctx);
@@ -83,6 +86,9 @@ impl Agent {
         }
         if self.drain_phase != DrainPhase::Inactive {
             return self.refuse_http(503, "the node is stopping", ctx);
+        }
+        if ctx.app().rejects_clients() {
+            return self.refuse_http(503, "the node is cut off from its cluster", ctx);
         }
         if ctx.conn.as_mut().is_some_and(|conn| !conn.admit_upgrade(head)) {
             return self.refuse_http(429, "too many connections from this address", ctx);

@@ -78,6 +78,8 @@ impl<N: Net> EventLoop<N> {
             }
             #[cfg(feature = "cluster")]
             ShardMessage::Shed(count, asked) => self.shed(count, asked, now),
+            #[cfg(feature = "cluster")]
+            ShardMessage::Isolated => self.disconnect_all(now),
         }
     }
 

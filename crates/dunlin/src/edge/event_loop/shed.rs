@@ -1,4 +1,4 @@
-//! Load shedding: a gate with more than its share of sessions asks clients to move to another gate.
+//! Sends clients to other gates: some if this one has more than its share, and all if it is isolated.
 
 use dunlin_wire::Millis;
 use tokio::sync::oneshot;
@@ -7,6 +7,7 @@ use super::super::agent::ResumeClaim;
 use super::super::net::Net;
 use super::EventLoop;
 use super::claims::has_session;
+use crate::session::CloseReason;
 
 /// Connections examined per turn. This bounds the delay on a shard where few sessions can move.
 const EXAMINED_MAX: usize = 10_000;
@@ -35,6 +36,22 @@ impl<N: Net> EventLoop<N> {
             self.run_agent(*key, now, |agent, ctx| agent.ask_to_move(ctx));
         }
         asked.send(keys.len()).ok();
+    }
+
+    /// Disconnects all clients. Resumable sessions stay, in case the gate is back before its clients find
+    /// another.
+    pub(super) fn disconnect_all(&mut self, now: Millis) {
+        // The request is outdated if this shard was blocked.
+        if !self.shard.app.rejects_clients() {
+            return;
+        }
+        for key in self.table.keys() {
+            self.run_agent(key, now, |agent, ctx| {
+                if !agent.is_detached() && !agent.awaits_request() {
+                    agent.close(&CloseReason::GateLost, ctx);
+                }
+            });
+        }
     }
 
     /// Whether a client that was asked to leave made its first attempt at this gate's own URL. Once rejected,

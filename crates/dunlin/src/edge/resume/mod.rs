@@ -104,6 +104,7 @@ pub(crate) enum Loss {
     Closed,
     Silent,
     TooSlow,
+    Isolated,
 }
 
 impl Loss {
@@ -113,6 +114,7 @@ impl Loss {
             CloseReason::ByClient => Some(Self::Closed),
             CloseReason::Silent => Some(Self::Silent),
             CloseReason::TooSlow => Some(Self::TooSlow),
+            CloseReason::GateLost => Some(Self::Isolated),
             _ => None,
         }
     }
@@ -124,6 +126,7 @@ impl From<Loss> for CloseReason {
             Loss::Closed => Self::ByClient,
             Loss::Silent => Self::Silent,
             Loss::TooSlow => Self::TooSlow,
+            Loss::Isolated => Self::GateLost,
         }
     }
 }

@@ -117,6 +117,10 @@ impl HostsRooms for RoomHost {
         self.table.is_saved()
     }
 
+    fn is_stored(&self) -> bool {
+        self.is_saved() || self.history_check.is_some()
+    }
+
     fn versions(&self) -> (u32, u32) {
         self.codec.as_ref().map_or((1, 1), |codec| (codec.newest_version(), codec.written_version()))
     }

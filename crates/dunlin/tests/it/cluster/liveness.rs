@@ -160,6 +160,68 @@ async fn a_stalled_node_keeps_its_rooms_within_its_lease() {
     assert!(stalled > 0 && cluster.node("three").open_rooms().len() >= stalled);
 }
 
+fn reset_three(cluster: &TestCluster) {
+    cluster.disconnect_registry("three");
+    for other in ["one", "two", "gate"] {
+        cluster.reset("three", other);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_node_keeps_its_rooms_in_memory_even_from_a_new_owner_and_logs_who_removed_it() {
+    let (lines, _guard) = Lines::caught();
+    let mut cluster = start(Timing::default(), scores).await;
+    let members = visit(&cluster).await;
+    play(&members, 1).await;
+    reset_three(&cluster);
+    sleep(Duration::from_millis(1_200)).await;
+    assert_eq!(cluster.node("one").cluster().nodes().absent()[0].name, "three");
+    cluster.start("four", scores()).await.unwrap();
+    assert_eq!(cluster.node("four").cluster().nodes().absent()[0].name, "three");
+    let (visits, ()) = tokio::join!(visit(&cluster), async {
+        wait(2).await;
+        cluster.heal();
+    });
+    play(&visits, 2).await;
+    let line = &lines.with("this node was removed")[0];
+    assert!(["one", "two", "gate"].iter().any(|name| line.contains(&format!("by=\"{name}\""))), "{line}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_node_is_not_ready_and_keeps_its_clients_unless_it_is_set_to_leave() {
+    for leaves in [false, true] {
+        let cluster =
+            start(Timing::default(), || scores().configure(|gate| gate.leaves_when_isolated = leaves)).await;
+        let (node, client) = (cluster.node("three"), cluster.connect("three").await.unwrap());
+        reset_three(&cluster);
+        wait(4).await;
+        assert_eq!(node.check_state(), Ok(()));
+        wait(2).await;
+        assert_eq!(node.check_state(), Err(NotReady::Unfit));
+        assert!(node.unfit_reason().unwrap().contains("isolated") && node.faults()[0].is_own);
+        assert_eq!(node.sessions().count(), usize::from(!leaves));
+        assert_eq!(cluster.connect("three").await.is_err(), leaves);
+        drop(client);
+        cluster.heal();
+        wait(3).await;
+        assert_eq!(node.check_state(), Ok(()));
+        cluster.connect("three").await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_outlasts_a_frozen_node_and_logs_its_name() {
+    let (lines, _guard) = Lines::caught();
+    let cluster = start(Timing::default(), scores).await;
+    let _members = visit(&cluster).await;
+    let count = cluster.node("one").open_rooms().len() + cluster.node("two").open_rooms().len();
+    ["one", "two", "gate"].into_iter().for_each(|other| cluster.cut("three", other));
+    cluster.cut_registry("three");
+    assert!(cluster.node("two").stop().await.is_clean);
+    assert_eq!(cluster.node("one").open_rooms().len(), count);
+    assert!(lines.with("waiting for other nodes")[0].contains("three"));
+}
+
 /// Kills a node, and returns the times until its removal and until all saved rooms have served a new client.
 async fn recovery(app: impl Fn(App) -> App) -> (Duration, Duration) {
     let shelf = Shelf::default();

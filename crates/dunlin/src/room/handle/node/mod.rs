@@ -42,6 +42,9 @@ pub(crate) trait HostsRooms: Send + Sync {
 
     fn is_saved(&self) -> bool;
 
+    /// Whether a room can continue from the room store or the history store after a crash.
+    fn is_stored(&self) -> bool;
+
     /// The newest version of the rooms' type that this node reads, and the one that it writes.
     fn versions(&self) -> (u32, u32);
 
