@@ -16,11 +16,13 @@ use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::transport::Endpoint;
 
 use crate::client::Etcd;
-use crate::limits::{LOGIN_TIMEOUT, LOGINS_MAX, PAUSE};
-use crate::member::Member;
+use crate::limits::{LOGIN_HEDGE_DELAY, LOGIN_TIMEOUT, LOGINS_MAX, PAUSE};
+use crate::member::{LoginPermit, Member};
 use crate::outcome::{Outcome, RequestSummary, is_without_users, outcome};
 use crate::tls::Connector;
 use crate::user::User;
+
+mod health;
 
 /// Metadata that makes a member without a leader refuse a request at once.
 const REQUIRE_LEADER: &str = "hasleader";
@@ -85,6 +87,18 @@ impl Cluster {
     where
         Fut: Future<Output = Result<T, Status>>,
     {
+        self.ask_with_place(options, request).await.map(|(answer, _)| answer)
+    }
+
+    /// Same as [`Self::ask`], and also returns the index of the member that responded.
+    pub(crate) async fn ask_with_place<T, Fut>(
+        &self,
+        options: RequestOptions,
+        request: impl Fn(Etcd) -> Fut,
+    ) -> Result<(T, usize), RegistryError>
+    where
+        Fut: Future<Output = Result<T, Status>>,
+    {
         let deadline = Instant::now() + options.timeout;
         let share = options.timeout / u32::try_from(self.members.len()).unwrap_or(1).max(1);
         let (mut last, mut logins) = (RegistryError::NoLeader, 0);
@@ -97,7 +111,7 @@ impl Cluster {
             match self.ask_member(member, options, until, &request).await {
                 Ok(answer) => {
                     self.current.store(place, Ordering::Relaxed);
-                    return Ok(answer);
+                    return Ok((answer, place));
                 }
                 Err(Outcome::Refused(error)) => return Err(error),
                 Err(Outcome::Unauthenticated(error)) => {
@@ -152,7 +166,7 @@ impl Cluster {
                 });
             }
         };
-        let client = member.client().with_metadata(metadata(options, &login));
+        let client = member.client().with_metadata(metadata(options.needs_leader, &login));
         let status = match timeout_at(until.request, request(client)).await {
             Ok(Ok(answer)) => {
                 member.answered();
@@ -163,13 +177,17 @@ impl Cluster {
         };
         let outcome = outcome_at(member, status.as_ref(), options.summary);
         if matches!(outcome, Outcome::Unauthenticated(_)) {
-            let mut current = self.login.lock();
-            // Another request may have logged in meanwhile.
-            if *current == login {
-                *current = Login::None;
-            }
+            self.discard(&login);
         }
         Err(outcome)
+    }
+
+    /// Forgets a login that a member rejected, unless another request has logged in meanwhile.
+    fn discard(&self, login: &Login) {
+        let mut current = self.login.lock();
+        if *current == *login {
+            *current = Login::None;
+        }
     }
 
     /// Makes the next member the first one for later requests, unless another one already is.
@@ -184,8 +202,23 @@ impl Cluster {
         let Some(user) = self.user.clone().filter(|_| known == Login::None) else { return Ok(known) };
         // etcd hashes the password slowly, and keeps hashing after the caller has given up. If each request
         // and each retry logged in, a busy member would fall further and further behind. So a member gets one
-        // login at a time, which outlives the request that started it.
-        let (permit, current) = (Arc::clone(&member.login_permit), Arc::clone(&self.login));
+        // login at a time, and a second one only if the first stalls.
+        let [first, second] = &member.login_permits;
+        let hedged = async {
+            sleep(LOGIN_HEDGE_DELAY).await;
+            self.login_with(member, user.clone(), second).await
+        };
+        tokio::select! {
+            biased;
+            login = self.login_with(member, user.clone(), first) => login,
+            // An error of the second login must not abandon a first one that is only slow.
+            Ok(login) = Box::pin(hedged) => Ok(login),
+        }
+    }
+
+    /// Logs in once the permit is free. The login outlives the request that started it.
+    async fn login_with(&self, member: &Member, user: User, permit: &LoginPermit) -> Result<Login, Status> {
+        let (permit, current) = (Arc::clone(permit), Arc::clone(&self.login));
         let ((client, runtime), (mut sender, result)) = (member.connection().clone(), oneshot::channel());
         let logging_in = async move {
             // Another login may have succeeded while this one waited for the permit.
@@ -252,9 +285,9 @@ fn outcome_at(member: &Member, status: Option<&Status>, summary: RequestSummary)
 }
 
 /// The metadata of a request.
-fn metadata(options: RequestOptions, login: &Login) -> MetadataMap {
+fn metadata(needs_leader: bool, login: &Login) -> MetadataMap {
     let mut metadata = MetadataMap::new();
-    if options.needs_leader {
+    if needs_leader {
         metadata.insert(REQUIRE_LEADER, AsciiMetadataValue::from_static("true"));
     }
     if let Login::Token(token) = login {

@@ -6,6 +6,7 @@
 //!
 //! - `registry.rs`: [`EtcdRegistry`]. `watch.rs`: its watches. `store.rs`: detects that a cluster came back with another store.
 //! - `cluster.rs`: distributes requests over the members. `member.rs`: one of them. `user.rs`, `tls.rs`: logins and TLS with files.
+//! - `cluster/health.rs`: moves watches off a member that is silent or cut off.
 //! - `translate.rs`: operations of the registry as etcd's messages, and back. `outcome.rs`: outcomes of failed requests. Both are pure.
 //! - [`client`]: a gRPC client for one member. [`messages`]: the messages that it needs.
 //! - [`limits`]: every bound with its reason.

@@ -19,6 +19,19 @@ pub const LOGINS_MAX: u32 = 3;
 /// many seconds to hash the password.
 pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long a request waits for a login before it tries a second one. Hashing normally takes a tenth of this,
+/// and a renewal has over three seconds before the default lease expires.
+pub(crate) const LOGIN_HEDGE_DELAY: Duration = Duration::from_secs(1);
+
+/// Interval between health checks of a member that serves watches. Each costs one read.
+pub(crate) const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a health check waits for its member before it also asks the others.
+pub(crate) const HEALTH_HEDGE_DELAY: Duration = Duration::from_millis(500);
+
+/// Timeout of a health check. It outlasts an election with etcd's defaults, during which no member responds.
+pub(crate) const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Interval of probes on an idle connection. etcd closes connections that are probed more often than every 5 seconds.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 

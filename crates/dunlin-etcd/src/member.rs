@@ -1,16 +1,19 @@
 //! A member of a cluster. Changes of its availability are logged.
 
 use std::error::Error as _;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 
 use dunlin_lock::Mutex;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Endpoint;
 
 use crate::client::Etcd;
 use crate::limits::{CONNECT_TIMEOUT, PROBE_INTERVAL, PROBE_TIMEOUT};
 use crate::tls::Connector;
+
+pub(crate) type LoginPermit = Arc<tokio::sync::Mutex<()>>;
 
 /// One member.
 #[derive(Debug)]
@@ -24,8 +27,12 @@ pub(crate) struct Member {
     addr: String,
     /// Why the member is unavailable; `None` once a request succeeds.
     failure: Mutex<Option<String>>,
-    /// Locked while a login runs at this member.
-    pub(crate) login_permit: Arc<tokio::sync::Mutex<()>>,
+    /// Each is locked while a login runs at this member. The second is for when the first login stalls.
+    pub(crate) login_permits: [LoginPermit; 2],
+    /// Tells the watches on this member to reconnect.
+    pub(crate) watches: watch::Sender<()>,
+    /// Starts the health checks with the first watch.
+    pub(crate) health_checks: Once,
 }
 
 /// Settings of the connections to all members.
@@ -48,7 +55,9 @@ impl Member {
             tls,
             addr,
             failure: Mutex::new(None),
-            login_permit: Arc::default(),
+            login_permits: Default::default(),
+            watches: watch::Sender::new(()),
+            health_checks: Once::new(),
         }
     }
 

@@ -22,7 +22,7 @@ use crate::cluster::{Cluster, RequestOptions};
 use crate::error::EtcdError;
 use crate::limits::{PAUSE, RANGE_STEPS, REQUEST_TIMEOUT};
 use crate::member::configure;
-use crate::messages::{LeaseGrantRequest, LeaseRequest};
+use crate::messages::{LeaseGrantRequest, LeaseRequest, RangeRequest};
 use crate::outcome::RequestSummary;
 use crate::store::StoreHeader;
 use crate::tls::{Connector, EtcdTls};
@@ -159,7 +159,7 @@ impl EtcdRegistry {
         self
     }
 
-    pub(crate) fn cluster(&self) -> &Cluster {
+    pub(crate) const fn cluster(&self) -> &Arc<Cluster> {
         &self.cluster
     }
 
@@ -182,10 +182,14 @@ impl EtcdRegistry {
         RequestOptions { timeout: self.timeout, is_repeatable: false, needs_leader: true, summary }
     }
 
+    /// A linearizable read that finds nothing, because no key has an empty name.
+    pub(crate) fn empty_read(&self) -> RangeRequest {
+        self.names.read(&KeyRange::key(""), 1, false)
+    }
+
     /// Identity and revision of the cluster's current store.
     pub(crate) async fn store(&self) -> Result<StoreHeader, RegistryError> {
-        // No key has an empty name.
-        let nothing = self.names.read(&KeyRange::key(""), 1, false);
+        let nothing = self.empty_read();
         let read = |mut member: Etcd| {
             let nothing = nothing.clone();
             async move { member.store(nothing).await }

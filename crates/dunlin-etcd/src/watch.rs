@@ -5,6 +5,7 @@
 use dunlin_registry::store::{Compacted, Event, KeyRange};
 use dunlin_registry::{RegistryError, Watch, WatchSource};
 use futures_util::future::BoxFuture;
+use tokio::sync::watch::Receiver;
 use tokio::time::sleep;
 use tonic::{Status, Streaming};
 
@@ -21,12 +22,20 @@ use crate::translate::{KeyMapping, revision, signed, unsigned};
 pub(crate) struct EtcdSource {
     registry: EtcdRegistry,
     range: KeyRange,
-    stream: Streaming<WatchResponse>,
+    stream: MemberStream,
     position: Position,
     /// The store in which the position is valid.
     store: StoreHeader,
     /// Whether the stream has ended. Stays `true` until there is a new one, also if the caller stops waiting.
     is_lost: bool,
+}
+
+/// A watch's stream from one member.
+#[derive(Debug)]
+struct MemberStream {
+    messages: Streaming<WatchResponse>,
+    /// Changes when the member fails a health check.
+    unhealthy: Receiver<()>,
 }
 
 /// How far a watch has come.
@@ -75,7 +84,12 @@ impl EtcdSource {
     }
 
     async fn receive(&mut self) -> Result<Received, RegistryError> {
-        let status = match self.stream.message().await {
+        let message = tokio::select! {
+            biased;
+            message = self.stream.messages.message() => message,
+            _ = self.stream.unhealthy.changed() => return Ok(Received::Lost),
+        };
+        let status = match message {
             Ok(Some(response)) if !response.canceled => {
                 return self.position.take(self.registry.names(), response).map(Received::Events);
             }
@@ -149,7 +163,7 @@ async fn begin(
     registry: &EtcdRegistry,
     range: &KeyRange,
     from_revision: u64,
-) -> Result<(Streaming<WatchResponse>, WatchResponse), RegistryError> {
+) -> Result<(MemberStream, WatchResponse), RegistryError> {
     let (key, range_end) = registry.names().range(range);
     let start_revision = signed(from_revision);
     let create = WatchCreateRequest { key, range_end, start_revision, progress_notify: true, fragment: true };
@@ -165,15 +179,17 @@ async fn begin(
         }
     };
     let had_token = registry.cluster().has_token();
-    let begun = match registry.cluster().ask(registry.reading(true), begin).await {
+    let begun = match registry.cluster().ask_with_place(registry.reading(true), begin).await {
         // Before etcd 3.5.5 this can mean that the token has expired.
         Err(error) if had_token && is_denied(&error) => {
             registry.cluster().forget_token();
-            registry.cluster().ask(registry.reading(true), begin).await
+            registry.cluster().ask_with_place(registry.reading(true), begin).await
         }
         begun => begun,
     };
-    let (stream, first) = begun?;
+    let ((messages, first), place) = begun?;
+    let stream =
+        MemberStream { messages, unhealthy: registry.cluster().monitor(place, registry.empty_read()) };
     match compacted(&first) {
         Some(compacted) => Err(compacted.into()),
         None if !first.created => Err(RegistryError::NoAnswer),

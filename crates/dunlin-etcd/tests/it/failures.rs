@@ -199,3 +199,28 @@ async fn an_unreachable_member_is_reported_with_its_address_and_the_cause() {
     tokio::time::timeout(PATIENCE, reported).await.unwrap();
     assert!(registry.outage_cause().unwrap().contains(&addr));
 }
+
+#[tokio::test]
+async fn a_stalled_login_at_the_only_member_does_not_fail_a_renewal() {
+    let logins = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&logins);
+    let url = serve_async(move |path| {
+        let is_login = path.ends_with("/Authenticate");
+        let earlier = counted.fetch_add(is_login.into(), Ordering::Relaxed);
+        async move {
+            match (is_login, earlier) {
+                (true, 0) => std::future::pending().await,
+                (true, _) => encoded(&AuthenticateResponse { token: "token".to_owned() }),
+                (false, _) => {
+                    encoded(&LeaseResponse { header: Some(ResponseHeader { revision: 7 }), id: 1, ttl: 5 })
+                }
+            }
+        }
+    });
+    let registry = EtcdRegistry::new([url.await.as_str()]).unwrap().with_user("pond", "secret");
+    // The requests give up before the stalled login does.
+    let registry = registry.with_timeout(dunlin_etcd::limits::LOGIN_TIMEOUT * 2 / 3);
+    let renewals = (0..5).map(|_| registry.execute(Operation::LeaseKeepAlive(1)));
+    futures_util::future::try_join_all(renewals).await.unwrap();
+    assert_eq!(logins.load(Ordering::Relaxed), 2);
+}

@@ -74,6 +74,12 @@ impl Members {
         process.wait().unwrap();
     }
 
+    /// Suspends a member. Its connections stay open.
+    pub(crate) fn freeze(&self, place: usize) {
+        let stop = format!("kill -STOP {}", self.processes[place].as_ref().unwrap().id());
+        assert!(Command::new("sh").args(["-c", &stop]).status().unwrap().success());
+    }
+
     /// Waits until a member accepts connections.
     pub(crate) async fn until_it_listens(&self, place: usize) {
         let listening = async {

@@ -230,3 +230,36 @@ async fn what_was_answered_while_members_die_is_there_and_seen_once() {
         assert_eq!(seen.get(&key), Some(&revision), "{key}");
     }
 }
+
+#[tokio::test]
+#[ignore = "needs etcd: runs alone"]
+async fn a_watch_leaves_a_frozen_member_without_a_request_and_misses_nothing() {
+    let members = Members::of(3, &[]).await;
+    let urls = members.urls();
+    until_it_answers(&EtcdRegistry::new([urls[0].as_str()]).unwrap()).await;
+    let writer = EtcdRegistry::new(urls[1..].iter().map(String::as_str)).unwrap();
+    let watcher = members.registry();
+    let mut watch = watcher.watch(KeyRange::all(), 0).await.unwrap();
+    members.freeze(0);
+    until_it_answers(&writer).await;
+    let puts = [writer.put("a", "", 0).await.unwrap(), writer.put("b", "", 0).await.unwrap()];
+    for put in puts {
+        let event = tokio::time::timeout(Duration::from_secs(4), watch.next()).await.unwrap();
+        assert_eq!(event.unwrap().revision(), put);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs etcd: runs alone"]
+async fn a_watch_ends_if_its_only_member_is_frozen_or_cut_off() {
+    for frozen in [0..1, 1..3] {
+        let members = Members::of(3, &[]).await;
+        let registry = EtcdRegistry::new([members.urls()[0].as_str()]).unwrap();
+        let registry = registry.with_timeout(Duration::from_secs(2));
+        until_it_answers(&registry).await;
+        let mut watch = registry.watch(KeyRange::all(), 0).await.unwrap();
+        frozen.for_each(|place| members.freeze(place));
+        let ended = tokio::time::timeout(Duration::from_secs(10), watch.next()).await.unwrap();
+        assert!(ended.unwrap_err().is_retryable());
+    }
+}

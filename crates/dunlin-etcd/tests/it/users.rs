@@ -44,7 +44,9 @@ async fn a_user_authenticates_with_a_password_and_again_when_the_token_expires()
     assert!(matches!(wrong, Err(RegistryError::Refused { .. })), "{wrong:?}");
     let registry = members.registry().with_user("root", "secret");
     assert!(!format!("{registry:?}").contains("secret"));
-    let mut watch = registry.watch(KeyRange::all(), 0).await.unwrap();
+    // The watch has its own client, because its health checks keep a token alive.
+    let watcher = members.registry().with_user("root", "secret");
+    let mut watch = watcher.watch(KeyRange::all(), 0).await.unwrap();
     for n in 1..=3 {
         registry.put("key", n.to_string(), 0).await.unwrap();
         let entry = registry.get("key", Consistency::Linearizable).await.unwrap().unwrap();
