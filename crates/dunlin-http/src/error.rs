@@ -40,7 +40,7 @@ pub enum ErrorKind {
     Timeout(TimeoutKind),
     /// The request was cancelled by its [`CancelOn`](crate::CancelOn), or its connection was evicted.
     Cancelled,
-    /// The server closed the connection before the end of the response.
+    /// The server closed the connection before the end of the response, or the connection's runtime shut down.
     ClosedByPeer,
     /// A limit was reached.
     Limit(LimitKind),
@@ -252,6 +252,19 @@ pub(crate) struct IoDeadline(pub(crate) TimeoutKind);
 #[error("{}", ErrorKind::Limit(LimitKind::ResponseHeader))]
 pub(crate) struct HeadTooLong;
 
+/// An error from a request body. The type tells it apart from the other errors that hyper blames on its user.
+#[derive(Debug, thiserror::Error)]
+#[error("failed to read the request body")]
+pub(crate) struct UploadError(#[source] pub(crate) BoxError);
+
+/// Whether the connection's task was dropped during the request, as when its runtime shuts down. hyper has no
+/// method for this. Besides a body's error, it is a client's only user error with a cause.
+pub(crate) fn is_task_gone(error: &hyper::Error) -> bool {
+    error.is_user()
+        && !error.is_body_write_aborted()
+        && error.source().is_some_and(|cause| !cause.is::<UploadError>())
+}
+
 pub(crate) fn kind_of(error: &hyper::Error) -> ErrorKind {
     if error.is_parse_too_large() {
         return ErrorKind::Limit(LimitKind::ResponseHeader);
@@ -259,7 +272,7 @@ pub(crate) fn kind_of(error: &hyper::Error) -> ErrorKind {
     if error.is_parse() {
         return ErrorKind::Protocol;
     }
-    if error.is_user() {
+    if error.is_user() && !is_task_gone(error) {
         return ErrorKind::Body;
     }
     let mut source = error.source();

@@ -99,3 +99,7 @@ pub const LIFETIME_JITTER_PART: u32 = 8;
 
 /// Timeout for closing an idle connection properly, with a TLS `close_notify` or an HTTP/2 GOAWAY.
 pub const GOODBYE_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// How long a write may block before its HTTP/2 connection stops taking new requests. Ordinary backpressure
+/// lasts about one round trip, and a false alarm only costs another connection.
+pub(crate) const HTTP2_WRITE_STALL: Duration = Duration::from_millis(250);

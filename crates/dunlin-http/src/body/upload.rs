@@ -12,7 +12,7 @@ use http_body::{Body, Frame, SizeHint};
 
 use super::length::Length;
 use super::request::{BoxBody, Kind, Replay};
-use crate::error::BoxError;
+use crate::error::UploadError;
 
 /// Source of the bodies for all attempts of a request.
 pub(crate) enum Source {
@@ -186,17 +186,17 @@ impl Payload {
 
 impl Body for Upload {
     type Data = Bytes;
-    type Error = BoxError;
+    type Error = UploadError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, UploadError>>> {
         let Some(this) = self.0.as_deref_mut() else { return Poll::Ready(None) };
         if let Some(progress) = &this.progress {
             match progress.poll_released(cx) {
                 Poll::Ready(Ok(())) => {}
-                Poll::Ready(Err(stopped)) => return Poll::Ready(Some(Err(stopped.into()))),
+                Poll::Ready(Err(stopped)) => return Poll::Ready(Some(Err(UploadError(stopped.into())))),
                 Poll::Pending => return Poll::Pending,
             }
             // A body that is always ready would otherwise not notice that it was stopped.
@@ -216,7 +216,7 @@ impl Body for Upload {
         if is_last && polled.is_ready() {
             this.end();
         }
-        polled
+        polled.map_err(UploadError)
     }
 
     fn is_end_stream(&self) -> bool {

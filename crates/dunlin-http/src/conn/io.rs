@@ -10,11 +10,12 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
+use super::lenient::LenientHead;
 use super::meter::Meter;
 use super::{Conn, ConnOwner};
 use crate::dial::BoxIo;
 use crate::error::HeadTooLong;
-use crate::limits::ANSWER_GRACE;
+use crate::limits::{ANSWER_GRACE, HTTP2_WRITE_STALL};
 
 /// Maximum length of several buffers, such as the head and the body of a request, that are copied into one for a write.
 const JOINED_LEN_MAX: usize = 1024;
@@ -54,13 +55,25 @@ pub(crate) struct MeteredIo {
     answer: Option<Pin<Box<Sleep>>>,
     /// Whether anything was written since the last flush.
     has_written: bool,
+    head: LenientHead,
+    /// Runs while an HTTP/2 write is blocked.
+    stall: Option<Pin<Box<Sleep>>>,
     _slot: Slot,
 }
 
 impl MeteredIo {
     pub(crate) fn new(io: BoxIo, slot: Slot, is_http1: bool) -> Self {
         let meter = slot.conn.meter.clone();
-        Self { io, meter, is_http1, answer: None, has_written: false, _slot: slot }
+        Self {
+            io,
+            meter,
+            is_http1,
+            answer: None,
+            has_written: false,
+            head: LenientHead::default(),
+            stall: None,
+            _slot: slot,
+        }
     }
 
     fn wrote(&mut self, cx: &mut Context<'_>, result: io::Result<usize>) -> Poll<io::Result<usize>> {
@@ -79,6 +92,33 @@ impl MeteredIo {
             }
             Err(error) => Poll::Ready(Err(error)),
         }
+    }
+
+    /// Tracks how long HTTP/2 writes have been blocked.
+    fn track_stall(&mut self, cx: &mut Context<'_>, is_blocked: bool) {
+        if is_blocked && !self.is_http1 {
+            let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(HTTP2_WRITE_STALL)));
+            if stall.as_mut().poll(cx).is_ready() {
+                self.meter.set_stalled(true);
+            }
+        } else if self.stall.take().is_some() {
+            self.meter.set_stalled(false);
+        }
+    }
+
+    /// Rewrites the bytes after `before`, as far as they belong to a response head.
+    fn rewrite_head(&mut self, cx: &Context<'_>, buf: &mut ReadBuf<'_>, before: usize) -> Poll<()> {
+        if self.meter.take_response_start() {
+            self.head = LenientHead::start();
+        }
+        let len = self.head.rewrite(buf.filled_mut().split_at_mut(before).1);
+        buf.set_filled(before + len);
+        if len == 0 {
+            // hyper would take an empty read for the end of the connection.
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Poll::Ready(())
     }
 
     /// Whether no response arrived in time after a failed write.
@@ -127,6 +167,9 @@ impl AsyncRead for MeteredIo {
             if !this.meter.read(len as u64) {
                 return Poll::Ready(Err(io::Error::other(HeadTooLong)));
             }
+            if is_in_task {
+                ready!(this.rewrite_head(cx, buf, before));
+            }
         } else if has_room {
             this.meter.read_end();
         }
@@ -163,6 +206,7 @@ impl AsyncWrite for MeteredIo {
             }
             _ => io.poll_write_vectored(cx, bufs),
         };
+        this.track_stall(cx, polled.is_pending());
         match polled {
             Poll::Ready(result) => this.wrote(cx, result),
             Poll::Pending => {
@@ -182,7 +226,10 @@ impl AsyncWrite for MeteredIo {
             this.meter.watch_for_kill(cx);
             return Poll::Pending;
         }
-        ready!(Pin::new(&mut this.io).poll_flush(cx))?;
+        let polled = Pin::new(&mut this.io).poll_flush(cx);
+        // TLS buffers a write, and blocks in the flush.
+        this.track_stall(cx, polled.is_pending());
+        ready!(polled)?;
         if std::mem::replace(&mut this.has_written, false) {
             this.meter.flushed();
         }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::task::Context;
+use std::task::{Context, Waker};
 
 use dunlin_lock::Mutex;
 use futures_util::task::AtomicWaker;
@@ -20,10 +20,13 @@ pub(crate) struct Meter {
     /// A response header that is incomplete after this number of received bytes is too large.
     head_end_max: AtomicU64,
     awaits_head: AtomicBool,
+    /// Whether the next received byte starts a response. HTTP/1 only.
+    is_response_next: AtomicBool,
     /// Whether a read had to wait during the current poll of the connection's task. HTTP/1 only.
     is_drained: AtomicBool,
     exchange: AtomicWaker,
     io: AtomicWaker,
+    stall: Mutex<Option<Waker>>,
     write_error: Mutex<Option<io::Error>>,
     trace: Mutex<Option<Traced>>,
     is_traced: AtomicBool,
@@ -54,6 +57,7 @@ impl Traced {
 const WRITE_BLOCKED: u8 = 1;
 const WRITE_BROKEN: u8 = 2;
 const KILLED: u8 = 4;
+const WRITE_STALLED: u8 = 8;
 const UPGRADED: u8 = 16;
 const READ_END: u8 = 32;
 const FLUSH_WATCHED: u8 = 64;
@@ -73,9 +77,11 @@ impl Meter {
             flags: AtomicU8::new(0),
             head_end_max: AtomicU64::new(u64::MAX),
             awaits_head: AtomicBool::new(false),
+            is_response_next: AtomicBool::new(false),
             is_drained: AtomicBool::new(false),
             exchange: AtomicWaker::new(),
             io: AtomicWaker::new(),
+            stall: Mutex::new(None),
             write_error: Mutex::new(None),
             trace: Mutex::new(None),
             is_traced: AtomicBool::new(false),
@@ -92,6 +98,7 @@ impl Meter {
         let end_max = head_max.map_or(u64::MAX, |max| mark.bytes_in.saturating_add(max));
         self.head_end_max.store(end_max, Ordering::Release);
         self.awaits_head.store(true, Ordering::Release);
+        self.is_response_next.store(true, Ordering::Release);
         if watches_flush {
             self.set(FLUSH_WATCHED);
         } else if self.is(FLUSH_WATCHED) {
@@ -195,6 +202,36 @@ impl Meter {
     /// Whether the response header is still missing.
     pub(super) fn awaits_head(&self) -> bool {
         self.awaits_head.load(Ordering::Acquire)
+    }
+
+    /// Returns true once per exchange, for the first bytes of its response.
+    pub(super) fn take_response_start(&self) -> bool {
+        // This needs no swap, because the next exchange can't begin before hyper has seen these bytes.
+        let is_start = self.is_response_next.load(Ordering::Acquire);
+        if is_start {
+            self.is_response_next.store(false, Ordering::Release);
+        }
+        is_start
+    }
+
+    /// Whether a write has been blocked for so long that new requests should go elsewhere. HTTP/2 only.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.is(WRITE_STALLED)
+    }
+
+    pub(super) fn set_stalled(&self, is_stalled: bool) {
+        if is_stalled != self.is_stalled() {
+            self.flags.fetch_xor(WRITE_STALLED, Ordering::AcqRel);
+            let task = self.stall.lock().clone();
+            if let Some(task) = task {
+                task.wake();
+            }
+        }
+    }
+
+    /// Registers the connection's task for all changes of [`Self::is_stalled`].
+    pub(super) fn watch_for_stall(&self, cx: &Context<'_>) {
+        *self.stall.lock() = Some(cx.waker().clone());
     }
 
     /// Records the end of the input.

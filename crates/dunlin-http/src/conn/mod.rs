@@ -2,6 +2,7 @@
 //!
 //! - `open.rs`: hyper's handshake, and the task that runs the connection
 //! - `io.rs`: the socket, which owns the connection's slot in the pool
+//! - `lenient.rs`: rewrites the malformed response heads that Go accepts
 //! - `meter.rs`: counts of bytes, on which retries, timeouts and traces depend
 
 use std::fmt;
@@ -27,6 +28,7 @@ use crate::pool::{ConnId, Reuse};
 use crate::stats::CloseCause;
 
 mod io;
+mod lenient;
 mod meter;
 mod open;
 
@@ -220,7 +222,7 @@ pub(crate) trait ConnOwner: Send + Sync + fmt::Debug {
     fn closed(self: Arc<Self>, conn: &Arc<Conn>);
     /// The server accepts no more requests on the connection. The current ones continue.
     fn retired(self: Arc<Self>, conn: &Arc<Conn>);
-    /// The server changed its limit of concurrent streams.
+    /// The limit of concurrent streams changed. It is the server's, or zero while a write is stalled.
     fn streams_changed(self: Arc<Self>, conn: &Arc<Conn>, streams_max: usize);
 }
 

@@ -52,6 +52,7 @@ async fn open_http1(
 ) -> Result<Sender, hyper::Error> {
     let mut builder = http1::Builder::new();
     builder.max_header_size(settings.max_response_header_bytes).max_buf_size(read_buf_len_max(settings));
+    builder.allow_obsolete_multiline_headers_in_responses(true);
     if let Some(max) = settings.max_response_headers {
         builder.max_headers(max.get());
     }
@@ -94,9 +95,14 @@ async fn open_http2(
         let mut connection = pin!(connection);
         let leaving = owner.clone();
         let mut streams_max = HTTP2_STREAMS_BEFORE_SETTINGS;
+        let mut is_first_poll = true;
         let connection = poll_fn(|cx| {
+            // A spawned task keeps its waker, so requests don't have to pay for registering it again.
+            if std::mem::take(&mut is_first_poll) {
+                ending.meter.watch_for_stall(cx);
+            }
             let polled = connection.as_mut().poll(cx);
-            let now_max = connection.current_max_send_streams();
+            let now_max = if ending.meter.is_stalled() { 0 } else { connection.current_max_send_streams() };
             if now_max != std::mem::replace(&mut streams_max, now_max)
                 && let Some(owner) = owner.upgrade()
             {

@@ -117,7 +117,10 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     fn list(&mut self, now: Instant, id: ConnId) {
         let Some(conn) = self.conns.get_mut(id) else { return };
         conn.idle_since = Some(now);
-        if let Some(at) = conn.ends_at() {
+        // The idle timeout usually comes first, which spares each request an update of the set.
+        if let Some(at) = conn.ends_at()
+            && self.config.idle_timeout.is_none_or(|timeout| at.saturating_duration_since(now) <= timeout)
+        {
             self.retire_at.insert((at, id));
         }
         if let Some(state) = self.keys.get_mut(conn.host) {

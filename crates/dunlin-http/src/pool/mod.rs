@@ -135,6 +135,7 @@ pub(crate) struct Pool<K> {
     waiters: HashMap<WaiterId, Waiter, RandomState>,
     idle: IdleQueue,
     /// Idle connections with an end of their lifetime or an announced idle timeout of the server, by the earlier time.
+    /// Those that reach the pool's idle timeout first are left out.
     retire_at: BTreeSet<(Instant, ConnId)>,
     /// Hosts without connections and waiters, the longest inactive one first.
     quiet: VecDeque<usize>,

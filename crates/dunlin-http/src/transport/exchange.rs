@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
+use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::TrySendError;
@@ -17,7 +18,7 @@ use super::prepared::{PreparedRequest, announced_idle_max, closes_connection};
 use crate::body::{ActiveBody, Progress, ResponseBody, Upload, finish};
 use crate::config::Settings;
 use crate::conn::{Conn, Lease, Mark, Meter, Sender, Traced, read_buf_len_max};
-use crate::error::{Error, ErrorKind, TimeoutKind};
+use crate::error::{Error, ErrorKind, TimeoutKind, is_task_gone};
 use crate::stats::CloseCause;
 use crate::trace::Trace;
 
@@ -112,6 +113,22 @@ pub(crate) async fn exchange(
     Ok(response.map(|_| ResponseBody::ended(conn)))
 }
 
+/// Whether Go rejects the fields that delimit this HTTP/1 body, where hyper would guess.
+fn has_ambiguous_framing(response: &Response<Incoming>) -> bool {
+    if response.body().size_hint().exact().is_some() {
+        return false;
+    }
+    let mut codings = response.headers().get_all(TRANSFER_ENCODING).iter();
+    let Some(coding) = codings.next() else { return false };
+    let mut lengths = response.headers().get_all(CONTENT_LENGTH).iter();
+    let has_bad_length = lengths.next().is_some_and(|first| {
+        first.is_empty()
+            || !first.as_bytes().iter().all(u8::is_ascii_digit)
+            || lengths.any(|other| other != first)
+    });
+    has_bad_length || codings.next().is_some() || !coding.as_bytes().eq_ignore_ascii_case(b"chunked")
+}
+
 /// Prepares the meter of the connection for an exchange.
 fn begin(
     settings: &Settings,
@@ -135,7 +152,7 @@ enum NoHeader {
     /// An error of hyper. `is_unsent`: hyper has not started to send the request. Only for HTTP/2, since the meter counts what
     /// was written of an HTTP/1 request.
     Failed { error: hyper::Error, is_unsent: bool },
-    /// The wait was ended by a timeout or a cancellation.
+    /// The wait was ended by a timeout, a cancellation or an unacceptable response.
     Ended(Error),
 }
 
@@ -162,6 +179,7 @@ fn fail(
 ) -> Failure {
     let (conn, is_reused) = (lease.conn.clone(), lease.reuse.is_reused);
     let is_http1 = conn.is_http1();
+    let is_orphaned = matches!(&no_header, NoHeader::Failed { error, .. } if is_task_gone(error));
     let (error, is_unsent, is_refused) = match no_header {
         NoHeader::Ended(error) => (error, false, false),
         NoHeader::Failed { error, is_unsent } => {
@@ -179,10 +197,10 @@ fn fail(
     let has_sent = if is_http1 { conn.meter.has_sent_since(mark) } else { !is_unsent };
     let is_lost = error.kind() == ErrorKind::ClosedByPeer;
     let is_silent = !conn.meter.has_received_since(mark);
-    let is_harmless =
-        is_refused || is_reused && (!has_sent || (is_http1 && prepared.is_idempotent && is_silent));
-    if is_silent && error.kind() == ErrorKind::Timeout(TimeoutKind::ResponseHeader) {
-        // No byte arrived, so an HTTP/2 connection gets no more requests either.
+    let is_unanswered = if is_http1 { is_silent } else { is_orphaned };
+    let is_harmless = is_refused || is_reused && (!has_sent || (prepared.is_idempotent && is_unanswered));
+    if is_orphaned || (is_silent && error.kind() == ErrorKind::Timeout(TimeoutKind::ResponseHeader)) {
+        // More than this stream is affected, so an HTTP/2 connection gets no more requests either.
         lease.end_with_this();
     }
     let cause = match error.kind() {
@@ -335,6 +353,10 @@ impl HeaderWait<'_> {
     ) -> impl Future<Output = Result<Response<Incoming>, NoHeader>> {
         poll_fn(move |cx| {
             if let Poll::Ready(result) = sent.as_mut().poll(cx) {
+                if self.is_http1 && result.as_ref().is_ok_and(has_ambiguous_framing) {
+                    let cause = "unsupported Transfer-Encoding, or an invalid Content-Length beside it";
+                    return Poll::Ready(Err(NoHeader::Ended(Error::new(ErrorKind::Protocol).because(cause))));
+                }
                 return Poll::Ready(result.map_err(Into::into));
             }
             self.poll(cx).map(|error| Err(NoHeader::Ended(error)))

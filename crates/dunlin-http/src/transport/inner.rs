@@ -54,7 +54,7 @@ pub(super) struct Entry {
 
 pub(super) struct WantConn {
     pub(super) delivery: oneshot::Sender<Delivery>,
-    /// The runtime of the request, if connections belong to runtimes.
+    /// The runtime for this request's dial.
     pub(super) runtime: Option<Handle>,
     /// Moved into the dial for this request.
     pub(super) dial_request: Option<DialRequest>,
@@ -131,6 +131,8 @@ impl TransportInner {
             return CheckoutResult::Ready(Err(Error::new(ErrorKind::Limit(LimitKind::Waiting)).to(key)));
         }
         let (sender, receiver) = oneshot::channel();
+        // The dial may start when another runtime frees a slot, which it also does by shutting down.
+        let runtime = runtime.or_else(|| self.runtime(&state));
         let waiting = WantConn { delivery: sender, runtime, dial_request: Some(dial_request()) };
         state.waiters.insert(waiter, waiting);
         state.last_runtime = Handle::try_current().ok().or_else(|| state.last_runtime.take());
