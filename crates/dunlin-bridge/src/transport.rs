@@ -1,7 +1,7 @@
 //! Connections to a web application.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use dunlin_files::{Credentials, trust};
 use dunlin_http::{Protocols, Transport};
@@ -10,6 +10,9 @@ use tokio::net::UnixStream;
 use tokio::runtime::Handle;
 
 use crate::settings::{HttpService, SetupError};
+
+/// Only a new connection resolves the host name, so this bounds how long a busy node ignores a DNS change.
+const CONNECTION_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Connections of HTTP/1.1, as many as requests may run. They belong to the shards that use them, and `runtime` closes idle ones.
 pub(crate) fn transport(settings: &HttpService, runtime: Handle) -> Result<Transport, SetupError> {
@@ -21,6 +24,7 @@ pub(crate) fn transport(settings: &HttpService, runtime: Handle) -> Result<Trans
         .max_idle_conns(None)
         .max_idle_conns_per_host(settings.requests_max)
         .idle_conn_timeout(settings.idle_timeout)
+        .max_lifetime(CONNECTION_LIFETIME)
         .dial_timeout(settings.timeout);
     if settings.authority.is_some() || settings.identity.is_some() {
         builder = builder.tls(Arc::new(tls(settings)?));
@@ -47,5 +51,24 @@ pub(crate) fn tls(settings: &HttpService) -> Result<ClientConfig, SetupError> {
             builder.with_client_auth_cert(chain, key).map_err(SetupError::TlsSetup)
         }
         None => Ok(builder.with_no_client_auth()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_is_not_reused_after_a_minute() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let mut settings = HttpService::new(url.as_str());
+        (settings.timeout, settings.idle_timeout) = (Duration::from_secs(30), Duration::from_secs(3600));
+        let transport = transport(&settings, Handle::current()).unwrap();
+        transport.warm(&url.parse().unwrap(), 1).await.unwrap();
+        tokio::time::pause();
+        assert_eq!(transport.stats().total.idle, 1);
+        tokio::time::sleep(Duration::from_secs(59)).await;
+        assert_eq!(transport.stats().total.idle, 0);
     }
 }
