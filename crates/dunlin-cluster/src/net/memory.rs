@@ -36,6 +36,8 @@ struct Inner {
     next_port: u32,
     /// Pairs of nodes: bytes from the first one do not reach the second one.
     cut: HashSet<(String, String)>,
+    /// Pairs of nodes: the second one refuses new connections from the first one.
+    refused: Vec<(String, String)>,
     /// Tasks that wait for the end of a cut.
     waiting: Vec<Waker>,
     /// Names of nodes by their addresses.
@@ -94,12 +96,20 @@ impl MemoryNetwork {
         self.cut_one_way(other, one);
     }
 
-    /// Ends all cuts. Bytes that were sent meanwhile arrive now.
+    /// Makes two nodes refuse each other's new connections until they are healed. Open ones keep working.
+    pub fn refuse(&self, one: &str, other: &str) {
+        self.0
+            .lock()
+            .refused
+            .extend([(one.to_owned(), other.to_owned()), (other.to_owned(), one.to_owned())]);
+    }
+
+    /// Ends all cuts and refusals. Bytes that were sent meanwhile arrive now.
     pub fn heal(&self) {
         self.heal_where(|_, _| true);
     }
 
-    /// Ends the cuts between two nodes, in both directions.
+    /// Ends the cuts and refusals between two nodes, in both directions.
     pub fn heal_between(&self, one: &str, other: &str) {
         self.heal_where(|from, to| [from, to] == [one, other] || [to, from] == [one, other]);
     }
@@ -108,6 +118,7 @@ impl MemoryNetwork {
         let waiting = {
             let mut inner = self.0.lock();
             inner.cut.retain(|(from, to)| !is_meant(from, to));
+            inner.refused.retain(|(from, to)| !is_meant(from, to));
             std::mem::take(&mut inner.waiting)
         };
         waiting.into_iter().for_each(Waker::wake);
@@ -165,8 +176,9 @@ impl Network for MemoryNetwork {
         Box::pin(async move {
             let (listener, to) = {
                 let inner = self.0.lock();
-                let listener = inner.listeners.get(&addr).cloned();
-                (listener, inner.names.get(&addr).cloned().unwrap_or_else(|| addr.clone()))
+                let to = inner.names.get(&addr).cloned().unwrap_or_else(|| addr.clone());
+                let is_refused = inner.refused.iter().any(|pair| pair.0 == from && pair.1 == to);
+                (inner.listeners.get(&addr).filter(|_| !is_refused).cloned(), to)
             };
             let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
             // A connection needs both directions.
@@ -290,6 +302,19 @@ mod tests {
         assert!(timeout(Duration::from_secs(60), far_of_other.read_u8()).await.is_err(), "still cut");
         network.heal();
         assert_eq!(far_of_other.read_u8().await.unwrap(), b'2');
+    }
+
+    #[tokio::test]
+    async fn a_refusal_affects_one_pair_until_it_is_healed() {
+        let network = MemoryNetwork::new();
+        let addr = network.addr_of("far");
+        let _listening = network.listen(&addr).await.unwrap();
+        network.refuse("far", "near");
+        let refused = network.dial("near", &addr).await.err().unwrap();
+        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+        network.dial("other", &addr).await.unwrap();
+        network.heal();
+        network.dial("near", &addr).await.unwrap();
     }
 
     #[tokio::test]

@@ -22,6 +22,10 @@ impl MemoryNetwork {
     /// other nodes, as in a real network.
     pub const REGISTRY_CONNECTION: &str = "$registry connection";
 
+    /// Like [`REGISTRY_CONNECTION`](Self::REGISTRY_CONNECTION), but reads and watches still work, as when the
+    /// registry's disk hangs.
+    pub const REGISTRY_WRITES: &str = "$registry writes";
+
     /// The registry for the node `name`. While the node is cut from [`REGISTRY`](Self::REGISTRY), its requests fail and the events of its watches wait.
     #[must_use]
     pub fn registry_of(&self, name: &str, registry: MemoryRegistry) -> impl Registry + use<> {
@@ -54,7 +58,14 @@ impl NodeRegistry {
 
 impl Registry for NodeRegistry {
     fn execute(&self, operation: Operation) -> BoxFuture<'_, Result<Answered, RegistryError>> {
-        Box::pin(async move { self.reach().await?.execute(operation).await })
+        Box::pin(async move {
+            let writable = poll_fn(|cx| {
+                let is_cut = self.network.is_cut(MemoryNetwork::REGISTRY_WRITES, &self.name, cx.waker());
+                if is_cut { Poll::Pending } else { Poll::Ready(()) }
+            });
+            timeout(REQUEST_TIMEOUT, writable).await.map_err(|_| RegistryError::TimedOut)?;
+            self.reach().await?.execute(operation).await
+        })
     }
 
     fn range(
