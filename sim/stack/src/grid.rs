@@ -8,6 +8,8 @@
 //! - `scene.rs` runs a cell, with the application in `services.rs` and the clients in `client.rs`.
 //! - `history.rs` records what happens to each client, and `invariants.rs` checks it.
 //! - `sabotage.rs` plants bugs, to show that these checks can fail.
+//!
+//! The cells in which nodes or the registry fail are in `outages.rs`.
 
 mod cells;
 mod client;
@@ -30,6 +32,7 @@ pub(crate) use self::invariants::{check_copies, check_pushes, check_users};
 pub use self::sabotage::Sabotage;
 pub(crate) use self::scene::run;
 pub(crate) use self::services::Number;
+use crate::outages::Outage;
 use crate::worker::{Task, ask_worker};
 
 /// A request to run one cell.
@@ -37,20 +40,26 @@ use crate::worker::{Task, ask_worker};
 pub struct CellJob {
     /// The cell's name, as it is displayed.
     pub name: String,
-    /// A bug to plant in the links.
+    /// A bug to plant.
     pub sabotage: Option<Sabotage>,
 }
 
-/// An invariant that didn't hold for one client.
+/// An invariant that didn't hold.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Violation {
-    /// The client's operation and server, and what went wrong.
+    /// What went wrong, and for whom.
     pub summary: String,
-    /// Everything that happened to the client, one event per line.
+    /// Everything that happened to the client, or in an outage to the cluster, one event per line.
     pub history: String,
 }
 
 impl CellJob {
+    /// Lists the names of all cells. Those of outages start with `outage/`.
+    #[must_use]
+    pub fn names() -> Vec<String> {
+        Cell::all().iter().map(Cell::to_string).chain(Outage::all().iter().map(Outage::to_string)).collect()
+    }
+
     /// Runs the cell in a new process of `program`.
     ///
     /// # Errors

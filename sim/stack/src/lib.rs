@@ -18,7 +18,8 @@
 //! some hash maps. Replay a seed before you rebuild; `RUST_LOG` adds logs without changing the run.
 //!
 //! A new feature gets a service in `application`, its calls in `player`, its promises in `checker`, and a
-//! planted `bug` that breaks them. A new operation on sessions also gets a row in the `grid`.
+//! planted `bug` that breaks them. A new operation on sessions also gets a row in the `grid`, and a new
+//! way to lose a node or the registry gets one in `outages`.
 
 mod application;
 mod balancer;
@@ -36,6 +37,7 @@ mod machine;
 mod monitoring;
 mod node;
 mod observation;
+mod outages;
 mod plan;
 mod player;
 mod reader;

@@ -1,6 +1,6 @@
 //! The registry as a log in a database, and the way of each node to it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,12 +8,25 @@ use bytes::Bytes;
 use dunlin_lock::Mutex;
 use dunlin_registry::shared_log::{Entry, MemoryLog, Page, Position, SharedLog, SharedLogError};
 use futures_util::future::BoxFuture;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// Duration of the way to the database, and of the way back.
 const LATENCY: Duration = Duration::from_millis(2);
 /// Time after which a node gives up a statement.
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// What happens to a node's statements.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Barrier {
+    /// They time out, even if the barrier ends meanwhile.
+    Lost,
+    /// They fail immediately.
+    Refused,
+    /// They wait until the barrier ends or they time out.
+    Stalled,
+    /// Same as `Stalled`, but reads succeed.
+    WritesStalled,
+}
 
 /// A handle of the log.
 #[derive(Debug, Clone, Default)]
@@ -21,7 +34,7 @@ pub(crate) struct Log {
     node: usize,
     entries: MemoryLog,
     /// The nodes that cannot reach it.
-    cut_off: Arc<Mutex<BTreeSet<usize>>>,
+    barriers: Arc<Mutex<BTreeMap<usize, Barrier>>>,
 }
 
 impl Log {
@@ -30,27 +43,35 @@ impl Log {
         Self { node, ..self.clone() }
     }
 
-    pub(crate) fn set_cut_off(&self, nodes: BTreeSet<usize>) {
-        *self.cut_off.lock() = nodes;
+    pub(crate) fn set_barriers(&self, nodes: BTreeMap<usize, Barrier>) {
+        *self.barriers.lock() = nodes;
     }
 
     /// Runs a statement. If the node is cut off meanwhile, it has its effect and no answer.
     async fn execute<'a, T>(
         &self,
+        is_write: bool,
         statement: impl FnOnce() -> BoxFuture<'a, Result<T, SharedLogError>>,
     ) -> Result<T, SharedLogError> {
-        self.travel().await?;
+        self.travel(is_write).await?;
         let result = statement().await;
-        self.travel().await?;
+        self.travel(is_write).await?;
         result
     }
 
-    async fn travel(&self) -> Result<(), SharedLogError> {
-        sleep(LATENCY).await;
-        if !self.cut_off.lock().contains(&self.node) {
-            return Ok(());
+    async fn travel(&self, is_write: bool) -> Result<(), SharedLogError> {
+        let deadline = Instant::now() + PATIENCE;
+        while Instant::now() < deadline {
+            sleep(LATENCY).await;
+            let barrier = self.barriers.lock().get(&self.node).copied();
+            match barrier {
+                None => return Ok(()),
+                Some(Barrier::WritesStalled) if !is_write => return Ok(()),
+                Some(Barrier::Stalled | Barrier::WritesStalled) => {}
+                Some(Barrier::Lost) => sleep(PATIENCE).await,
+                Some(Barrier::Refused) => break,
+            }
         }
-        sleep(PATIENCE).await;
         Err(SharedLogError::Unavailable("the database does not answer".into()))
     }
 }
@@ -61,14 +82,14 @@ impl SharedLog for Log {
         after: Position,
         entries: Vec<Entry>,
     ) -> BoxFuture<'_, Result<Option<Page>, SharedLogError>> {
-        Box::pin(self.execute(move || self.entries.exchange(after, entries)))
+        Box::pin(self.execute(!entries.is_empty(), move || self.entries.exchange(after, entries)))
     }
 
     fn load_image(&self) -> BoxFuture<'_, Result<Option<(Position, Bytes)>, SharedLogError>> {
-        Box::pin(self.execute(|| self.entries.load_image()))
+        Box::pin(self.execute(false, || self.entries.load_image()))
     }
 
     fn save_image(&self, at: Position, image: Bytes) -> BoxFuture<'_, Result<(), SharedLogError>> {
-        Box::pin(self.execute(move || self.entries.save_image(at, image)))
+        Box::pin(self.execute(true, move || self.entries.save_image(at, image)))
     }
 }

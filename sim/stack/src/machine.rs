@@ -8,6 +8,9 @@ use tokio::time::{Instant, advance, sleep_until};
 /// Resolution of tokio's timers, and the shortest step of the simulation.
 pub(crate) const STEP: Duration = Duration::from_millis(1);
 
+/// The longest time between two steps of a machine. Its timers are late by that much at most.
+pub(crate) const LAG_MAX: Duration = Duration::from_millis(25);
+
 /// A process. Dropping it ends its tasks, as a crash does.
 pub(crate) struct Machine {
     runtime: Runtime,

@@ -10,9 +10,7 @@ use std::time::Instant;
 use std::{env, io, iter, thread};
 
 use clap::{Parser, ValueEnum as _};
-use dunlin_sim_stack::{
-    Bug, Cell, CellJob, Job, Report, Sabotage, Totals, check_repeatable, run_in_worker, work,
-};
+use dunlin_sim_stack::{Bug, CellJob, Job, Report, Sabotage, Totals, check_repeatable, run_in_worker, work};
 
 /// Simulate clusters with sessions, logins, rooms and channels.
 #[derive(Debug, Parser)]
@@ -39,7 +37,7 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["seeds", "seed", "bug", "errors", "threads", "troubles"])]
     catalogue: bool,
     /// Run the grid's cells whose names contain one of these texts, or all. For a single cell, also print the
-    /// histories of the clients that failed.
+    /// histories of the clients that failed, or the trace of a failed `outage/` cell.
     #[arg(long, num_args = 0.., value_name = "TEXT", conflicts_with_all = ["seeds", "seed", "bug", "catalogue"])]
     grid: Option<Vec<String>>,
     /// Plant this bug in the grid.
@@ -148,7 +146,7 @@ fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
 }
 
 fn run_grid(program: &Path, texts: &[String], arguments: &Arguments) -> bool {
-    let mut names: Vec<_> = Cell::all().iter().map(Cell::to_string).collect();
+    let mut names = CellJob::names();
     names.retain(|name| texts.is_empty() || texts.iter().any(|text| name.contains(text)));
     let (begin, next) = (Instant::now(), AtomicUsize::new(0));
     let fails = |name: &&String| {

@@ -112,7 +112,7 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
     let plan = Arc::new(Plan::new(&mut rng));
     // The generator of this thread, which nodes and clients use.
     fastrand::seed(rng.u64(..));
-    trace::begin(Checker::new(&plan));
+    trace::begin(Some(Checker::new(&plan)));
     trace::note(format!("{plan:?}"));
     let mut world = World::new(&plan, rng.fork());
     let phase = watch::Sender::new(Phase::Away);
@@ -142,16 +142,16 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
         witness::spawn_all(&world, &plan, &phase);
     }
     let outcome = play(&mut world, &plan, &phase);
-    let trace = trace::end();
+    let mut trace = trace::end();
     let error = outcome.err();
     let lines = if keeps_trace || error.is_some() { trace.lines() } else { Vec::new() };
-    Report { error, trace: lines, totals: trace.checker.totals() }
+    Report { error, trace: lines, totals: trace.checker().totals() }
 }
 
 fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Result<(), String> {
     let begin = |next: Phase, world: &World<'_>| {
         trace::note(format!("PHASE {next:?}"));
-        trace::with(|trace| trace.checker.handle_phase(world.now, next));
+        trace::with(|trace| trace.checker().handle_phase(world.now, next));
         phase.send_replace(next);
     };
     world.run_until(PATIENCE, is_calm)?;
@@ -274,12 +274,12 @@ fn await_end_of_rooms(world: &mut World<'_>, plan: &Plan) -> Result<(), String> 
 }
 
 fn check(claim: fn(&Checker) -> Result<(), String>) -> Result<(), String> {
-    trace::with(|trace| claim(&trace.checker)).expect("a run has begun")
+    trace::with(|trace| claim(trace.checker())).expect("a run has begun")
 }
 
 /// Applies the grid's invariants to the commuter's events, and to all copies of sessions that have a user.
 fn check_sessions(world: &World<'_>) -> Result<(), String> {
-    let events = trace::with(|trace| trace.checker.commuter().to_vec()).expect("a run has begun");
+    let events = trace::with(|trace| trace.checker().commuter().to_vec()).expect("a run has begun");
     grid::check_users(&events)
         .and(grid::check_pushes(&events))
         .map_err(|error| format!("commuter: {error}"))?;

@@ -17,6 +17,7 @@ pub(crate) use self::history::Histories;
 use crate::application::bout::{self, BOUT};
 use crate::application::{RoomId, life_in};
 use crate::bug::Bug;
+use crate::machine::LAG_MAX;
 use crate::observation::{InBout, Observation};
 use crate::trace;
 
@@ -36,6 +37,8 @@ pub(crate) enum Obstacle {
     Down,
     /// Each statement is late by this time.
     Slow(Duration),
+    /// Statements wait until the obstacle ends.
+    Hung,
 }
 
 #[derive(Default)]
@@ -60,6 +63,10 @@ impl State {
             .iter()
             .filter(move |(of, _)| of.is_none() || *of == node)
             .map(|(_, obstacle)| *obstacle)
+    }
+
+    fn is_hung(&self, node: Option<usize>) -> bool {
+        self.obstacles(node).any(|obstacle| obstacle == Obstacle::Hung)
     }
 
     fn is_down(&self, node: Option<usize>) -> bool {
@@ -124,6 +131,9 @@ impl Store {
         let (state, node, delay) = (self.state.clone(), self.node, delay + self.statement_time());
         let executing = self.machine.spawn(async move {
             sleep(delay).await;
+            while state.lock().is_hung(node) {
+                sleep(LAG_MAX).await;
+            }
             let mut state = state.lock();
             if state.is_down(node) { Err(RoomStoreError::failed(DOWN)) } else { statement(&mut state) }
         });

@@ -25,12 +25,17 @@ pub(crate) struct Trace {
     now: Duration,
     machine: &'static str,
     entries: Vec<(Duration, &'static str, Entry)>,
-    pub(crate) checker: Checker,
+    /// `None` in the grid, which has its own checks.
+    checker: Option<Checker>,
     /// The first broken promise.
     pub(crate) error: Option<String>,
 }
 
 impl Trace {
+    pub(crate) fn checker(&mut self) -> &mut Checker {
+        self.checker.as_mut().expect("a seed's run has a checker")
+    }
+
     pub(crate) fn lines(&self) -> Vec<String> {
         let line = |(at, machine, entry): &(Duration, &str, Entry)| {
             let at = at.as_secs_f64();
@@ -44,7 +49,7 @@ impl Trace {
 }
 
 /// Begins the record of the run. It installs a subscriber of `tracing` and a panic hook.
-pub(crate) fn begin(checker: Checker) {
+pub(crate) fn begin(checker: Option<Checker>) {
     // `EnvFilter` creates hash maps, and so would change the keys of all later ones.
     let filter = std::env::var("RUST_LOG").ok().and_then(|targets| targets.parse().ok());
     let filter = filter.unwrap_or_else(|| Targets::new().with_target("dunlin", Level::INFO));
@@ -94,7 +99,8 @@ pub(crate) fn fail(error: String) {
 /// Records an observation, and checks it.
 pub(crate) fn observe(observation: Observation) {
     let checked = with(|trace| {
-        let checked = trace.checker.handle(trace.now, &observation);
+        let checked =
+            trace.checker.as_mut().map_or(Ok(()), |checker| checker.handle(trace.now, &observation));
         trace.entries.push((trace.now, trace.machine, Entry::Observed(observation)));
         checked
     });

@@ -13,16 +13,13 @@ use fastrand::Rng;
 use crate::application::{Surroundings, app};
 use crate::balancer::Balancer;
 use crate::bug::Bug;
-use crate::log::Log;
-use crate::machine::{Machine, STEP};
+use crate::log::{Barrier, Log};
+use crate::machine::{LAG_MAX, Machine, STEP};
 use crate::node::SimulatedNode;
 use crate::observation::Observation;
 use crate::plan::{Fault, Plan};
 use crate::store::{Obstacle, Store};
 use crate::{monitoring, system, trace};
-
-/// The longest time between two steps of a machine. Its timers are late by that much at most.
-const LAG_MAX: Duration = Duration::from_millis(25);
 
 /// A part of the network that is interrupted for some time.
 #[derive(Clone, Copy)]
@@ -280,9 +277,9 @@ impl<'a> World<'a> {
         }
         self.outages.retain(|(end, _)| *end > self.now);
         let cut_off = |(_, outage): &(_, Outage)| match outage {
-            Outage::Registry(node) | Outage::RegistryConnection(node) => Some(*node),
+            Outage::Registry(node) | Outage::RegistryConnection(node) => Some((*node, Barrier::Lost)),
             _ => None,
         };
-        self.log.set_cut_off(self.outages.iter().filter_map(cut_off).collect());
+        self.log.set_barriers(self.outages.iter().filter_map(cut_off).collect());
     }
 }

@@ -1,4 +1,5 @@
-//! A fixed sample of the grid, and its planted bugs. `cargo xtask sim --stack --grid` runs all cells.
+//! A fixed sample of the grid, all its outages, and its planted bugs.
+//! `cargo xtask sim --stack --grid` runs all cells.
 
 use clap::ValueEnum as _;
 use dunlin_sim_stack::{Cell, CellJob, Sabotage};
@@ -15,19 +16,31 @@ fn violations(name: &str, sabotage: Option<Sabotage>) -> Vec<String> {
     }
 }
 
+fn assert_invariants(cells: impl Iterator<Item = String>) {
+    let found: Vec<_> = cells.flat_map(|cell| violations(&cell, None)).collect();
+    assert!(found.is_empty(), "{}\nreplay: cargo xtask sim --stack --grid CELL", found.join("\n"));
+}
+
 #[test]
 fn the_invariants_hold_in_a_sample_of_the_cells() {
-    let sample = Cell::all().into_iter().step_by(STRIDE);
-    let found: Vec<_> = sample.flat_map(|cell| violations(&cell.to_string(), None)).collect();
-    assert!(found.is_empty(), "{}\nreplay: cargo xtask sim --stack --grid CELL", found.join("\n"));
+    assert_invariants(Cell::all().iter().step_by(STRIDE).map(Cell::to_string));
+}
+
+#[test]
+fn the_invariants_hold_in_each_outage_with_leases_that_pause() {
+    assert_invariants(CellJob::names().into_iter().filter(|cell| cell.starts_with("outage/log/")));
+}
+
+#[test]
+fn the_invariants_hold_in_each_outage_with_leases_that_expire() {
+    assert_invariants(CellJob::names().into_iter().filter(|cell| cell.starts_with("outage/expiring/")));
 }
 
 #[test]
 fn each_planted_bug_fails_a_cell_that_passes_without_it() {
     for &sabotage in Sabotage::value_variants() {
         let (prefix, symptom) = sabotage.symptom();
-        let mut cells =
-            Cell::all().into_iter().map(|cell| cell.to_string()).filter(|cell| cell.starts_with(prefix));
+        let mut cells = CellJob::names().into_iter().filter(|cell| cell.starts_with(prefix));
         let failing =
             cells.find(|cell| violations(cell, Some(sabotage)).iter().any(|found| found.contains(symptom)));
         let failing = failing.unwrap_or_else(|| panic!("no cell in {prefix} finds {sabotage:?}"));

@@ -1,4 +1,5 @@
 //! Planted bugs, one for each rule of moves. They rewrite frames in flight, so the shipped code has none.
+//! The outage cells plant theirs in the settings, the store and the clients.
 
 use std::io;
 
@@ -10,7 +11,7 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, duplex, split};
 
-/// A bug that breaks one rule of `docs/design/008-moving-sessions.md`.
+/// A bug that breaks one rule of `docs/design/008-moving-sessions.md` or `012-who-is-alive.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 pub enum Sabotage {
     /// A changed state always wins, whatever its versions.
@@ -23,6 +24,16 @@ pub enum Sabotage {
     PushAcceptedAnywhere,
     /// A gate doesn't tell the next one which numbers it has seen.
     NumbersNotSent,
+    /// A node passes every readiness check.
+    AlwaysReady,
+    /// A node doesn't survive a short freeze.
+    FreezeKills,
+    /// A client rejoins its room without reporting the loss.
+    NoticeHidden,
+    /// A dead node is removed only after three seconds.
+    RemovalDelayed,
+    /// The store confirms saves that it doesn't write.
+    SaveNotWritten,
 }
 
 impl Sabotage {
@@ -35,6 +46,11 @@ impl Sabotage {
             Self::EpochNotAnnounced => ("gates/twice/back-to-one/110ms", "was disturbed"),
             Self::PushAcceptedAnywhere => ("equal/move/", "lost without a notice"),
             Self::NumbersNotSent => ("gates/late/back-to-one/1500ms", "lost without a notice"),
+            Self::AlwaysReady => ("outage/log/node/silence/plain/8000ms", "is still ready"),
+            Self::FreezeKills => ("outage/log/node/freeze/plain/1500ms", "returned within its lease"),
+            Self::NoticeHidden => ("outage/log/node/kill/plain/", "without a notice"),
+            Self::RemovalDelayed => ("outage/log/node/kill/plain/", "after the kill"),
+            Self::SaveNotWritten => ("outage/log/node/kill/plain/", "lost the confirmed save"),
         }
     }
 

@@ -24,6 +24,7 @@ use super::operations::{Joins, OPERATIONS, Work};
 use super::sabotage::{Sabotage, SabotagedNetwork};
 use super::services::{Action, Observer, app};
 use super::{CellJob, Violation};
+use crate::outages::{self, Outage};
 use crate::system;
 
 /// Long enough for frames to cross several working links, and for a client to reconnect.
@@ -40,7 +41,12 @@ type Link = (&'static str, &'static str);
 /// Runs a cell on this thread, which must be a worker's.
 pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
     // The seed decides which nodes own the users and channels, so each cell has its own.
-    system::simulate(job.name.bytes().fold(0, |hash: u64, byte| hash.wrapping_mul(31) ^ u64::from(byte)));
+    let seed = job.name.bytes().fold(0, |hash: u64, byte| hash.wrapping_mul(31) ^ u64::from(byte));
+    system::simulate(seed);
+    if let Some(outage) = Outage::all().into_iter().find(|outage| outage.to_string() == job.name) {
+        fastrand::seed(seed);
+        return Ok(outages::run(outage, job.sabotage));
+    }
     let cell = Cell::all().into_iter().find(|cell| cell.to_string() == job.name);
     let cell = cell.ok_or_else(|| io::Error::other(format!("no cell is named {}", job.name)))?;
     // The framework and tokio catch the panics of tasks, so only the hook sees them all.

@@ -1,0 +1,15 @@
+//! The grid's outage cells, which check `docs/design/012-who-is-alive.md` on three equal nodes.
+//!
+//! `cargo xtask sim --stack --grid outage/` runs them all.
+//!
+//! - `cells.rs` lists the faults, and `scene.rs` applies one to a cluster.
+//! - `traffic.rs` has the rooms and their clients, which write the `history.rs` that `invariants.rs` checks.
+
+mod cells;
+mod history;
+mod invariants;
+mod scene;
+mod traffic;
+
+pub(crate) use self::cells::Outage;
+pub(crate) use self::scene::run;

@@ -1,0 +1,136 @@
+//! The outages: what fails, how, for how long, and with which kind of registry.
+
+use std::fmt;
+use std::time::Duration;
+
+use Fault::{Disk, Freeze, Kill, Refusal, Reset, Silence};
+use Scope::{All, Links, Node, Registry};
+use Variant::{Plain, Staggered, Stop};
+
+pub(super) const NODES: [&str; 3] = ["one", "two", "three"];
+/// The node that a fault of a single node hits, and the first to return from a staggered outage.
+pub(super) const VICTIM: usize = 0;
+pub(super) const STOPPING: usize = 2;
+
+const HEAD_START: Duration = Duration::from_secs(2);
+
+/// Durations are in milliseconds. Long cells cost the most, so similar faults share one.
+const ROWS: &[(Scope, &[Fault], Variant, &[u64])] = &[
+    (Node, &[Reset], Plain, &[1_500, 2_500]),
+    (Node, &[Refusal], Plain, &[500, 1_500, 2_500, 8_000]),
+    (Node, &[Silence], Plain, &[2_500, 8_000, 30_000]),
+    (Node, &[Freeze], Plain, &[1_500, 3_000, 8_000]),
+    (Node, &[Disk], Plain, &[2_500, 20_000]),
+    (Node, &[Kill], Plain, &[8_000]),
+    (Node, &[Refusal, Disk, Kill], Stop, &[2_500]),
+    (Node, &[Silence], Stop, &[8_000]),
+    (Node, &[Freeze], Stop, &[2_500, 8_000, 20_000]),
+    (Links, &[Reset, Refusal, Silence], Plain, &[500, 2_500]),
+    (Links, &[Refusal, Silence], Plain, &[20_000]),
+    (Links, &[Refusal], Stop, &[1_500]),
+    (All, &[Reset, Refusal], Plain, &[1_500]),
+    (All, &[Silence, Freeze, Disk], Plain, &[2_500, 8_000]),
+    (All, &[Reset, Silence, Freeze], Staggered, &[2_500]),
+    (All, &[Refusal], Staggered, &[2_500, 8_000]),
+    (All, &[Refusal], Stop, &[1_500]),
+    (Registry, &[Refusal, Silence, Disk], Plain, &[2_500, 8_000]),
+    (Registry, &[Silence], Staggered, &[8_000, 30_000]),
+    (Registry, &[Silence], Stop, &[8_000]),
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// One node, with its links and its connections to the registry and the room store.
+    Node,
+    /// Only that node's links.
+    Links,
+    /// Same as `Node`, for every node.
+    All,
+    /// Only the registry, for every node. To them, a frozen registry is a silent one.
+    Registry,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// Connections break, and attempts to link again get no response.
+    Reset,
+    /// Connections break, and new ones are refused.
+    Refusal,
+    /// Nothing is closed, and nothing arrives.
+    Silence,
+    Freeze,
+    /// The registry's writes hang if it is the scope. Otherwise the room store hangs.
+    Disk,
+    /// The process dies, and doesn't return.
+    Kill,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Variant {
+    Plain,
+    /// One node returns before the others.
+    Staggered,
+    /// Another node starts a graceful shutdown just after the fault begins.
+    Stop,
+}
+
+/// One cell.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Outage {
+    /// Whether the registry is a shared log, whose leases pause in an outage. Otherwise they expire, as in etcd.
+    pub(super) has_log: bool,
+    pub(super) scope: Scope,
+    pub(super) fault: Fault,
+    pub(super) variant: Variant,
+    /// The time until the last node returns.
+    pub(super) time: Duration,
+}
+
+impl Outage {
+    pub(crate) fn all() -> Vec<Self> {
+        let mut cells = Vec::new();
+        for &(scope, faults, variant, times) in ROWS {
+            for (fault, has_log) in faults.iter().flat_map(|fault| [(*fault, true), (*fault, false)]) {
+                let cell =
+                    |ms: &u64| Self { has_log, scope, fault, variant, time: Duration::from_millis(*ms) };
+                cells.extend(times.iter().map(cell));
+            }
+        }
+        // The kind of registry matters only if a node loses it. etcd's client retries a refused request until
+        // its deadline, which makes that a silence.
+        cells.retain(|cell| {
+            cell.has_log || (cell.loses_registry(VICTIM) && (cell.scope, cell.fault) != (Registry, Refusal))
+        });
+        cells
+    }
+
+    /// Returns how long the fault lasts for a node: zero if it's spared.
+    pub(super) fn time_of(&self, node: usize) -> Duration {
+        match self.scope {
+            Node | Links if node != VICTIM => Duration::ZERO,
+            _ if node == VICTIM && self.variant == Staggered => self.time - HEAD_START,
+            _ => self.time,
+        }
+    }
+
+    pub(super) fn loses_registry(&self, node: usize) -> bool {
+        self.scope == Registry || (self.scope != Links && self.fault != Disk && !self.time_of(node).is_zero())
+    }
+
+    pub(super) fn cuts_links(&self) -> bool {
+        self.scope != Registry && matches!(self.fault, Reset | Refusal | Silence)
+    }
+
+    pub(super) fn stops(&self, node: usize) -> bool {
+        self.variant == Stop && node == STOPPING
+    }
+}
+
+/// For example, `outage/log/node/freeze/stop/8000ms`.
+impl fmt::Display for Outage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let registry = if self.has_log { "log" } else { "expiring" };
+        let fault = format!("{:?}/{:?}/{:?}", self.scope, self.fault, self.variant).to_lowercase();
+        write!(f, "outage/{registry}/{fault}/{}ms", self.time.as_millis())
+    }
+}
