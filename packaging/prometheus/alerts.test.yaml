@@ -297,6 +297,18 @@ tests:
       - { eval_time: 11m, alertname: DunlinNotificationsLost, exp_alerts: [] }
       - { eval_time: 6m, alertname: DunlinLeaderChanges, exp_alerts: [] }
 
+  - name: One voter's disk hangs, so it finishes no sync. Another voter has a single slow sync.
+    interval: 1m
+    input_series:
+      - { series: 'dunlin_raft_sync_seconds{instance="a",node="n1"}', values: "0+60x10" }
+      - { series: 'dunlin_raft_sync_seconds{instance="b",node="n2"}', values: "0 3 0x8" }
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: DunlinDiskSlow
+        exp_alerts:
+          - exp_labels: { instance: a, node: n1, severity: ticket }
+            exp_annotations: { summary: "Raft log syncs on a take over 100 ms or hang" }
+
   - name: A standalone server crashes twice and returns. Another is deployed once, and a third is in a cluster.
     interval: 1m
     input_series:

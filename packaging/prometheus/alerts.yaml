@@ -193,11 +193,14 @@ groups:
         annotations:
           summary: "voter {{ $labels.node }} is {{ $value }} entries behind"
       - alert: DunlinDiskSlow
-        expr: histogram_quantile(0.99, rate(dunlin_registry_sync_seconds_bucket[5m])) > 0.1
+        # The histogram counts only finished syncs. The gauge also shows one that hangs.
+        expr: |
+          histogram_quantile(0.99, rate(dunlin_registry_sync_seconds_bucket[5m])) > 0.1
+          or ignoring (node) (dunlin_raft_sync_seconds > 2 unless dunlin_raft_disk_full == 1)
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "p99 Raft log sync time on {{ $labels.instance }} is over 100 ms"
+          summary: "Raft log syncs on {{ $labels.instance }} take over 100 ms or hang"
   - name: dunlin-calls
     rules:
       - alert: DunlinPanics

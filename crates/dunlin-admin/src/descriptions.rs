@@ -102,7 +102,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_raft_lag", "Committed log entries not yet applied."),
     ("dunlin_raft_running", "1 while the voter is running, 0 after it has stopped itself."),
     ("dunlin_raft_snapshot_failed", "1 while the voter cannot write snapshots, else 0."),
-    ("dunlin_raft_sync_seconds", "Duration of the latest Raft log sync."),
+    ("dunlin_raft_sync_seconds", "Duration of the latest Raft log sync, even an unfinished one."),
     ("dunlin_raft_term", "Current Raft term; increases with each election."),
     ("dunlin_raft_voters", "Expected number of voters, excluding learners."),
     ("dunlin_ready", "1 while the node can serve clients, else 0."),

@@ -11,6 +11,7 @@
 //! - `driver/forwarded.rs`: proposals and reads that other members forward.
 //! - `driver/write.rs`: writes that are combined into one batch.
 //! - `driver/old_copy.rs`: messages that prove a directory to be an old copy. `driver/acknowledged.rs`: the record that provides such proof.
+//! - `driver/stalls.rs`: a hung disk or a silent leader, and when a leader hands over.
 //! - `driver/apply.rs`: how a committed entry is applied.
 //!
 //! The Raft core decides which messages have to wait until a write is durable. Only the acknowledgement of entries and votes do;
@@ -34,6 +35,7 @@ mod forwarded;
 mod old_copy;
 mod proposals;
 mod reads;
+mod stalls;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -46,6 +48,8 @@ pub use self::forwarded::ForwardedChangeError;
 pub use self::old_copy::OldCopy;
 use self::proposals::Proposals;
 use self::reads::Reads;
+pub(crate) use self::stalls::Stall;
+use self::stalls::Stalls;
 pub use self::write::{WriteBatch, WriteJob};
 use crate::consensus::{CoreStatus, Persist, Progress, RaftCore, Ready, Role};
 use crate::limits::{HELD_MESSAGES_MAX, PROPOSALS_LEN_MAX, PROPOSALS_MAX, READS_MAX, UNAPPLIED_ENTRIES_MAX};
@@ -142,6 +146,7 @@ pub struct Driver<C> {
     refused: Vec<(RequestId, ChangeError)>,
     acknowledged: Acknowledged,
     old_copy: Option<OldCopy>,
+    stalls: Stalls,
 }
 
 impl<C: RaftCore> Driver<C> {
@@ -171,15 +176,38 @@ impl<C: RaftCore> Driver<C> {
             refused: Vec::new(),
             acknowledged,
             old_copy: None,
+            stalls: Stalls::default(),
         }
     }
 
     /// One tick has passed.
     pub fn handle_tick(&mut self) {
         self.core.handle_tick();
+        self.stalls.handle_tick(!self.is_persisted());
+        if leads(&self.core.look()) {
+            self.stalls.handle_leader();
+        }
         self.proposals.handle_tick();
         let ask = self.reads.handle_tick();
         self.ask_read(ask);
+    }
+
+    /// Transfers leadership if a quorum has had entries on disk for 20 ticks that this leader hasn't written.
+    /// If its disk `is_full`, it doesn't wait that long. Call this once in each of a leader's ticks.
+    pub fn hand_over_if_stalled(&mut self, is_full: bool) {
+        if let Some(to) = self.stalls.poll_successor(&self.core.look(), self.core.progress(), is_full) {
+            self.core.transfer_leader(to);
+        }
+    }
+
+    /// Why this member may be missing the group's changes.
+    pub(crate) const fn stall(&self) -> Option<Stall> {
+        self.stalls.stall()
+    }
+
+    /// Whole ticks that the write in progress has taken so far.
+    pub(crate) const fn write_ticks(&self) -> u32 {
+        self.stalls.write_ticks()
     }
 
     /// Lets a leader record what the members have acknowledged, when that is due. To be called in each tick in which it can write.
@@ -283,6 +311,7 @@ impl<C: RaftCore> Driver<C> {
     pub fn handle_persisted(&mut self, number: u64) {
         debug_assert!(number <= self.last_write, "step {number} has no write");
         self.persisted = self.persisted.max(number);
+        self.stalls.handle_persisted();
         // Later steps without data wait for nothing else.
         self.core.handle_persisted(if self.is_persisted() { self.last_step } else { number });
     }

@@ -433,6 +433,10 @@ impl Registry for LocalRegistry {
         let watch = begun.map(|()| StoreSource::watch(Arc::new(self.clone()), range, from_revision));
         Box::pin(std::future::ready(watch))
     }
+
+    fn outage_cause(&self) -> Option<String> {
+        self.shared.stall.borrow().clone()
+    }
 }
 
 impl Numbered for LocalRegistry {

@@ -201,6 +201,9 @@ pub(crate) struct Shared {
     /// Number of leader's snapshots that have replaced the store.
     pub(crate) installed: AtomicU64,
     pub(crate) state: watch::Sender<State>,
+    /// Why the store may be missing the group's changes. Every served watch waits on this, so it is separate
+    /// from `state`, which changes in most ticks.
+    pub(crate) stall: watch::Sender<Option<String>>,
     pub(crate) inputs: mpsc::Sender<Input>,
     pub(crate) stop: CancellationToken,
     /// Positions in the log at the start of the member.
@@ -262,6 +265,7 @@ impl Node {
             store: RwLock::new(store),
             waiting: Mutex::default(),
             state: watch::Sender::new(State::default()),
+            stall: watch::Sender::new(None),
             inputs,
             stop: CancellationToken::new(),
             found,

@@ -49,6 +49,10 @@ impl<C: RaftCore> Driver<C> {
         if self.old_copy.is_some() {
             return Ok(());
         }
+        let is_from_leader = message.is(MessageType::Heartbeat) || message.is(MessageType::App);
+        if is_from_leader && message.term >= self.status.term {
+            self.stalls.handle_leader();
+        }
         if message.is(MessageType::ReadIndex) && leads(&self.core.look()) {
             let ask = self.reads.insert_forwarded(message);
             self.ask_read(ask);

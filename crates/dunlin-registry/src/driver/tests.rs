@@ -11,6 +11,7 @@ mod forwarded;
 mod members;
 mod old_copies;
 mod reads;
+mod stalls;
 mod writes;
 
 /// A member with a disk that never fails. Its state is the list of applied entries.

@@ -3,6 +3,9 @@
 //! The first response reports that the watch has begun. Later ones contain events, or only the revision that the watch has reached. The
 //! identity of the group is in the first response, or in the next one after the member has learned it. By it the client notices a new group
 //! at the same address, even if that has reached a higher revision.
+//!
+//! A member that is cut off, or whose disk is stalled, ends the stream with `UNAVAILABLE`. Clients of every
+//! version then resume the watch on another member.
 
 use dunlin_rafthttp::GroupId;
 use prost::Message as _;
@@ -38,6 +41,7 @@ impl ServedWatch {
         }
         let (events, resume_revision) = tokio::select! {
             batch = self.watch.next_batch() => batch.map_err(|error| status(&error))?,
+            cause = stalled(&self.registry) => return Err(Status::unavailable(cause)),
             () = group_known(&self.registry), if !self.has_sent_group => return Ok(self.advanced()),
         };
         let last = events.last().map(Event::revision);
@@ -68,6 +72,14 @@ async fn group_known(registry: &LocalRegistry) {
         // The sender exists as long as the registry.
         changes.changed().await.ok();
     }
+}
+
+/// Waits until the member may be missing changes, and returns the cause.
+async fn stalled(registry: &LocalRegistry) -> String {
+    let mut stall = registry.shared.stall.subscribe();
+    // The sender exists as long as the registry.
+    let cause = stall.wait_for(Option::is_some).await;
+    cause.ok().and_then(|cause| cause.clone()).unwrap_or_default()
 }
 
 fn event(event: Event) -> WatchEvent {

@@ -1,4 +1,4 @@
-//! Periodic tasks of a leader: it revokes expired leases, promotes learners, and transfers leadership when its disk is full.
+//! Periodic tasks of a leader: it revokes expired leases, promotes learners, and transfers leadership before it stops.
 
 use std::time::Instant;
 
@@ -7,7 +7,6 @@ use dunlin_rafthttp::raftpb::ConfChangeType;
 use prost::Message as _;
 
 use super::run::Runner;
-use crate::consensus::Progress;
 use crate::driver::member_change;
 use crate::store::{Command, LeaseRevoke, Member, Operation};
 
@@ -43,31 +42,10 @@ impl Runner {
 
     /// Transfers leadership to the active voter with the longest matching log.
     pub(super) fn hand_over(&mut self) {
-        let best = self.other_voters(0).into_iter().max_by_key(|other| other.matched);
-        if let Some(best) = best {
+        let (me, mut others) = (self.shared.id.0, self.driver.progress());
+        others.retain(|other| other.id != me && other.is_active && !other.is_learner);
+        if let Some(best) = others.iter().max_by_key(|other| other.matched) {
             self.driver.handle_transfer(best.id);
         }
-    }
-
-    /// Transfers leadership if the disk of this member is full and other voters can write, which shows in that they have acknowledged more
-    /// of the log than this member has on its disk. They must form a quorum, since votes have to be written. Otherwise this member stays
-    /// the leader, because reads need one.
-    pub(super) fn hand_over_to_writers(&mut self) {
-        let progress = self.driver.progress();
-        let voters = progress.iter().filter(|progress| !progress.is_learner).count();
-        let me = self.shared.id.0;
-        let Some(own) = progress.iter().find(|progress| progress.id == me) else { return };
-        if self.other_voters(own.matched + 1).len() > voters / 2 {
-            self.hand_over();
-        }
-    }
-
-    /// The other active voters that have acknowledged the log up to an index.
-    fn other_voters(&self, matched_min: u64) -> Vec<Progress> {
-        let (me, mut others) = (self.shared.id.0, self.driver.progress());
-        others.retain(|other| {
-            other.id != me && other.is_active && !other.is_learner && other.matched >= matched_min
-        });
-        others
     }
 }

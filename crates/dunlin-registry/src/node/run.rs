@@ -31,7 +31,7 @@ use super::writer::{Writer, Written};
 use super::{Done, NodeConfig, Shared, outdated};
 use crate::consensus::MemberCore;
 use crate::driver::{
-    ChangeError, Driver, ForwardedChangeError, OldCopy, Proposal, RequestId, WriteJob, leads,
+    ChangeError, Driver, ForwardedChangeError, OldCopy, Proposal, RequestId, Stall, WriteJob, leads,
 };
 use crate::error::RegistryError;
 use crate::lease_clock::LeaseClock;
@@ -118,6 +118,8 @@ pub(super) struct Runner {
     applied_at_tick: u64,
     sync_took: Duration,
     health: Health,
+    /// The stall that was last published.
+    stall: Option<Stall>,
     pub(super) schedule: Schedule,
     pub(super) imaging: Imaging,
     pub(super) snapshot_failure: Option<String>,
@@ -176,6 +178,7 @@ impl Runner {
             applied_at_tick: 0,
             sync_took: Duration::ZERO,
             health: Health::Running,
+            stall: None,
             schedule: Schedule::new(config.snapshot_entries, config.snapshot_log_len_min),
             imaging: Imaging::No,
             snapshot_failure: None,
@@ -400,6 +403,7 @@ impl Runner {
             self.pass_to_driver(changes, Some(until));
         }
         self.driver.handle_tick();
+        self.publish_stall();
         let is_full = matches!(self.health, Health::DiskFull(_));
         let is_wanted = self.driver.take_snapshot_wanted() || (is_full && self.schedule.makes_room());
         self.image_if_due(is_wanted);
@@ -408,14 +412,13 @@ impl Runner {
         let stands_still = self.unapplied_len > 0 && applied == self.applied_at_tick;
         self.applied_at_tick = applied;
         if leads(&self.driver.status()) {
-            if is_full {
-                self.hand_over_to_writers();
-            }
-            if !is_full && !stands_still {
+            self.driver.hand_over_if_stalled(is_full);
+            let can_write = !is_full && self.stall != Some(Stall::Disk);
+            if can_write && !stands_still {
                 self.expire_leases();
             }
             // A group without an identity may have members of other programs, which know only their own entries.
-            if !is_full && self.shared.group.load(Ordering::Relaxed) != 0 {
+            if can_write && self.shared.group.load(Ordering::Relaxed) != 0 {
                 self.driver.record_acknowledged();
             }
             self.promote();
@@ -508,6 +511,27 @@ impl Runner {
         Ok(())
     }
 
+    /// Reports the start or end of a stall to the log and to the served watches.
+    fn publish_stall(&mut self) {
+        let stall = self.driver.stall();
+        let previous = std::mem::replace(&mut self.stall, stall);
+        if stall == previous {
+            return;
+        }
+        let (member, dir) = (self.shared.id, self.dir.display());
+        if stall == Some(Stall::Disk) {
+            tracing::warn!(%member, %dir, "the disk is stalled: a write to the Raft log is not finishing");
+        } else if previous == Some(Stall::Disk) {
+            tracing::info!(%member, %dir, "the stalled write to the Raft log finished");
+        }
+        let cause = stall.map(|stall| match (stall, &self.health) {
+            (Stall::Disk, Health::DiskFull(_)) => format!("the disk of voter {} is full", member.0),
+            (Stall::Disk, _) => format!("the disk of voter {} is stalled", member.0),
+            (Stall::NoLeader, _) => format!("voter {} has no contact with a leader", member.0),
+        });
+        self.shared.stall.send_replace(cause);
+    }
+
     pub(super) fn publish_state(&self) {
         let look = self.driver.status();
         let state = State {
@@ -518,7 +542,7 @@ impl Runner {
             is_voter: look.is_voter,
             committed: look.committed,
             applied: self.driver.applied(),
-            sync_took: self.sync_took,
+            sync_took: self.sync_took.max(self.ticks.period().saturating_mul(self.driver.write_ticks())),
             progress: self.driver.progress(),
             heard: self.transport.last_contacts().into_iter().map(|(id, at)| (id.0, at)).collect(),
             received_from: self.transport.received_from().into_iter().map(|id| id.0).collect(),

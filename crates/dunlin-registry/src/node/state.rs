@@ -36,7 +36,7 @@ pub struct State {
     pub committed: u64,
     /// Last applied index.
     pub applied: u64,
-    /// Duration of the last write to the log, with its sync.
+    /// Duration of the last write to the log, with its sync, or of the write in progress if that is longer.
     pub sync_took: Duration,
     /// Progress of all members; empty unless this member leads.
     pub progress: Vec<Progress>,

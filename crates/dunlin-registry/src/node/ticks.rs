@@ -30,6 +30,10 @@ impl Ticks {
         Self { period, next: now, slack: 0 }
     }
 
+    pub(super) const fn period(&self) -> Duration {
+        self.period
+    }
+
     /// Lets ticks wait for the next [`poll_due`](Self::poll_due).
     pub(super) const fn defer(&mut self) {
         self.slack = DEFERRED_MAX;

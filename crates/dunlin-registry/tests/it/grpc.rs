@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dunlin_rafthttp::MemberId;
 use dunlin_registry::grpc::{self, RemoteError, RemoteRegistry};
 use dunlin_registry::limits::KEY_LEN_MAX;
 use dunlin_registry::nodes::{Announced, NodeRecord, Nodes, ask_to_stop, stop_asked};
@@ -9,7 +10,8 @@ use dunlin_registry::store::{
     Answer, Claim, EventKind, KeyRange, LeaseGrant, Operation, Put, StoreError, TxnStep,
 };
 use dunlin_registry::{Consistency, NodeConfig, Registry as _, RegistryError, RegistryExt as _};
-use tokio::net::TcpListener;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -310,4 +312,49 @@ async fn a_watch_detects_a_replaced_group_with_more_revisions() {
     served.group.registry(1).put("busy", "", 0).await.unwrap();
     let ended = timeout(PATIENCE, watch.next()).await.unwrap();
     assert!(matches!(ended, Err(RegistryError::Compacted(_))), "{ended:?}");
+}
+
+#[tokio::test]
+async fn a_watch_leaves_a_member_that_is_cut_off_and_misses_nothing() {
+    let served = Served::of(3).await;
+    let (cut_off, writer) = (served.group.registry(1), served.group.registry(2));
+    let mut watch = served.client().watch(KeyRange::key("key"), 0).await.unwrap();
+    let transport = served.group.node(1).transport();
+    transport.cut(MemberId(2));
+    transport.cut(MemberId(3));
+    for value in ["1", "2"] {
+        writer.execute(put("key", value)).await.unwrap();
+    }
+    for version in [1, 2] {
+        assert_eq!(timeout(PATIENCE, watch.next()).await.unwrap().unwrap().entry.version, version);
+    }
+    until(async || cut_off.outage_cause().filter(|cause| cause.contains("no contact with a leader"))).await;
+    let pinned = RemoteRegistry::new([served.urls[0].as_str()]).unwrap();
+    let hasty = pinned.clone().with_timeout(Duration::from_millis(200));
+    assert_eq!(hasty.watch(KeyRange::all(), 0).await.unwrap_err(), RegistryError::TimedOut);
+
+    transport.restore(MemberId(2));
+    transport.restore(MemberId(3));
+    pinned.with_timeout(PATIENCE).watch(KeyRange::all(), 0).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "measures: runs alone"]
+async fn a_watch_leaves_a_frozen_member_within_seconds() {
+    let served = Served::of(1).await;
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", proxy.local_addr().unwrap());
+    let client = RemoteRegistry::new([url.as_str(), served.urls[0].as_str()]).unwrap().with_timeout(PATIENCE);
+    let mut forwarding = Box::pin(async {
+        let (mut near, _) = proxy.accept().await.unwrap();
+        let mut far = TcpStream::connect(served.urls[0].trim_start_matches("http://")).await.unwrap();
+        copy_bidirectional(&mut near, &mut far).await
+    });
+    // After this, the proxy keeps its sockets open and forwards nothing.
+    let mut watch = tokio::select! {
+        watch = client.watch(KeyRange::key("key"), 0) => watch.unwrap(),
+        ended = &mut forwarding => panic!("the proxy ended: {ended:?}"),
+    };
+    served.group.registry(1).execute(put("key", "1")).await.unwrap();
+    assert_eq!(timeout(Duration::from_secs(15), watch.next()).await.unwrap().unwrap().entry.version, 1);
 }

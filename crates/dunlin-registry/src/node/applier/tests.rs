@@ -29,6 +29,7 @@ fn applier_of(store: Store) -> Applier {
         store: RwLock::new(store),
         waiting: Mutex::new(Waiting::default()),
         state: watch::Sender::new(State::default()),
+        stall: watch::Sender::new(None),
         inputs: mpsc::channel(1).0,
         stop: CancellationToken::new(),
         found: FoundLog::default(),
