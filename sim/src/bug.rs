@@ -132,6 +132,8 @@ bugs! {
     SnapshotOfOldMembers = "snapshot-of-old-members",
     /// Leadership is transferred to a member that lacks entries.
     HandoverToLaggard = "handover-to-laggard",
+    /// A leader hands over if its disk is full, but not if it hangs.
+    HungLeaderStays = "hung-leader-stays",
     /// A leader continues without a quorum.
     QuorumNotChecked = "quorum-not-checked",
     /// A watch that moves to another member continues from that member's revision.

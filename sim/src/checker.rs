@@ -219,6 +219,16 @@ impl Checker {
     pub(crate) fn committed_count(&self) -> usize {
         self.committed.len()
     }
+
+    /// Number of terms that had a leader.
+    pub(crate) fn election_count(&self) -> usize {
+        self.leaders.len()
+    }
+
+    /// When a client's command was last applied for the first time.
+    pub(crate) const fn last_done_at(&self) -> Time {
+        self.done_last.0
+    }
 }
 
 fn outcome_checksum(outcome: &Outcome) -> u32 {

@@ -14,6 +14,7 @@ use crate::checker::Checker;
 use crate::client::ClientEvent;
 use crate::member::MemberEvent;
 use crate::plan::{Plan, TICK, Time};
+use crate::world::Hang;
 
 /// Number of last events that are kept for printing.
 const EVENTS_KEPT: usize = 60;
@@ -65,6 +66,10 @@ pub(crate) enum Fault {
     Fill,
     /// The disk of a member has free space again.
     Free(u64),
+    /// Disks stop finishing writes.
+    Hang(Hang),
+    /// Checks how the group copes with a hang, given the number of elections before it.
+    CheckHang(Hang, usize),
     /// A new member joins the group.
     Join(u64),
     /// An operator makes an error with a voter.
@@ -115,6 +120,8 @@ pub(crate) struct Environment {
     /// End of the last partition.
     pub(crate) cut_until: Time,
     pub(crate) is_calm: bool,
+    /// Waiting writes beyond which a leader proposes nothing, but still sends heartbeats.
+    pub(crate) waiting_writes_max: usize,
     pub(crate) checker: Checker,
     pub(crate) wrong: Option<Wrong>,
     /// Number of the last request.
@@ -138,6 +145,7 @@ impl Environment {
             cut: BTreeSet::new(),
             cut_until: 0,
             is_calm: false,
+            waiting_writes_max: usize::MAX,
             checker: Checker::default(),
             wrong: None,
             requests: 0,

@@ -30,4 +30,4 @@ mod writer;
 pub use bug::Bug;
 pub use catalogue::{Found, find};
 pub use registers::{CheckedHistory, check_registers};
-pub use world::{Keep, Report, run};
+pub use world::{Disks, Hang, Keep, Report, run, run_hang};

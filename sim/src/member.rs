@@ -131,6 +131,8 @@ pub(crate) struct Member {
     running: Option<Running>,
     /// Time until which it is paused.
     pub(crate) paused_until: Time,
+    /// Time until which its disk finishes no write.
+    pub(crate) hung_until: Time,
     /// Whether it crashes after this step.
     pub(crate) is_doomed: bool,
 }
@@ -204,6 +206,7 @@ impl Member {
             waiting: None,
             running: None,
             paused_until: 0,
+            hung_until: 0,
             is_doomed: false,
         }
     }
@@ -340,6 +343,7 @@ impl Member {
             && running.applies.len() < environment.plan.steps_max
             && environment.wrong.is_none()
         {
+            running.driver.set_behind(running.writer.jobs_len() > environment.waiting_writes_max);
             let Some(step) = running.driver.poll() else { break };
             let early = std::mem::take(&mut *running.early.lock());
             self.send(early, environment);
@@ -417,9 +421,10 @@ impl Running {
             self.applies.push_back(Apply::Image);
         }
         if leads(&self.driver.status()) {
-            if self.is_full {
-                self.hand_over_to_writers(id);
-            } else {
+            if self.is_full || !environment.has(Bug::HungLeaderStays) {
+                self.driver.hand_over_if_stalled(self.is_full);
+            }
+            if !self.is_full {
                 self.expire_leases(id, environment);
                 if self.store.group().is_some() {
                     self.driver.record_acknowledged();
@@ -479,20 +484,6 @@ impl Running {
                 self.driver.applied()
             );
             environment.fail("core and store agree on members", text);
-        }
-    }
-
-    /// Transfers leadership if a quorum of other voters can write: they have more of the log than this member has on its full disk.
-    fn hand_over_to_writers(&mut self, me: u64) {
-        let mut progress = self.driver.progress();
-        progress.retain(|progress| !progress.is_learner);
-        let voters = progress.len();
-        let own = progress.iter().find(|progress| progress.id == me).map_or(0, |own| own.matched);
-        progress.retain(|other| other.id != me && other.is_active && other.matched > own);
-        if let Some(best) = progress.iter().max_by_key(|other| other.matched)
-            && progress.len() > voters / 2
-        {
-            self.driver.handle_transfer(best.id);
         }
     }
 

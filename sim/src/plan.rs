@@ -231,6 +231,21 @@ impl Plan {
         (self.think, self.changes.pause) = (0..=2, 15);
     }
 
+    /// A healthy group with the default timing, and a few clients that write steadily.
+    pub(crate) fn remove_faults(&mut self) {
+        self.calm_down();
+        [self.partitions, self.pauses, self.crashes, self.fills] = [Spells::default(); 4];
+        [self.operator_errors, self.transfers, self.changes, self.client_pauses] = [Spells::default(); 4];
+        (self.first_members, self.small_disks) = (self.members, 0.0);
+        self.ticks.fill(TICK);
+        (self.election_ticks, self.steps_max, self.appends_in_flight_max) = (10, 256, 256);
+        (self.append_len_max, self.committed_len_max) = (1 << 20, 4 << 20);
+        (self.snapshot_entries, self.snapshot_tail, self.compare_every) = (30, 20, 16);
+        (self.clients, self.lease_clients, self.lock_clients, self.clients_max) = (3, 1, 0, 16_384);
+        (self.think, self.reads) = (0..=60, 0.1);
+        (self.request_timeout, self.tries_max, self.move_on) = (50, 8, 1.0);
+    }
+
     /// The parameters after the end of the faults: a network and disks that work.
     pub(crate) fn calm_down(&mut self) {
         self.latency = 1..=3;

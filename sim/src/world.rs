@@ -19,9 +19,11 @@ use crate::watcher::Watcher;
 
 mod faults;
 mod final_checks;
+mod hangs;
 mod operator_errors;
 
 use faults::schedule_next;
+pub use hangs::{Disks, Hang};
 use operator_errors::Correction;
 
 /// Time after the faults in which a command must be completed, and in which all members must become equal.
@@ -88,11 +90,20 @@ struct World {
 /// Runs the simulation of a seed.
 #[must_use]
 pub fn run(seed: u64, bug: Option<Bug>, keep: Keep) -> Report {
+    run_hang(seed, Hang::of_seed(seed), bug, keep)
+}
+
+/// Like [`run`], with this hang of disks instead of the seed's own.
+#[must_use]
+pub fn run_hang(seed: u64, hang: Option<Hang>, bug: Option<Bug>, keep: Keep) -> Report {
     let mut rng = Rng::with_seed(seed);
     let plan = Plan::draw(&mut rng);
     let mut environment = Environment::new(plan, bug, rng);
     if keep != Keep::Nothing {
         environment.keep_events(keep == Keep::All);
+    }
+    if let Some(hang) = hang {
+        hang.schedule(&mut environment);
     }
     let mut world = World::new(environment);
     // A panic of a core ends its member, and is always an error.
@@ -196,8 +207,10 @@ impl World {
                 if member.life != life {
                     return;
                 }
-                if member.paused_until > environment.now {
-                    environment.schedule_at(member.paused_until, Event::Member(id, life, event));
+                let needs_disk = matches!(event, MemberEvent::WriteEnds | MemberEvent::ImageEnds);
+                let due_at = member.paused_until.max(if needs_disk { member.hung_until } else { 0 });
+                if due_at > environment.now {
+                    environment.schedule_at(due_at, Event::Member(id, life, event));
                     return;
                 }
                 let is_tick = matches!(event, MemberEvent::Tick);

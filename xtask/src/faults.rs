@@ -104,13 +104,14 @@ const fn with_voters(case: Case) -> Case {
     Case { uses_voters: true, ..case }
 }
 
-const CASES: [Case; 12] = [
+const CASES: [Case; 13] = [
     case("kill", "kill -9 of the leader", no_preparation, processes::kills),
     case("stop", "SIGSTOP of the leader", no_preparation, processes::pauses),
     case("one-way", "packets lost in one direction", network::prepare, network::one_way),
     case("full", "full disk", disks::prepare_full, disks::full),
     case("small", "no room for a snapshot", disks::prepare_small, disks::small),
-    case("eio", "fsync fails with EIO", disks::prepare_eio, disks::eio),
+    case("eio", "fsync fails with EIO", disks::prepare_strace, disks::eio),
+    case("hang", "the leader's fsync hangs", disks::prepare_strace, disks::hang),
     case("rolling", "restarts one after another", no_preparation, processes::restarts),
     with_voters(case("lost", "lost directory", no_preparation, operator_errors::lost)),
     with_voters(case("copied", "copied directory", operator_errors::prepare, operator_errors::copied)),

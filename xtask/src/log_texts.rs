@@ -18,6 +18,9 @@ pub(crate) const NO_SNAPSHOT: &str = "cannot write a snapshot; the Raft log will
 /// Without room for the log.
 pub(crate) const DISK_FULL: &str = "the disk is full";
 
+/// While a write to the log doesn't finish.
+pub(crate) const DISK_STALLED: &str = "the disk is stalled";
+
 /// After an error that a member cannot continue from.
 pub(crate) const STOPPED: &str = "voter stopped after a fatal error";
 
@@ -58,7 +61,7 @@ mod tests {
             sources(&crate::lab::root().unwrap().join("crates").join(name).join("src"), &mut text);
         }
         let own = MEMBER_WARNINGS.into_iter().filter(|text| *text != "panicked");
-        for searched in own.chain([REMOVED, NO_SNAPSHOT, DISK_FULL, STOPPED]) {
+        for searched in own.chain([REMOVED, NO_SNAPSHOT, DISK_FULL, DISK_STALLED, STOPPED]) {
             assert!(
                 text.contains(searched),
                 "`{searched}` is logged no longer: write the new text here, too"

@@ -58,6 +58,8 @@ impl World {
                 let member = self.members.iter_mut().find(|member| member.place == place);
                 member.into_iter().for_each(|member| member.fill(None, &mut self.environment));
             }
+            Fault::Hang(hang) => self.begin_hang(hang),
+            Fault::CheckHang(hang, elections) => self.check_hang(hang, elections),
             Fault::PauseClient => {
                 self.pause_client();
                 schedule_next(self.environment.plan.client_pauses, fault, &mut self.environment);

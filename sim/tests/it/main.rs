@@ -2,7 +2,7 @@
 
 mod checker;
 
-use dunlin_sim::{Bug, Keep, find, run};
+use dunlin_sim::{Bug, Disks, Hang, Keep, find, run, run_hang};
 
 #[test]
 fn shipped_code_passes_every_seed() {
@@ -53,4 +53,20 @@ fn every_bug_has_a_name_of_its_own() {
         assert_eq!(Bug::named(bug.name()), Some(*bug));
         assert!(!bug.description().is_empty());
     }
+}
+
+#[test]
+fn writes_resume_within_seconds_whichever_disks_hang() {
+    let row = |disks| [500, 1_500, 3_000, 8_000, 30_000].map(|ms| Hang::new(disks, ms));
+    let cells = [Disks::Leader, Disks::Follower, Disks::All].into_iter().flat_map(row);
+    for (seed, hang) in (0..).zip(cells) {
+        assert_eq!(run_hang(seed, Some(hang), None, Keep::Nothing).wrong, None, "seed {seed}: {hang:?}");
+    }
+}
+
+#[test]
+fn a_leader_that_stays_despite_a_hung_disk_is_found() {
+    let report =
+        run_hang(0, Some(Hang::new(Disks::Leader, 30_000)), Some(Bug::HungLeaderStays), Keep::Nothing);
+    assert_eq!(report.wrong.unwrap().0, "writes resume");
 }

@@ -1,4 +1,4 @@
-//! Faults of disks: a full disk, no room for a snapshot, and failing fsyncs.
+//! Faults of disks: a full disk, no room for a snapshot, and fsyncs that fail or hang.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -14,7 +14,7 @@ use super::group::GroupConfig;
 use super::processes::Gaps;
 use super::{Isolation, Run, sandbox};
 use crate::lab::{Process, wait_until};
-use crate::log_texts::{DISK_FULL, EIO, NO_SNAPSHOT, STOPPED};
+use crate::log_texts::{DISK_FULL, DISK_STALLED, EIO, NO_SNAPSHOT, STOPPED};
 use crate::table::Evidence;
 
 /// Size of each disk: a few segments of the log, and snapshots.
@@ -42,6 +42,13 @@ const END_TIME: Duration = Duration::from_secs(10);
 
 /// System calls that make writes durable.
 const SYNCS: &str = "fsync,fdatasync";
+
+/// Faults that strace injects into them. The delay is in microseconds, and ends early when strace does.
+const FAIL: &str = "error=EIO";
+const HANG: &str = "delay_enter=600000000";
+
+/// The longest time without a write while the leader's disk hangs: the handover, and a request that times out.
+const HANG_GAP_MS_MAX: u64 = 8_000;
 
 /// Script that succeeds when strace may attach to a process that it has not started: then it runs until the timeout.
 const ATTACHES: &str =
@@ -196,14 +203,46 @@ fn fill(ballast: &Path) -> Result<()> {
 /// # Errors
 ///
 /// When it is missing, or not allowed to.
-pub(crate) fn prepare_eio(_: &Isolation, _: &mut GroupConfig) -> Result<(), String> {
-    sandbox::run("strace", &["-o", "/dev/null", "-e", &inject(), "true"])?;
+pub(crate) fn prepare_strace(_: &Isolation, _: &mut GroupConfig) -> Result<(), String> {
+    sandbox::run("strace", &["-o", "/dev/null", "-e", &inject(FAIL), "true"])?;
     sandbox::run("sh", &["-c", ATTACHES])
         .map_err(|reason| format!("strace cannot attach to a process: {reason}"))
 }
 
-fn inject() -> String {
-    format!("inject={SYNCS}:error=EIO")
+fn inject(fault: &str) -> String {
+    format!("inject={SYNCS}:{fault}")
+}
+
+/// Injects a fault into a member's syncs until the returned process is dropped.
+fn disturb_syncs(run: &Run<'_>, id: u64, fault: &str, trace: &Path) -> Result<Process> {
+    let mut strace = Command::new("strace");
+    strace.args(["-f", "-e", &format!("trace={SYNCS}"), "-e", &inject(fault), "-o"]).arg(trace);
+    strace.args(["-p", &run.group.member(id)?.pid()?.to_string()]);
+    Process::start("strace", strace, &trace.with_extension("log"))
+}
+
+/// The leader's fsyncs hang. It logs that and hands over, writes resume within seconds, and it serves again
+/// without a restart once its disk works.
+///
+/// # Errors
+///
+/// When one of these claims fails.
+pub(crate) fn hang(run: &mut Run<'_>) -> Result<Evidence> {
+    let mut gaps = Gaps::default();
+    let (term, leader) = run.group.wait_leader_after(0)?;
+    let since = run.history.now();
+    let strace = disturb_syncs(run, leader, HANG, &run.group.member(leader)?.config.dir.join("syncs"))?;
+    run.group.wait_logged(leader, DISK_STALLED)?;
+    run.group.wait_leader_after(term).context("the leader's disk hangs")?;
+    run.sleep_until(0.7);
+    run.history.wait_more(WRITES_BETWEEN)?;
+    gaps.add(run, since);
+    ensure!(gaps.longest() <= HANG_GAP_MS_MAX, "writes resumed too late: {gaps}");
+    ensure!(run.group.wait_leader_after(term)?.1 != leader, "member {leader} leads with a hung disk");
+    drop(strace);
+    run.group.wait_serving(leader)?;
+    let detail = format!("the leader logged it, handed over, and served again without a restart; {gaps}");
+    Ok(Evidence { count: "1 disk".into(), detail })
 }
 
 /// The fsyncs of the leader begin to fail, then those of a follower. Each member ends and logs the reason, the group continues without it, and
@@ -237,10 +276,7 @@ pub(crate) fn eio(run: &mut Run<'_>) -> Result<Evidence> {
 /// Returns the number of failed syncs before the member ended.
 fn fail_syncs(run: &mut Run<'_>, id: u64) -> Result<usize> {
     let trace = run.group.member(id)?.config.dir.join("syncs");
-    let mut strace = Command::new("strace");
-    strace.args(["-f", "-e", &format!("trace={SYNCS}"), "-e", &inject(), "-o"]).arg(&trace);
-    strace.args(["-p", &run.group.member(id)?.pid()?.to_string()]);
-    let strace = Process::start("strace", strace, &trace.with_extension("log"))?;
+    let strace = disturb_syncs(run, id, FAIL, &trace)?;
     let is_success = run.group.member_mut(id)?.wait_end(END_TIME)?;
     drop(strace);
     ensure!(!is_success, "member {id} ended without an error");

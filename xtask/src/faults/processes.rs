@@ -40,7 +40,7 @@ impl Gaps {
         self.0.len()
     }
 
-    fn longest(&self) -> u64 {
+    pub(crate) fn longest(&self) -> u64 {
         self.0.iter().copied().max().unwrap_or(0)
     }
 
