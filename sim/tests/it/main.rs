@@ -56,6 +56,7 @@ fn every_bug_has_a_name_of_its_own() {
 }
 
 #[test]
+#[ignore = "slow: runs in CI"]
 fn writes_resume_within_seconds_whichever_disks_hang() {
     let row = |disks| [500, 1_500, 3_000, 8_000, 30_000].map(|ms| Hang::new(disks, ms));
     let cells = [Disks::Leader, Disks::Follower, Disks::All].into_iter().flat_map(row);
