@@ -268,7 +268,7 @@ impl Observed {
     /// The fault of a node that needs another one to reach the registry.
     fn registry_fault(&self) -> Option<NodeFault> {
         let relay = self.registry.relay()?;
-        let cause = self.registry.last_failure().map(|cause| format!(": {cause}")).unwrap_or_default();
+        let cause = self.registry.outage_cause().map(|cause| format!(": {cause}")).unwrap_or_default();
         let reason = format!("it reaches the registry only through {}{cause}", relay.name());
         let services = self.node.record.rooms.iter().map(|service| service.name.clone()).collect();
         Some(NodeFault::new(FaultKind::Registry, &reason, services))

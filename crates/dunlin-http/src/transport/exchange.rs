@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::TrySendError;
@@ -113,22 +112,6 @@ pub(crate) async fn exchange(
     Ok(response.map(|_| ResponseBody::ended(conn)))
 }
 
-/// Whether Go rejects the fields that delimit this HTTP/1 body, where hyper would guess.
-fn has_ambiguous_framing(response: &Response<Incoming>) -> bool {
-    if response.body().size_hint().exact().is_some() {
-        return false;
-    }
-    let mut codings = response.headers().get_all(TRANSFER_ENCODING).iter();
-    let Some(coding) = codings.next() else { return false };
-    let mut lengths = response.headers().get_all(CONTENT_LENGTH).iter();
-    let has_bad_length = lengths.next().is_some_and(|first| {
-        first.is_empty()
-            || !first.as_bytes().iter().all(u8::is_ascii_digit)
-            || lengths.any(|other| other != first)
-    });
-    has_bad_length || codings.next().is_some() || !coding.as_bytes().eq_ignore_ascii_case(b"chunked")
-}
-
 /// Prepares the meter of the connection for an exchange.
 fn begin(
     settings: &Settings,
@@ -152,7 +135,7 @@ enum NoHeader {
     /// An error of hyper. `is_unsent`: hyper has not started to send the request. Only for HTTP/2, since the meter counts what
     /// was written of an HTTP/1 request.
     Failed { error: hyper::Error, is_unsent: bool },
-    /// The wait was ended by a timeout, a cancellation or an unacceptable response.
+    /// The wait was ended by a timeout or a cancellation.
     Ended(Error),
 }
 
@@ -353,10 +336,6 @@ impl HeaderWait<'_> {
     ) -> impl Future<Output = Result<Response<Incoming>, NoHeader>> {
         poll_fn(move |cx| {
             if let Poll::Ready(result) = sent.as_mut().poll(cx) {
-                if self.is_http1 && result.as_ref().is_ok_and(has_ambiguous_framing) {
-                    let cause = "unsupported Transfer-Encoding, or an invalid Content-Length beside it";
-                    return Poll::Ready(Err(NoHeader::Ended(Error::new(ErrorKind::Protocol).because(cause))));
-                }
                 return Poll::Ready(result.map_err(Into::into));
             }
             self.poll(cx).map(|error| Err(NoHeader::Ended(error)))

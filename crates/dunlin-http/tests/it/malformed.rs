@@ -62,11 +62,6 @@ async fn framing_that_go_rejects_is_rejected_and_closes_the_connection() {
         "Content-Length: +5",
         "Content-Length: 5\r\n 5",
         "Content-Length: 5\r\nContent-Length: 4",
-        "Transfer-Encoding: identity\r\nContent-Length: 5",
-        "Transfer-Encoding: gzip, chunked",
-        "Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked",
-        "Transfer-Encoding: chunked\r\nContent-Length: x",
-        "Transfer-Encoding: chunked\r\nContent-Length: 5\r\nContent-Length: 4",
     ] {
         let transport = responding(&format!("HTTP/1.1 200 OK\r\n{fields}\r\n\r\n0\r\n\r\n"), 1024);
         assert_eq!(fetch(&transport, URL).await.expect_err(fields).kind(), ErrorKind::Protocol, "{fields:?}");

@@ -163,6 +163,7 @@ async fn a_stalled_node_keeps_its_rooms_within_its_lease() {
 fn reset_three(cluster: &TestCluster) {
     cluster.disconnect_registry("three");
     for other in ["one", "two", "gate"] {
+        cluster.cut("three", other);
         cluster.reset("three", other);
     }
 }
