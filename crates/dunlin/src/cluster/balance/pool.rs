@@ -8,6 +8,9 @@
 //!      ◀──── at the goal ────          ◀── emptiest node grows ───
 //! ```
 //!
+//! A new pool follows a rollout or an operator's request, and acts on any count above the limit. Later,
+//! clients that come and go explain small differences, so a node acts on those only if they last.
+//!
 //! Invariants: a node never sheds below its goal. Nodes that see the same counts never fill a receiver beyond
 //! the mean, rounded up. If nothing else changes, a pool's moves terminate, wherever the load lands.
 
@@ -28,6 +31,12 @@ const BATCH_MAX: usize = 2_000;
 const ATTEMPTS_PER_MOVE: usize = 4;
 /// Wasted attempts, on top of one round's batch, after which a node stalls. Fewer may just be bad luck.
 const PATIENCE: usize = 16;
+/// Rounds for which a pool counts as new, unless it evens out sooner: two minutes.
+const NEW_ROUNDS: usize = 60;
+/// Chance explains a count up to this many standard deviations above the mean.
+const NOISE_DEVIATIONS: usize = 4;
+/// Consecutive rounds above the limit after which even a small difference is real: five minutes.
+const LASTING_ROUNDS: usize = 150;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
@@ -45,6 +54,10 @@ pub(super) struct Pool {
     /// Attempts not offset by a drop in the excess. The count survives phase changes, or else full nodes
     /// would pass their excess around forever.
     in_vain: usize,
+    /// Rounds so far. It jumps to [`NEW_ROUNDS`] once the pool has no excess.
+    age: usize,
+    /// Consecutive rounds in which this node was above the limit.
+    rounds_above: usize,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -66,6 +79,10 @@ impl Pool {
         let excess: usize = counts.iter().map(|(_, count)| count.saturating_sub(goal)).sum();
         let least = counts.iter().map(|(_, count)| *count).min().unwrap_or_default();
         let batch = count.div_ceil(BATCH_DIVISOR).min(BATCH_MAX);
+        self.age = if excess == 0 { NEW_ROUNDS } else { self.age.saturating_add(1) };
+        self.rounds_above = if count > limit { self.rounds_above.saturating_add(1) } else { 0 };
+        let is_noise =
+            self.age >= NEW_ROUNDS && self.rounds_above < LASTING_ROUNDS && count <= noise_max(counts);
         self.in_vain = match self.phase {
             Phase::Even if excess > 0 => self.in_vain,
             Phase::Shedding { excess_min } => {
@@ -75,7 +92,7 @@ impl Pool {
         };
         self.phase = match self.phase {
             _ if count <= goal => Phase::Even,
-            Phase::Even if count <= limit => Phase::Even,
+            Phase::Even if count <= limit || is_noise => Phase::Even,
             Phase::Stalled { least: before } if least <= before + before / 4 => self.phase,
             _ if self.in_vain >= batch + PATIENCE => Phase::Stalled { least },
             Phase::Shedding { excess_min } => Phase::Shedding { excess_min: excess_min.min(excess) },
@@ -98,6 +115,12 @@ impl Pool {
 fn of_mean(counts: &[(NodeId, usize)], percent: usize) -> usize {
     let total: usize = counts.iter().map(|(_, count)| count).sum();
     (total.saturating_mul(percent) / 100 / counts.len()).max(total.div_ceil(counts.len()))
+}
+
+/// Returns the highest count that chance explains. With random placement, a node's count is binomial.
+fn noise_max(counts: &[(NodeId, usize)]) -> usize {
+    let (mean, len) = (of_mean(counts, 100), counts.len());
+    mean + (mean.saturating_mul(NOISE_DEVIATIONS.pow(2) * (len - 1)) / len).isqrt()
 }
 
 /// Lists the free slots below the mean, emptiest nodes first. Nodes fuller than `own` take the first slots.

@@ -79,10 +79,11 @@ impl State {
         match self {
             Self::Moving => tracing::info!(kind, count, "rebalancing the load"),
             Self::Even => tracing::info!(kind, count, "this node has no more than its share of the load"),
-            Self::Unreachable | Self::Immovable | Self::Stalled => {
+            Self::Unreachable | Self::Stalled => {
                 tracing::warn!(kind, count, state, reason, "cannot rebalance the load");
             }
-            Self::Off | Self::Checking | Self::Rollout | Self::Mixed | Self::Unfit => {
+            // Load that can't move, such as Pusher clients, is no fault.
+            Self::Off | Self::Checking | Self::Rollout | Self::Mixed | Self::Unfit | Self::Immovable => {
                 tracing::info!(kind, count, state, reason, "not rebalancing the load");
             }
         }

@@ -82,3 +82,15 @@ async fn nothing_moves_between_versions_of_a_program() {
     sleep(2 * MINUTE).await;
     assert_eq!(first.open_rooms().len(), 4);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_surplus_of_clients_that_cannot_move_causes_no_warning() {
+    let ((lines, _guard), mut cluster) = (Lines::caught(), dunlin::TestCluster::new());
+    for name in ["one", "two"] {
+        cluster.start(name, App::new().balance(true)).await.unwrap();
+    }
+    let _clients = [cluster.connect("one").await.unwrap(), cluster.connect("one").await.unwrap()];
+    sleep(MINUTE).await;
+    let [line] = &lines.with("immovable")[..] else { panic!("{:#?}", lines.with("the load")) };
+    assert!(line.contains("INFO") && line.contains("not rebalancing"), "{line}");
+}

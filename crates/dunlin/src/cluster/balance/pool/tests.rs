@@ -163,3 +163,45 @@ fn a_large_node_keeps_to_the_greatest_rate_and_is_even_in_time() {
     world.run(ROUNDS - 1, Arrival::RoundRobin);
     assert!(world.is_even(), "{:?}", world.counts);
 }
+
+#[test]
+fn twelve_clients_that_come_and_go_on_three_nodes_are_hardly_ever_moved() {
+    for seed in 0..50 {
+        let mut world = World::of(seed, &[4, 4, 4]);
+        // 3,200 sessions in 27 minutes.
+        for _ in 0..800 {
+            world.run(1, Arrival::RoundRobin);
+            for _ in 0..4 {
+                let client = world.rng.usize(..12);
+                let gate = (0..3).flat_map(|node| repeat_n(node, world.counts[node])).nth(client).unwrap();
+                world.counts[gate] -= 1;
+                world.counts[world.rng.usize(..3)] += 1;
+            }
+        }
+        assert!(world.moves <= 32, "seed {seed}: {} moves", world.moves);
+    }
+}
+
+#[test]
+fn a_pool_that_was_even_corrects_a_large_difference_at_once_and_a_small_one_if_it_lasts() {
+    for (counts, wait) in [([12, 0, 0], 0), ([48, 24, 0], 0), ([1_300, 900, 800], 0), ([7, 3, 2], 149)] {
+        let mut world = World::of(1, &[4, 4, 4]);
+        world.run(1, Arrival::LeastConnections);
+        world.counts = counts.to_vec();
+        assert_eq!(world.run(wait, Arrival::LeastConnections), 0, "{counts:?}");
+        world.run(ROUNDS, Arrival::LeastConnections);
+        assert!(world.is_even(), "{counts:?}: {:?}", world.counts);
+    }
+}
+
+#[test]
+fn seventy_two_clients_even_out_and_rest_after_scaling_up_and_after_a_rollout() {
+    for seed in 0..100 {
+        for counts in [[72, 0, 0], [48, 24, 0], [36, 36, 0]] {
+            let mut world = World::of(seed, &counts);
+            world.run(ROUNDS, Arrival::RoundRobin);
+            assert!(world.is_even(), "seed {seed}: {:?}", world.counts);
+            assert_eq!(world.run(200, Arrival::RoundRobin), 0, "seed {seed}");
+        }
+    }
+}
