@@ -5,6 +5,7 @@
 //! - `rooms/calls.rs` routes calls to each room's host, and `rooms/locations.rs` caches those hosts.
 //! - `rooms/moves.rs` moves rooms. Members follow in `rooms/follow.rs`, and `rooms/followers.rs` tracks them.
 //! - `rooms/stays.rs` tracks a session's remote rooms, and `rooms/leaves.rs` removes it from them.
+//! - `rooms/reentry.rs` makes writes to a lost room fail with a transient error.
 //! - `rooms/routing.rs` picks the gate for a moving session's calls. `rooms/orders.rs` shares call order.
 //! - `rooms/unfit.rs` handles unhealthy hosts. `rooms/holder.rs` shares the ID that claims stored rooms.
 //!
@@ -23,6 +24,7 @@ mod locations;
 mod moves;
 mod node;
 mod orders;
+mod reentry;
 mod routing;
 mod stays;
 mod subsystem;

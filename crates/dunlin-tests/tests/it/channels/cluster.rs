@@ -297,3 +297,24 @@ async fn a_namespace_does_not_enlarge_the_node_record_by_announcing_its_order() 
     let features = &nodes[0].record().unwrap().features;
     assert!(!features.iter().any(|feature| feature.starts_with("order/")), "{features:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_send_to_a_channel_whose_host_crashed_is_a_transient_failure_only_for_its_subscribers() {
+    let (mut cluster, rules) = (TestCluster::new(), || ChannelRules::users().may_send());
+    cluster.start("host", chat(rules())).await.unwrap();
+    let _first = Member::subscribed(cluster.node("host"), "first").await;
+    cluster.start("gate", chat(rules())).await.unwrap();
+    cluster.settle().await;
+    let ann = Member::subscribed(cluster.node("gate"), "ann").await;
+    let bob = Member::subscribed(cluster.node("gate"), "bob").await;
+    let line = json!({"event": "onLine", "body": 1});
+    cluster.kill("host");
+    for _ in 0..20 {
+        assert_eq!(ann.call("send", line.clone()).await, Err(503));
+        pause(1.0).await;
+    }
+    assert_eq!(bob.call("unsubscribe", json!({})).await, Err(404));
+    assert_eq!(bob.call("send", line.clone()).await, Err(404));
+    ann.call("subscribe", json!({})).await.unwrap();
+    ann.call("send", line).await.unwrap();
+}

@@ -15,6 +15,7 @@ use dunlin_registry::nodes::NodeState;
 use tokio::time::{Instant, sleep};
 
 use super::Rooms;
+use super::reentry::Reentry;
 use super::routing::routes_calls_of;
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::convert;
@@ -53,7 +54,9 @@ pub(in crate::cluster) fn distribute(router: Router, cluster: &Weak<ClusterHost>
                 async move {
                     match cluster {
                         Some(cluster) => {
-                            Delivery::of(&call).check(call_room(cluster, call, Some(here), names_room).await)
+                            let (delivery, reentry) = (Delivery::of(&call), Reentry::of(&call));
+                            delivery
+                                .check(reentry.check(call_room(cluster, call, Some(here), names_room).await))
                         }
                         None => here.function.call(call).await,
                     }
@@ -78,7 +81,8 @@ pub(in crate::cluster) fn forward_fn(cluster: &Arc<ClusterHost>, names_room: boo
         let cluster = cluster.upgrade();
         async move {
             let cluster = cluster.ok_or_else(|| Error::unavailable("the node is stopping"))?;
-            Delivery::of(&call).check(call_room(cluster, call, None, names_room).await)
+            let (delivery, reentry) = (Delivery::of(&call), Reentry::of(&call));
+            delivery.check(reentry.check(call_room(cluster, call, None, names_room).await))
         }
     })
 }

@@ -11,6 +11,7 @@ use super::Rooms;
 use super::follow::follow_room;
 use super::followers::send_absent;
 use super::frames::{token_bytes, token_of};
+use super::reentry::await_reentry;
 use super::routing::{pin_rooms, routes_calls_of};
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::gate_link::GateLink;
@@ -89,6 +90,7 @@ pub(in crate::cluster) fn lose_rooms(session: &Session, is_lost: impl Fn(&Stay) 
     let stays = with_session_rooms(session, |rooms| rooms.leave_where(is_lost));
     for stay in stays.into_iter().flatten() {
         metrics::counter!("dunlin_room_losses_total", "source" => "member").increment(1);
+        await_reentry(session, stay.strand());
         notify(session, &lost_event(&stay));
     }
 }
