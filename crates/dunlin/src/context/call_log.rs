@@ -25,6 +25,7 @@ pub(crate) struct CallLog {
     failed_notifies: LogLimit<1>,
     failed_requests: LogLimit<1>,
     failed_handlers: LogLimit<1>,
+    outages: LogLimit<10>,
     panics: LogLimit<1>,
     timeouts: LogLimit<1>,
     expired: LogLimit<1>,
@@ -93,6 +94,14 @@ impl CallLog {
     #[cold]
     pub(crate) fn failed_handler(&self, route: &str, error: &Error, session: &Session) {
         let Some(cause) = error.cause() else { return };
+        // An outage fails every call alike. It has its own limit, so that it doesn't hide bugs.
+        if error.code() == Error::UNAVAILABLE {
+            let Some(left_out) = self.outages.admit() else { return };
+            let (session, user) = who(session);
+            let (user, cause) = (user.map(display), chain(cause));
+            tracing::warn!(%route, session, user, %cause, left_out, "a handler's dependency is unavailable");
+            return;
+        }
         let Some(left_out) = self.failed_handlers.admit() else { return };
         let (session, user) = who(session);
         let (user, code) = (user.map(display), error.code());

@@ -179,3 +179,18 @@ async fn a_room_with_more_calls_than_it_can_handle_is_named_once_a_minute() {
     let [line] = &lines.with("a room is overloaded")[..] else { panic!("{:?}", lines.with("")) };
     assert!(line.contains("pond") && line.contains("Slow"), "{line}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_of_a_dependency_is_one_warning_instead_of_an_error_for_each_call() {
+    let (lines, _guard) = Lines::caught();
+    let app = room().route("Room.store", |Raw(_): Raw| async {
+        Err::<(), _>(Error::unavailable("store unavailable").with_cause("connection refused"))
+    });
+    let client = app.connect().await.unwrap();
+    for _ in 0..4 {
+        client.request::<()>("Room.store", &"x").await.unwrap_err();
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+    let [line] = &lines.with("Room.store")[..] else { panic!("{:?}", lines.with("")) };
+    assert!(line.contains("WARN") && line.contains("connection refused"), "{line}");
+}
