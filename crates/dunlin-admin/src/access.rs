@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, Method};
-use dunlin_files::read_text;
+use dunlin_files::{only_secret_line, read_text, secret_value, warn_if_misread};
 use dunlin_port::{Foreign, admit_local, bearer_token};
 use subtle::ConstantTimeEq as _;
 
@@ -15,7 +15,12 @@ use crate::limits::TOKEN_LEN_MIN;
 
 /// The token that requests must have.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Token(Arc<str>);
+pub struct Token {
+    /// What this node sends to other nodes.
+    text: Arc<str>,
+    /// The same without a variable's name, quotes and comment. Requests can present either.
+    value: Arc<str>,
+}
 
 impl Token {
     /// Creates a token from at least 16 characters of printable ASCII, as a header requires.
@@ -31,10 +36,11 @@ impl Token {
         if token.len() < TOKEN_LEN_MIN {
             return Err(AdminError::TokenTooShort { len: token.len() });
         }
-        Ok(Self(token.into()))
+        Ok(Self { text: token.into(), value: token.into() })
     }
 
-    /// Reads a token from a file that contains nothing else.
+    /// Reads a token from a file, which can use `.env` syntax: `ADMIN_TOKEN="token" # note`. If the whole
+    /// file is a valid token too, both are accepted.
     ///
     /// # Errors
     ///
@@ -43,17 +49,27 @@ impl Token {
         let text = read_text(path.as_ref()).map_err(|error| match error.into_io() {
             Ok((path, source)) => AdminError::TokenFile { path, source: Arc::new(source) },
             Err(error) => AdminError::File(error),
-        });
-        Self::new(&text?)
+        })?;
+        let value = only_secret_line(&text).map(|line| Self::new(secret_value(line)));
+        match (Self::new(&text), value) {
+            // Older nodes accept and send only the whole text.
+            (Ok(whole), Some(Ok(Self { value, .. }))) => Ok(Self { value, ..whole }),
+            (Ok(whole), _) => {
+                warn_if_misread(path.as_ref(), &text, &whole.text);
+                Ok(whole)
+            }
+            (Err(error), value) => value.unwrap_or(Err(error)),
+        }
     }
 
     /// The value of the header `Authorization`.
     pub(crate) fn bearer(&self) -> String {
-        format!("Bearer {}", self.0)
+        format!("Bearer {}", self.text)
     }
 
     fn is(&self, other: &str) -> bool {
-        self.0.as_bytes().ct_eq(other.as_bytes()).into()
+        let other = other.as_bytes();
+        (self.text.as_bytes().ct_eq(other) | self.value.as_bytes().ct_eq(other)).into()
     }
 }
 
@@ -120,6 +136,24 @@ mod tests {
         let ask = |pairs: &[(&'static str, &str)]| admit(None, &Method::POST, &headers(pairs));
         assert_eq!(ask(&[("host", "localhost:7070")]), Err(Refused::Foreign(Foreign::Change)));
         assert_eq!(ask(&[("host", "localhost:7070"), (dunlin_port::CHANGE_HEADER, "1")]), Ok(()));
+    }
+
+    #[test]
+    fn a_token_file_with_a_name_or_quotes_admits_its_value_and_what_older_nodes_send() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |text: &str| {
+            std::fs::write(file.path(), text).unwrap();
+            Token::from_file(file.path()).unwrap()
+        };
+        for text in ["ADMIN_TOKEN=0123456789abcdef", "\"0123456789abcdef\"", "token: '0123456789abcdef' # a"]
+        {
+            let token = read(text);
+            assert!(token.is("0123456789abcdef") && token.is(text), "{text}");
+            assert_eq!(token.bearer(), format!("Bearer {text}"));
+        }
+        assert!(read("# production\nADMIN_TOKEN=0123456789abcdef\n").is("0123456789abcdef"));
+        assert!(!read("ADMIN_TOKEN=short").is("short"));
+        assert!(!read("DUNLIN_ADMIN__TOKEN=").is(""));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Reads files that operators provide: certificates, private keys and other secrets.
 //!
 //! - `text.rs`: text, whichever editor wrote it.
+//! - `secret.rs`: names, quotes and comments around a secret.
 //! - `pem.rs`: sections of PEM files.
 //! - `credentials.rs`: a certificate chain with its private key, checked against each other.
 //! - `certificate.rs`: validity, kind of key and issuer of one certificate.
@@ -22,6 +23,7 @@ mod from_files;
 mod pem;
 mod renewed;
 mod replace;
+mod secret;
 mod text;
 mod used;
 
@@ -35,5 +37,8 @@ pub use from_files::{FromFiles, LOOK_INTERVAL};
 pub use pem::{Section, sections};
 pub use renewed::Renewed;
 pub use replace::replace_secret;
+pub use secret::{
+    literal_secret, only_secret_line, secret_assignment, secret_lines, secret_value, warn_if_misread,
+};
 pub use text::{FILE_LEN_MAX, decode_text, env_assignment, read_text, trimmed};
 pub use used::UsedCertificate;

@@ -8,7 +8,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use dunlin_files::{FileError, Reason, Section, env_assignment, read_text, sections};
+use dunlin_files::{
+    FileError, Reason, Section, env_assignment, literal_secret, only_secret_line, read_text, secret_value,
+    sections, warn_if_misread,
+};
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{Algorithm as Known, AlgorithmFamily, DecodingKey};
 use serde_json::Value;
@@ -156,47 +159,19 @@ pub fn plain_secret<'a>(path: &Path, text: &'a str) -> Result<Option<&'a str>, K
         Some(secret) if secret.len() < SECRET_LEN_MIN => {
             Err(KeyError::SecretTooShort { path: path.to_owned() })
         }
-        secret => Ok(secret),
+        secret => Ok(secret.inspect(|secret| warn_if_misread(path, text, secret))),
     }
 }
 
 /// Reads a secret from the only non-comment line, which can use `.env` syntax: `NAME="secret" # note`.
 fn secret_line(text: &str) -> Option<&str> {
-    let mut lines =
-        text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let line = lines.next().filter(|_| lines.next().is_none())?;
+    let line = only_secret_line(text)?;
     if line.starts_with(['{', '[']) || line.contains("-----BEGIN ") {
         return None;
     }
-    let line = without_comment(line);
-    let assignment = env_assignment(line).filter(|(name, _)| name.contains("SECRET"));
-    let value = assignment.map_or(line, |(_, value)| value.trim_start());
-    Some(unquoted(value).unwrap_or(value))
-}
-
-fn unquoted(value: &str) -> Option<&str> {
-    ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote))
-}
-
-/// Removes the comment from a `.env` line, whatever its variable. Otherwise, anyone could sign tokens with the
-/// text of a template's `JWT_SECRET= # generate one with…`.
-fn without_comment(line: &str) -> &str {
-    let is_name = |name: &str| {
-        name.trim_start_matches("export")
-            .trim()
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-    };
-    let Some((_, value)) = line.split_once('=').filter(|(name, _)| is_name(name)) else { return line };
-    // A generated secret can contain `#` anywhere, but no spaces. So a `#` starts a comment only if a space
-    // precedes it, or follows it before the next `#`.
-    let starts_comment = |(before, rest): &(&str, &str)| {
-        let is_quoted = before.trim().starts_with(['"', '\'']) && unquoted(before.trim()).is_none();
-        let text = rest[1..].split('#').next().unwrap_or_default().trim_end();
-        !is_quoted && (before.ends_with([' ', '\t']) || text.contains([' ', '\t']))
-    };
-    let comment = value.match_indices('#').map(|(index, _)| value.split_at(index)).find(starts_comment);
-    comment.and_then(|(_, comment)| line.strip_suffix(comment)).unwrap_or(line).trim_end()
+    // Any other name stays part of the secret, because existing tokens may be signed with the whole line.
+    let has_name = env_assignment(line).is_some_and(|(name, _)| name.contains("SECRET"));
+    Some(if has_name { secret_value(line) } else { literal_secret(line) })
 }
 
 fn secret_key(secret: &str) -> Key {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use dunlin_files::{env_assignment, trimmed};
+use dunlin_files::{secret_assignment, trimmed};
 use percent_encoding::percent_decode_str;
 
 use crate::error::UrlError;
@@ -181,10 +181,12 @@ fn without_trailing_comment(line: &str) -> &str {
         .map_or(line, |(url, _)| url)
 }
 
-/// The value in a line of a `.env` file, such as `DATABASE_URL="…"`; any other text as it is. The names of
-/// libpq are in lower case.
+/// The value in a line of a `.env` file, such as `DATABASE_URL="…"`; any other text as it is. No libpq
+/// parameter has `url` in its name.
 fn without_variable(text: &str) -> &str {
-    env_assignment(text).filter(|(name, _)| name.contains("URL")).map_or(text, |(_, value)| trimmed(value))
+    secret_assignment(text)
+        .filter(|(name, _)| name.to_ascii_uppercase().contains("URL"))
+        .map_or(text, |(_, value)| trimmed(value))
 }
 
 /// Splits `HOST:PORT` or `[ADDRESS]:PORT`. The port may be empty.

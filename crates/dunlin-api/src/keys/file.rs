@@ -3,7 +3,7 @@
 //! Invariant: a request is checked against what the file contained at most [`CHECK_INTERVAL`] before. So the text is compared instead of the time of the
 //! file, and an unreadable or invalid file has no keys: its last valid content may have a key that was revoked since.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ impl KeysFile {
     /// Reads the file for the first time.
     pub(crate) fn read(path: PathBuf) -> Result<Self, KeysError> {
         let text = read_text(&path)?;
-        let content = Ok(Content { keys: Arc::new(Keys::parse(&path, &text)?), text });
+        let content = Ok(Content::parse(&path, text)?);
         Ok(Self { path, last: RwLock::new(Check { at: Instant::now(), content }) })
     }
 
@@ -63,7 +63,8 @@ impl KeysFile {
             last.at = Instant::now();
             // The keys of an unchanged file stay, with their counts of commands.
             if !matches!((&last.content, &text), (Ok(content), Ok(text)) if content.text == *text) {
-                let content = text.and_then(|text| self.parse(text));
+                let content =
+                    text.and_then(|text| Content::parse(&self.path, text).map_err(|error| chain(&error)));
                 self.log_change(&last.content, &content);
                 last.content = content;
             }
@@ -81,11 +82,6 @@ impl KeysFile {
         }
     }
 
-    fn parse(&self, text: String) -> Result<Content, String> {
-        let keys = Keys::parse(&self.path, &text).map_err(|error| chain(&error))?;
-        Ok(Content { text, keys: Arc::new(keys) })
-    }
-
     fn log_change(&self, before: &Result<Content, String>, after: &Result<Content, String>) {
         match after {
             Ok(Content { keys, .. }) => {
@@ -98,6 +94,19 @@ impl KeysFile {
                 "cannot load the key file; the server API rejects all requests until it is fixed"
             ),
         }
+    }
+}
+
+impl Content {
+    fn parse(path: &Path, text: String) -> Result<Self, KeysError> {
+        let keys = Keys::parse(path, &text)?;
+        if keys.by_name.is_empty() {
+            tracing::warn!(
+                file = %path.display(),
+                "the key file has no keys, so the server API rejects all requests; add one with `dunlin key`"
+            );
+        }
+        Ok(Self { text, keys: Arc::new(keys) })
     }
 }
 

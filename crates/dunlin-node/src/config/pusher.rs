@@ -227,7 +227,7 @@ impl PusherSection {
 pub(super) mod with_pusher {
     use dunlin::OriginPolicy;
     use dunlin_entrances::{Pusher, PusherLimits, SetupError};
-    use dunlin_files::{chain, env_assignment, read_text, trimmed};
+    use dunlin_files::{chain, env_assignment, read_text, secret_lines, trimmed, warn_if_misread};
 
     use super::{PusherLimitsSection, PusherSection};
 
@@ -262,7 +262,11 @@ pub(super) mod with_pusher {
                     "is required; or set pusher.secret"
                 );
                 text = read_text(&self.secret_file)?;
-                secrets_in(&text)
+                let secrets = secrets_in(&text);
+                for secret in &secrets {
+                    warn_if_misread(&self.secret_file, &text, secret);
+                }
+                secrets
             };
             let Some((first, others)) = secrets.split_first() else {
                 anyhow::bail!(
@@ -322,8 +326,7 @@ pub(super) mod with_pusher {
     /// The secrets of a file: its lines, or in a `.env` file the value of the first of [`VARIABLES`] that has
     /// one, and that of the same variable with `_PREVIOUS`.
     pub(in crate::config) fn secrets_in(text: &str) -> Vec<&str> {
-        let lines =
-            text.split(['\r', '\n']).map(trimmed).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let lines = secret_lines(text).map(trimmed).filter(|line| !line.is_empty() && !line.starts_with('#'));
         let assignments: Vec<_> = lines.clone().filter_map(assignment_of).collect();
         if assignments.is_empty() {
             return lines.collect();

@@ -28,6 +28,8 @@ fn urls_of_providers_and_frameworks_are_accepted() {
         ("# production\r\nDATABASE_URL=postgres://u:p@db/app\r\n # old\n", "db:5432/app", Prefer, Nothing),
         ("postgres://u:p@db/app # ask ops@example.com", "db:5432/app", Prefer, Nothing),
         ("DATABASE_URL=\"postgres://u:p@db/app?sslmode=require\"\t# live", "db:5432/app", Require, Nothing),
+        ("database_url=postgres://u:p@db/app", "db:5432/app", Prefer, Nothing),
+        ("DATABASE_URL: postgres://u:p@db/app?sslmode=require", "db:5432/app", Require, Nothing),
         ("export POSTGRES_URL_2=postgres://u:p@db/app", "db:5432/app", Prefer, Nothing),
         ("postgresql://u:p@db/app?sslmode=require&channel_binding=require", "db:5432/app", Require, Nothing),
         ("postgres://u.ref:p@db:6543/app?pgbouncer=true&supa=base-pooler.x&", "db:6543/app", Prefer, Nothing),

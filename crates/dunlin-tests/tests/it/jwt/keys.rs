@@ -201,6 +201,8 @@ fn a_comment_in_an_env_line_is_not_part_of_the_secret() {
         ("JWT_SECRET='0123456789abcdef #123456789abcdef' # prod", "0123456789abcdef #123456789abcdef"),
         ("JWT_SECRET=#123456789abcdef#123456789abcdef", "#123456789abcdef#123456789abcdef"),
         ("JWT_SECRET=#123456789abcdef#123456789abcdef # prod", "#123456789abcdef#123456789abcdef"),
+        ("jwt_secret=0123456789abcdef0123456789 # prod", "jwt_secret=0123456789abcdef0123456789"),
+        ("JWT_SECRET: 0123456789abcdef0123456789", "JWT_SECRET: 0123456789abcdef0123456789"),
         ("0123456789abcdef #123456789abcdef", "0123456789abcdef #123456789abcdef"),
     ] {
         assert_eq!(read(line).unwrap(), Some(secret), "{line}");
