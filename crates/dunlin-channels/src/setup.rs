@@ -146,7 +146,7 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
     };
     let checked = namespace.clone();
     let rooms = match namespace.store {
-        Some(_) => rooms.checks_history_store(move || checked.clone().check_store()),
+        Some(_) => rooms.durable().checks_history_store(move || checked.clone().check_store()),
         None => rooms,
     };
     if namespace.is_saved() { rooms.saved(SAVE_EVERY).expires(rules.history_age) } else { rooms.moves() }

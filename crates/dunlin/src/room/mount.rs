@@ -222,6 +222,14 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
+    /// Declares that the rooms write every change to a database of their own before they confirm it. A room
+    /// that ends unexpectedly then isn't logged or counted as lost.
+    #[must_use]
+    pub fn durable(mut self) -> Self {
+        self.options.is_durable = true;
+        self
+    }
+
     /// Excludes new rooms from lists.
     #[must_use]
     pub fn unlisted(mut self) -> Self {
@@ -477,6 +485,9 @@ impl Component for RoomComponent {
 
     fn start(&mut self, parts: &Arc<AppParts>) -> Result<()> {
         self.0.table.start(parts);
+        if self.0.table.options.is_durable {
+            metrics::gauge!("dunlin_rooms_durable", "service" => self.0.table.name.to_string()).set(1.0);
+        }
         let host: Weak<RoomHost> = Arc::downgrade(&self.0);
         parts.rooms.add(self.0.table.name.clone(), host);
         if let Some((storage, time)) = parts.rooms.storage.clone().zip(self.0.table.options.expires) {

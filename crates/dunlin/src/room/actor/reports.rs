@@ -46,13 +46,13 @@ impl AppParts {
         }
     }
 
-    /// Reports the rooms that couldn't be moved; for saved rooms, only their members. `is_unmoved` selects
-    /// the rooms for which another node was available.
+    /// Reports the rooms that couldn't be moved; for saved and durable rooms, only their members.
+    /// `is_unmoved` selects the rooms for which another node was available.
     #[cfg(feature = "cluster")]
     pub(crate) fn report_unmoved_rooms(&self, is_unmoved: impl Fn(&Room) -> bool) {
         let mut members = 0;
         for room in self.rooms.rooms().iter().filter(|room| is_unmoved(room)) {
-            match room.table().is_saved() {
+            match room.table().is_saved() || room.table().options.is_durable {
                 true => members += room.count(),
                 false => self.report_lost_room(room, "it could not be moved to another node"),
             }
@@ -63,11 +63,11 @@ impl AppParts {
         }
     }
 
-    /// Reports a room as lost, at most once. The room must still be in its table.
+    /// Reports a room as lost, at most once, unless it is durable. The room must still be in its table.
     ///
     /// The log line isn't rate limited: clients can't trigger it repeatedly, and operators need every key.
     pub(super) fn report_lost_room(&self, room: &Room, cause: &str) {
-        if !room.table().mark_lost(room) {
+        if room.table().options.is_durable || !room.table().mark_lost(room) {
             return;
         }
         let (service, key) = (&**room.service(), room.key());

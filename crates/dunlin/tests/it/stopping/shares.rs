@@ -211,6 +211,20 @@ mod in_a_cluster {
         }
     }
 
+    #[tokio::test(start_paused = true)]
+    #[ignore = "slow: runs in CI"]
+    async fn a_durable_room_that_ends_instead_of_moving_loses_only_its_members() {
+        let (lines, _guard) = crate::logs::Lines::caught();
+        let app = || App::new().rooms_as("Hoard", Hoard::default, |rooms| rooms.moves().durable());
+        let mut cluster = TestCluster::new();
+        cluster.start("old", app()).await.unwrap();
+        let ann = cluster.connect("old").await.unwrap();
+        ann.request::<IgnoredAny>("Hoard.fill", "cave").await.unwrap();
+        cluster.start("new", app()).await.unwrap();
+        assert_eq!(cluster.node("old").stop().await.to_string(), "members expelled: 1");
+        assert_eq!(lines.with("lost a room"), [""; 0]);
+    }
+
     /// A room that cannot move during its call.
     #[derive(Default, Serialize, Deserialize)]
     struct Busy;

@@ -64,6 +64,7 @@ pub(in crate::room) struct Options {
     /// The save interval, or `None` if rooms aren't saved.
     pub(in crate::room) saved: Option<Duration>,
     pub(in crate::room) is_store_optional: bool,
+    pub(in crate::room) is_durable: bool,
     /// How long a member keeps its seat after a crash.
     pub(in crate::room) rejoin: Option<Duration>,
     /// How long a closed room's key stays finished.
@@ -101,6 +102,7 @@ impl Options {
         gathers: false,
         saved: None,
         is_store_optional: false,
+        is_durable: false,
         rejoin: None,
         lingers: None,
         expires: None,

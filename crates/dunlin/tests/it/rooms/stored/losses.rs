@@ -137,3 +137,15 @@ async fn the_log_names_each_room_that_ends_because_of_a_stop_or_idleness_and_can
         assert_each_is_named_once(&lines, "cannot be written");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_log_names_all_of_many_rooms_that_are_lost_at_once() {
+    let (lines, _guard) = Lines::caught();
+    let app = App::new().rooms::<Knot>().room_store(Shelf::default());
+    let node = app.local().await.unwrap();
+    for key in 0..25 {
+        node.rooms().call::<(u32, usize)>("Knot.enter", &key.to_string()).await.unwrap();
+    }
+    assert_eq!(node.stop().await.to_string(), "rooms not moved or saved: 25");
+    assert_eq!(lines.with("lost a room").len(), 25);
+}
