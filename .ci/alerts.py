@@ -210,22 +210,20 @@ def without_database() -> None:
 def with_database() -> None:
     database = Database()
     shared = [f"store.postgres_url={database.url}", "cluster.registry=postgres", "channels.chat.stored=true"]
+    shared.append("channels.live.allow=anyone")
     keys, api = work / "keys.toml", f"127.0.0.1:{reserve_port()}"
     key = subprocess.check_output([DUNLIN, "key", "test", "--may=publish", f"--file={keys}"], text=True).strip()
     gate = Node("gate", *member(reserve_port()), *shared, f"api.listen={api}", f"api.keys_file={keys}")
     other = Node("other", *member(reserve_port()), *shared)
     nodes = [gate, other]
     with scenario("a deployment with PostgreSQL and subscribers", nodes) as recorded:
-        host_channel(gate, other)
+        host_channel(gate, other, "chat")
         recorded.deploy(other)
         recorded.record(LASTING)
-    with scenario("a node crashes, and returns at once", nodes, "NodeCrashed", "RoomsLost", "Gaps") as recorded:
-        host_channel(gate, other)
-        other.end(signal.SIGKILL)
-        other.start()
-        for loss in ("node_crashes", "room_losses", "session_gaps"):
-            await_count(gate, f"dunlin_{loss}_total")
-        recorded.record_healthy(4)
+    with scenario("a node with stored channels crashes, and returns at once", nodes, "NodeCrashed", "Gaps") as recorded:
+        crash_host(recorded, gate, other, "chat")
+    with scenario("so does a node with channels in memory", nodes, "NodeCrashed", "RoomsLost", "Gaps") as recorded:
+        crash_host(recorded, gate, other, "live")
     with scenario("the disk is full, while polls succeed", nodes, "StoreFails") as recorded:
         assert database.run(DISK_FULL)
         for _ in range(10):
@@ -248,23 +246,30 @@ def publish(api: str, key: str) -> int:
         return error.code
 
 
-def await_count(node: Node, counter: str) -> None:
-    wait(f"{counter} grows", lambda: any(node.values(counter)))
+def crash_host(recorded: Scenario, gate: Node, host: Node, namespace: str) -> None:
+    host_channel(gate, host, namespace)
+    recorded.record_healthy(1)
+    counters = [f"dunlin_{loss}_total" for loss in ("node_crashes", "room_losses", "session_gaps")]
+    before = {counter: sum(gate.values(counter)) for counter in counters}
+    host.end(signal.SIGKILL)
+    host.start()
+    wait(f"{counters} grow", lambda: all(sum(gate.values(counter)) > before[counter] for counter in counters))
+    recorded.record_healthy(6)
 
 
 def await_zero(nodes: list[Node], gauge: str) -> None:
     wait(f"{gauge} is 0", lambda: all(node.values(gauge) == [0] for node in nodes))
 
 
-def host_channel(gate: Node, host: Node) -> None:
+def host_channel(gate: Node, host: Node, namespace: str) -> None:
     """Subscribes a client of `gate` to a channel that runs on `host`."""
 
     def members(*nodes: Node) -> float:
-        return sum(sum(node.values('dunlin_room_members{service="$channel:chat"')) for node in nodes)
+        return sum(sum(node.values(f'dunlin_room_members{{service="$channel:{namespace}"')) for node in nodes)
 
     def try_channel() -> bool:
         before, url = members(gate, host), f"ws://127.0.0.1:{gate.clients}/"
-        spawn("client", [DUNLIN, "client", url, "subscribe", f"chat:{time.monotonic_ns()}"])
+        spawn("client", [DUNLIN, "client", url, "subscribe", f"{namespace}:{time.monotonic_ns()}"])
         wait("the client has subscribed", lambda: members(gate, host) > before)
         return members(host) > 0
 

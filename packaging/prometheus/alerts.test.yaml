@@ -324,3 +324,153 @@ tests:
           - exp_labels: { job: dunlin, instance: a, severity: ticket }
             exp_annotations: { summary: "a restarted 2 times in 30 minutes" }
       - { eval_time: 40m, alertname: DunlinServerRestarts, exp_alerts: [] }
+
+  - name: Links break and a node is removed, but it returns with its rooms.
+    interval: 30s
+    input_series:
+      - { series: 'process_start_time_seconds{job="dunlin",instance="a"}', values: "0x60" }
+      - { series: 'dunlin_rooms{job="dunlin",instance="a",service="Table"}', values: "6x60" }
+      - { series: 'dunlin_room_losses_total{job="dunlin",instance="b",source="member"}', values: "0x20 6x40" }
+      - { series: 'dunlin_node_crashes_total{job="dunlin",instance="b"}', values: "0x20 1x40" }
+    alert_rule_test:
+      - { eval_time: 13m, alertname: DunlinRoomsLost, exp_alerts: [] }
+
+  - name: A node crashes with new rooms whose members were all its own clients.
+    interval: 30s
+    input_series:
+      - { series: 'process_start_time_seconds{job="dunlin",instance="a"}', values: "0x20 stale" }
+      - { series: 'dunlin_rooms{job="dunlin",instance="a",service="Table"}', values: "0x19 6 stale" }
+      - { series: 'dunlin_node_crashes_total{job="dunlin",instance="b"}', values: "0x20 1x40" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: DunlinRoomsLost, exp_alerts: [] }
+      - eval_time: 13m
+        alertname: DunlinRoomsLost
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations: { summary: "rooms were lost, along with their unsaved changes" }
+      - { eval_time: 23m, alertname: DunlinRoomsLost, exp_alerts: [] }
+
+  - name: The only node crashes with rooms, and returns between two scrapes.
+    interval: 30s
+    input_series:
+      - { series: 'process_start_time_seconds{job="dunlin",instance="a"}', values: "0x20 610x40" }
+      - { series: 'dunlin_rooms{job="dunlin",instance="a",service="Table"}', values: "6x60" }
+      - { series: 'dunlin_node_crashes_total{job="dunlin",instance="a"}', values: "1x60" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: DunlinRoomsLost, exp_alerts: [] }
+      - eval_time: 13m
+        alertname: DunlinRoomsLost
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations: { summary: "rooms were lost, along with their unsaved changes" }
+      - { eval_time: 23m, alertname: DunlinRoomsLost, exp_alerts: [] }
+
+  - name: A node is killed while it drains, which only the members of its rooms notice.
+    interval: 30s
+    input_series:
+      - { series: 'process_start_time_seconds{job="dunlin",instance="a"}', values: "0x20 stale" }
+      - { series: 'dunlin_rooms{job="dunlin",instance="a",service="Table"}', values: "6x20 stale" }
+      - { series: 'dunlin_room_losses_total{job="dunlin",instance="b",source="member"}', values: "0x20 6x40" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: DunlinRoomsLost, exp_alerts: [] }
+      - eval_time: 13m
+        alertname: DunlinRoomsLost
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations: { summary: "rooms were lost, along with their unsaved changes" }
+      - { eval_time: 23m, alertname: DunlinRoomsLost, exp_alerts: [] }
+
+  - name: A node crashes with nothing but stored channels.
+    interval: 30s
+    input_series:
+      - { series: 'process_start_time_seconds{job="dunlin",instance="a"}', values: "0x20 stale" }
+      - { series: 'dunlin_rooms{job="dunlin",instance="a",service="Table"}', values: "0x20 stale" }
+      - { series: 'dunlin_rooms{job="dunlin",instance="a",service="$channel:chat"}', values: "6x20 stale" }
+      - { series: 'dunlin_rooms_durable{job="dunlin",instance="a",service="$channel:chat"}', values: "1x20 stale" }
+      - { series: 'dunlin_room_losses_total{job="dunlin",instance="b",source="member"}', values: "0x20 6x40" }
+      - { series: 'dunlin_node_crashes_total{job="dunlin",instance="b"}', values: "0x20 1x40" }
+    alert_rule_test:
+      - { eval_time: 13m, alertname: DunlinRoomsLost, exp_alerts: [] }
+
+  - name: A host is deployed, and a node without rooms crashes five minutes later.
+    interval: 30s
+    input_series:
+      - { series: 'process_start_time_seconds{job="dunlin",instance="a"}', values: "0x10 310x50" }
+      - { series: 'dunlin_rooms{job="dunlin",instance="a",service="Table"}', values: "6x60" }
+      - { series: 'dunlin_node_crashes_total{job="dunlin",instance="b"}', values: "0x20 1x40" }
+    alert_rule_test:
+      - { eval_time: 13m, alertname: DunlinRoomsLost, exp_alerts: [] }
+
+  - name: A host reports lost rooms.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_room_losses_total{job="dunlin",instance="b",source="host"}', values: "0x20 6x40" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: DunlinRoomsLost, exp_alerts: [] }
+      - eval_time: 13m
+        alertname: DunlinRoomsLost
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations: { summary: "rooms were lost, along with their unsaved changes" }
+      - { eval_time: 23m, alertname: DunlinRoomsLost, exp_alerts: [] }
+
+  - name: A shutdown reports lost rooms.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_room_losses_total{job="dunlin",instance="b",source="stop"}', values: "0x20 6x40" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: DunlinRoomsLost, exp_alerts: [] }
+      - eval_time: 13m
+        alertname: DunlinRoomsLost
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations: { summary: "rooms were lost, along with their unsaved changes" }
+      - { eval_time: 23m, alertname: DunlinRoomsLost, exp_alerts: [] }
+
+  - name: One node rejects a call and a connection every four minutes, and another one all the time.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_overloads_total{job="dunlin",instance="a",node="a"}', values: "0 1x7 2x7 3x7" }
+      - { series: 'dunlin_overloads_total{job="dunlin",instance="b",node="b"}', values: "0+5x24" }
+      - { series: 'dunlin_connections_shed_total{job="dunlin",instance="a",node="a"}', values: "0 1x7 2x7 3x7" }
+      - { series: 'dunlin_connections_shed_total{job="dunlin",instance="b",node="b"}', values: "0+5x24" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: DunlinOverload
+        exp_alerts:
+          - exp_labels: { job: dunlin, instance: b, node: b, severity: page }
+            exp_annotations: { summary: "b is overloaded and rejects calls with 529" }
+      - eval_time: 10m
+        alertname: DunlinConnectionsShed
+        exp_alerts:
+          - exp_labels: { job: dunlin, instance: b, node: b, severity: page }
+            exp_annotations: { summary: "b has hit a limit and rejects connections" }
+
+  - name: Gauges are outdated on a node that has lost the database, and no longer calls the web app.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_channel_queue_oldest_seconds{job="dunlin",instance="a"}', values: "40x30" }
+      - { series: 'dunlin_channel_store_up{job="dunlin",instance="a"}', values: "0x30" }
+      - { series: 'dunlin_http_service_circuit_open{job="dunlin",instance="a",service="Chat"}', values: "1x30" }
+      - { series: 'dunlin_http_service_calls_total{job="dunlin",instance="a",service="Chat",outcome="unavailable"}', values: "0+5x8 40x22" }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: DunlinQueueStalled, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: DunlinApplicationUnreached
+        exp_alerts:
+          - exp_labels: { service: Chat, severity: page }
+            exp_annotations: { summary: "the web app behind Chat keeps failing, so its circuit breaker is open" }
+      - { eval_time: 10m, alertname: DunlinApplicationUnreached, exp_alerts: [] }
+
+  - name: A webhook event is lost, and a scrape fails ten minutes later.
+    interval: 30s
+    input_series:
+      - { series: 'up{job="dunlin",instance="a"}', values: "1x39 0 1x20" }
+      - { series: 'dunlin_webhook_events_total{job="dunlin",instance="a",endpoint="app",outcome="lost"}', values: "_x20 1x19 stale 1x20" }
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: DunlinEventsLost
+        exp_alerts:
+          - exp_labels: { endpoint: app, severity: page }
+            exp_annotations: { summary: "events for webhook app were lost" }
+      - { eval_time: 25m, alertname: DunlinEventsLost, exp_alerts: [] }

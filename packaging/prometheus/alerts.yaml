@@ -81,11 +81,28 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
       - alert: DunlinRoomsLost
+        # A crashed node can't count its rooms. So the second part looks for a process that had rooms and is gone,
+        # while others report a crash or tell members of a loss. A broken link causes such reports too, but ends no
+        # process. A deployment ends processes, but causes no reports.
         expr: |
           sum (
-            increase(dunlin_room_losses_total[10m]) > 0
-            or dunlin_room_losses_total > 0 and on (job, instance) time() - process_start_time_seconds < 600
+            increase(dunlin_room_losses_total{source!="member"}[10m]) > 0
+            or dunlin_room_losses_total{source!="member"} > 0
+            and on (job, instance) time() - process_start_time_seconds < 600
           )
+          or max_over_time((
+            sum (
+              dunlin_rooms offset 2m > 0
+              unless on (job, instance, service) dunlin_rooms_durable offset 2m
+              unless on (job, instance) process_start_time_seconds - process_start_time_seconds offset 2m < 5
+            )
+            and on () (
+              increase(dunlin_node_crashes_total[3m]) > 0
+              or dunlin_node_crashes_total > 0 and on (job, instance) time() - process_start_time_seconds < 180
+              or increase(dunlin_nodes_removed_total[3m]) > 0
+              or increase(dunlin_room_losses_total{source="member"}[3m]) > 0
+            )
+          )[8m:15s])
         labels: { severity: page }
         annotations:
           summary: "rooms were lost, along with their unsaved changes"
@@ -209,7 +226,7 @@ groups:
         annotations:
           summary: "handlers are panicking on {{ $labels.node }}"
       - alert: DunlinOverload
-        expr: rate(dunlin_overloads_total[5m]) > 0
+        expr: rate(dunlin_overloads_total[2m]) > 0
         for: 5m
         labels: { severity: page }
         annotations:
@@ -264,7 +281,7 @@ groups:
   - name: dunlin-clients
     rules:
       - alert: DunlinConnectionsShed
-        expr: rate(dunlin_connections_shed_total[5m]) > 0
+        expr: rate(dunlin_connections_shed_total[2m]) > 0
         for: 5m
         labels: { severity: page }
         annotations:
@@ -305,7 +322,8 @@ groups:
         annotations:
           summary: "calls from {{ $labels.instance }} to the channel database keep failing"
       - alert: DunlinQueueStalled
-        expr: max(dunlin_channel_queue_oldest_seconds) > 30
+        # A node that can't reach the database keeps reporting the last value that it read.
+        expr: max(dunlin_channel_queue_oldest_seconds unless dunlin_channel_store_up == 0) > 30
         for: 1m
         labels: { severity: page }
         annotations:
@@ -331,7 +349,12 @@ groups:
   - name: dunlin-applications
     rules:
       - alert: DunlinApplicationUnreached
-        expr: max by (service) (dunlin_http_service_circuit_open) == 1
+        # Only a call closes the circuit breaker, so it stays open on an idle node after the app has recovered.
+        expr: |
+          max by (service) (
+            dunlin_http_service_circuit_open == 1
+            unless sum without (outcome) (rate(dunlin_http_service_calls_total[5m])) == 0
+          )
         for: 1m
         labels: { severity: page }
         annotations:
@@ -351,11 +374,12 @@ groups:
         annotations:
           summary: "webhook {{ $labels.endpoint }} is not accepting events"
       - alert: DunlinEventsLost
-        # increase() misses the first loss, which creates the series.
+        # increase() misses the first loss, which creates the series. A failed scrape doesn't make a series new.
         expr: |
           sum by (endpoint) (
             increase(dunlin_webhook_events_total{outcome="lost"}[5m]) > 0
             or dunlin_webhook_events_total{outcome="lost"} > 0 unless dunlin_webhook_events_total offset 5m
+            and on (job, instance) (up offset 5m == 1 or time() - process_start_time_seconds < 600)
           )
         labels: { severity: page }
         annotations:
