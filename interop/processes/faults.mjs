@@ -106,7 +106,7 @@ function describe(nodes, name) {
     ...Object.fromEntries(VOTERS.map((voter, index) => [`cluster.voters.${index + 1}`, `http://${nodes.address(voter, "cluster")}`])),
     ...(VOTERS.includes(name) && { "cluster.voter.id": VOTERS.indexOf(name) + 1, "cluster.voter.dir": name }),
     ...(GATES.includes(name) && { "clients.listen": nodes.address(name, "clients"), "clients.accepts_per_second_max": "none" }),
-    ...(!BACKENDS.includes(name) && { "node.services": "" }),
+    "node.services": BACKENDS.includes(name) ? "Sequence" : "",
   };
   return { listeners: ["cluster", "admin"], settings };
 }

@@ -1,9 +1,10 @@
 // network.mjs: a private network as a container engine has it, made of Linux's namespaces: a bridge, an address for each container, and DNS.
 //
 // The namespaces have no connection to any other network. All their processes, mounts and addresses end with this program.
-import { execFileSync, spawn } from "node:child_process";
+import { execFile, execFileSync, spawn } from "node:child_process";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
+import { promisify } from "node:util";
 
 /** The address of the bridge, at which containers reach the database and the web application. */
 export const GATEWAY = "10.0.0.1";
@@ -79,6 +80,45 @@ export function dropPackets({ pid }, address) {
   const neighbor = (command) => void execFileSync("nsenter", ["--target", String(pid), "--net", "ip", "neighbor", ...command.split(" ")]);
   neighbor(`replace ${address} lladdr 02:00:00:00:00:ff dev eth0 nud permanent`);
   return () => neighbor(`delete ${address} dev eth0`);
+}
+
+/** @typedef {{ ports: number[] } | { hosts: string[] }} Traffic Packets with one of these TCP ports or addresses at either end. */
+
+/** Blocks a part of a container's traffic in both directions while a function runs. It needs nftables. */
+export class Firewall {
+  /** @param {import("node:child_process").ChildProcess} container */
+  constructor({ pid }) {
+    /** The command prefix that runs a program in the container's network. */
+    this.enter = ["nsenter", "--target", String(pid), "--net"];
+  }
+
+  /** Drops packets silently. @param {Traffic} traffic @param {() => Promise<unknown>} meanwhile */
+  drop(traffic, meanwhile) {
+    return this.#block(traffic, "drop", meanwhile);
+  }
+
+  /** Resets the connections on these ports, and refuses new ones. @param {number[]} ports @param {() => Promise<unknown>} meanwhile */
+  refuse(ports, meanwhile) {
+    // The rule alone would spare idle connections.
+    const filter = ports.map((port) => `sport = :${port} or dport = :${port}`).join(" or ");
+    const reset = () => this.#run("ss", "--kill", "--tcp", "--numeric", "state", "established", filter);
+    return this.#block({ ports }, "tcp flags & rst == 0 reject with tcp reset", () => Promise.all([reset(), meanwhile()]));
+  }
+
+  /** @param {Traffic} traffic @param {string} action @param {() => Promise<unknown>} meanwhile */
+  async #block(traffic, action, meanwhile) {
+    const [fields, values] = "ports" in traffic ? [["tcp sport", "tcp dport"], traffic.ports] : [["ip saddr", "ip daddr"], traffic.hosts];
+    const rules = fields.map((field) => `${field} { ${values.join()} } ${action};`).join(" ");
+    const chains = ["input", "output"].map((hook) => `chain ${hook} { type filter hook ${hook} priority 0; ${rules} };`);
+    await this.#run("nft", `table ip fault { ${chains.join(" ")} }`);
+    await meanwhile().finally(() => this.#run("nft", "delete table ip fault"));
+  }
+
+  /** @param {string[]} command */
+  #run(...command) {
+    const [program, ...args] = [...this.enter, ...command];
+    return promisify(execFile)(program, args);
+  }
 }
 
 /** Answers at the address of Docker's name server. */

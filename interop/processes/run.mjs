@@ -3,6 +3,7 @@
 // Usage: node --experimental-websocket run.mjs LOGS SCENARIO:WORKLOAD:FOLDER:PROGRAM...
 //        node run.mjs LOGS faults:CASES:PROGRAM[:CLIENTS]    CASES is `all`, or names from faults.mjs separated by commas
 //        node --experimental-websocket run.mjs LOGS (crashes | gathering):game:FOLDER:PROGRAM
+//        node --experimental-websocket run.mjs LOGS liveness:REGISTRY:CELLS:PROGRAM    CELLS is `all`, or names from liveness.mjs
 // The projects run one after another. One line is printed for each claim, and the exit code is 0 if all hold. LOGS gets the logs of the nodes, and after
 // a failure the records of the visitors.
 import assert from "node:assert/strict";
@@ -18,6 +19,7 @@ import { EVENTS } from "./events.mjs";
 import { CASES, runCase } from "./faults.mjs";
 import { game } from "./game.mjs";
 import { runGathering } from "./gathering.mjs";
+import { REGISTRIES, cellsOf, runCell } from "./liveness.mjs";
 import { enterSandbox, sandboxObstacle } from "./network.mjs";
 import { act, check, fillRooms, forget } from "./rooms.mjs";
 
@@ -50,7 +52,7 @@ const WORKLOADS = { channels, chat, game };
 const CLIENT_COUNT = 200;
 
 /**
- * The jobs that an argument selects: a project, or cases of `faults`.
+ * The jobs that an argument selects: a project, cases of `faults`, or cells of `liveness`.
  * @param {string} logs
  * @param {string} argument
  * @returns {{ label: string, needsSandbox?: boolean, run: () => Promise<boolean> }[]}
@@ -63,6 +65,15 @@ function parse(logs, argument) {
     return (cases === "all" ? Object.keys(CASES) : cases.split(",")).map((each) => {
       const { needsNamespaces } = CASES[each] ?? assert.fail(`unknown case ${each}; the cases are ${Object.keys(CASES).join(", ")}`);
       return { label: `faults, ${each}`, needsSandbox: needsNamespaces, run: () => runCase(logs, each, program, Number(clientCount)) };
+    });
+  }
+  if (name === "liveness") {
+    const [registry, cells, program] = fields;
+    assert(program && REGISTRIES.includes(registry), `expected liveness:(${REGISTRIES.join(" | ")}):CELLS:PROGRAM`);
+    const known = cellsOf(registry);
+    return (cells === "all" ? known : cells.split(",")).map((cell) => {
+      assert(known.includes(cell), `unknown cell ${cell}; the cells for ${registry} are ${known.join(", ")}`);
+      return { label: `liveness, ${registry}, ${cell}`, needsSandbox: true, run: () => runCell(logs, registry, cell, program) };
     });
   }
   const [kind, folder, program] = fields;
@@ -112,7 +123,7 @@ async function run(logs, { name, scenario, createWorkload, folder, program }) {
 const [logs, ...rest] = process.argv.slice(2);
 const jobs = rest.flatMap((argument) => parse(logs, argument));
 if (jobs.length === 0) {
-  console.error("usage: node --experimental-websocket run.mjs LOGS (SCENARIO:WORKLOAD:FOLDER:PROGRAM | faults:CASES:PROGRAM[:CLIENTS])...");
+  console.error("usage: node --experimental-websocket run.mjs LOGS (SCENARIO:WORKLOAD:FOLDER:PROGRAM | faults:CASES:PROGRAM[:CLIENTS] | liveness:REGISTRY:CELLS:PROGRAM)...");
   process.exit(2);
 }
 const needsSandbox = jobs.some((job) => job.needsSandbox);

@@ -1,13 +1,14 @@
-//! The node that the `faults` scenario of `interop/processes` runs as voter, gate and backend.
+//! The node that the `faults` and `liveness` scenarios of `interop/processes` run.
 //!
 //! Its service replies with the session's previous request and numbers its broadcasts, so that clients can
 //! detect lost, duplicated, reordered and misdirected messages. `sequence.mjs` there has the rules.
+//! Its rooms are lists of entries, from which `ledger.mjs` learns which answered calls were undone.
 
 use std::io::{Write as _, stdout};
 use std::process::{self, ExitCode};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use dunlin::{App, CloseReason, Error, Event, Groups, Msg, Result, Session, service};
+use dunlin::{App, CloseReason, Deferred, Error, Event, Groups, Msg, Result, Room, Session, service};
 use serde::{Deserialize, Serialize};
 
 /// The group that receives [`Tick`].
@@ -93,8 +94,73 @@ impl Sequence {
     }
 }
 
+/// The instance of a room that handled a call.
+#[derive(Serialize)]
+struct Instance {
+    /// The host's process ID.
+    host: u32,
+    token: String,
+    may_be_superseded: bool,
+}
+
+impl Instance {
+    fn of(room: &Room) -> Self {
+        Self {
+            host: process::id(),
+            token: room.token().to_string(),
+            may_be_superseded: room.may_be_superseded(),
+        }
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Memory {
+    entries: Vec<u32>,
+}
+
+#[service(room, moves)]
+impl Memory {
+    #[request(enter)]
+    async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<Vec<u32>> {
+        Ok(self.entries.clone())
+    }
+
+    #[request]
+    async fn add(&mut self, room: Room, Msg(entry): Msg<u32>) -> Result<Instance> {
+        self.entries.push(entry);
+        Ok(Instance::of(&room))
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Saved {
+    entries: Vec<u32>,
+}
+
+#[service(room, moves, saved = "10s", store_optional)]
+impl Saved {
+    #[request(enter)]
+    async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<Vec<u32>> {
+        Ok(self.entries.clone())
+    }
+
+    #[request]
+    async fn add(&mut self, room: Room, Msg(entry): Msg<u32>) -> Result<Instance> {
+        self.entries.push(entry);
+        Ok(Instance::of(&room))
+    }
+
+    /// Responds with the entries that the store has confirmed: none if the save failed.
+    #[request(deferred)]
+    async fn save(&mut self, room: Room) -> Result<Deferred<Vec<u32>>> {
+        let (entries, saving) = (self.entries.clone(), room.save());
+        Ok(Deferred::new(async move { Ok(if saving.await { entries } else { Vec::new() }) }))
+    }
+}
+
 fn main() -> ExitCode {
-    dunlin_node::run(App::new().service(Sequence::default()).on_closed(|_, reason| {
+    let app = App::new().service(Sequence::default()).rooms::<Memory>().rooms::<Saved>();
+    dunlin_node::run(app.on_closed(|_, reason| {
         // The harness counts these lines, so they bypass the log's rate limit.
         if *reason == CloseReason::GateLost {
             writeln!(stdout(), "session closed: gate lost").ok();
