@@ -214,7 +214,7 @@ mod in_a_cluster {
     #[tokio::test(start_paused = true)]
     #[ignore = "slow: runs in CI"]
     async fn a_durable_room_that_ends_instead_of_moving_loses_only_its_members() {
-        let (lines, _guard) = crate::logs::Lines::caught();
+        let (lines, _guard) = Lines::caught();
         let app = || App::new().rooms_as("Hoard", Hoard::default, |rooms| rooms.moves().durable());
         let mut cluster = TestCluster::new();
         cluster.start("old", app()).await.unwrap();
