@@ -40,7 +40,8 @@ pub enum ErrorKind {
     Timeout(TimeoutKind),
     /// The request was cancelled by its [`CancelOn`](crate::CancelOn), or its connection was evicted.
     Cancelled,
-    /// The server closed the connection before the end of the response, or the connection's runtime shut down.
+    /// The server closed the connection before the end of the response, or the connection's runtime shut
+    /// down.
     ClosedByPeer,
     /// A limit was reached.
     Limit(LimitKind),

@@ -242,8 +242,8 @@ pub(crate) const LOG_IMAGE_LEN: usize = 4 * LOG_STORE_LEN_MAX;
 /// Ticks between two records of what the members have acknowledged: one more entry each second at most, and none while nothing is written.
 pub(crate) const ACKNOWLEDGED_TICKS: u64 = 10;
 
-/// Ticks after which an unfinished write is a stall, and a leader that lags behind a quorum hands over: longer
-/// than a busy disk's worst syncs, and shorter than a request's timeout.
+/// Ticks after which an unfinished write is a stall, and a leader that lags behind a quorum hands over:
+/// longer than a busy disk's worst syncs, and shorter than a request's timeout.
 pub(crate) const DISK_STALL_TICKS: u32 = 20;
 
 /// Ticks without a leader's message after which a member stops serving watches. An election with a split vote

@@ -47,7 +47,8 @@ const SYNCS: &str = "fsync,fdatasync";
 const FAIL: &str = "error=EIO";
 const HANG: &str = "delay_enter=600000000";
 
-/// The longest time without a write while the leader's disk hangs: the handover, and a request that times out.
+/// The longest time without a write while the leader's disk hangs: the handover, and a request that times
+/// out.
 const HANG_GAP_MS_MAX: u64 = 8_000;
 
 /// Script that succeeds when strace may attach to a process that it has not started: then it runs until the timeout.

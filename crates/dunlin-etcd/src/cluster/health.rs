@@ -1,8 +1,8 @@
 //! Health checks of the members that serve watches.
 //!
-//! A watch can't tell a quiet registry from a member that is frozen or cut off, and etcd allows too few HTTP/2
-//! pings to find out in time. A linearizable read can: it needs the connection, the member and its quorum.
-//! All watches on a member share one check.
+//! A watch can't tell a quiet registry from a member that is frozen or cut off, and etcd allows too few
+//! HTTP/2 pings to find out in time. A linearizable read can: it needs the connection, the member and its
+//! quorum. All watches on a member share one check.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};

@@ -1,4 +1,5 @@
-//! Periodic tasks of a leader: it revokes expired leases, promotes learners, and transfers leadership before it stops.
+//! Periodic tasks of a leader: it revokes expired leases, promotes learners, and transfers leadership before
+//! it stops.
 
 use std::time::Instant;
 

@@ -223,7 +223,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     }
 
     /// Declares that the rooms write every change to a database of their own before they confirm it. A room
-    /// that ends unexpectedly then isn't logged or counted as lost.
+    /// that ends unexpectedly then isn't logged or counted as lost, and reopens as soon as a saved one would.
     #[must_use]
     pub fn durable(mut self) -> Self {
         self.options.is_durable = true;

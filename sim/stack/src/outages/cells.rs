@@ -77,7 +77,8 @@ pub(super) enum Variant {
 /// One cell.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Outage {
-    /// Whether the registry is a shared log, whose leases pause in an outage. Otherwise they expire, as in etcd.
+    /// Whether the registry is a shared log, whose leases pause in an outage. Otherwise they expire, as in
+    /// etcd.
     pub(super) has_log: bool,
     pub(super) scope: Scope,
     pub(super) fault: Fault,

@@ -118,7 +118,7 @@ impl HostsRooms for RoomHost {
     }
 
     fn is_stored(&self) -> bool {
-        self.is_saved() || self.history_check.is_some()
+        self.is_saved() || self.table.options.is_durable
     }
 
     fn versions(&self) -> (u32, u32) {

@@ -42,7 +42,7 @@ pub(crate) trait HostsRooms: Send + Sync {
 
     fn is_saved(&self) -> bool;
 
-    /// Whether a room can continue from the room store or the history store after a crash.
+    /// Whether a room can continue from the room store or its own database after a crash.
     fn is_stored(&self) -> bool;
 
     /// The newest version of the rooms' type that this node reads, and the one that it writes.
