@@ -474,3 +474,12 @@ tests:
           - exp_labels: { endpoint: app, severity: page }
             exp_annotations: { summary: "events for webhook app were lost" }
       - { eval_time: 25m, alertname: DunlinEventsLost, exp_alerts: [] }
+
+  - name: A reset breaks a link and one scrape, and all rooms stay.
+    interval: 15s
+    input_series:
+      - { series: 'process_start_time_seconds{job="dunlin",instance="a"}', values: "0x40 stale 0x40" }
+      - { series: 'dunlin_rooms{job="dunlin",instance="a",service="Table"}', values: "6x40 stale 6x40" }
+      - { series: 'dunlin_room_losses_total{job="dunlin",instance="b",source="member"}', values: "0x40 6x41" }
+    alert_rule_test:
+      - { eval_time: 11m, alertname: DunlinRoomsLost, exp_alerts: [] }

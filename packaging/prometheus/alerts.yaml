@@ -94,7 +94,8 @@ groups:
             sum (
               dunlin_rooms offset 2m > 0
               unless on (job, instance, service) dunlin_rooms_durable offset 2m
-              unless on (job, instance) process_start_time_seconds - process_start_time_seconds offset 2m < 5
+              unless on (job, instance)
+              last_over_time(process_start_time_seconds[1m]) - process_start_time_seconds offset 2m < 5
             )
             and on () (
               increase(dunlin_node_crashes_total[3m]) > 0

@@ -43,7 +43,9 @@ pub(crate) struct Membership {
 
 impl Membership {
     pub(crate) fn new(me: NodeId, waits: Waits) -> Arc<Self> {
-        let lease = watch::Sender::new(Lease { since: None, until: Instant::now().into_std() });
+        let now = Instant::now().into_std();
+        let lease = Lease { since: None, until: now, awaited_until: now + waits.absence, late_at: None };
+        let lease = watch::Sender::new(lease);
         let (contacts, table) = (watch::Sender::new(Contacts::new(waits)), watch::Sender::default());
         Arc::new(Self {
             me,
@@ -169,7 +171,14 @@ impl Membership {
         let exposed_from = self.contacts.borrow().exposed_from().filter(|_| can_be_removed);
         let unlisted_at = records.get(self.me).is_none().then_some(renewed_at);
         let until = exposed_from.into_iter().chain(unlisted_at).fold(renewed_at + self.waits.lease, Ord::min);
-        let lease = Lease { since: absent_at.map(|at| (at + self.waits.doubt).into_std()), until };
+        let (before, absent_at) = (*self.lease.borrow(), absent_at.map(Instant::into_std));
+        let listed_at = absent_at.into_iter().fold(renewed_at, Ord::max);
+        let lease = Lease {
+            since: absent_at.map(|at| at + self.waits.doubt),
+            until,
+            awaited_until: listed_at + self.waits.absence,
+            late_at: absent_at.filter(|at| *at >= before.awaited_until).or(before.late_at),
+        };
         self.lease.send_if_modified(|current| std::mem::replace(current, lease) != lease);
     }
 

@@ -41,6 +41,7 @@ pub fn secret_value(line: &str) -> &str {
 #[must_use]
 pub fn literal_secret(line: &str) -> &str {
     let assignment = line.split_once('=').filter(|(name, _)| is_name(name));
+    let assignment = assignment.or_else(|| secret_assignment(line).filter(|_| secret_value(line).is_empty()));
     let comment = assignment.map_or("", |(_, value)| split_comment(value).1);
     let line = line.strip_suffix(comment).unwrap_or(line).trim_end();
     unquoted(line).unwrap_or(line)
@@ -62,7 +63,9 @@ fn is_misread(text: &str, secret: &str) -> bool {
     let is_base64 = |line: &str| {
         line == secret && line.trim_end_matches('=').bytes().all(|byte| byte.is_ascii_alphanumeric())
     };
-    !secret_lines(text).any(|line| secret_value(line) == secret || is_base64(line))
+    secret.contains(" #")
+        || secret.contains(": ")
+        || !secret_lines(text).any(|line| secret_value(line) == secret || is_base64(line))
 }
 
 fn is_name(name: &str) -> bool {
@@ -110,9 +113,12 @@ mod tests {
 
     #[test]
     fn a_secret_that_includes_a_name_or_is_cut_short_is_misread_but_base64_is_not() {
-        for line in ["jwt_secret=abc # production", "JWT_SECRET: abc", "JWT_KEY=abc"] {
+        for line in
+            ["jwt_secret=abc # production", "JWT_SECRET: abc", "JWT_KEY=abc", "abc # prod", "jwt-key: abc"]
+        {
             assert!(is_misread(line, literal_secret(line)), "{line}");
         }
+        assert_eq!(literal_secret("JWT_SECRET: # generate one with openssl rand -hex 32"), "JWT_SECRET:");
         assert!(is_misread("PUSHER_APP_SECRET=a#b", "a"));
         assert!(!is_misread("aKeYbc==", "aKeYbc=="));
     }

@@ -56,6 +56,7 @@ pub(crate) struct Roster {
     /// Since when each kept node's record has been missing.
     kept: BTreeMap<NodeId, Instant>,
     absent: BTreeMap<NodeId, Absent>,
+    renewed_at: Instant,
 }
 
 impl Roster {
@@ -63,7 +64,16 @@ impl Roster {
     pub(crate) fn new(now: Instant, me: NodeId, waits: Waits, removed: Vec<NodeRecord>) -> Self {
         let absent = |record: NodeRecord| (record.node_id(), Absent { record, until: now + waits.absence });
         let (table, records, draining, kept) = Default::default();
-        Self { me, waits, table, records, draining, kept, absent: removed.into_iter().map(absent).collect() }
+        Self {
+            me,
+            waits,
+            table,
+            records,
+            draining,
+            kept,
+            absent: removed.into_iter().map(absent).collect(),
+            renewed_at: now,
+        }
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
@@ -73,6 +83,7 @@ impl Roster {
     /// Returns `None` if the table stays the same.
     pub(crate) fn handle(&mut self, evidence: &Evidence<'_>) -> Option<Update> {
         let &Evidence { now, records, .. } = evidence;
+        self.extend_absences(evidence);
         let before = self.table.clone();
         let missing = before.iter().filter(|node| records.get(node.id).is_none());
         let (kept, left): (Vec<_>, Vec<_>) = missing.partition(|node| self.keeps(node, evidence));
@@ -106,6 +117,16 @@ impl Roster {
         Some(Update { table: self.table.clone(), ..update })
     }
 
+    /// No node can return while the registry is down, so an outage that delays a renewal restarts the waits.
+    fn extend_absences(&mut self, evidence: &Evidence<'_>) {
+        let previous = std::mem::replace(&mut self.renewed_at, evidence.renewed_at);
+        if let Some(at) = evidence.troubled_at.filter(|at| *at >= previous + self.waits.absence / 2) {
+            self.absent
+                .values_mut()
+                .for_each(|absent| absent.until = absent.until.max(at + self.waits.absence));
+        }
+    }
+
     fn missing_since(&self, node: &NodeRecord, now: Instant) -> Instant {
         self.kept.get(&node.node_id()).copied().unwrap_or(now)
     }
@@ -118,11 +139,13 @@ impl Roster {
             id if id == self.me => self.table.iter().any(|other| contacts.is_connected(other.node_id())),
             id => contacts.is_connected(id),
         };
+        let may_have_rooms =
+            !node.rooms.is_empty() && node.node_id() != self.me && !contacts.has_parted(node.node_id());
         // Time counts only while this node's own renewals prove that the registry works.
         let since = troubled_at.into_iter().fold(self.missing_since(node, now), Ord::max);
         is_connected
-            && node.state() == NodeState::Up
-            && !is_stopping(node, evidence)
+            && node.state() != NodeState::Joining
+            && (!is_stopping(node, evidence) || may_have_rooms)
             && !has_restarted(node, records)
             && renewed_at < since + self.waits.missing_host
     }

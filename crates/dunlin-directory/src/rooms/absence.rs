@@ -4,6 +4,7 @@
 //! reports of these hosts show that, and the owners end the earlier rooms. A host that is lost before its
 //! report takes that knowledge with it. Then the earlier rooms of the node end, because each may be outdated.
 //! Rooms that were already in their store continue, because it has the tokens of their successors.
+//! So do in-memory rooms after a short absence, because no owner has replaced them.
 //!
 //! A registry that has gone back lists hosts that have left long ago, and views name them until their leases
 //! expire again. Such a host has opened nothing, so its loss counts only if it has sent a message since.
@@ -28,6 +29,10 @@ pub(super) struct Absence {
     /// A node that is cut off is in no view either. The owners to which it has a link get its reports, and do
     /// not replace its rooms.
     pub(super) is_cut_off: bool,
+    /// Whether it was cut off in a view for which it still awaits reports. Owners spare no rooms then.
+    was_cut_off: bool,
+    /// See [`Unfit::spared`](super::Unfit::spared).
+    pub(super) spared: BTreeSet<Arc<str>>,
     /// Number of the last view without this node.
     missed: u64,
     /// Hosts that may have opened successors, and have not reported for a later view.
@@ -45,6 +50,8 @@ impl Absence {
             has_joined: false,
             is_draining: false,
             is_cut_off: false,
+            was_cut_off: false,
+            spared: BTreeSet::new(),
             missed: 0,
             awaited,
             revived,
@@ -63,6 +70,7 @@ impl Absence {
             if self.is_cut_off && placement.nodes().iter().all(|owner| is_linked(*owner)) {
                 return;
             }
+            self.was_cut_off = self.is_cut_off || (self.was_cut_off && !self.is_resolved());
             self.missed = placement.view();
             self.awaited.extend(placement.nodes());
             // The owners of the previous view may have been in those that this node has not seen.
@@ -83,6 +91,10 @@ impl Absence {
         if hosted.is_last && hosted.view > self.missed {
             self.awaited.remove(&host);
         }
+    }
+
+    pub(super) fn was_spared(&self, service: &str) -> bool {
+        !self.was_cut_off && !self.is_cut_off && self.spared.contains(service)
     }
 
     pub(super) fn is_resolved(&self) -> bool {

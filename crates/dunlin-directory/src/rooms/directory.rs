@@ -240,13 +240,14 @@ impl RoomDirectory {
     pub fn handle_unfit(&mut self, now: Time, unfit: Unfit) {
         self.now = now;
         self.absence.is_cut_off = unfit.cut_off.contains(&self.node);
+        self.absence.spared.clone_from(&unfit.spared);
         self.owner.handle_unfit(now, unfit);
     }
 
     /// Ends the rooms of this node that a lost host may have replaced.
     fn end_outdated(&mut self) {
         if let Some(view) = self.absence.poll_outdated(|host| self.owner.is_gone(host)) {
-            self.host.end_before(view);
+            self.host.end_before(view, |service| self.absence.was_spared(service));
         }
     }
 

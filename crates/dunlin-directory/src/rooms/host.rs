@@ -316,11 +316,12 @@ impl Host {
         }
     }
 
-    /// Ends the rooms that were opened in earlier views than this one, unless a store would reject them.
-    pub(super) fn end_before(&mut self, view: u64) {
+    /// Ends the rooms that were opened in earlier views than this one, unless a store would reject them or
+    /// the owners have spared their service.
+    pub(super) fn end_before(&mut self, view: u64, was_spared: impl Fn(&str) -> bool) {
         for ((_, key), room) in &self.rooms {
             let is_stored = self.saved.contains(&key.service) && !room.is_unstored;
-            if room.token.view() < view && !is_stored {
+            if room.token.view() < view && !is_stored && !was_spared(&key.service) {
                 self.out.push_back(RoomOutput::End(RoomId { key: key.clone(), token: room.token }));
             }
         }

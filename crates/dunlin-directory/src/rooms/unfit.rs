@@ -16,6 +16,8 @@ pub struct Unfit {
     /// Hosts that have left the list but may still be running, each with the services whose rooms exist only
     /// in its memory. Those rooms are not replaced.
     pub absent: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
+    /// This node's own such services, unless it has recently been absent for longer than the others wait.
+    pub spared: BTreeSet<Arc<str>>,
 }
 
 impl Unfit {

@@ -30,9 +30,14 @@ impl Cluster {
     }
 
     async fn check(&self, place: usize, read: &RangeRequest) {
-        let Some(watched) = self.members.get(place).filter(|member| !member.watches.is_closed()) else {
+        let Some(watched) = self.members.get(place) else { return };
+        if watched.watches.is_closed() {
+            if watched.failure().is_some() {
+                // Nothing else may use this member again, so its recovery would go unlogged.
+                timeout(HEALTH_TIMEOUT, self.is_healthy(watched, read.clone())).await.ok();
+            }
             return;
-        };
+        }
         // Racing the members finds one that works. The next one in the list may be the frozen leader that
         // made this one slow.
         let mut reads = Vec::new();

@@ -15,7 +15,7 @@ use tokio::time::{Instant, interval};
 
 use super::frames::error_of;
 use super::moves::STOPS_MAX;
-use super::unfit::unfit_hosts;
+use super::unfit::{spared_services, unfit_hosts};
 use crate::cluster::ClusterHost;
 use crate::cluster::calls::convert;
 use crate::cluster::lease::Leased;
@@ -251,7 +251,12 @@ impl HasOwners for RoomNode {
             state.followers.retain(|host, _| nodes.get(*host).is_some());
         });
         let hosts: Hosts = hosts.map(|node| (node.node_id(), offer(node))).collect();
-        let unfit = unfit_hosts(nodes);
+        let mut unfit = unfit_hosts(nodes);
+        if let Some(cluster) = self.cluster.upgrade()
+            && let Some(links) = cluster.links()
+        {
+            unfit.spared = spared_services(links, &cluster.waits);
+        }
         self.with(|state, now| {
             state.directory.handle_records(now, nodes.revision(), nodes.create_revisions().clone());
             state.directory.handle_unfit(now, unfit);

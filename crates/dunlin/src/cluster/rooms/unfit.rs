@@ -1,14 +1,16 @@
 //! Handles *unfit* (unhealthy) hosts: which ones the owners avoid, and how this node hands its rooms over.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use dunlin_cluster::{Cluster as Links, Waits};
 use dunlin_directory::Unfit;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::{NodeState, NodeTable};
+use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::RoomNode;
 use super::moves::movable_rooms;
@@ -31,13 +33,25 @@ pub(super) fn unfit_hosts(nodes: &NodeTable) -> Unfit {
             unfit.avoided.entry(service.name.as_str().into()).or_default().insert(id);
         }
     }
-    for node in nodes.absent().iter().filter(|node| !node.rooms.is_empty()) {
-        // Older nodes don't announce their stored services, so other nodes' records count too.
-        let is_stored = |feature: &str| nodes.iter().chain([node]).any(|node| node.can(feature));
-        let in_memory = node.rooms.iter().filter(|service| !is_stored(&stored_feature(&service.name)));
-        unfit.absent.insert(node.node_id(), in_memory.map(|service| service.name.as_str().into()).collect());
-    }
+    let absent = nodes.absent().iter().filter(|node| !node.rooms.is_empty());
+    unfit.absent = absent.map(|node| (node.node_id(), in_memory(node, nodes))).collect();
     unfit
+}
+
+/// Lists this node's services whose rooms no owner can have replaced in a recent absence.
+pub(super) fn spared_services(links: &Links, waits: &Waits) -> BTreeSet<Arc<str>> {
+    // A host that owes this node a report after its return has sent it or is gone well within this period.
+    let has_kept_rooms =
+        links.lease().borrow().has_kept_rooms(Instant::now().into_std(), 3 * waits.replacement);
+    if has_kept_rooms { in_memory(links.record(), &links.nodes()) } else { BTreeSet::new() }
+}
+
+/// Lists the services whose rooms exist only in a node's memory.
+fn in_memory(node: &NodeRecord, nodes: &NodeTable) -> BTreeSet<Arc<str>> {
+    // Older nodes don't announce their stored services, so other nodes' records count too.
+    let is_stored = |feature: &str| nodes.iter().chain([node]).any(|node| node.can(feature));
+    let services = node.rooms.iter().filter(|service| !is_stored(&stored_feature(&service.name)));
+    services.map(|service| service.name.as_str().into()).collect()
 }
 
 impl RoomNode {

@@ -189,6 +189,33 @@ async fn a_removed_node_keeps_its_rooms_in_memory_even_from_a_new_owner_and_logs
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removed_node_keeps_its_rooms_although_another_one_left_before_it_returned() {
+    let mut cluster = start(Timing::default(), scores).await;
+    let _members = visit(&cluster).await;
+    let count = cluster.node("three").open_rooms().len();
+    reset_three(&cluster);
+    wait(2).await;
+    cluster.kill("two");
+    cluster.heal();
+    wait(2).await;
+    let _returned = visit(&cluster).await;
+    let before = cluster.node("three").open_rooms().len();
+    wait(10).await;
+    assert!(count > 0 && before >= count);
+    assert_eq!(cluster.node("three").open_rooms().len(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_node_is_awaited_for_as_long_as_the_registry_is_down() {
+    let cluster = start(Timing::default(), scores).await;
+    reset_three(&cluster);
+    wait(2).await;
+    ["one", "two", "gate"].into_iter().for_each(|name| cluster.cut_registry(name));
+    wait(10).await;
+    assert_eq!(cluster.node("one").cluster().nodes().absent().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_isolated_node_is_not_ready_and_keeps_its_clients_unless_it_is_set_to_leave() {
     for leaves in [false, true] {
         let cluster =
