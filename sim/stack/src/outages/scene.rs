@@ -139,7 +139,7 @@ impl Scene {
             match cell.fault {
                 _ if time.is_zero() || matches!(cell.scope, Scope::Links | Scope::Registry) => {}
                 Fault::Freeze if self.traffic.sabotage != Some(Sabotage::FreezeKills) => {
-                    node.paused_until = began + time
+                    node.paused_until = began + time;
                 }
                 Fault::Freeze | Fault::Kill => node.kill(began, time),
                 Fault::Reset | Fault::Refusal => self.store.obstruct(Some(index), Obstacle::Down, time),

@@ -77,12 +77,12 @@ macro_rules! tally {
         impl $name {
             #[request(enter)]
             async fn join(&mut self, room: Room, State(host): State<Host>, Msg(_key): Msg<String>) -> Result<usize> {
-                Ok(self.0.add(&room, host))
+                Ok(self.0.add(&room, Host::clone(&host)))
             }
 
             #[request]
             async fn add(&mut self, room: Room, State(host): State<Host>, Msg(_key): Msg<String>) -> Result<usize> {
-                Ok(self.0.add(&room, host))
+                Ok(self.0.add(&room, Host::clone(&host)))
             }
         }
     };
