@@ -5,42 +5,13 @@ use std::sync::Arc;
 
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::Actor;
 use super::saving::{log_still_stored, release};
-use crate::context::{ms, runtime_unix_ms};
 use crate::room::handle::Room;
 use crate::room::handle::membership::RemoteRoom;
 use crate::room::handle::node::OnStopped;
-use crate::room::limits::{FINAL_STATES_LEN_MAX, MOVE_TIME, RETRY_PAUSE_MAX};
-use crate::room::state::EndReason;
-use crate::room::state::packed::{FinalState, Finished, PackedMember};
-use crate::room::store::saves::Saved;
+use crate::room::limits::{MOVE_TIME, RETRY_PAUSE_MAX};
+use crate::room::state::saves::Saved;
 use crate::room::store::storage::Storage;
-
-impl Actor {
-    /// Captures the final state of a room that will linger. Call it before `#[left]` changes the value.
-    pub(super) fn final_state(&mut self, why: EndReason) -> Option<Finished> {
-        let room = self.instance.room.clone();
-        let wait = self.host.table.options.lingers.filter(|_| why == EndReason::Closed && room.is_used())?;
-        if self.syncer.is_none() {
-            self.syncer = self.host.syncer(&room, None);
-        }
-        let snapshots = self.with_syncer(|syncer, value| syncer.snapshots(value, room.members()));
-        let (mut states, mut len) = (Vec::new(), 0);
-        for (push, members) in snapshots.unwrap_or_default() {
-            len += push.len();
-            if len > FINAL_STATES_LEN_MAX {
-                let cause = format!("the final states of its members exceed {FINAL_STATES_LEN_MAX} bytes");
-                room.table().log_unsynced(&room, None, &cause);
-                break;
-            }
-            let members = members.iter().map(PackedMember::of).collect();
-            states.push(FinalState { members, push: push.to_vec() });
-        }
-        let wait_ms = ms(wait);
-        Some(Finished { until_ms: runtime_unix_ms().saturating_add(wait_ms), wait, states })
-    }
-}
 
 /// Keeps a finished room until it expires, moves, or is evicted. Returns immediately for any other room.
 pub(super) async fn linger(room: &Room) {

@@ -1,4 +1,4 @@
-//! Loading and saving in a room's task. `store/saves.rs` decides when to save.
+//! Loading and saving in a room's task. `state/saves.rs` decides when to save.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -18,9 +18,9 @@ use crate::room::handle::Room;
 use crate::room::handle::node::cluster::RoomCluster;
 use crate::room::limits::{HOLD_TIME, LAST_SAVE_PATIENCE, ORIGIN_EVERY, RENEW_EVERY};
 use crate::room::state::packed::{Finished, PackedRoom};
+use crate::room::state::saves::{Saved, Saves};
 use crate::room::state::{EndReason, refusal};
 use crate::room::store::RoomStoreError;
-use crate::room::store::saves::{Saved, Saves};
 use crate::room::store::storage::Storage;
 use crate::serializer::exact::is_tagged;
 use crate::service::{AnyValue, AppParts};

@@ -2,8 +2,11 @@
 
 use super::Actor;
 use super::host::RoomHost;
+use crate::context::{ms, runtime_unix_ms};
 use crate::room::handle::{Room, SyncRequest};
-use crate::room::state::packed::PackedSync;
+use crate::room::limits::FINAL_STATES_LEN_MAX;
+use crate::room::state::EndReason;
+use crate::room::state::packed::{FinalState, Finished, PackedMember, PackedSync};
 use crate::room::sync::Syncer;
 use crate::service::AnyValue;
 
@@ -36,6 +39,29 @@ impl Actor {
             self.with_syncer(|syncer, value| syncer.finish_for(value, &farewells));
             self.instance.room.send_farewells(farewells);
         }
+    }
+
+    /// Captures the final state of a room that will linger. Call it before `#[left]` changes the value.
+    pub(super) fn final_state(&mut self, why: EndReason) -> Option<Finished> {
+        let room = self.instance.room.clone();
+        let wait = self.host.table.options.lingers.filter(|_| why == EndReason::Closed && room.is_used())?;
+        if self.syncer.is_none() {
+            self.syncer = self.host.syncer(&room, None);
+        }
+        let snapshots = self.with_syncer(|syncer, value| syncer.snapshots(value, room.members()));
+        let (mut states, mut len) = (Vec::new(), 0);
+        for (push, members) in snapshots.unwrap_or_default() {
+            len += push.len();
+            if len > FINAL_STATES_LEN_MAX {
+                let cause = format!("the final states of its members exceed {FINAL_STATES_LEN_MAX} bytes");
+                room.table().log_unsynced(&room, None, &cause);
+                break;
+            }
+            let members = members.iter().map(PackedMember::of).collect();
+            states.push(FinalState { members, push: push.to_vec() });
+        }
+        let wait_ms = ms(wait);
+        Some(Finished { until_ms: runtime_unix_ms().saturating_add(wait_ms), wait, states })
     }
 
     /// Requests a snapshot for each member that followed the room here and was subscribed to its state.

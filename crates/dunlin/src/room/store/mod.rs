@@ -1,10 +1,9 @@
 //! Room persistence: the [`RoomStore`] trait, which lets rooms outlive their nodes.
 //!
-//! Read next: `store/storage.rs` wraps a store for the rooms, and `store/saves.rs` decides when they save.
+//! Read next: `store/storage.rs` wraps a store for the rooms, and `state/saves.rs` decides when they save.
 
 pub(super) mod files;
 pub(super) mod holds;
-pub(super) mod saves;
 pub(super) mod storage;
 
 use std::error::Error;

@@ -15,13 +15,13 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::holds::RoomHolder;
-use super::saves::{SaveGroups, Saved};
 use super::{AnyStore, RoomStore, RoomStoreError, SaveId, TimedSave};
 use crate::context::{ms, runtime_unix_ms};
 use crate::room::limits::{
     DEADLINE_NEAR, EXPIRE_EVERY, LAST_SAVE_ATTEMPTS_MAX, LAST_SAVE_PATIENCE, LAST_SAVE_TIME, LOAD_TIME,
     RETRY_PAUSE_MIN, SAVE_TIME, SAVES_MAX, WAKE_EVERY, WAKE_RETRY,
 };
+use crate::room::state::saves::{SaveGroups, Saved};
 use crate::service::contain;
 
 pub(crate) struct Storage {

@@ -24,8 +24,8 @@ use crate::room::handle::membership::logout::{OnLogout, OnRenewal};
 use crate::room::limits::{
     IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, ROOMS_MAX_DEFAULT, SPECTATORS_MAX_DEFAULT, SYNC_EVERY_DEFAULT,
 };
+use crate::room::state::saves::Saved;
 use crate::room::state::{EndReason, Parting, refusal};
-use crate::room::store::saves::Saved;
 use crate::room::store::storage::{Storage, count_save};
 use crate::serializer::exact::Unread;
 use crate::service::{AppParts, RoomOrder};
