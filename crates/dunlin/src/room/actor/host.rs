@@ -16,6 +16,7 @@ use crate::room::handle::node::table::{Rooms, Table};
 use crate::room::handle::node::{HostsRooms, OnOpened, OnStopped};
 use crate::room::state::codec::Codec;
 use crate::room::state::followers::Followers;
+use crate::room::state::life::Event;
 use crate::room::state::packed::PackedRoom;
 use crate::room::state::{EndReason, Left, refusal};
 use crate::room::sync::SyncSpec;
@@ -148,13 +149,13 @@ impl HostsRooms for RoomHost {
 
     fn end(&self, key: &str, token: RoomToken) {
         if let Some(room) = self.room(key, token) {
-            room.end_because(EndReason::Superseded);
+            room.notify(Event::End(EndReason::Superseded));
         }
     }
 
     fn resume(&self, key: &str, token: RoomToken) {
         if let Some(room) = self.room(key, token) {
-            room.resume();
+            room.notify(Event::Resumed);
         }
     }
 

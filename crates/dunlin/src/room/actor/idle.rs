@@ -57,19 +57,12 @@ impl Actor {
         }
     }
 
-    /// When the next save and the next sync round are due.
-    fn due_times(&self) -> [Option<Instant>; 2] {
-        [
-            self.saver.as_ref().and_then(|saver| saver.saves.due(false, Instant::now())),
-            self.syncer.as_ref().and_then(|syncer| syncer.due()),
-        ]
-    }
-
-    /// Records a borrower's change, and wakes the task if that reschedules a save or a sync round.
+    /// Records a borrower's change, and wakes the task if that reschedules a sync round.
     fn changed_elsewhere(&mut self) {
-        let before = self.due_times();
-        self.changed();
-        if self.due_times() != before {
+        let Some(syncer) = &mut self.syncer else { return };
+        let before = syncer.due();
+        syncer.handle_change();
+        if syncer.due() != before {
             self.instance.room.wake();
         }
     }
@@ -125,7 +118,7 @@ impl<'a> BorrowedActor<'a> {
         }
         // A borrower must not overtake the first call, a queued call, `#[left]` or the room's end. Ticks,
         // hooks and moves need no check, because the actor isn't parked while they run.
-        let is_idle = |actor: &Actor| actor.has_begun && actor.jobs.is_empty() && room.is_settled();
+        let is_idle = |actor: &Actor| actor.jobs.is_empty() && room.is_settled();
         Some(Self { room, actor: room.parking().borrow(is_idle)?, runtime: tasks.room_runtime() })
     }
 

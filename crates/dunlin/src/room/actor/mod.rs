@@ -1,42 +1,36 @@
-//! The room actor: the task that opens one room, runs its calls and ticks one at a time, and ends or moves
-//! it.
+//! The room actor: the task that performs the effects of `state/life.rs` for one room, one at a time.
 //!
 //! Read next: `actor/host.rs` spawns the task, `actor/job.rs` runs a call, `actor/idle.rs` is the fast path.
 
 pub(super) mod host;
 mod idle;
 pub(super) mod job;
-mod lingering;
 mod reports;
 mod saving;
 mod syncing;
 #[cfg(test)]
 mod tests;
 
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_files::chain;
-use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
+use tokio::time::{Instant, Sleep, sleep_until, timeout, timeout_at};
 
 use self::host::{Hook, Leaver, RoomHost};
 use self::idle::Cause;
-use self::lingering::linger;
-use self::saving::{NotLoaded, Saver, release};
+use self::saving::{NotLoaded, Saver};
 pub(super) use self::saving::{follow_store, keep_holding};
-use super::handle::membership::RemoteRoom;
-use super::handle::node::OnStopped;
-use super::handle::node::meter::RoomMeter;
 use super::handle::{Instance, Room};
-use super::limits::{CUT_OFF_WAIT, FOLLOW_TIME, MOVE_TIME, SETTLE_TIME, SHUTDOWN_TIME};
-use super::state::packed::{PackedRoom, PackedSync};
-use super::state::{EndReason, Left, Next, refusal};
+use super::limits::{FOLLOW_TIME, MOVE_TIME, SETTLE_TIME, SHUTDOWN_TIME};
+use super::state::life::{Beginning, Content, Effect, Event};
+use super::state::packed::{Finished, PackedRoom, PackedSync};
+use super::state::{EndReason, Left, refusal};
 use super::sync::Syncer;
 use crate::error::{Error, Result};
 use crate::service::{
-    AnyValue, AppParts, Code, EndedTick, Job, Stage, TickOwner, Ticks, contain, hand_over_timers,
+    AnyValue, AppParts, Code, EndedTick, Stage, TickOwner, Ticks, contain, hand_over_timers,
     is_application_name, run_limited,
 };
 use crate::session::Session;
@@ -58,29 +52,19 @@ pub(super) fn own_room() -> Option<Room> {
 struct Actor {
     host: Arc<RoomHost>,
     parts: Arc<AppParts>,
+    /// Its value is `()` until the room is loaded, and after it has ended.
     instance: Instance,
     jobs: Jobs,
     ticks: Ticks<Hook>,
-    /// The time left until each tick, for a room that was loaded or moved.
-    tick_waits: Vec<Duration>,
+    /// What a loaded or moved room brought with it, until its ticks start.
+    packed: Option<Box<PackedRoom<AnyValue>>>,
     saver: Option<Box<Saver>>,
     /// Created once a member requests the synchronized state.
     syncer: Option<Box<Syncer>>,
-    /// Set by the first call, or on arrival. Ticks and scheduled calls wait for it, so a room that opened too
-    /// late for its caller does nothing.
-    has_begun: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Beginning {
-    New,
-    Loaded,
-    Moved,
-}
-
-enum Exit {
-    End(EndReason),
-    Moved(RemoteRoom),
+    /// When the room stopped for a move, for the metrics.
+    stopped_at: Option<std::time::Instant>,
+    /// The members' final state, from their dismissal until the room is finished.
+    finished: Option<Box<Finished>>,
 }
 
 /// Frees the room's key when its task is dropped, for whatever reason.
@@ -105,135 +89,122 @@ fn run(
     jobs: Jobs,
     moved: Option<PackedRoom<AnyValue>>,
 ) -> impl Future<Output = ()> + Send {
-    let key = room.clone();
-    let opening = Box::pin(open(host, parts, room, jobs, moved));
-    OWN_ROOM.scope(key.clone(), async move {
-        let key = KeyGuard(key);
-        let Some((mut actor, begun)) = opening.await else {
-            release(&key.0);
-            return Box::pin(linger(&key.0)).await;
-        };
-        match begun {
-            Ok(()) => {
-                let exit;
-                (actor, exit) = actor.work().await;
-                match exit {
-                    Exit::End(why) => Box::pin(actor.end(why)).await,
-                    Exit::Moved(next) => {
-                        actor.instance.room.hand_over(&next);
-                        return_calls(&mut actor.jobs);
+    let actor = Box::new(Actor {
+        host,
+        parts,
+        instance: Instance { value: AnyValue::new(()), room: room.clone() },
+        jobs,
+        ticks: Ticks::none(),
+        packed: moved.map(Box::new),
+        saver: None,
+        syncer: None,
+        stopped_at: None,
+        finished: None,
+    });
+    OWN_ROOM.scope(room.clone(), async move {
+        let key = KeyGuard(room);
+        // The alarm is allocated lazily, because many rooms never need a timer.
+        let (room, mut actor, mut alarm) = (&key.0, actor, None);
+        loop {
+            actor.follow_saves();
+            match room.poll(!actor.jobs.is_empty()) {
+                Effect::Load => Box::pin(actor.load()).await,
+                Effect::Open(Beginning::New) => Box::pin(actor.open(&[Stage::Init, Stage::AfterInit])).await,
+                Effect::Open(Beginning::Loaded) => Box::pin(actor.open(&[Stage::AfterInit])).await,
+                Effect::Open(Beginning::Moved) => Box::pin(actor.arrive()).await,
+                Effect::Serve { until, has_begun, has_ticks } => {
+                    actor.set_alarm(&mut alarm, until, has_ticks);
+                    let cause;
+                    (actor, cause) = actor.idle(&mut alarm).await;
+                    match cause {
+                        Cause::Alarm if has_begun => Box::pin(actor.tick()).await,
+                        Cause::Alarm | Cause::Change => {}
+                        Cause::Call => actor.run_call(has_begun).await,
                     }
                 }
+                Effect::Wait(until) => Box::pin(timeout_at(until, room.changed())).await.unwrap_or(()),
+                Effect::RejectCalls { is_first } => Box::pin(actor.reject_calls(is_first)).await,
+                Effect::CheckStore => Box::pin(actor.check_store()).await,
+                Effect::DropOverdue => room.drop_overdue(),
+                Effect::RunLeft => actor.run_left_hooks().await,
+                Effect::Save => actor.save(),
+                Effect::Write(content) => Box::pin(actor.write(content)).await,
+                Effect::DeclineMove => room.answer_stop(None),
+                Effect::Quiesce => Box::pin(actor.quiesce()).await,
+                Effect::Offer(content) => Box::pin(actor.offer(content)).await,
+                Effect::BeforeShutdown => Box::pin(actor.before_shutdown()).await,
+                Effect::Dismiss { why, lingers } => actor.dismiss(why, lingers),
+                Effect::Shutdown(why) => Box::pin(actor.shut_down(why)).await,
+                Effect::Finish => room.set_finished(*actor.finished.take().expect("`dismiss` captured it")),
+                Effect::CountEnd(why) => room.table().count(|meter| meter.ended(why)),
+                Effect::DropValue => Box::pin(actor.drop_value()).await,
+                Effect::Exit { releases: true } => return actor.release(),
+                Effect::Exit { releases: false } => return,
             }
-            // A room whose `init` has failed needs no shutdown.
-            Err(Stage::Init) => release(&key.0),
-            Err(_) => Box::pin(actor.end(EndReason::Refused)).await,
         }
-        // Dropping the value runs application code.
-        contain("dropping a room", async { drop(actor) }).await;
-        Box::pin(linger(&key.0)).await;
     })
 }
 
-/// Creates or loads the room's value and runs its opening hooks. Returns the actor and any stage that failed.
-async fn open(
-    host: Arc<RoomHost>,
-    parts: Arc<AppParts>,
-    room: Room,
-    mut jobs: Jobs,
-    moved: Option<PackedRoom<AnyValue>>,
-) -> Option<(Box<Actor>, Result<(), Stage>)> {
-    let (beginning, packed) = match moved {
-        Some(moved) => (Beginning::Moved, Some(moved)),
-        None => match host.load(&parts, &room).await {
-            Ok(Some(loaded)) => {
-                room.unpack(&loaded);
-                room.catch_up(&loaded.scheduled);
-                room.handle_loaded(&loaded);
-                (Beginning::Loaded, Some(loaded))
-            }
-            Ok(None) => (Beginning::New, None),
-            Err(why) => {
-                match why {
-                    NotLoaded::Refused(error) => refuse(&room, &mut jobs, &error),
-                    NotLoaded::Outdated => give_way(&room, &mut jobs),
-                }
-                return None;
-            }
-        },
-    };
-    if room.finished_until().is_some() {
-        room.opened(Ok(()));
-        room.called();
-        return_calls(&mut jobs);
-        return None;
-    }
-    let (value, tick_waits, save_wait, sync) = match packed {
-        Some(PackedRoom { value, tick_waits, save_wait, sync, .. }) => {
-            (Some(value), tick_waits, save_wait, sync)
-        }
-        None => (contain("creating a room", async { (host.make)() }).await, Vec::new(), None, None),
-    };
-    let Some(value) = value else {
-        refuse(&room, &mut jobs, &Error::internal("internal error"));
-        return None;
-    };
-    let saver = host.saver(&parts, &room, beginning, save_wait).map(Box::new);
-    let syncer = sync.as_ref().and_then(|moved| host.syncer(&room, Some(moved)));
-    let (instance, ticks) = (Instance { value, room }, Ticks::none());
-    let mut actor =
-        Box::new(Actor { host, parts, instance, jobs, ticks, tick_waits, saver, syncer, has_begun: false });
-    let begun = match beginning {
-        Beginning::New => actor.open(&[Stage::Init, Stage::AfterInit]).await,
-        Beginning::Loaded => actor.open(&[Stage::AfterInit]).await,
-        Beginning::Moved => {
-            actor.arrive().await;
-            actor.resume_sync(sync);
-            Ok(())
-        }
-    };
-    Some((actor, begun))
-}
-
-/// Fails all queued calls of a room that couldn't be opened.
-fn refuse(room: &Room, jobs: &mut Jobs, error: &Error) {
-    room.table().count(|meter| meter.opened(false));
-    room.opened(Err(error.copied()));
-    room.end_because(EndReason::Refused);
-    for job in jobs.close() {
-        job.refuse(Some(error));
-    }
-}
-
-/// Ends a room whose token is outdated as if it had opened, so that its callers look for its successor.
-fn give_way(room: &Room, jobs: &mut Jobs) {
-    room.end_because(EndReason::Superseded);
-    room.opened(Ok(()));
-    return_calls(jobs);
-}
-
-/// Hands all queued calls back to their callers, which look up the room again.
-fn return_calls(jobs: &mut Jobs) {
-    for job in jobs.close() {
-        job.refuse(None);
-    }
-}
-
 impl Actor {
-    /// Runs the opening hooks. If one fails, this fails all calls with its error and returns its stage.
-    async fn open(&mut self, stages: &[Stage]) -> Result<(), Stage> {
+    /// Takes the room's value from its previous host or the store, or else creates it.
+    async fn load(&mut self) {
+        let (room, mut beginning) = (self.instance.room.clone(), Beginning::Moved);
+        if self.packed.is_none() {
+            match self.host.load(&room).await {
+                Ok(Some(loaded)) => {
+                    room.unpack(&loaded);
+                    room.catch_up(&loaded.scheduled);
+                    room.handle_loaded(&loaded);
+                    (beginning, self.packed) = (Beginning::Loaded, Some(Box::new(loaded)));
+                }
+                Ok(None) => beginning = Beginning::New,
+                Err(NotLoaded::Refused(error)) => return self.refuse(&error, false),
+                Err(NotLoaded::Outdated) => {
+                    // End as if the room had opened, so that its callers look for its successor.
+                    room.record(Event::NotOpened(false));
+                    return room.opened(Ok(()));
+                }
+            }
+        }
+        if let Some(packed) = &mut self.packed {
+            std::mem::swap(&mut self.instance.value, &mut packed.value);
+            self.syncer = packed.sync.as_ref().and_then(|moved| self.host.syncer(&room, Some(moved)));
+            if packed.finished.is_some() {
+                room.opened(Ok(()));
+                room.called();
+            }
+        } else if let Some(value) = contain("creating a room", async { (self.host.make)() }).await {
+            self.instance.value = value;
+        } else {
+            return self.refuse(&Error::internal("internal error"), false);
+        }
+        let saves = self.start_saving(beginning, self.packed.as_ref().and_then(|packed| packed.save_wait));
+        room.record(Event::Loaded(beginning, saves));
+    }
+
+    /// Runs the opening hooks.
+    async fn open(&mut self, stages: &[Stage]) {
+        let room = self.instance.room.clone();
         for &stage in stages {
-            let room = self.instance.room.clone();
             if let Err(error) = room.within_lease(self.enter(stage)).await {
                 let service = &*self.host.table.name;
                 tracing::info!(service, error = %chain(&error), "a room could not be opened");
-                refuse(&self.instance.room, &mut self.jobs, &error);
-                return Err(stage);
+                return self.refuse(&error, stage != Stage::Init);
             }
         }
         self.host.table.count(|meter| meter.opened(true));
-        self.instance.room.opened(Ok(()));
-        Ok(())
+        room.opened(Ok(()));
+        room.record(Event::Opened);
+    }
+
+    /// Fails all queued calls of a room that couldn't be opened.
+    fn refuse(&mut self, error: &Error, is_initialized: bool) {
+        self.host.table.count(|meter| meter.opened(false));
+        self.instance.room.opened(Err(error.copied()));
+        self.instance.room.record(Event::NotOpened(is_initialized));
+        for job in self.jobs.close() {
+            job.refuse(Some(error));
+        }
     }
 
     async fn enter(&mut self, stage: Stage) -> Result<()> {
@@ -255,76 +226,47 @@ impl Actor {
         log_hook(&self.host.table.name, outcome);
         let room = &self.instance.room;
         timeout(FOLLOW_TIME * room.slowness(), room.all_followed()).await.ok();
-        self.parts.report_expelled(room, room.drop_expected());
+        self.parts.report_expelled(room, room.drop_followers());
+        room.record(Event::Opened);
+        let sync = self.packed.as_mut().and_then(|packed| packed.sync.take());
         self.start_ticks();
+        self.resume_sync(sync);
     }
 
     /// Starts ticks and scheduled calls. Ticks are only aligned on room threads, so tests see exact times.
     fn start_ticks(&mut self) {
-        self.has_begun = true;
-        self.ticks = Ticks::resume(&self.host.hooks, &self.tick_waits, Instant::now());
+        self.instance.room.record(Event::Began);
+        let waits = self.packed.take().map(|packed| packed.tick_waits).unwrap_or_default();
+        self.ticks = Ticks::resume(&self.host.hooks, &waits, Instant::now());
         if let Some(origin) = self.parts.tasks.room_threads_began() {
             self.ticks.align(origin);
         }
     }
 
-    /// Runs calls and ticks until the room ends or moves. `#[left]` hooks run first, to free seats.
-    async fn work(mut self: Box<Self>) -> (Box<Self>, Exit) {
-        // Allocated lazily, because many rooms never need a timer.
-        let mut alarm = None;
-        loop {
-            if self.instance.room.is_paused() {
-                Box::pin(self.pause()).await;
-            }
-            if self.instance.room.take_resumed() {
-                Box::pin(self.check_store()).await;
-            }
-            let overdue = self.instance.room.drop_overdue();
-            if !self.may_be_replaced() {
-                self.run_left_hooks().await;
-            }
-            // An ending room's final round comes next. It must reach all members before waiting events.
-            let is_ending = self.instance.room.is_ending();
-            let sync_due = if is_ending { None } else { self.with_syncer(Syncer::poll).flatten() };
-            let save_due = self.save(false);
-            let is_unsaved = self.saver.as_ref().is_some_and(|saver| saver.saves.is_unsaved());
-            let due = match self.instance.room.next(!self.jobs.is_empty(), self.has_begun, is_unsaved) {
-                Next::End(why) => return (self, Exit::End(why)),
-                // Leave out the ticks, which would change the value again.
-                Next::Save => self.save(true),
-                Next::Wait(due) => {
-                    due.into_iter().chain(self.ticks.due()).chain(save_due).chain(sync_due).min()
-                }
-            };
-            if let Some(on_stopped) = self.instance.room.take_stop_request() {
-                match Box::pin(self.stop(on_stopped)).await {
-                    Some(next) => return (self, Exit::Moved(next)),
-                    None => continue,
-                }
-            }
-            set_alarm(&mut alarm, due.into_iter().chain(overdue).min());
-            let cause;
-            (self, cause) = self.idle(&mut alarm).await;
-            match cause {
-                Cause::Change => {}
-                Cause::Alarm => Box::pin(self.tick()).await,
-                Cause::Call => {
-                    let Some(job) = self.jobs.take() else { continue };
-                    if self.instance.room.is_cut_off() {
-                        job.refuse(Some(&refusal::cut_off()));
-                    } else if let Some(job) = job.in_time(Some(self.instance.room.key())) {
-                        if !self.has_begun {
-                            Box::pin(self.begin()).await;
-                        }
-                        self.run_job(job).await;
-                    }
-                }
-            }
+    /// Runs any sync round that is due, and sets the alarm for `until`, or an earlier tick or round.
+    fn set_alarm(&mut self, alarm: &mut Option<Pin<Box<Sleep>>>, until: Option<Instant>, has_ticks: bool) {
+        let due = self.sync().into_iter().chain(self.ticks.due()).filter(|_| has_ticks).chain(until).min();
+        match (alarm.as_mut(), due) {
+            (Some(alarm), Some(due)) if alarm.deadline() != due => alarm.as_mut().reset(due),
+            (Some(_), Some(_)) => {}
+            _ => *alarm = due.map(|due| Box::pin(sleep_until(due))),
         }
     }
 
-    /// Runs a call. An entering call runs after the `#[left]` hooks of the members that it replaces.
-    async fn run_job(&mut self, job: Box<dyn Job<Instance>>) {
+    /// Runs the next call. An entering call runs after the `#[left]` hooks of the members that it replaces.
+    async fn run_call(&mut self, has_begun: bool) {
+        let Some(job) = self.jobs.take() else { return };
+        if self.instance.room.is_cut_off() {
+            return job.refuse(Some(&refusal::cut_off()));
+        }
+        let Some(job) = job.in_time(Some(self.instance.room.key())) else { return };
+        if !has_begun {
+            self.start_ticks();
+            self.instance.room.called();
+            // Drop the sessions that were members when the room was saved.
+            self.instance.room.drop_followers();
+            self.run_left_hooks().await;
+        }
         if job.may_take_long() {
             let_other_rooms_go(&self.parts).await;
         }
@@ -341,64 +283,60 @@ impl Actor {
         self.changed();
     }
 
-    /// Waits until a strict room may run again or ends. Its calls wait briefly, and are then rejected.
-    async fn pause(&mut self) {
-        let (mut waiting, mut is_late) = (pin!(sleep(CUT_OFF_WAIT)), false);
-        while self.instance.room.is_paused() {
-            if let Some(on_stopped) = self.instance.room.take_stop_request() {
-                on_stopped(None);
-            }
-            tokio::select! {
-                () = self.instance.room.changed() => {}
-                () = waiting.as_mut(), if !is_late => {
-                    is_late = true;
-                    self.parts.report_paused(&self.instance.room);
-                }
-                Some(job) = self.jobs.recv(), if is_late => job.refuse(Some(&refusal::cut_off())),
-            }
+    /// Rejects a paused room's next call, unless something changes first.
+    async fn reject_calls(&mut self, is_first: bool) {
+        if is_first {
+            self.parts.report_paused(&self.instance.room);
+        }
+        tokio::select! {
+            () = self.instance.room.changed() => {}
+            Some(job) = self.jobs.recv() => job.refuse(Some(&refusal::cut_off())),
         }
     }
 
-    /// Stops the room for a move, while calls wait in the mailbox. Returns the room's new location, or `None`
-    /// if it continues here.
-    async fn stop(&mut self, on_stopped: OnStopped) -> Option<RemoteRoom> {
-        let began = std::time::Instant::now();
-        let slowness = self.instance.room.slowness();
+    /// Stops the room for a move, while calls wait in the mailbox.
+    async fn quiesce(&mut self) {
+        self.stopped_at = Some(std::time::Instant::now());
+        let time = SETTLE_TIME * self.instance.room.slowness();
         // A gate must receive the response to an entering call before it learns of the room's next host.
-        let answered = timeout(SETTLE_TIME * slowness, self.instance.room.members_answered()).await;
-        // A late save from this node must not land after the next node has removed the room.
-        timeout(SETTLE_TIME * slowness, self.settle_saves()).await.ok();
-        self.run_left_hooks().await;
-        // Flush before packing, so that the next node's clock continues from this round.
-        self.with_syncer(Syncer::flush);
-        let sync = self.syncer.as_ref().map(|syncer| syncer.pack());
-        // Listen for the decision before `on_stopped`, which can trigger it right away.
-        let decision = self.instance.room.decision();
-        // Without a state the room stays here.
-        let state = if self.has_begun && answered.is_ok() { self.pack(sync) } else { None };
-        on_stopped(state);
-        let next = timeout(MOVE_TIME * slowness, decision).await.ok().and_then(Result::ok).flatten();
-        self.host.table.count(|meter| meter.moved(next.is_some(), began));
-        next
+        let answered = timeout(time, self.instance.room.members_answered()).await;
+        match answered {
+            Ok(()) => self.instance.room.record(Event::Quiesced(Instant::now() + time)),
+            Err(_) => self.offer(Content::Nothing).await,
+        }
+    }
+
+    /// Offers the room to another node, and hands it over if that node takes it.
+    async fn offer(&mut self, content: Content) {
+        let room = self.instance.room.clone();
+        // Listen for the decision before `answer_stop`, which can trigger it right away.
+        let decision = room.decision();
+        room.answer_stop(match content {
+            Content::Value => {
+                // Flush before packing, so that the next node's clock continues from this round.
+                self.send_farewells();
+                self.with_syncer(Syncer::flush);
+                self.pack(self.syncer.as_ref().map(|syncer| syncer.pack()))
+            }
+            Content::FinalState => room.pack_finished(),
+            Content::Nothing => None,
+        });
+        let next = timeout(MOVE_TIME * room.slowness(), decision).await.ok().and_then(Result::ok).flatten();
+        if let Some(began) = self.stopped_at.take() {
+            self.host.table.count(|meter| meter.moved(next.is_some(), began));
+        }
+        if let Some(next) = next {
+            room.hand_over(&next);
+        }
     }
 
     /// Serializes the room for another node or a store, if possible.
     fn pack(&mut self, sync: Option<PackedSync>) -> Option<Bytes> {
         let (codec, now) = (self.host.codec.as_ref()?, Instant::now());
-        let save_wait = self.saver.as_ref().map(|saver| saver.saves.wait(now));
         let Instance { value, room } = &mut self.instance;
-        let packed = PackedRoom { save_wait, sync, ..room.packed(self.ticks.waits(now).collect()) };
+        let packed = PackedRoom { sync, ..room.packed(self.ticks.waits(now).collect()) };
         let written = codec.write(packed, value);
         written.inspect_err(|error| self.host.table.log_unwritable(room, error)).ok()
-    }
-
-    /// Prepares the room for its first call on this node.
-    async fn begin(&mut self) {
-        self.start_ticks();
-        self.instance.room.called();
-        // Drop the sessions that were members when the room was saved.
-        self.instance.room.drop_expected();
-        self.run_left_hooks().await;
     }
 
     /// Runs `#[left]` for each member that has left. The member's final sync round comes first, because the
@@ -424,7 +362,7 @@ impl Actor {
 
     async fn tick(&mut self) {
         hand_over_timers().await;
-        if !self.has_begun || self.instance.room.is_cut_off() {
+        if self.instance.room.is_cut_off() {
             return;
         }
         while let Some(call) = self.instance.room.next_scheduled() {
@@ -448,51 +386,61 @@ impl Actor {
         self.ticks.run_next(now, owner, |tick| room.within_lease(tick(value, room, owner.parts))).await
     }
 
-    /// Tells the saver and the syncer that the value may have changed.
+    /// Tells the syncer that the value may have changed.
     fn changed(&mut self) {
-        if let Some(saver) = &mut self.saver {
-            saver.saves.handle_change();
-        }
         if let Some(syncer) = &mut self.syncer {
             syncer.handle_change();
         }
     }
 
-    async fn end(&mut self, why: EndReason) {
-        if why == EndReason::Stopped {
-            let outcome = self.enter(Stage::BeforeShutdown).await;
-            self.report_last_hook(why, outcome);
-        } else if why == EndReason::Superseded && self.instance.room.is_used() {
+    async fn before_shutdown(&mut self) {
+        self.send_farewells();
+        let outcome = self.enter(Stage::BeforeShutdown).await;
+        self.report_last_hook(EndReason::Stopped, outcome);
+    }
+
+    /// Sends the members their final state and the reason for the end, and removes them.
+    fn dismiss(&mut self, why: EndReason, lingers: bool) {
+        if why == EndReason::Superseded && self.instance.room.is_used() {
             self.parts.report_lost_room(&self.instance.room, SUPERSEDED);
         }
+        self.return_calls();
+        self.send_farewells();
+        // Send and capture the final state while the members are present and `#[left]` hasn't changed it.
+        self.with_syncer(Syncer::finish);
+        self.finished = if lingers { self.final_state() } else { None };
+        // No later load will run `#[left]` for the stored members of a room that closes before its first call.
+        if why == EndReason::Closed {
+            self.instance.room.drop_followers();
+        }
+        self.instance.room.dismiss(why);
+    }
+
+    /// Hands all queued calls back to their callers, which look up the room again.
+    fn return_calls(&mut self) {
         for job in self.jobs.close() {
             // A re-entering member's client may be waiting for a snapshot, so its final push must be one.
             job.entering().into_iter().for_each(|session| self.instance.room.handle_return(session));
             job.refuse(None);
         }
-        self.send_farewells();
-        // Send and capture the final state while the members are present and `#[left]` hasn't changed it.
-        self.with_syncer(Syncer::finish);
-        let finished = self.final_state(why);
-        self.instance.room.dismiss(why);
-        // A superseded strict room must not run hooks, because its successor is already running.
-        if why != EndReason::Superseded || !self.may_be_replaced() {
-            self.run_left_hooks().await;
-            // Save after `#[left]` to include its changes. A room that stays stored skips `#[shutdown]`.
-            if !self.save_last(why).await {
-                self.instance.room.report_dropped_timers(why);
-                let outcome = timeout(SHUTDOWN_TIME, self.enter(Stage::Shutdown)).await;
-                let late = |_| Err(Error::timeout("the hook timed out"));
-                self.report_last_hook(why, outcome.unwrap_or_else(late));
-            }
+    }
+
+    async fn shut_down(&mut self, why: EndReason) {
+        self.instance.room.report_dropped_timers(why);
+        let outcome = timeout(SHUTDOWN_TIME, self.enter(Stage::Shutdown)).await;
+        self.report_last_hook(why, outcome.unwrap_or_else(|_| Err(Error::timeout("the hook timed out"))));
+    }
+
+    /// Drops everything that a finished room doesn't need, and lets new rooms evict it.
+    async fn drop_value(&mut self) {
+        self.return_calls();
+        self.saver.iter_mut().for_each(|saver| saver.running = None);
+        let value = std::mem::replace(&mut self.instance.value, AnyValue::new(()));
+        // Dropping the value runs application code.
+        contain("dropping a room", async { drop((value, self.syncer.take(), self.packed.take())) }).await;
+        if self.instance.room.is_lingering() {
+            self.instance.room.set_expendable(true);
         }
-        // Remove the room from the store only now, so that a crash during `#[shutdown]` doesn't lose it.
-        if why == EndReason::Closed {
-            self.close(finished).await;
-        }
-        // Release last, so that another server can't load the room before its final write.
-        release(&self.instance.room);
-        self.host.table.count(|meter: &RoomMeter| meter.ended(why));
     }
 
     /// Logs a failed hook of an ending room. During a node shutdown, it also counts as a loss.
@@ -508,14 +456,6 @@ impl Actor {
 async fn let_other_rooms_go(parts: &AppParts) {
     if parts.tasks.is_room_thread() {
         hand_over_timers().await;
-    }
-}
-
-fn set_alarm(alarm: &mut Option<Pin<Box<Sleep>>>, due: Option<Instant>) {
-    match (alarm.as_mut(), due) {
-        (Some(alarm), Some(due)) if alarm.deadline() != due => alarm.as_mut().reset(due),
-        (Some(_), Some(_)) => {}
-        _ => *alarm = due.map(|due| Box::pin(sleep_until(due))),
     }
 }
 

@@ -1,11 +1,12 @@
 //! Connects a room's task to its [`Syncer`], which runs the rounds of its synchronized state.
 
+use tokio::time::Instant;
+
 use super::Actor;
 use super::host::RoomHost;
 use crate::context::{ms, runtime_unix_ms};
 use crate::room::handle::{Room, SyncRequest};
 use crate::room::limits::FINAL_STATES_LEN_MAX;
-use crate::room::state::EndReason;
 use crate::room::state::packed::{FinalState, Finished, PackedMember, PackedSync};
 use crate::room::sync::Syncer;
 use crate::service::AnyValue;
@@ -26,10 +27,16 @@ impl Actor {
         if self.syncer.is_none() && self.instance.room.needs_rounds() {
             self.syncer = self.host.syncer(&self.instance.room, None);
         }
-        if self.syncer.is_none() || self.may_be_replaced() {
+        if self.syncer.is_none() || self.instance.room.may_be_replaced() {
             return None;
         }
         self.syncer.as_deref_mut().map(|syncer| work(syncer, &self.instance.value))
+    }
+
+    /// Runs a sync round if one is due, and returns when the next one is due.
+    pub(super) fn sync(&mut self) -> Option<Instant> {
+        self.send_farewells();
+        self.with_syncer(Syncer::poll)?
     }
 
     /// Sends removed sessions their final state and events, and then notifies them of their removal.
@@ -42,9 +49,9 @@ impl Actor {
     }
 
     /// Captures the final state of a room that will linger. Call it before `#[left]` changes the value.
-    pub(super) fn final_state(&mut self, why: EndReason) -> Option<Finished> {
+    pub(super) fn final_state(&mut self) -> Option<Box<Finished>> {
         let room = self.instance.room.clone();
-        let wait = self.host.table.options.lingers.filter(|_| why == EndReason::Closed && room.is_used())?;
+        let wait = self.host.table.options.lingers?;
         if self.syncer.is_none() {
             self.syncer = self.host.syncer(&room, None);
         }
@@ -60,8 +67,7 @@ impl Actor {
             let members = members.iter().map(PackedMember::of).collect();
             states.push(FinalState { members, push: push.to_vec() });
         }
-        let wait_ms = ms(wait);
-        Some(Finished { until_ms: runtime_unix_ms().saturating_add(wait_ms), wait, states })
+        Some(Box::new(Finished { until_ms: runtime_unix_ms().saturating_add(ms(wait)), wait, states }))
     }
 
     /// Requests a snapshot for each member that followed the room here and was subscribed to its state.

@@ -8,7 +8,8 @@ use tokio::sync::oneshot;
 
 use super::{Located, RoomTarget, host_of};
 use crate::error::{Error, Result};
-use crate::room::handle::{Room, due_call};
+use crate::room::handle::due_call;
+use crate::room::state::life::Event;
 use crate::service::{BoxFuture, Call, Extract, IntoReply, Needs, Reply, RequestOutput, handler_error};
 
 /// A function for a handler's `admit` option: it is async, takes up to six extractors, and returns a
@@ -83,7 +84,7 @@ pub async fn admit<Args, F: AdmitFn<Args>>(
         None => None,
     };
     function.run(&mut call).await.map(ControlFlow::Continue).map_err(|error| {
-        room.iter().for_each(Room::handle_refused);
+        room.iter().for_each(|room| room.notify(Event::Rejected));
         handler_error(&call, error)
     })
 }

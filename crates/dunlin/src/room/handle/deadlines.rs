@@ -1,4 +1,4 @@
-//! Keeps a room available for its deadlines, by keeping it open or by storing a wake time. Also reports the
+//! Computes the wake time at which a stored room must reopen for its next deadline. Also reports the
 //! timers that an ending room drops. Read next: `call/waking.rs`, which reopens stored rooms.
 
 use std::time::Duration;
@@ -6,22 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::Room;
 use super::listing::Listing;
-use super::{Locked, Room};
 use crate::context::runtime_unix_ms;
-use crate::room::limits::{DEADLINE_NEAR, IDLE_MAX, WAKE_STEP_MS};
+use crate::room::limits::{IDLE_MAX, WAKE_STEP_MS};
 use crate::room::state::EndReason;
 use crate::room::state::packed::PackedCall;
 use crate::room::store::storage::{Change, Storage};
 
 impl Room {
-    /// Whether the room must stay open for a deadline. A room whose first call failed doesn't.
-    pub(super) fn awaits_deadline(&self, locked: &Locked) -> bool {
-        let Some(due) = locked.schedule.next_deadline() else { return false };
-        let can_be_woken = self.0.table.storage().is_some_and(|storage| storage.can_wake());
-        locked.state.is_used() && (!can_be_woken || due <= Instant::now() + DEADLINE_NEAR)
-    }
-
     /// Builds the room's next change for the store, with its current wake time. Don't await between
     /// serializing `value` and calling this, or the two may disagree.
     pub(in crate::room) fn next_change(&self, storage: &Storage, value: Option<Bytes>) -> Change {
@@ -30,22 +23,14 @@ impl Room {
 
     /// When the stored room must be reopened, in Unix milliseconds.
     fn wake_time(&self) -> Option<u64> {
-        self.finished_until_ms().or_else(|| {
-            let due = self.lock().schedule.next_deadline()?;
+        let locked = self.lock();
+        locked.finished.as_ref().map(|finished| finished.until_ms).or_else(|| {
+            let due = locked.schedule.next_deadline()?;
             // A database may reject a later date. If the room wakes early, it saves a new wake time.
             let wait = due.saturating_duration_since(Instant::now()).min(IDLE_MAX);
             let wake_ms = runtime_unix_ms().saturating_add(u64::try_from(wait.as_millis()).ok()?);
             Some(wake_ms - wake_ms % WAKE_STEP_MS)
         })
-    }
-
-    /// Requests an immediate save if a deadline has changed. Otherwise a crash would lose a new deadline, and
-    /// a stale wake time would wake the room every few seconds until its next save.
-    pub(in crate::room) fn save_deadline_change(&self) {
-        let has_changed = self.lock().schedule.take_deadline_change();
-        if has_changed {
-            drop(self.save());
-        }
     }
 
     /// Advances a loaded room's clock and timers by the time since its save, if it has a deadline. A move

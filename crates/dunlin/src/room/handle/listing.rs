@@ -118,8 +118,8 @@ impl Room {
 
     /// Updates the list entry's member count, and releases the lock.
     pub(super) fn update_entry(&self, mut locked: MutexGuard<'_, Locked>) {
-        let Locked { state, listing, .. } = &mut *locked;
-        let has_entry = listing.is_listed && state.was_called() && !state.is_ending();
+        let Locked { life, state, listing, .. } = &mut *locked;
+        let has_entry = listing.is_listed && life.is_open();
         let members = has_entry.then(|| state.taken());
         let has_changed = std::mem::replace(&mut listing.members, members) != members;
         drop(locked);

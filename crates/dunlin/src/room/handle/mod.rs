@@ -27,11 +27,11 @@ use dunlin_lock::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::finished::Remains;
 use self::listing::Listing;
 use self::membership::{Stay, record_room, with_session_rooms};
 use self::moving::Moving;
 use self::node::OnOpened;
+use self::node::cluster::RoomCluster;
 use self::node::meter::RoomMeter;
 use self::node::table::Table;
 use self::parking::Parking;
@@ -41,9 +41,10 @@ use self::syncing::Inbox;
 pub(super) use self::syncing::{Farewell, SyncRequest};
 pub(super) use self::ticking::TickTime;
 use super::state::event::{RoomEnded, RoomLeft};
-use super::state::packed::Opening;
+use super::state::life::{self, Effect, Facts, Life, Rules};
+use super::state::packed::{Finished, Opening};
 use super::state::schedule::Schedule;
-use super::state::{EndReason, Entered, Full, Left, Member, Next, Parting, Role, RoomState, refusal};
+use super::state::{EndReason, Entered, Full, Left, Member, Parting, Role, RoomState, refusal};
 use crate::context::AppContext;
 use crate::error::Result;
 use crate::event::Event;
@@ -76,12 +77,9 @@ struct Inner {
 }
 
 struct Locked {
+    life: Life,
     state: RoomState<Session>,
     schedule: Schedule,
-    /// Whether the room has ended and released its key.
-    is_over: bool,
-    /// Set when a paused strict room is confirmed, until its task notices.
-    is_resumed: bool,
     /// Called once the room has opened or failed to open.
     on_opened: Option<OnOpened>,
     /// Set during and after a move.
@@ -90,9 +88,7 @@ struct Locked {
     save_waiters: SaveWaiters,
     /// Set if the room has `rejoin`.
     opening: Option<Opening>,
-    remains: Option<Box<Remains>>,
-    /// Cleared once the room must release its key on this node, even if it is finished.
-    may_linger: bool,
+    finished: Option<Box<Finished>>,
     /// The running tick, or the last one.
     tick: TickTime,
 }
@@ -113,24 +109,27 @@ impl Room {
     ) -> Result<Self> {
         let app = table.started()?.parts.groups().app();
         let options = table.options;
-        let state = RoomState::new(options.members_max, options.idle, Instant::now());
+        let rules = Rules {
+            is_strict: options.is_strict,
+            lingers: options.lingers.is_some(),
+            expires: options.expires.is_some(),
+            can_wake: table.storage().is_some_and(|storage| storage.can_wake()),
+        };
         Ok(Self(Arc::new(Inner {
             group: Group::new(key.clone(), app),
             key,
             token,
             table,
             locked: Mutex::new(Locked {
-                state,
+                life: Life::new(rules, options.idle, Instant::now()),
+                state: RoomState::new(options.members_max),
                 schedule: Schedule::default(),
-                is_over: false,
-                is_resumed: false,
                 on_opened,
                 moving: None,
                 listing: Listing::new(options.is_listed),
                 save_waiters: SaveWaiters::default(),
                 opening: options.rejoin.map(|_| Opening::at(Duration::ZERO)),
-                remains: None,
-                may_linger: true,
+                finished: None,
                 tick: TickTime::default(),
             }),
             changes: Notify::new(),
@@ -254,7 +253,7 @@ impl Room {
     /// calls that enter the room go to a new room with this key, and other calls are rejected. With
     /// [`lingers`](crate::service::RoomMount::lingers), the key stays finished for a while instead.
     pub fn end(&self) {
-        self.end_because(EndReason::Closed);
+        self.notify(life::Event::End(EndReason::Closed));
     }
 
     /// Changes this room's member limit. Current members stay, even if they exceed it.
@@ -266,7 +265,7 @@ impl Room {
     /// Changes this room's idle timeout, after which it ends if it has no members or calls. The value is
     /// reset when the room moves or ends, so set it in `#[after_init]` too.
     pub fn set_idle(&self, time: Duration) {
-        self.lock().state.set_idle(time);
+        self.lock().life.set_idle(time);
         self.wake();
     }
 
@@ -298,6 +297,10 @@ impl Room {
         app.upgrade().ok_or_else(|| refusal::no_host("the node has stopped"))
     }
 
+    pub(super) fn cluster(&self) -> Option<Arc<dyn RoomCluster>> {
+        self.app().ok()?.room_cluster.get().cloned()
+    }
+
     pub(super) fn table(&self) -> &Arc<Table> {
         &self.0.table
     }
@@ -312,22 +315,15 @@ impl Room {
 
     /// Asks the room to end. Returns `false` if it is in use.
     pub(super) fn evict(&self) -> bool {
-        if self.is_lingering() {
-            self.stop_lingering();
-            return true;
-        }
-        let is_evicted = {
-            let mut locked = self.lock();
-            !self.awaits_deadline(&locked) && locked.state.evict()
-        };
-        if is_evicted {
-            self.wake();
-        }
-        is_evicted
+        let Locked { life, state, schedule, .. } = &mut *self.lock();
+        self.wake();
+        life.evict(Instant::now(), state.is_empty(), schedule.next_deadline())
     }
 
+    /// Whether the room has begun, a call has succeeded, and neither the end nor a `#[left]` is pending.
     pub(super) fn is_settled(&self) -> bool {
-        self.lock().state.is_settled()
+        let Locked { life, state, .. } = &*self.lock();
+        life.is_active() && life.is_used() && !life.is_ending() && !state.has_leavers()
     }
 
     /// Whether the service is built into the framework, as channels are.
@@ -373,7 +369,7 @@ impl Room {
         // Invite existing members too: a reloaded page has lost its invitation.
         if is_member
             && self.0.table.options.gathers
-            && let Some(cluster) = session.app().room_cluster.get()
+            && let Some(cluster) = self.cluster()
         {
             cluster.invite(self, session);
         }
@@ -431,7 +427,7 @@ impl Room {
         with_session_rooms(session, |rooms| rooms.leave(&Stay::Here(self.clone())));
         if why != Left::Closed
             && let Home::Gate(gate) = &*session.home()
-            && let Some(cluster) = session.app().room_cluster.get()
+            && let Some(cluster) = self.cluster()
         {
             cluster.send_left(gate.node(), session, self);
         }
@@ -457,32 +453,38 @@ impl Room {
     }
 
     pub(super) fn next_left(&self) -> Option<(Session, Left)> {
-        self.lock().state.next_left(Instant::now())
+        let mut locked = self.lock();
+        locked.state.next_left().inspect(|_| locked.life.handle(Instant::now(), life::Event::Left))
     }
 
     /// Records the end of a call, and returns how long it occupied the room.
     pub(super) fn finish_call(&self, is_ok: bool, began: Instant) -> Duration {
-        let now = Instant::now();
-        self.lock().state.finish_call(is_ok, now);
+        let (now, mut locked) = (Instant::now(), self.lock());
+        let was_unsaved = locked.life.is_unsaved();
+        locked.state.finish_call();
+        locked.life.handle(now, life::Event::Called(is_ok));
+        // If the call has borrowed the room, the task doesn't know yet that a save will be due.
+        if !was_unsaved && locked.life.is_unsaved() {
+            self.wake();
+        }
+        drop(locked);
         self.0.table.finished_call(now - began);
         now - began
     }
 
-    pub(super) fn handle_refused(&self) {
-        self.lock().state.handle_refused();
+    /// Reports an event from the room's own task, which polls next.
+    pub(super) fn record(&self, event: life::Event) {
+        self.lock().life.handle(Instant::now(), event);
+    }
+
+    /// Reports an event from any thread, and wakes the room's task.
+    pub(super) fn notify(&self, event: life::Event) {
+        self.record(event);
         self.wake();
     }
 
-    pub(super) fn end_because(&self, why: EndReason) {
-        let mut locked = self.lock();
-        locked.state.end(why);
-        locked.may_linger &= why == EndReason::Closed;
-        drop(locked);
-        self.0.changes.notify_one();
-    }
-
     pub(super) fn is_ending(&self) -> bool {
-        self.lock().state.is_ending()
+        self.lock().life.is_ending()
     }
 
     /// Reports whether the room has opened. Only the first report counts.
@@ -495,32 +497,39 @@ impl Room {
 
     /// Reports the room's first call to the cluster.
     pub(super) fn called(&self) {
-        if let Ok(app) = self.app()
-            && let Some(cluster) = app.room_cluster.get()
-        {
+        if let Some(cluster) = self.cluster() {
             cluster.handle_called(&self.id());
         }
     }
 
     pub(super) fn is_used(&self) -> bool {
-        self.lock().state.is_used()
+        self.lock().life.is_used()
     }
 
-    /// Decides what the room's task does next. Scheduled calls wake it only after its first call
-    /// (`has_begun`).
-    pub(super) fn next(&self, is_called: bool, has_begun: bool, is_unsaved: bool) -> Next {
-        let mut locked = self.lock();
-        // A room without a successful call is never saved, so it must not wait for a save.
-        let is_unsaved = is_unsaved && locked.state.is_used();
-        locked.state.set_unsaved(is_unsaved);
-        let scheduled = locked.schedule.due().filter(|_| has_begun);
-        let is_needed = is_called || (has_begun && self.awaits_deadline(&locked));
-        let next = locked.state.next(is_needed, Instant::now());
-        self.update_entry(locked);
-        match next {
-            Next::Wait(due) => Next::Wait(due.into_iter().chain(scheduled).min()),
-            next @ (Next::End(_) | Next::Save) => next,
+    /// Asks [`Life`] what the room's task does next.
+    pub(super) fn poll(&self, has_calls: bool) -> Effect {
+        let (is_cut_off, mut locked, now) = (self.is_cut_off(), self.lock(), Instant::now());
+        let Locked { life, state, schedule, moving, save_waiters, .. } = &mut *locked;
+        // Another task may have changed the schedule through a `Room` clone.
+        if life.is_active() && schedule.take_change() {
+            life.handle(now, life::Event::Changed);
         }
+        let facts = Facts {
+            seats: state.occupancy(now),
+            has_calls,
+            is_cut_off,
+            wants_move: moving.as_ref().is_some_and(|moving| moving.on_stopped.is_some()),
+            // A crash would lose a new deadline, and a stale wake time would wake the room every few seconds.
+            wants_save: (life.is_active() && schedule.take_deadline_change()) || save_waiters.0.is_some(),
+            next_scheduled: schedule.due(),
+            next_deadline: schedule.next_deadline(),
+        };
+        let effect = life.poll(now, &facts);
+        // A room that is still opening doesn't have its members yet.
+        if matches!(effect, Effect::Serve { .. } | Effect::Quiesce) || life.is_ending() {
+            self.update_entry(locked);
+        }
+        effect
     }
 
     pub(super) async fn changed(&self) {
@@ -537,12 +546,10 @@ impl Room {
         // Close the empty group, so that a surviving clone can't add members.
         self.0.group.close().ok();
         self.0.table.remove(self);
-        if let Ok(app) = self.app()
-            && let Some(cluster) = app.room_cluster.get()
-        {
+        if let Some(cluster) = self.cluster() {
             cluster.handle_ended(&self.id());
         }
-        self.lock().is_over = true;
+        self.record(life::Event::Gone);
         self.take_save_waiters().confirm(false);
         self.0.over.notify_waiters();
     }
@@ -551,7 +558,7 @@ impl Room {
     pub(super) async fn over(&self) {
         loop {
             let over = self.0.over.notified();
-            let is_over = self.lock().is_over;
+            let is_over = self.lock().life.is_gone();
             if is_over || self.is_lingering() {
                 return;
             }

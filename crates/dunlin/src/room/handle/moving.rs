@@ -5,10 +5,11 @@
 //! next node   the members are expected ─▶ each follows, or counts as left ─▶ the room resumes
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use dunlin_ids::SessionId;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -21,6 +22,7 @@ use super::{Locked, Room};
 use crate::context::runtime_unix_ms;
 use crate::error::Result;
 use crate::room::state::followers::Followers;
+use crate::room::state::life::Event;
 use crate::room::state::packed::{PackedMember, PackedRoom};
 use crate::room::state::{EndReason, Left, Role, refusal};
 use crate::session::Session;
@@ -31,37 +33,37 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 #[derive(Default)]
 pub(super) struct Moving {
     /// A pending request to stop the room.
-    on_stopped: Option<OnStopped>,
+    pub(super) on_stopped: Option<OnStopped>,
     /// Tells the stopped room its next host, or `None` to resume here.
     decided: Option<oneshot::Sender<Option<RemoteRoom>>>,
-    has_moved: bool,
-    /// Sessions that haven't followed the room to this node yet, each with its user.
-    expected: BTreeMap<SessionId, Option<String>>,
-    /// The spectators among them.
-    expected_spectators: BTreeSet<SessionId>,
+    /// Sessions of a moved or loaded room that haven't followed it to this node yet.
+    following: BTreeMap<SessionId, Follower>,
     /// The spectators at the time the room stopped. The next host waits for these.
     stopped_spectators: Vec<SessionId>,
     /// Counts the expected sessions on behalf of the previous host.
     followers: Option<Followers>,
 }
 
+/// A session's role, and its user if it is a member.
+type Follower = (Role, Option<String>);
+
 impl Moving {
-    /// Stops waiting for a member. Returns its user, or `None` if it wasn't expected.
-    fn take_expected(&mut self, session: SessionId) -> Option<Option<String>> {
-        let user = self.expected.remove(&session)?;
+    /// Stops waiting for a session. Returns `None` if the room wasn't waiting for it.
+    fn take_follower(&mut self, session: SessionId) -> Option<Follower> {
+        let follower = self.following.remove(&session)?;
         self.followers.iter().for_each(|followers| followers.change(|counts| counts.expected -= 1));
-        Some(user)
+        Some(follower)
     }
 
     /// Stops waiting for all members, and returns them.
-    fn expel(&mut self) -> BTreeMap<SessionId, Option<String>> {
-        let count = self.expected.len();
+    fn expel(&mut self) -> BTreeMap<SessionId, Follower> {
+        let count = self.following.len();
         if let Some(followers) = self.followers.take() {
             followers.change(|counts| {
                 (counts.expected, counts.expelled) = (counts.expected - count, counts.expelled + count);
             });
         }
-        std::mem::take(&mut self.expected)
+        std::mem::take(&mut self.following)
     }
 }
 
@@ -69,41 +71,31 @@ impl Locked {
     fn moving(&mut self) -> &mut Moving {
         self.moving.get_or_insert_default()
     }
-
-    /// Ends the membership of a session that won't follow the room. `#[left]` doesn't run for a spectator.
-    pub(super) fn add_absent(&mut self, session: Session) {
-        if !self.moving().expected_spectators.remove(&session.id()) {
-            self.state.add_left(session, Left::Closed);
-        }
-    }
-
-    fn expects(&self, is_meant: impl FnOnce(&BTreeMap<SessionId, Option<String>>) -> bool) -> bool {
-        self.moving.as_ref().is_some_and(|moving| is_meant(&moving.expected))
-    }
 }
 
 /// On the previous host.
 impl Room {
     /// The factor by which to scale a move's timeouts.
     pub(in crate::room) fn slowness(&self) -> u32 {
-        self.app().ok().and_then(|app| Some(app.room_cluster.get()?.slowness())).unwrap_or(1)
+        self.cluster().map_or(1, |cluster| cluster.slowness())
     }
 
     pub(in crate::room) fn can_move(&self) -> bool {
-        let locked = self.lock();
         // Any node can load a finished room from the store.
-        let is_only_copy = locked.is_lingering() && !self.is_saved();
-        is_only_copy || (locked.state.was_called() && !locked.state.is_ending())
+        let is_only_copy = self.is_lingering() && !self.is_saved();
+        is_only_copy || self.lock().life.is_open()
     }
 
     /// Asks the room's task to stop between two calls.
     pub(in crate::room) fn request_stop(&self, on_stopped: OnStopped) {
         self.lock().moving().on_stopped = Some(on_stopped);
-        self.0.changes.notify_one();
+        self.wake();
     }
 
-    pub(in crate::room) fn take_stop_request(&self) -> Option<OnStopped> {
-        self.lock().moving.as_mut()?.on_stopped.take()
+    /// Responds to the request to stop. Without a `state`, the room stays here.
+    pub(in crate::room) fn answer_stop(&self, state: Option<Bytes>) {
+        let on_stopped = self.lock().moving().on_stopped.take();
+        on_stopped.expect("the room only stops on request")(state);
     }
 
     /// Waits until every member's entering call has sent its response. A gate must receive that response
@@ -123,10 +115,15 @@ impl Room {
         };
         let seat =
             |(user, until): (&Arc<str>, Instant)| (user.to_string(), until.saturating_duration_since(now));
+        // A loaded room can be saved before its first call has run `#[left]` for its previous members.
+        let absent = locked.moving.iter().flat_map(|moving| moving.following.clone());
+        let absent = absent.filter_map(|(session, (role, uid))| {
+            (role == Role::Member).then_some(PackedMember { session, uid, wait: None })
+        });
         PackedRoom {
             value: (),
             version: None,
-            members: locked.state.known_members().map(member).collect(),
+            members: locked.state.known_members().map(member).chain(absent).collect(),
             spectators: locked.state.spectators().iter().map(Session::id).collect(),
             members_max: locked.state.members_max(),
             tick_waits,
@@ -135,7 +132,7 @@ impl Room {
             entry: Some(locked.listing.pack()),
             opening: locked.opening,
             finished: None,
-            save_wait: None,
+            save_wait: locked.life.saves().map(|saves| saves.wait(now)),
             sync: None,
             exact: None,
         }
@@ -157,12 +154,12 @@ impl Room {
         let has_moved = next.is_some();
         let is_late = decided.is_some_and(|decided| decided.send(next).is_err());
         if is_late && has_moved {
-            self.end_because(EndReason::Superseded);
+            self.notify(Event::End(EndReason::Superseded));
         }
     }
 
     pub(crate) fn has_moved(&self) -> bool {
-        self.lock().moving.as_ref().is_some_and(|moving| moving.has_moved)
+        self.lock().life.has_moved()
     }
 
     /// Makes the members follow the room to its next host. Calls that arrive here from now on go there too.
@@ -177,13 +174,11 @@ impl Room {
         // members skips `#[left]`, because they remain members on the next host.
         let (mut members, spectators, mut absent) = {
             let mut locked = self.lock();
-            locked.state.end(EndReason::Superseded);
-            locked.moving().has_moved = true;
+            locked.life.handle(Instant::now(), Event::Moved);
             let stopped = std::mem::take(&mut locked.moving().stopped_spectators);
             (locked.state.take_members(), locked.state.take_spectators(), stopped)
         };
-        let app = self.app().ok();
-        let cluster = app.as_ref().and_then(|app| app.room_cluster.get());
+        let cluster = self.cluster();
         // The next host waits for everyone in the packed room, so tell it who has left since then.
         absent.retain(|session| !spectators.contains_key(&session.get()));
         absent.extend(std::iter::from_fn(|| self.next_left()).map(|(member, _)| member.id()));
@@ -197,7 +192,7 @@ impl Room {
             // Remove it first, so that no broadcast from here follows the move. This fails for a closed
             // session.
             self.0.group.remove(&member).ok();
-            if let Some(cluster) = cluster {
+            if let Some(cluster) = &cluster {
                 cluster.send_moved(&member, self, next);
             }
         }
@@ -211,8 +206,7 @@ impl Room {
     pub(in crate::room) fn unpack<V>(&self, room: &PackedRoom<V>) {
         let (mut locked, now) = (self.lock(), Instant::now());
         locked.state.set_members_max(room.members_max);
-        // The room was in use before, so it doesn't need a successful first call here.
-        locked.state.finish_call(true, now);
+        locked.life.handle(now, Event::Restored);
         locked.schedule.unpack(&room.scheduled, now);
         let seats = room.seats.iter().map(|(user, time)| (user.as_str().into(), now + *time));
         locked.state.add_seats(seats);
@@ -222,10 +216,9 @@ impl Room {
         locked.opening = locked.opening.map(|new| room.opening.unwrap_or(new));
         let (missing, present): (Vec<_>, Vec<_>) =
             room.members.iter().cloned().partition(|member| member.wait.is_some());
-        let members = present.into_iter().map(|PackedMember { session, uid, .. }| (session, uid));
-        let moving = locked.moving();
-        moving.expected = members.chain(room.spectators.iter().map(|session| (*session, None))).collect();
-        moving.expected_spectators.clone_from(&room.spectators);
+        let members = present.into_iter().map(|member| (member.session, (Role::Member, member.uid)));
+        let spectators = room.spectators.iter().map(|session| (*session, (Role::Spectator, None)));
+        locked.moving().following = members.chain(spectators).collect();
         drop(locked);
         if let Some(finished) = &room.finished {
             self.set_finished(finished.clone());
@@ -240,7 +233,7 @@ impl Room {
     pub(in crate::room) fn count_followers(&self, followers: Followers) {
         let mut locked = self.lock();
         let moving = locked.moving();
-        followers.change(|counts| counts.expected += moving.expected.len());
+        followers.change(|counts| counts.expected += moving.following.len());
         moving.followers = Some(followers);
     }
 
@@ -248,11 +241,10 @@ impl Room {
     pub(in crate::room) fn excuse(&self, session: SessionId) {
         let Ok(app) = self.app() else { return };
         let mut locked = self.lock();
-        let Some(uid) = locked.moving.as_mut().and_then(|moving| moving.take_expected(session)) else {
-            return;
-        };
-        locked.add_absent(Session::ended(session, uid.map(Arc::from), app));
-        self.0.changes.notify_one();
+        if let Some((Role::Member, uid)) = locked.moving().take_follower(session) {
+            locked.state.add_left(Session::ended(session, uid.map(Arc::from), app), Left::Closed);
+        }
+        self.wake();
     }
 
     /// Restores the membership of a session that has followed the room.
@@ -261,32 +253,29 @@ impl Room {
     ///
     /// Code 409 if the session wasn't in the room, or followed too late.
     pub(in crate::room) fn follow(&self, session: &Session) -> Result<()> {
-        if !self.lock().expects(|expected| expected.contains_key(&session.id())) {
-            return Err(refusal::not_in_room());
-        }
-        let is_spectator = self.lock().moving().expected_spectators.remove(&session.id());
-        self.accept(session, if is_spectator { Role::Spectator } else { Role::Member });
-        let user = self.lock().moving().take_expected(session.id()).flatten();
+        let follower = self.lock().moving().following.get(&session.id()).cloned();
+        let (role, user) = follower.ok_or_else(refusal::not_in_room)?;
+        self.accept(session, role);
+        self.lock().moving().take_follower(session.id());
         self.check_user(session, user.map(Arc::from).as_ref());
-        self.0.changes.notify_one();
+        self.wake();
         Ok(())
     }
 
     pub(in crate::room) async fn all_followed(&self) {
-        while self.lock().expects(|expected| !expected.is_empty()) {
+        while !self.lock().moving().following.is_empty() {
             self.changed().await;
         }
     }
 
     /// Gives up on the members that haven't followed, and returns their number. They leave, unless the room
     /// has `rejoin`.
-    pub(in crate::room) fn drop_expected(&self) -> usize {
-        let expected = self.lock().moving.as_mut().map(|moving| moving.expel());
-        let (Some(expected), Ok(app)) = (expected, self.app()) else { return 0 };
-        let count = expected.len();
-        for (id, uid) in expected {
-            let session = Session::ended(id, uid.map(Arc::from), app.clone());
-            self.add_missing(session, None);
+    pub(in crate::room) fn drop_followers(&self) -> usize {
+        let absent = self.lock().moving.as_mut().map(|moving| moving.expel());
+        let (Some(absent), Ok(app)) = (absent, self.app()) else { return 0 };
+        let count = absent.len();
+        for (id, (_, uid)) in absent.into_iter().filter(|(_, (role, _))| *role == Role::Member) {
+            self.add_missing(Session::ended(id, uid.map(Arc::from), app.clone()), None);
         }
         count
     }

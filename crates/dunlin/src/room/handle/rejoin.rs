@@ -46,14 +46,14 @@ impl Room {
                 "restored a room from its last save; waiting for its members"
             );
         }
-        self.drop_expected();
+        self.drop_followers();
     }
 
     /// Adds a member that isn't connected to this node, and waits for it for `wait`, which defaults to the
     /// whole `rejoin` time. Without that option, or without a user, the member leaves immediately.
     pub(super) fn add_missing(&self, member: Session, wait: Option<Duration>) {
         let Some(time) = self.table().options.rejoin.filter(|_| member.uid().is_some()) else {
-            return self.lock().add_absent(member);
+            return self.lock().state.add_left(member, Left::Closed);
         };
         self.lock().state.expect(&member, deadline_in(wait.unwrap_or(time).min(time)));
         self.table().count(RoomMeter::entered);
@@ -95,14 +95,12 @@ impl Room {
         has_replaced
     }
 
-    /// Removes the members that didn't return in time. Returns when the next timeout expires.
-    pub(in crate::room) fn drop_overdue(&self) -> Option<Instant> {
-        self.table().options.rejoin?;
+    /// Removes the members that didn't return in time.
+    pub(in crate::room) fn drop_overdue(&self) {
         let overdue = self.lock().state.overdue(Instant::now());
         for (member, why) in overdue {
             self.leave_with(&member, why, Parting::AtOnce);
         }
-        self.lock().state.next_overdue()
     }
 
     /// Sends [`RoomOpened`] to a session that has entered, if the room has `rejoin`.

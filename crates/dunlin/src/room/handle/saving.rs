@@ -8,7 +8,7 @@ use crate::service::BoxFuture;
 /// The callers that are waiting for a room's next save. They share one channel, so the cost doesn't grow with
 /// their number. Dropping this gives them `false`.
 #[derive(Default)]
-pub(in crate::room) struct SaveWaiters(Option<watch::Sender<bool>>);
+pub(in crate::room) struct SaveWaiters(pub(super) Option<watch::Sender<bool>>);
 
 impl SaveWaiters {
     pub(in crate::room) fn confirm(self, is_stored: bool) {
@@ -63,17 +63,13 @@ impl Room {
     #[must_use]
     pub fn save(&self) -> BoxFuture<'static, bool> {
         let mut locked = self.lock();
-        if !self.is_saved() || locked.has_ended() {
+        if !self.is_saved() || locked.life.has_ended() {
             return Box::pin(std::future::ready(false));
         }
         let mut result = locked.save_waiters.0.get_or_insert_with(|| watch::Sender::new(false)).subscribe();
         drop(locked);
         self.wake();
         Box::pin(async move { result.wait_for(|is_stored| *is_stored).await.is_ok() })
-    }
-
-    pub(in crate::room) fn is_save_awaited(&self) -> bool {
-        self.lock().save_waiters.0.is_some()
     }
 
     pub(in crate::room) fn take_save_waiters(&self) -> SaveWaiters {

@@ -1,5 +1,5 @@
 //! Scheduled calls from a room to itself, including timers and deadlines, which are named calls.
-//! `state/schedule.rs` defines their stages, and `handle/deadlines.rs` keeps a room available for deadlines.
+//! `state/schedule.rs` defines their stages, and `state/life.rs` keeps a room available for deadlines.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,7 +110,7 @@ impl Room {
         route: &str,
         body: &(impl Serialize + ?Sized),
     ) -> Result<u64> {
-        if self.lock().has_ended() {
+        if self.lock().life.has_ended() {
             return Err(refusal::no_room());
         }
         self.schedule(Kind::Deadline(name), delay, route, &|serializer| encode(serializer, body))
@@ -183,11 +183,6 @@ impl Room {
         let (id, call) = self.lock().schedule.send(Instant::now())?;
         Some(DueCall { room: self.clone(), id }.make(call))
     }
-
-    /// Whether any call was scheduled or has run since the last check.
-    pub(in crate::room) fn take_schedule_change(&self) -> bool {
-        self.lock().schedule.take_change()
-    }
 }
 
 /// Encodes a scheduled call's payload. JSON uses format 2 of `serializer/exact.rs` if the value requires it.
@@ -234,7 +229,7 @@ impl DueCall {
             if locked.schedule.take_cancelled(self.id) {
                 return;
             }
-            if !locked.state.is_ending() {
+            if !locked.life.is_ending() {
                 locked.schedule.finish(self.id, outcome.is_ok(), Instant::now())
             } else if locked.schedule.is_pending(self.id) {
                 // The call travels with the room, to the store or to the next host.

@@ -133,7 +133,7 @@ impl Room {
     }
 
     fn has_next_round(&self) -> bool {
-        self.table().options.has_parts && !self.lock().has_ended()
+        self.table().options.has_parts && !self.lock().life.has_ended()
     }
 
     fn content_of<E: Event>(&self, event: &E) -> Result<PushContent<'static>, BroadcastError> {

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::Room;
 use crate::context::ms;
+use crate::room::state::life::Event;
 
 /// How far a push's timestamp can lag behind the room's clock.
 const LAG_MAX: Duration = Duration::from_millis(250);
@@ -41,6 +42,7 @@ impl Room {
         let mut locked = self.lock();
         let time = ms(locked.listing.age_at(due));
         locked.tick = TickTime { time, period };
+        locked.life.handle(due, Event::Changed);
     }
 
     pub(in crate::room) fn tick(&self) -> TickTime {

@@ -31,11 +31,6 @@ impl<M: Member> RoomState<M> {
         self.expected.keys().filter_map(|id| self.members.get(id)).cloned().collect()
     }
 
-    /// When the next timeout expires.
-    pub(in crate::room) fn next_overdue(&self) -> Option<Instant> {
-        self.expected.values().min().copied()
-    }
-
     /// The members whose timeout has expired, each with its reason for leaving.
     pub(in crate::room) fn overdue(&self, now: Instant) -> Vec<(M, Left)> {
         let overdue = self.expected.iter().filter(|(_, until)| **until <= now);

@@ -1,7 +1,7 @@
-//! The state machine for one room's lifecycle: its members, those who have left, and when it ends.
+//! One room's seats: its members, its spectators, and those who have left.
 //!
 //! It knows nothing of sessions, tasks or clocks: members are values with an ID, and times are arguments.
-//! `actor/mod.rs` drives it.
+//! Read next: `life.rs`, which decides when the room saves, moves and ends.
 //!
 //! Invariants:
 //!
@@ -9,13 +9,13 @@
 //! - A member keeps its seat until `#[left]` is called, so the application never sees more than
 //!   `members_max`.
 //! - A reserved seat stays available to its user until it is used or expires.
-//! - The first reason for ending wins, unless a shutdown races with a call that closes the room.
 //! - No session is both a member and a spectator.
 
 pub(super) mod codec;
 pub(super) mod event;
 mod expected;
 pub(super) mod followers;
+pub(super) mod life;
 pub(super) mod packed;
 pub(crate) mod refusal;
 mod reservations;
@@ -28,13 +28,11 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use hashbrown::HashMap;
 use tokio::time::Instant;
 
 use self::reservations::Reservations;
-use super::limits::{FIRST_CALL_TIME, IDLE_MAX};
 use crate::capacity::shrink_if_sparse;
 
 /// Why a member left its room.
@@ -68,7 +66,7 @@ pub(super) enum Parting {
     AtOnce,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum EndReason {
     /// [`Room::end`](crate::Room::end) was called.
     Closed,
@@ -111,14 +109,17 @@ pub(super) enum Entered {
     HasLeft,
 }
 
-/// What the room does when it has no other work.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Next {
-    End(EndReason),
-    /// Save the changes, and then end.
-    Save,
-    /// Wait for a change, at most until this time.
-    Wait(Option<Instant>),
+/// What the seats mean for the room's life.
+#[derive(Debug, Default)]
+pub(super) struct Occupancy {
+    /// Whether the room has members, spectators or reservations.
+    is_occupied: bool,
+    has_leavers: bool,
+    was_vacated: bool,
+    /// When the next reservation expires.
+    reserved_until: Option<Instant>,
+    /// When the next expected member times out.
+    expected_until: Option<Instant>,
 }
 
 /// A session that can be a member of a room.
@@ -129,7 +130,7 @@ pub(super) trait Member: Clone {
     fn user(&self) -> Option<Arc<str>>;
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct RoomState<M> {
     /// Not a `BTreeMap`, which would allocate space for eleven members in every room.
     members: HashMap<u64, M, foldhash::fast::RandomState>,
@@ -138,8 +139,8 @@ pub(super) struct RoomState<M> {
     /// The members that the room is waiting for after a crash, each with its timeout.
     expected: BTreeMap<u64, Instant>,
     spectators: BTreeMap<u64, M>,
-    /// Whether a spectator has left since the last [`next`](Self::next).
-    has_spectator_left: bool,
+    /// Whether a spectator has left or a reservation has expired since the last `occupancy`.
+    was_vacated: bool,
     /// An admitted session that isn't a member yet, until `finish_entry`. The `Parting` is set if the
     /// application removed it in the meantime.
     entrant: Option<(M, Option<Parting>)>,
@@ -149,39 +150,21 @@ pub(super) struct RoomState<M> {
     successor: Option<u64>,
     /// The admitted session whose call is running, unless it is already a member.
     entering: Option<M>,
-    /// Whether any call has succeeded, or `None` until the first call finishes.
-    is_used: Option<bool>,
-    idle: Duration,
-    idle_since: Instant,
-    /// Whether the room ends as soon as it is unused, unless a call comes first.
-    is_evicted: bool,
-    /// Whether the room has changes to save before it can end as idle.
-    is_unsaved: bool,
-    end: Option<EndReason>,
-    /// Whether the application has closed the room, even if it was already ending.
-    is_closed: bool,
 }
 
 impl<M: Member> RoomState<M> {
-    pub(super) fn new(members_max: usize, idle: Duration, now: Instant) -> Self {
+    pub(super) fn new(members_max: usize) -> Self {
         Self {
             members: HashMap::default(),
             left: VecDeque::new(),
             expected: BTreeMap::new(),
             spectators: BTreeMap::new(),
-            has_spectator_left: false,
+            was_vacated: false,
             entrant: None,
             members_max,
             seats: Reservations::default(),
             successor: None,
             entering: None,
-            is_used: None,
-            idle: idle.min(IDLE_MAX),
-            idle_since: now,
-            is_evicted: false,
-            is_unsaved: false,
-            end: None,
-            is_closed: false,
         }
     }
 
@@ -189,14 +172,9 @@ impl<M: Member> RoomState<M> {
         self.members_max = members_max;
     }
 
-    pub(super) fn set_idle(&mut self, idle: Duration) {
-        self.idle = idle.min(IDLE_MAX);
-    }
-
-    /// Lets the room end without waiting for its idle timeout. Returns `false` if it is in use.
-    pub(super) fn evict(&mut self) -> bool {
-        self.is_evicted = self.taken() == 0 && self.spectators.is_empty() && self.entrant.is_none();
-        self.is_evicted
+    /// Whether no session is in the room, entering it, or holding a reservation.
+    pub(super) fn is_empty(&self) -> bool {
+        self.taken() == 0 && self.spectators.is_empty() && self.entrant.is_none()
     }
 
     pub(super) const fn members_max(&self) -> usize {
@@ -252,7 +230,7 @@ impl<M: Member> RoomState<M> {
     /// Whether a seat is available to the session. That is always true for members and users with a
     /// reservation.
     pub(super) fn has_place(&mut self, member: &M, now: Instant) -> bool {
-        self.free_seats(now);
+        self.was_vacated |= self.seats.expire(now);
         let has_seat = || member.user().is_some_and(|user| self.seats.is_vacant(&user));
         self.taken() < self.members_max || self.contains(member.id()) || has_seat()
     }
@@ -313,7 +291,7 @@ impl<M: Member> RoomState<M> {
         until: Instant,
         now: Instant,
     ) -> Result<(), Full> {
-        self.free_seats(now);
+        self.was_vacated |= self.seats.expire(now);
         let with_user = |member: M| Some((member.user()?, member.id()));
         let members: BTreeMap<Arc<str>, u64> = self.known_members().filter_map(with_user).collect();
         let is_new = |user: &&Arc<str>| !members.contains_key(*user) && !self.seats.is_vacant(user);
@@ -344,12 +322,6 @@ impl<M: Member> RoomState<M> {
     /// The reservations, each with its user and expiry time.
     pub(super) fn seats(&self) -> impl Iterator<Item = (&Arc<str>, Instant)> {
         self.seats.iter()
-    }
-
-    fn free_seats(&mut self, now: Instant) {
-        if self.seats.expire(now) {
-            self.idle_since = now;
-        }
     }
 
     /// Makes an admitted session a member.
@@ -391,7 +363,7 @@ impl<M: Member> RoomState<M> {
         if self.spectators.remove(&id).is_none() {
             return self.leave(id, why).then_some(Role::Member);
         }
-        self.has_spectator_left = true;
+        self.was_vacated = true;
         Some(Role::Spectator)
     }
 
@@ -422,61 +394,19 @@ impl<M: Member> RoomState<M> {
     }
 
     /// Takes the next member whose `#[left]` is pending, and frees its seat.
-    pub(super) fn next_left(&mut self, now: Instant) -> Option<(M, Left)> {
+    pub(super) fn next_left(&mut self) -> Option<(M, Left)> {
         let leaver = self.left.pop_front()?;
         self.seats.handle_left(leaver.0.id());
-        self.idle_since = now;
         Some(leaver)
     }
 
-    pub(super) fn finish_call(&mut self, is_ok: bool, now: Instant) {
-        (self.entering, self.is_evicted) = (None, false);
-        self.is_used = Some(is_ok || self.is_used == Some(true));
-        // A shutdown began during this call. It would save the room, which would undo `Room::end`.
-        if self.is_closed && self.end == Some(EndReason::Stopped) {
-            self.end = Some(EndReason::Closed);
-        }
-        self.idle_since = now;
+    pub(super) fn finish_call(&mut self) {
+        self.entering = None;
     }
 
-    /// Records that a call was rejected before it reached the room. If that call opened the room, the room
-    /// ends unless another call succeeds.
-    pub(super) fn handle_refused(&mut self) {
-        self.is_used.get_or_insert(false);
-    }
-
-    pub(super) fn set_unsaved(&mut self, is_unsaved: bool) {
-        self.is_unsaved = is_unsaved;
-    }
-
-    /// Ends the room after its current work.
-    pub(super) fn end(&mut self, why: EndReason) {
-        self.is_closed |= why == EndReason::Closed;
-        self.end.get_or_insert(why);
-    }
-
-    /// Whether the room accepts no more calls.
-    pub(super) const fn is_ending(&self) -> bool {
-        self.end.is_some()
-    }
-
-    /// Whether a call has succeeded, the room isn't ending, and no `#[left]` is pending.
-    pub(super) fn is_settled(&self) -> bool {
-        self.is_used() && !self.is_ending() && self.left.is_empty()
-    }
-
-    pub(super) fn is_superseded(&self) -> bool {
-        self.end == Some(EndReason::Superseded)
-    }
-
-    /// Whether any call has finished. Until then, the room has nothing to move.
-    pub(super) const fn was_called(&self) -> bool {
-        self.is_used.is_some()
-    }
-
-    /// Whether any call has succeeded, including before a move or load.
-    pub(super) fn is_used(&self) -> bool {
-        self.is_used == Some(true)
+    /// Whether any `#[left]` is pending.
+    pub(super) fn has_leavers(&self) -> bool {
+        !self.left.is_empty()
     }
 
     /// The members as the application sees them: this includes those whose `#[left]` is pending.
@@ -484,25 +414,17 @@ impl<M: Member> RoomState<M> {
         self.members().into_iter().chain(self.left.iter().map(|(member, _)| member.clone()))
     }
 
-    /// Decides what the room does next. `is_called` means that calls are waiting.
-    pub(super) fn next(&mut self, is_called: bool, now: Instant) -> Next {
-        self.free_seats(now);
-        let seats_until = self.seats.iter().map(|(_, until)| until).min();
-        if std::mem::take(&mut self.has_spectator_left) {
-            self.idle_since = now;
-        }
+    /// Drops expired reservations, and summarizes the seats.
+    pub(super) fn occupancy(&mut self, now: Instant) -> Occupancy {
+        let was_vacated = self.seats.expire(now) | std::mem::take(&mut self.was_vacated);
+        let reserved_until = self.seats.iter().map(|(_, until)| until).min();
         let is_empty = self.members.is_empty() && self.left.is_empty() && self.spectators.is_empty();
-        let is_needed = is_called || !is_empty;
-        let idle = if self.is_used.is_none() { self.idle.min(FIRST_CALL_TIME) } else { self.idle };
-        let idle_until = if self.is_evicted { now } else { self.idle_since + idle };
-        match self.end {
-            Some(why) => return Next::End(why),
-            None if is_needed || seats_until.is_some() => return Next::Wait(seats_until),
-            None if self.is_used == Some(false) => self.end(EndReason::Refused),
-            None if now >= idle_until && self.is_unsaved => return Next::Save,
-            None if now >= idle_until => self.end(EndReason::Idle),
-            None => return Next::Wait(Some(idle_until)),
+        Occupancy {
+            is_occupied: !is_empty || reserved_until.is_some(),
+            has_leavers: self.has_leavers(),
+            was_vacated,
+            reserved_until,
+            expected_until: self.expected.values().min().copied(),
         }
-        self.next(is_called, now)
     }
 }

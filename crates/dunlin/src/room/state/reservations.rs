@@ -9,10 +9,10 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Reserved seats, by user.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Reservations(BTreeMap<Arc<str>, Seat>);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Seat {
     /// When the reservation expires.
     until: Instant,

@@ -1,4 +1,4 @@
-//! Save scheduling for one room: a state machine without a store or clock, driven by `actor/saving.rs`.
+//! Save scheduling for one room: a state machine without a store or clock, driven by `life.rs`.
 //!
 //! Invariants: a room's saves never overlap; at most one starts per interval, unless it is urgent; while the
 //! store works, each change is saved within one interval; a failed save is retried after a delay.
@@ -40,7 +40,7 @@ impl SaveGroups {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Hash)]
 pub(in crate::room) struct Saves {
     interval: Duration,
     /// The instant that the group's intervals are aligned to. If `None`, each save starts an interval.
@@ -49,6 +49,8 @@ pub(in crate::room) struct Saves {
     is_stored: bool,
     /// Whether there are changes since the last save began.
     has_changes: bool,
+    /// Whether the next save is urgent, because of `Room::save` or a deadline.
+    is_requested: bool,
     is_saving: bool,
     /// Whether the store has a newer room with this key, in which case this one must end.
     is_refused: bool,
@@ -66,6 +68,7 @@ impl Saves {
             origin: None,
             is_stored,
             has_changes: false,
+            is_requested: false,
             is_saving: false,
             is_refused: false,
             next: now + interval,
@@ -97,6 +100,17 @@ impl Saves {
         (self.has_changes, self.is_stored) = (true, false);
     }
 
+    pub(super) fn handle_request(&mut self) {
+        self.handle_change();
+        self.is_requested = true;
+    }
+
+    /// Forgets the running save and any retry delay, because a final state replaces the value.
+    pub(super) fn restart(&mut self, now: Instant) {
+        self.handle_change();
+        (self.is_saving, self.retry) = (false, now);
+    }
+
     /// Records that the store may have lost all saves so far, including the running one.
     pub(in crate::room) fn handle_loss(&mut self, now: Instant) {
         if self.is_stored || self.is_saving {
@@ -108,18 +122,19 @@ impl Saves {
     /// Returns when the next save is due, or `None` if there is nothing to save, a save is running or the
     /// room was superseded. An urgent save is due now, unless a save has just failed.
     pub(in crate::room) fn due(&self, is_urgent: bool, now: Instant) -> Option<Instant> {
-        let at = if is_urgent { now.max(self.retry) } else { self.next };
+        let at = if is_urgent || self.is_requested { now.max(self.retry) } else { self.next };
         (self.has_changes && !self.is_saving && !self.is_refused).then_some(at)
     }
 
     pub(in crate::room) fn begin(&mut self, now: Instant) {
-        debug_assert!(!self.is_saving, "two saves of a room at the same time");
+        assert!(!self.is_saving, "two saves of a room at the same time");
+        self.is_requested = false;
         (self.has_changes, self.is_saving, self.next) = (false, true, self.end_of_interval(now));
     }
 
-    /// Skips a save whose value can't be serialized. The next change triggers another attempt.
-    pub(in crate::room) fn skip(&mut self, now: Instant) {
-        (self.has_changes, self.next) = (false, self.end_of_interval(now));
+    /// Abandons a save whose value can't be serialized. The next change triggers another attempt.
+    pub(in crate::room) fn skip(&mut self) {
+        self.is_saving = false;
     }
 
     pub(in crate::room) fn handle_result(&mut self, result: Saved, now: Instant) {
@@ -137,6 +152,14 @@ impl Saves {
 
     pub(in crate::room) const fn is_stored(&self) -> bool {
         self.is_stored
+    }
+
+    pub(super) const fn is_requested(&self) -> bool {
+        self.is_requested
+    }
+
+    pub(super) const fn is_saving(&self) -> bool {
+        self.is_saving
     }
 
     /// Whether the room has to wait for a save before it may end.

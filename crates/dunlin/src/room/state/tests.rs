@@ -4,14 +4,17 @@
 //! anything that can happen between two steps does.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
 use fastrand::Rng;
 use tokio::time::Instant;
 
+use super::life::{Beginning, Effect, Event, Facts, Life, Rules};
+use super::saves::{Saved, Saves};
 use super::session_rooms::SessionRooms;
-use super::{EndReason, Entered, Left, Member, Next, RoomState};
+use super::{EndReason, Entered, Left, Member, RoomState};
 use crate::room::limits::FIRST_CALL_TIME;
 
 const MEMBERS_MAX: usize = 5;
@@ -28,11 +31,73 @@ impl Member for u64 {
     }
 }
 
+/// The seats and the life of an open room, connected as in `handle/mod.rs`.
+struct Model {
+    seats: RoomState<u64>,
+    life: Life,
+}
+
+#[derive(Debug, PartialEq)]
+enum Next {
+    End(EndReason),
+    Save,
+    Wait(Option<Instant>),
+}
+
+impl Model {
+    fn new(members_max: usize, idle: Duration, now: Instant) -> Self {
+        Self::with_saves(members_max, idle, now, None)
+    }
+
+    fn with_saves(members_max: usize, idle: Duration, now: Instant, saves: Option<Saves>) -> Self {
+        let mut life = Life::new(Rules::default(), idle, now);
+        life.handle(now, Event::Loaded(Beginning::New, saves.map(Box::new)));
+        life.handle(now, Event::Opened);
+        Self { seats: RoomState::new(members_max), life }
+    }
+
+    fn finish_call(&mut self, is_ok: bool, now: Instant) {
+        self.seats.finish_call();
+        self.life.handle(now, Event::Called(is_ok));
+    }
+
+    fn next_left(&mut self, now: Instant) -> Option<(u64, Left)> {
+        self.seats.next_left().inspect(|_| self.life.handle(now, Event::Left))
+    }
+
+    fn next(&mut self, has_calls: bool, now: Instant) -> Next {
+        match self.life.poll(now, &Facts { seats: self.seats.occupancy(now), has_calls, ..Facts::default() })
+        {
+            Effect::Serve { until, .. } => Next::Wait(until),
+            Effect::Dismiss { why, .. } => Next::End(why),
+            Effect::Save => {
+                self.life.handle(now, Event::Saved(Some(Saved::Ok)));
+                Next::Save
+            }
+            effect => panic!("unexpected {effect:?}"),
+        }
+    }
+}
+
+impl Deref for Model {
+    type Target = RoomState<u64>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.seats
+    }
+}
+
+impl DerefMut for Model {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.seats
+    }
+}
+
 /// A room with the state of its application: a handler that admits a session adds a player, and `#[left]`
 /// removes one.
 struct Room {
     number: u32,
-    state: RoomState<u64>,
+    state: Model,
     players: BTreeSet<u64>,
     /// Sessions whose users have a seat, each with its end.
     seats: BTreeMap<u64, Instant>,
@@ -102,7 +167,12 @@ impl World {
             self.rooms_opened += 1;
             Room {
                 number: self.rooms_opened,
-                state: RoomState::new(MEMBERS_MAX, IDLE, self.now),
+                state: Model::with_saves(
+                    MEMBERS_MAX,
+                    IDLE,
+                    self.now,
+                    Some(Saves::new(10 * IDLE, false, self.now)),
+                ),
                 players: BTreeSet::new(),
                 seats: BTreeMap::new(),
                 calls: VecDeque::new(),
@@ -124,7 +194,6 @@ impl World {
             self.left += 1;
             return;
         }
-        room.state.set_unsaved(room.is_unsaved);
         match room.state.next(!room.calls.is_empty(), self.now) {
             Next::End(why) => self.end(key, why),
             Next::Save => room.is_unsaved = false,
@@ -206,7 +275,7 @@ impl World {
         let sessions: BTreeSet<u64> = (0..self.rng.u8(1..4)).map(|_| self.any_session()).collect();
         let Some(room) = self.rooms.get_mut(&key).filter(|room| room.turn.is_none()) else { return };
         let (users, until) = (sessions.iter().filter_map(u64::user).collect(), self.now + time);
-        if !room.state.is_ending() && room.state.reserve(users, until, self.now).is_ok() {
+        if !room.state.life.is_ending() && room.state.reserve(users, until, self.now).is_ok() {
             room.state.finish_call(true, self.now);
             room.seats.extend(sessions.into_iter().map(|session| (session, until)));
         }
@@ -260,7 +329,7 @@ fn no_room_exceeds_its_limit_and_no_member_remains_after_it_has_left() {
             if step % 500 == 499 {
                 let key = world.rng.u8(..KEYS);
                 if let Some(room) = world.rooms.get_mut(&key) {
-                    room.state.end(EndReason::Closed);
+                    room.state.life.handle(world.now, Event::End(EndReason::Closed));
                 }
             }
             world.check();
@@ -292,14 +361,14 @@ fn no_room_exceeds_its_limit_and_no_member_remains_after_it_has_left() {
 #[test]
 fn a_room_without_members_ends() {
     let start = Instant::now();
-    let mut state = RoomState::<u64>::new(MEMBERS_MAX, IDLE, start);
+    let mut state = Model::new(MEMBERS_MAX, IDLE, start);
     let until = start + FIRST_CALL_TIME;
     assert_eq!(state.next(false, start), Next::Wait(Some(until)), "it was never called");
     assert_eq!(state.next(true, until), Next::Wait(None), "a call waits");
     assert_eq!(state.next(false, until), Next::End(EndReason::Idle));
-    assert!(state.is_ending());
+    assert!(state.life.is_ending());
     // The last member stays for long, and the room for its time after that.
-    let mut state = RoomState::new(MEMBERS_MAX, IDLE, start);
+    let mut state = Model::new(MEMBERS_MAX, IDLE, start);
     state.enter(7);
     state.finish_call(true, start);
     let left_at = start + 100 * IDLE;
@@ -312,13 +381,13 @@ fn a_room_without_members_ends() {
 #[test]
 fn a_room_whose_first_call_fails_ends_at_once_unless_others_call_it() {
     let start = Instant::now();
-    let mut state = RoomState::<u64>::new(MEMBERS_MAX, IDLE, start);
+    let mut state = Model::new(MEMBERS_MAX, IDLE, start);
     state.finish_call(false, start);
     assert_eq!(state.next(true, start), Next::Wait(None));
     state.finish_call(true, start);
     state.finish_call(false, start);
     assert_eq!(state.next(false, start), Next::Wait(Some(start + IDLE)), "it was used");
-    let mut state = RoomState::<u64>::new(MEMBERS_MAX, IDLE, start);
+    let mut state = Model::new(MEMBERS_MAX, IDLE, start);
     state.finish_call(false, start);
     assert_eq!(state.next(false, start), Next::End(EndReason::Refused));
 }
@@ -326,7 +395,7 @@ fn a_room_whose_first_call_fails_ends_at_once_unless_others_call_it() {
 #[test]
 fn the_place_of_a_member_is_free_after_the_application_was_notified() {
     let now = Instant::now();
-    let mut state = RoomState::new(1, IDLE, now);
+    let mut state = Model::new(1, IDLE, now);
     assert_eq!((state.admit(&7, now), state.enter(7)), (Ok(()), Entered::New));
     assert_eq!((state.admit(&7, now), state.enter(7)), (Ok(()), Entered::AlreadyMember));
     assert!(state.leave(7, Left::Removed) && !state.leave(7, Left::Closed), "it leaves once");
@@ -339,7 +408,7 @@ fn the_place_of_a_member_is_free_after_the_application_was_notified() {
 #[test]
 fn a_reserved_seat_is_free_for_its_user_until_it_is_used_or_its_time_is_over() {
     let start = Instant::now();
-    let (until, mut state) = (start + IDLE, RoomState::<u64>::new(3, IDLE, start));
+    let (until, mut state) = (start + IDLE, Model::new(3, IDLE, start));
     let users = |ids: &[u64]| ids.iter().filter_map(u64::user).collect();
     state.enter(1);
     assert!(state.reserve(users(&[2, 3, 4]), until, start).is_err(), "for all or for none");
@@ -353,7 +422,7 @@ fn a_reserved_seat_is_free_for_its_user_until_it_is_used_or_its_time_is_over() {
     assert!(state.admit(&4, start).is_err(), "the seat outlasts the membership");
     assert!(state.admit(&4, until).is_ok());
     // A room with nothing but seats stays open for them, and for its idle time after that.
-    let mut state = RoomState::<u64>::new(3, IDLE, start);
+    let mut state = Model::new(3, IDLE, start);
     state.finish_call(true, start);
     state.reserve(users(&[1]), start + 2 * IDLE, start).unwrap();
     assert_eq!(state.next(false, start + IDLE), Next::Wait(Some(start + 2 * IDLE)));
@@ -363,7 +432,7 @@ fn a_reserved_seat_is_free_for_its_user_until_it_is_used_or_its_time_is_over() {
 #[test]
 fn an_entering_call_keeps_its_own_place_when_it_reserves_seats() {
     let start = Instant::now();
-    let (until, mut state) = (start + IDLE, RoomState::<u64>::new(1, IDLE, start));
+    let (until, mut state) = (start + IDLE, Model::new(1, IDLE, start));
     let users = |ids: &[u64]| ids.iter().filter_map(u64::user).collect();
     state.admit(&1, start).unwrap();
     assert!(state.reserve(users(&[2]), until, start).is_err());

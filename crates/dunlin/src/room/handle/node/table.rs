@@ -24,6 +24,7 @@ use crate::room::handle::membership::logout::{OnLogout, OnRenewal};
 use crate::room::limits::{
     IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, ROOMS_MAX_DEFAULT, SPECTATORS_MAX_DEFAULT, SYNC_EVERY_DEFAULT,
 };
+use crate::room::state::life::Event;
 use crate::room::state::saves::Saved;
 use crate::room::state::{EndReason, Parting, refusal};
 use crate::room::store::storage::{Storage, count_save};
@@ -402,7 +403,7 @@ impl Table {
             rooms.by_key.values().cloned().collect()
         };
         for room in rooms {
-            room.end_because(EndReason::Stopped);
+            room.notify(Event::End(EndReason::Stopped));
         }
         loop {
             let is_empty = self.is_empty.notified();

@@ -1,0 +1,526 @@
+//! [`Life`]: the state machine that decides a room's life on one node. `ARCHITECTURE.md` has its diagram.
+//!
+//! Any thread reports [`Event`]s. Only the room's task (`actor/mod.rs`) polls, and it completes each
+//! [`Effect`] before it polls again. Knows nothing of sessions, stores, tasks or clocks.
+//!
+//! Invariants: no hook runs after the end; `#[left]` runs once for each member; no confirmed save is undone;
+//! an unused room doesn't stay forever; each member learns how its room ended.
+
+use std::mem::take;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::saves::{Saved, Saves};
+use super::{EndReason, Occupancy};
+use crate::room::limits::{CUT_OFF_WAIT, DEADLINE_NEAR, FIRST_CALL_TIME, IDLE_MAX, LAST_SAVE_PATIENCE};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Phase {
+    Loading,
+    Opening(Beginning),
+    Running,
+    /// A strict room lacks its lease. Calls wait until this time, and are rejected once it is `None`.
+    Paused(Option<Instant>),
+    /// The room has stopped for a move, and waits for its saves until this time.
+    Moving(Instant),
+    /// The reason for ending is final from here on.
+    Ending(Step),
+    /// The value is dropped next.
+    Ended,
+    /// Only the key and the members' final state remain, until this time.
+    Finished(Instant),
+    Releasing,
+    Gone,
+}
+
+/// The steps of an ending room, in order. Those with a time wait that long for a running save.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Step {
+    Prepare,
+    Dismiss,
+    Leave,
+    Save(Instant),
+    Shutdown,
+    AfterShutdown,
+    Close(Instant),
+    Done,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(in crate::room) enum Beginning {
+    New,
+    Loaded,
+    Moved,
+}
+
+/// The options of the service and its store that affect a room's life.
+#[derive(Debug, Clone, Copy, Default, Hash)]
+pub(in crate::room) struct Rules {
+    pub(in crate::room) is_strict: bool,
+    pub(in crate::room) lingers: bool,
+    pub(in crate::room) expires: bool,
+    pub(in crate::room) can_wake: bool,
+}
+
+/// The state of the room's seats, mailbox, lease and schedule at the time of a poll.
+#[derive(Debug, Default)]
+pub(in crate::room) struct Facts {
+    pub(in crate::room) seats: Occupancy,
+    pub(in crate::room) has_calls: bool,
+    pub(in crate::room) is_cut_off: bool,
+    pub(in crate::room) wants_move: bool,
+    pub(in crate::room) wants_save: bool,
+    pub(in crate::room) next_scheduled: Option<Instant>,
+    pub(in crate::room) next_deadline: Option<Instant>,
+}
+
+#[derive(Debug)]
+pub(in crate::room) enum Event {
+    /// The room was in use before it was stored or moved, so it needs no successful first call here.
+    Restored,
+    /// The room has its value and, if it is saved, its save schedule.
+    Loaded(Beginning, Option<Box<Saves>>),
+    Opened,
+    /// Opening failed. If `true`, the value was initialized and needs a proper end.
+    NotOpened(bool),
+    /// The first call is about to run, or a moved room has arrived.
+    Began,
+    /// A call has finished, successfully if `true`.
+    Called(bool),
+    /// A call was rejected before it reached the room. If it opened the room, another call must succeed.
+    Rejected,
+    /// A tick runs, or the schedule has changed.
+    Changed,
+    /// `#[left]` runs for a member.
+    Left,
+    /// The directory has confirmed a paused strict room.
+    Resumed,
+    /// The result of [`Effect::Save`], or `None` if the value can't be serialized.
+    Saved(Option<Saved>),
+    Written(Saved),
+    /// The store may have lost all saves so far.
+    StoreReset,
+    /// The room is ready to move once its saves have settled, or at this time.
+    Quiesced(Instant),
+    Moved,
+    /// The room must end after its current work.
+    End(EndReason),
+    /// The room is closed, and lingers until this time.
+    Finished(Instant),
+    /// The task has exited or was aborted, and the key is free.
+    Gone,
+}
+
+/// What is written to the store or offered to another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(in crate::room) enum Content {
+    Value,
+    FinalState,
+    /// Removes the room from the store, or keeps it from moving.
+    Nothing,
+}
+
+/// The task's next action. Each is documented at the method of `Actor` that performs it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(in crate::room) enum Effect {
+    Load,
+    Open(Beginning),
+    Serve { until: Option<Instant>, has_begun: bool, has_ticks: bool },
+    Wait(Instant),
+    RejectCalls { is_first: bool },
+    CheckStore,
+    DropOverdue,
+    RunLeft,
+    Save,
+    Write(Content),
+    DeclineMove,
+    Quiesce,
+    Offer(Content),
+    BeforeShutdown,
+    Dismiss { why: EndReason, lingers: bool },
+    Shutdown(EndReason),
+    Finish,
+    CountEnd(EndReason),
+    DropValue,
+    Exit { releases: bool },
+}
+
+/// The next phase, and the effect to perform before the next step.
+type Transition = (Phase, Option<Effect>);
+
+#[derive(Debug, Clone, Hash)]
+pub(in crate::room) struct Life {
+    phase: Phase,
+    rules: Rules,
+    saves: Option<Box<Saves>>,
+    /// Ticks and scheduled calls wait for this, so a room that opened too late for its caller does nothing.
+    has_begun: bool,
+    /// Whether any call has succeeded, or `None` until the first call finishes.
+    is_used: Option<bool>,
+    idle: Duration,
+    idle_since: Instant,
+    /// Whether the room ends as soon as it is unused, unless a call comes first.
+    is_evicted: bool,
+    must_check_store: bool,
+    end: Option<EndReason>,
+    finished_until: Option<Instant>,
+    /// Cleared once the room must release its key on this node, even if it is finished.
+    may_linger: bool,
+    has_moved: bool,
+}
+
+impl Life {
+    pub(in crate::room) fn new(rules: Rules, idle: Duration, now: Instant) -> Self {
+        Self {
+            phase: Phase::Loading,
+            rules,
+            saves: None,
+            has_begun: false,
+            is_used: None,
+            idle,
+            idle_since: now,
+            is_evicted: false,
+            must_check_store: false,
+            end: None,
+            finished_until: None,
+            may_linger: true,
+            has_moved: false,
+        }
+    }
+
+    pub(in crate::room) fn handle(&mut self, now: Instant, event: Event) {
+        match event {
+            Event::Restored => (self.is_used, self.idle_since) = (Some(true), now),
+            Event::Loaded(beginning, saves) => {
+                self.saves = saves;
+                self.enter(if self.has_ended() { Phase::Ended } else { Phase::Opening(beginning) });
+            }
+            Event::Opened => self.enter(Phase::Running),
+            Event::NotOpened(is_initialized) => {
+                self.end = Some(EndReason::Refused);
+                self.enter(if is_initialized { Phase::Ending(Step::Dismiss) } else { Phase::Ended });
+            }
+            Event::Began => self.has_begun = true,
+            Event::Called(is_ok) => {
+                (self.is_used, self.is_evicted, self.idle_since) =
+                    (Some(is_ok || self.is_used()), false, now);
+                self.with_saves(Saves::handle_change);
+            }
+            Event::Rejected => self.is_used = Some(self.is_used()),
+            Event::Changed => self.with_saves(Saves::handle_change),
+            Event::Left => {
+                self.idle_since = now;
+                self.with_saves(Saves::handle_change);
+            }
+            Event::Resumed => self.must_check_store = self.rules.is_strict,
+            Event::Saved(None) => self.with_saves(Saves::skip),
+            Event::Saved(Some(result)) => {
+                self.with_saves(|saves| saves.handle_result(result, now));
+                if result == Saved::Refused {
+                    self.end(EndReason::Superseded);
+                }
+            }
+            Event::Written(result) => {
+                self.handle(now, Event::Saved(Some(result)));
+                self.enter(match self.phase {
+                    // A room that stays stored skips `#[shutdown]`.
+                    Phase::Ending(_) if result == Saved::Ok => Phase::Ending(Step::Done),
+                    Phase::Finished(_) if !self.may_linger => Phase::Releasing,
+                    phase => phase,
+                });
+            }
+            Event::StoreReset => self.with_saves(|saves| saves.handle_loss(now)),
+            Event::Quiesced(until) => self.enter(Phase::Moving(until)),
+            Event::Moved => {
+                self.end(EndReason::Superseded);
+                self.has_moved = true;
+                self.enter(if self.has_ended() { Phase::Releasing } else { Phase::Ended });
+            }
+            Event::End(why) => self.end(why),
+            Event::Finished(until) => {
+                self.end(EndReason::Closed);
+                self.finished_until = Some(until);
+            }
+            Event::Gone => self.enter(Phase::Gone),
+        }
+    }
+
+    /// Decides what the room's task does next.
+    pub(in crate::room) fn poll(&mut self, now: Instant, facts: &Facts) -> Effect {
+        if facts.seats.was_vacated {
+            self.idle_since = now;
+        }
+        if facts.wants_save {
+            self.with_saves(Saves::handle_request);
+        }
+        loop {
+            let (phase, effect) = match self.phase {
+                Phase::Loading => return Effect::Load,
+                Phase::Opening(beginning) => return Effect::Open(beginning),
+                Phase::Running if self.is_ending() => (Phase::Ending(Step::Prepare), None),
+                Phase::Running if facts.is_cut_off => (Phase::Paused(Some(now + CUT_OFF_WAIT)), None),
+                Phase::Running => (Phase::Running, self.upkeep(now, facts).or_else(|| self.run(now, facts))),
+                Phase::Paused(_) if self.is_ending() || !facts.is_cut_off => (Phase::Running, None),
+                Phase::Paused(_) if facts.wants_move => return Effect::DeclineMove,
+                Phase::Paused(Some(until)) if now < until => return Effect::Wait(until),
+                Phase::Paused(wait) => {
+                    (Phase::Paused(None), Some(Effect::RejectCalls { is_first: wait.is_some() }))
+                }
+                Phase::Moving(until) => self.prepare_move(until, now, facts),
+                Phase::Ending(step) => self.wind_down(step, now, facts),
+                Phase::Ended => {
+                    // Even a finished room that was just loaded is saved, to set its wake time.
+                    self.with_saves(|saves| saves.restart(now));
+                    (self.finished_until.map_or(Phase::Releasing, Phase::Finished), Some(Effect::DropValue))
+                }
+                Phase::Finished(until) => self.linger(until, now, facts),
+                // Release last, so that another server can't load the room before its final write.
+                Phase::Releasing => return Effect::Exit { releases: !self.has_moved },
+                Phase::Gone => unreachable!("a room that is gone has no task"),
+            };
+            self.enter(phase);
+            if let Some(effect) = effect {
+                return effect;
+            }
+        }
+    }
+
+    fn enter(&mut self, next: Phase) {
+        use Phase::{Ended, Ending, Finished, Gone, Loading, Moving, Opening, Paused, Releasing, Running};
+        let is_allowed = match (self.phase, next) {
+            (Loading, Opening(_)) | (Opening(_) | Paused(_) | Moving(_), Running) | (_, Gone) => true,
+            (Running, Moving(_)) | (Ended | Finished(_), Releasing) | (Ended, Finished(_)) => true,
+            (Running | Paused(_), Paused(_)) => self.rules.is_strict,
+            (Opening(_) | Running, Ending(_)) | (Loading | Opening(_) | Ending(Step::Done), Ended) => {
+                self.is_ending()
+            }
+            (Running, Ended) => self.has_moved,
+            (Ending(step), Ending(next)) => step <= next,
+            (phase, next) => phase == next,
+        };
+        assert!(is_allowed, "a room cannot enter {next:?} from {self:?}");
+        self.phase = next;
+    }
+
+    /// The first reason wins, unless a shutdown races with work that closes the room. The shutdown would save
+    /// the room, which would undo `Room::end`.
+    fn end(&mut self, why: EndReason) {
+        let is_race = self.end == Some(EndReason::Stopped) && self.phase < Phase::Ending(Step::Prepare);
+        if self.end.is_none() || (is_race && why == EndReason::Closed) {
+            self.end = Some(why);
+        }
+        self.may_linger &= why == EndReason::Closed;
+    }
+
+    /// The work that precedes every call, move and end. `#[left]` is part of it, because it frees seats.
+    fn upkeep(&mut self, now: Instant, facts: &Facts) -> Option<Effect> {
+        if take(&mut self.must_check_store) {
+            Some(Effect::CheckStore)
+        } else if facts.seats.expected_until.is_some_and(|until| until <= now) {
+            Some(Effect::DropOverdue)
+        } else {
+            (facts.seats.has_leavers && !self.may_be_replaced(facts.is_cut_off)).then_some(Effect::RunLeft)
+        }
+    }
+
+    /// Returns `None` after ending a room that is no longer needed.
+    fn run(&mut self, now: Instant, facts: &Facts) -> Option<Effect> {
+        let (Facts { seats, .. }, has_begun) = (facts, self.has_begun);
+        let is_needed =
+            facts.has_calls || seats.is_occupied || (has_begun && self.awaits(facts.next_deadline, now));
+        let idle = match self.is_used {
+            Some(true) if !self.is_evicted => self.idle.min(IDLE_MAX),
+            None if !self.is_evicted => self.idle.min(FIRST_CALL_TIME),
+            _ => Duration::ZERO,
+        };
+        let idle_until = (!is_needed).then(|| self.idle_since + idle);
+        let is_idle = idle_until.is_some_and(|until| until <= now);
+        if is_idle && !self.is_unsaved() {
+            self.end(if self.is_used == Some(false) { EndReason::Refused } else { EndReason::Idle });
+            return None;
+        }
+        let save_due = self.saves().and_then(|saves| saves.due(is_idle, now));
+        if self.begin_save(save_due, now) {
+            return Some(Effect::Save);
+        }
+        let scheduled = facts.next_scheduled.filter(|_| has_begun);
+        let times = [save_due, idle_until, scheduled, seats.reserved_until, seats.expected_until];
+        // An idle room only waits for its save. Ticks and timers would change the value again.
+        let until = if is_idle { save_due } else { times.into_iter().flatten().min() };
+        Some(if facts.wants_move {
+            Effect::Quiesce
+        } else {
+            Effect::Serve { until, has_begun, has_ticks: !is_idle }
+        })
+    }
+
+    /// Ends with the offer, after which the room keeps running unless [`Event::Moved`] is reported.
+    fn prepare_move(&mut self, until: Instant, now: Instant, facts: &Facts) -> Transition {
+        // A late save from this node must not land after the next node has removed the room.
+        if self.is_saving() && now < until {
+            return (self.phase, Some(Effect::Wait(until)));
+        }
+        let requested = self.saves().filter(|saves| saves.is_requested() && now < until && !self.is_ending());
+        if self.begin_save(requested.and_then(|saves| saves.due(true, now)), now) {
+            return (self.phase, Some(Effect::Save));
+        }
+        if let Some(effect) = self.upkeep(now, facts) {
+            return (self.phase, Some(effect));
+        }
+        // A room that was closed or superseded in the meantime would come back to life on the next node.
+        let may_move = self.has_begun && self.end.is_none_or(|why| why == EndReason::Stopped);
+        (Phase::Running, Some(Effect::Offer(if may_move { Content::Value } else { Content::Nothing })))
+    }
+
+    fn wind_down(&mut self, step: Step, now: Instant, facts: &Facts) -> Transition {
+        use EndReason::{Closed, Stopped, Superseded};
+        let why = self.end.expect("`enter` has checked that the room has a reason to end");
+        let lingers = self.rules.lingers && why == Closed && self.is_used();
+        let (next, effect) = match step {
+            Step::Prepare => match self.upkeep(now, facts) {
+                None => (Step::Dismiss, (why == Stopped).then_some(Effect::BeforeShutdown)),
+                effect => (step, effect),
+            },
+            Step::Dismiss => (Step::Leave, Some(Effect::Dismiss { why, lingers })),
+            // A superseded strict room must not run hooks, because its successor is already running.
+            Step::Leave if why == Superseded && self.may_be_replaced(facts.is_cut_off) => (Step::Done, None),
+            Step::Leave if facts.seats.has_leavers => (step, Some(Effect::RunLeft)),
+            Step::Leave if matches!(why, Closed | Superseded) => (Step::Shutdown, None),
+            // Save after `#[left]`, to include its changes.
+            Step::Leave => (Step::Save(now + LAST_SAVE_PATIENCE), None),
+            Step::Save(until) | Step::Close(until) if self.is_saving() && now < until => {
+                (step, Some(Effect::Wait(until)))
+            }
+            // A room's expiry counts from its end, so such a room is saved even if it is unchanged.
+            Step::Save(_) if self.saves().is_some_and(Saves::is_stored) && !self.rules.expires => {
+                (Step::Done, None)
+            }
+            Step::Save(_) => (Step::Shutdown, self.saves().map(|_| Effect::Write(Content::Value))),
+            Step::Shutdown => (Step::AfterShutdown, Some(Effect::Shutdown(why))),
+            // Record the end only now, so that a crash during `#[shutdown]` doesn't lose the room.
+            Step::AfterShutdown if why == Closed => (Step::Close(now + LAST_SAVE_PATIENCE), None),
+            Step::AfterShutdown => (Step::Done, None),
+            Step::Close(_) if lingers => (Step::Done, Some(Effect::Finish)),
+            Step::Close(_) => (Step::Done, self.removal()),
+            Step::Done => return (Phase::Ended, Some(Effect::CountEnd(why))),
+        };
+        (Phase::Ending(next), effect)
+    }
+
+    fn linger(&mut self, until: Instant, now: Instant, facts: &Facts) -> Transition {
+        if until <= now {
+            return (Phase::Releasing, self.removal());
+        }
+        // The final state replaces the last save, so that a crash can't revive the room. A room that must
+        // release its key makes its last attempt right away.
+        let due = self.saves().and_then(|saves| saves.due(true, now));
+        if self.begin_save(if self.may_linger { due } else { due.and(Some(now)) }, now) {
+            (self.phase, Some(Effect::Write(Content::FinalState)))
+        } else if !self.may_linger {
+            (Phase::Releasing, None)
+        } else if facts.wants_move {
+            (self.phase, Some(Effect::Offer(Content::FinalState)))
+        } else {
+            (self.phase, Some(Effect::Wait(due.map_or(until, |due| due.min(until)))))
+        }
+    }
+
+    fn removal(&self) -> Option<Effect> {
+        self.saves.is_some().then_some(Effect::Write(Content::Nothing))
+    }
+
+    /// Starts a save and returns `true` if `due` has passed.
+    fn begin_save(&mut self, due: Option<Instant>, now: Instant) -> bool {
+        due.filter(|due| *due <= now).inspect(|_| self.with_saves(|saves| saves.begin(now))).is_some()
+    }
+
+    fn with_saves(&mut self, change: impl FnOnce(&mut Saves)) {
+        if let Some(saves) = &mut self.saves {
+            change(saves);
+        }
+    }
+
+    /// Whether the room must stay open for a deadline. A room whose first call failed doesn't.
+    fn awaits(&self, deadline: Option<Instant>, now: Instant) -> bool {
+        self.is_used() && deadline.is_some_and(|due| !self.rules.can_wake || due <= now + DEADLINE_NEAR)
+    }
+
+    /// Lets the room end without waiting for its idle timeout. Returns `false` if it is in use.
+    pub(in crate::room) fn evict(&mut self, now: Instant, is_empty: bool, deadline: Option<Instant>) -> bool {
+        self.may_linger &= !self.has_ended();
+        self.is_evicted = self.has_ended() || (is_empty && !self.awaits(deadline, now));
+        self.is_evicted
+    }
+
+    pub(in crate::room) fn set_idle(&mut self, idle: Duration) {
+        self.idle = idle;
+    }
+
+    /// The save schedule. A room without a successful call has none, since it must leave nothing in the store.
+    pub(in crate::room) fn saves(&self) -> Option<&Saves> {
+        self.saves.as_deref().filter(|_| self.is_used())
+    }
+
+    fn is_saving(&self) -> bool {
+        self.saves().is_some_and(Saves::is_saving)
+    }
+
+    pub(in crate::room) fn is_unsaved(&self) -> bool {
+        self.saves().is_some_and(Saves::is_unsaved)
+    }
+
+    /// Whether the room is strict and another room with its key may be running.
+    pub(in crate::room) fn may_be_replaced(&self, is_cut_off: bool) -> bool {
+        self.rules.is_strict && (is_cut_off || self.saves.as_deref().is_some_and(Saves::is_refused))
+    }
+
+    /// Whether the room has begun on this node, and still has its value.
+    pub(in crate::room) fn is_active(&self) -> bool {
+        self.has_begun && self.phase < Phase::Ended
+    }
+
+    /// Whether any call has succeeded, including before a move or load.
+    pub(in crate::room) fn is_used(&self) -> bool {
+        self.is_used == Some(true)
+    }
+
+    /// Whether a call has finished and the room isn't ending, so that it can be listed and moved.
+    pub(in crate::room) const fn is_open(&self) -> bool {
+        self.is_used.is_some() && !self.is_ending()
+    }
+
+    /// Whether the room accepts no more calls.
+    pub(in crate::room) const fn is_ending(&self) -> bool {
+        self.end.is_some()
+    }
+
+    pub(in crate::room) fn is_superseded(&self) -> bool {
+        self.end == Some(EndReason::Superseded)
+    }
+
+    pub(in crate::room) const fn has_moved(&self) -> bool {
+        self.has_moved
+    }
+
+    /// Whether the room has ended, even if it still keeps its key.
+    pub(in crate::room) fn has_ended(&self) -> bool {
+        self.is_gone() || self.finished_until.is_some()
+    }
+
+    pub(in crate::room) const fn finished_until(&self) -> Option<Instant> {
+        self.finished_until
+    }
+
+    /// Until when a finished room handles the calls for its key on this node.
+    pub(in crate::room) fn lingers_until(&self) -> Option<Instant> {
+        self.finished_until.filter(|_| self.may_linger)
+    }
+
+    pub(in crate::room) fn is_gone(&self) -> bool {
+        self.phase == Phase::Gone
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,529 @@
+//! Explores every short sequence of events in a room's life, for every combination of options.
+//!
+//! [`World`] plays the room's task, its store and one member around the real [`Life`] and [`RoomState`]. Left
+//! alone, every effect succeeds, the member leaves, and time passes until the room is gone. The search
+//! disturbs that course a few times, in every way and during every effect.
+
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use super::*;
+use crate::room::state::{Left, RoomState};
+
+const MEMBER: u64 = 7;
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The idle timeout, and the time of `rejoin` and `lingers`.
+const WAIT: Duration = Duration::from_secs(30);
+/// Far more steps than any life with a few disturbances takes.
+const STEPS_MAX: usize = 100;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Input {
+    /// The current effect succeeds. Every other input is a disturbance.
+    Proceed,
+    /// The current effect fails or times out, or the caller of a queued call gives up.
+    Fail,
+    FailEarly,
+    FailSave,
+    Call,
+    Leave,
+    LoseGate,
+    Close,
+    Save,
+    SetDeadline,
+    Stop,
+    Supersede,
+    /// A newer room takes the key in the store, and the directory doesn't know.
+    Fence,
+    LoseLease,
+    ResetStore,
+    Move,
+    Evict,
+}
+
+const DISTURBANCES: [Input; 16] = {
+    use Input::*;
+    [
+        Fail,
+        FailEarly,
+        FailSave,
+        Call,
+        Leave,
+        LoseGate,
+        Close,
+        Save,
+        SetDeadline,
+        Stop,
+        Supersede,
+        Fence,
+        LoseLease,
+        ResetStore,
+        Move,
+        Evict,
+    ]
+};
+
+/// The store's content, from oldest to newest.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Stored {
+    #[default]
+    Nothing,
+    Value(u8),
+    FinalState,
+    Removed,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Setup {
+    rules: Rules,
+    is_saved: bool,
+    rejoins: bool,
+    beginning: Beginning,
+    is_finished: bool,
+}
+
+/// What the application, the member, the store and the cluster have seen.
+#[derive(Debug, Clone, Default, Hash)]
+struct Seen {
+    /// The effect in progress, or `None` during a handler.
+    effect: Option<Effect>,
+    has_call: bool,
+    is_cut_off: bool,
+    wants_move: bool,
+    wants_save: bool,
+    deadline: Option<Instant>,
+    /// Counts the changes of the value.
+    version: u8,
+    stored: Stored,
+    saving: Option<Stored>,
+    is_save_late: bool,
+    is_fenced: bool,
+    was_refused: bool,
+    has_reported_loss: bool,
+    /// Whether the application has the member, and so expects `#[left]`.
+    has_player: bool,
+    is_initialized: bool,
+    /// Whether the application closed the room before any end but a shutdown had been decided.
+    is_closed: bool,
+    is_stopping: bool,
+    is_superseded: bool,
+    told: Option<EndReason>,
+    has_shut_down: bool,
+    has_moved: bool,
+    is_dropped: bool,
+}
+
+#[derive(Clone)]
+struct World {
+    setup: Setup,
+    now: Instant,
+    life: Life,
+    seats: RoomState<u64>,
+    seen: Seen,
+}
+
+impl World {
+    fn new(setup: Setup) -> Self {
+        let now = Instant::now();
+        let seen = Seen { effect: Some(Effect::Load), has_call: true, ..Seen::default() };
+        Self { setup, now, life: Life::new(setup.rules, WAIT, now), seats: RoomState::new(2), seen }
+    }
+
+    fn report(&mut self, event: Event) {
+        self.life.handle(self.now, event);
+    }
+
+    fn is_waiting(&self) -> bool {
+        matches!(self.seen.effect, Some(Effect::Serve { .. } | Effect::Wait(_) | Effect::RejectCalls { .. }))
+    }
+
+    fn allows(&self, input: Input) -> bool {
+        use Effect::{Dismiss, Load, Offer, Open, Quiesce, Save, Serve, Wait, Write};
+        let Self { seen, setup, .. } = self;
+        let has_value = seen.effect != Some(Load) && !self.life.has_ended() && !seen.is_dropped;
+        let is_present = self.seats.contains(MEMBER) && !self.seats.is_expected(MEMBER);
+        match input {
+            Input::Proceed => true,
+            Input::Fail => match seen.effect {
+                Some(Load) => setup.beginning != Beginning::Moved,
+                Some(Open(beginning)) => beginning != Beginning::Moved,
+                Some(Serve { .. }) => seen.has_call,
+                Some(Wait(_)) => seen.saving.is_some(),
+                effect => matches!(effect, None | Some(Save | Write(_) | Quiesce | Offer(_))),
+            },
+            Input::FailEarly => seen.effect == Some(Open(Beginning::New)),
+            Input::FailSave => seen.saving.is_some(),
+            Input::Call => !seen.has_call && !self.life.is_ending(),
+            Input::Leave => is_present,
+            Input::LoseGate => is_present && setup.rejoins && !matches!(seen.effect, Some(Dismiss { .. })),
+            // Once the value is on its way to another node, none of the room's own code runs.
+            Input::Close => has_value && !matches!(seen.effect, Some(Offer(_))),
+            Input::Save => has_value && setup.is_saved && !seen.wants_save,
+            Input::SetDeadline => seen.effect.is_none() && seen.deadline.is_none(),
+            Input::Stop => !seen.is_stopping,
+            Input::Supersede => !seen.is_superseded,
+            Input::Fence => {
+                setup.is_saved
+                    && !seen.is_fenced
+                    && (seen.saving.is_some() || matches!(seen.effect, Some(Write(_) | Effect::CheckStore)))
+            }
+            Input::LoseLease => setup.rules.is_strict && !seen.is_cut_off && !seen.is_dropped,
+            Input::ResetStore => setup.is_saved && self.is_waiting(),
+            Input::Move => !seen.wants_move,
+            Input::Evict => self.is_waiting(),
+        }
+    }
+
+    fn apply(&mut self, input: Input) {
+        let seen = &mut self.seen;
+        match input {
+            Input::Proceed | Input::Fail => return self.perform(input == Input::Proceed),
+            Input::FailEarly => {
+                self.report(Event::NotOpened(false));
+                return self.poll();
+            }
+            Input::FailSave => self.finish_save(false),
+            Input::Call => seen.has_call = true,
+            Input::Leave => assert!(self.seats.leave(MEMBER, Left::Closed)),
+            Input::LoseGate => self.seats.expect(&MEMBER, self.now + WAIT),
+            Input::Close => {
+                seen.is_closed |= self.life.phase < Phase::Ending(Step::Prepare) && !seen.is_superseded;
+                self.report(Event::End(EndReason::Closed));
+            }
+            Input::Save => seen.wants_save = true,
+            Input::SetDeadline => (seen.deadline, seen.wants_save) = (Some(self.now + 4 * WAIT), true),
+            Input::Stop => {
+                seen.is_stopping = true;
+                self.report(Event::End(EndReason::Stopped));
+            }
+            Input::Supersede => {
+                seen.is_superseded = true;
+                self.report(Event::End(EndReason::Superseded));
+            }
+            Input::Fence => seen.is_fenced = true,
+            Input::LoseLease => seen.is_cut_off = true,
+            Input::ResetStore => {
+                seen.stored = Stored::Nothing;
+                self.report(Event::StoreReset);
+            }
+            Input::Move => seen.wants_move = true,
+            Input::Evict => drop(self.life.evict(self.now, self.seats.is_empty(), seen.deadline)),
+        }
+        if self.is_waiting() {
+            self.poll();
+        }
+    }
+
+    /// Starts the next effect, and checks that it may start.
+    fn poll(&mut self) {
+        let Self { seen, setup, now, .. } = self;
+        let facts = Facts {
+            seats: self.seats.occupancy(*now),
+            has_calls: seen.has_call,
+            is_cut_off: seen.is_cut_off,
+            wants_move: seen.wants_move,
+            wants_save: seen.wants_save,
+            next_scheduled: seen.deadline,
+            next_deadline: seen.deadline,
+        };
+        let effect = self.life.poll(*now, &facts);
+        seen.effect = Some(effect);
+        let is_replaced = setup.rules.is_strict && (seen.is_cut_off || seen.was_refused);
+        let is_over = seen.has_shut_down || seen.has_moved || seen.is_dropped || !seen.is_initialized;
+        match effect {
+            Effect::Serve { .. } | Effect::Save | Effect::Offer(Content::Value) => {
+                assert!(!is_over && seen.told.is_none(), "the room runs after its end");
+                assert!(!seen.is_closed && !seen.is_superseded, "a closed or superseded room continues");
+                assert!(!is_replaced || !matches!(effect, Effect::Serve { .. }), "it runs without a lease");
+            }
+            Effect::RunLeft | Effect::BeforeShutdown | Effect::Shutdown(_) => {
+                assert!(!is_over, "a hook runs after the end");
+                assert!(
+                    !(is_replaced && seen.told == Some(EndReason::Superseded)),
+                    "a replaced room runs a hook"
+                );
+            }
+            Effect::Write(Content::Value) => {
+                assert!(!is_over && !seen.has_player, "the last save lacks `#[left]`")
+            }
+            Effect::Write(_) => assert!(
+                setup.is_finished || (seen.told == Some(EndReason::Closed) && seen.has_shut_down),
+                "a save is erased before the room has closed"
+            ),
+            Effect::Exit { releases } => self.check_exit(releases),
+            _ => {}
+        }
+        if matches!(effect, Effect::Write(_) | Effect::Offer(Content::Value)) {
+            assert!(self.seen.saving.is_none() || self.seen.is_save_late, "an older save can land later");
+        }
+    }
+
+    fn check_exit(&self, releases: bool) {
+        let Self { seen, setup, .. } = self;
+        assert!(seen.is_dropped && releases != seen.has_moved);
+        if seen.has_moved || !(seen.is_initialized || setup.is_finished) {
+            return;
+        }
+        let Some(why) = seen.told else { return assert!(setup.is_finished, "the members weren't told") };
+        if why == EndReason::Superseded && setup.rules.is_strict && (seen.is_cut_off || seen.was_refused) {
+            return;
+        }
+        assert!(!seen.has_player, "`#[left]` didn't run");
+        let is_kept = seen.stored == Stored::Value(seen.version);
+        assert!(seen.has_shut_down || is_kept, "the room has neither shut down nor been saved");
+        if !self.life.is_used() {
+            assert!(matches!(seen.stored, Stored::Nothing | Stored::Removed), "an unused room is stored");
+        } else if setup.is_saved && !seen.has_reported_loss && !seen.is_superseded {
+            let is_current = if why == EndReason::Closed {
+                seen.stored >= Stored::FinalState
+            } else {
+                is_kept && !seen.has_shut_down
+            };
+            assert!(is_current, "the store lacks the room's last state");
+        }
+    }
+
+    /// Completes the current effect.
+    fn perform(&mut self, is_ok: bool) {
+        let Some(effect) = self.seen.effect else { return self.finish_call(is_ok) };
+        match effect {
+            Effect::Load if is_ok => self.load(),
+            Effect::Load => self.report(Event::NotOpened(false)),
+            Effect::Open(beginning) => {
+                self.seen.is_initialized = true;
+                self.seen.is_closed &= is_ok;
+                self.report(if is_ok { Event::Opened } else { Event::NotOpened(true) });
+                if beginning == Beginning::Moved {
+                    self.report(Event::Began);
+                }
+            }
+            Effect::Serve { .. } if !is_ok => self.seen.has_call = false,
+            Effect::Serve { .. } if self.seen.has_call => {
+                (self.seen.has_call, self.seen.effect) = (false, None);
+                return self.report(Event::Began);
+            }
+            Effect::Serve { .. } | Effect::Wait(_) if is_ok && self.seen.saving.is_some() => {
+                self.finish_save(true)
+            }
+            Effect::Serve { until: None, .. } => {
+                assert!(
+                    !self.seats.is_expected(MEMBER) && self.seats.leave(MEMBER, Left::Closed),
+                    "the room stays forever"
+                );
+            }
+            Effect::Serve { until: Some(until), .. } => {
+                self.now = self.now.max(until);
+                if self.seen.deadline.take_if(|due| *due <= until).is_some() {
+                    self.change(Event::Called(true));
+                }
+            }
+            Effect::Wait(until) => (self.now, self.seen.is_save_late) = (until, self.seen.saving.is_some()),
+            Effect::RejectCalls { .. } => {
+                (self.seen.has_call, self.seen.is_cut_off) = (false, false);
+                self.report(Event::Resumed);
+            }
+            Effect::CheckStore if self.seen.is_fenced => {
+                let result = self.store(Stored::Nothing, true);
+                self.seen.saving = None;
+                self.report(Event::Saved(Some(result)));
+            }
+            Effect::DropOverdue => drop(self.seats.leave(MEMBER, Left::Closed)),
+            Effect::RunLeft => {
+                assert!(
+                    self.seats.next_left().is_some() && take(&mut self.seen.has_player),
+                    "`#[left]` ran twice"
+                );
+                self.change(Event::Left);
+            }
+            Effect::Save => self.save(is_ok),
+            Effect::Write(content) => self.write(content, is_ok),
+            Effect::Quiesce if is_ok => self.report(Event::Quiesced(self.now + Duration::from_secs(1))),
+            Effect::Offer(Content::Value | Content::FinalState) if is_ok => {
+                self.seen.has_moved = true;
+                self.report(Event::Moved);
+            }
+            Effect::Quiesce | Effect::Offer(_) | Effect::DeclineMove => {
+                assert!(take(&mut self.seen.wants_move))
+            }
+            Effect::Dismiss { why, .. } => self.dismiss(why),
+            Effect::Shutdown(_) => self.seen.has_shut_down = true,
+            Effect::Finish => self.report(Event::Finished(self.now + WAIT)),
+            Effect::DropValue => (self.seen.is_dropped, self.seen.saving) = (true, None),
+            Effect::CountEnd(why) => assert_eq!(self.seen.told, Some(why)),
+            Effect::CheckStore | Effect::BeforeShutdown | Effect::Exit { .. } => {}
+        }
+        self.poll();
+    }
+
+    fn load(&mut self) {
+        let (Setup { beginning, is_saved, is_finished, rejoins, .. }, now) = (self.setup, self.now);
+        if beginning != Beginning::New {
+            self.report(Event::Restored);
+        }
+        if is_finished {
+            self.report(Event::Finished(now + WAIT));
+        } else if beginning == Beginning::Moved {
+            self.seats.enter(MEMBER);
+        } else if beginning == Beginning::Loaded {
+            self.seen.stored = Stored::Value(0);
+            rejoins.then(|| self.seats.expect(&MEMBER, now + WAIT));
+        }
+        self.seen.has_player = self.seats.contains(MEMBER);
+        let saves = match beginning {
+            Beginning::Moved => Saves::resume(INTERVAL, None, now),
+            _ => Saves::new(INTERVAL, beginning == Beginning::Loaded, now),
+        };
+        self.report(Event::Loaded(beginning, is_saved.then(|| Box::new(saves))));
+    }
+
+    fn finish_call(&mut self, is_ok: bool) {
+        if is_ok {
+            self.seats.enter(MEMBER);
+            self.seen.has_player = true;
+        }
+        self.change(Event::Called(is_ok));
+        self.poll();
+    }
+
+    fn change(&mut self, event: Event) {
+        self.seen.version += 1;
+        self.report(event);
+    }
+
+    fn dismiss(&mut self, why: EndReason) {
+        let seen = &mut self.seen;
+        assert_eq!(seen.told.replace(why), None, "the members are told twice");
+        assert!(!seen.is_closed || why == EndReason::Closed, "`Room::end` is undone by {why:?}");
+        if why == EndReason::Idle {
+            assert!(self.seats.is_empty(), "a room with a member ends as idle");
+            assert!(seen.deadline.is_none() || self.setup.rules.can_wake, "a deadline is dropped");
+        }
+        self.seats.leave(MEMBER, Left::Ended);
+    }
+
+    fn save(&mut self, is_serializable: bool) {
+        assert_eq!(self.seen.saving, None, "two saves overlap");
+        (self.seen.wants_save, self.seen.is_save_late) = (false, false);
+        if is_serializable {
+            self.seen.saving = Some(Stored::Value(self.seen.version));
+        } else {
+            self.report(Event::Saved(None));
+        }
+    }
+
+    fn finish_save(&mut self, is_ok: bool) {
+        let saving = self.seen.saving.take().unwrap();
+        let result = self.store(saving, is_ok);
+        self.report(Event::Saved(Some(result)));
+    }
+
+    fn write(&mut self, content: Content, is_ok: bool) {
+        let next = match content {
+            Content::Value => Stored::Value(self.seen.version),
+            Content::FinalState => Stored::FinalState,
+            Content::Nothing => Stored::Removed,
+        };
+        let result = self.store(next, is_ok);
+        (self.seen.saving, self.seen.wants_save, self.seen.has_reported_loss) = (None, false, !is_ok);
+        self.report(Event::Written(result));
+    }
+
+    fn store(&mut self, next: Stored, is_ok: bool) -> Saved {
+        if !is_ok {
+            return Saved::Failed;
+        }
+        if self.seen.is_fenced {
+            (self.seen.was_refused, self.seen.is_superseded) = (true, true);
+            return Saved::Refused;
+        }
+        assert!(next >= self.seen.stored, "a confirmed save is undone");
+        self.seen.stored = next;
+        Saved::Ok
+    }
+
+    fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        let seats = (self.seats.count(), self.seats.has_leavers(), self.seats.expected_until(MEMBER));
+        (self.now, &self.life, &self.seen, seats).hash(&mut hasher);
+        hasher.finish()
+    }
+}
+
+/// A depth-first search, which prints its path if a check fails.
+struct Search {
+    setup: Setup,
+    path: Vec<(Option<Effect>, Input)>,
+    /// The fully explored states, each with the number of disturbances that it had left.
+    explored: HashMap<u64, u8>,
+}
+
+impl Search {
+    fn explore(&mut self, world: &World, disturbances: u8) {
+        if matches!(world.seen.effect, Some(Effect::Exit { .. })) {
+            return;
+        }
+        let key = world.fingerprint();
+        if self.explored.get(&key).is_some_and(|done| *done >= disturbances) {
+            return;
+        }
+        assert!(self.path.len() < STEPS_MAX, "the room stays forever");
+        self.follow(world, Input::Proceed, disturbances);
+        if disturbances > 0 {
+            for input in DISTURBANCES.into_iter().filter(|input| world.allows(*input)) {
+                self.follow(world, input, disturbances - 1);
+            }
+        }
+        // Mark the state last, so that a cycle exceeds `STEPS_MAX` instead of counting as explored.
+        self.explored.insert(key, disturbances);
+    }
+
+    fn follow(&mut self, world: &World, input: Input, disturbances: u8) {
+        let mut next = world.clone();
+        self.path.push((world.seen.effect, input));
+        next.apply(input);
+        self.explore(&next, disturbances);
+        self.path.pop();
+    }
+}
+
+impl Drop for Search {
+    #[expect(clippy::print_stderr, reason = "the path reproduces a failure")]
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{:?}", self.setup);
+            self.path.iter().for_each(|(effect, input)| eprintln!("{input:?} during {effect:?}"));
+        }
+    }
+}
+
+/// Returns the number of distinct states.
+fn explore_all(disturbances: u8) -> usize {
+    let mut states = 0;
+    for bits in 0..1 << 7 {
+        let [is_strict, lingers, expires, can_wake, is_saved, rejoins, is_finished] =
+            std::array::from_fn(|bit| bits >> bit & 1 == 1);
+        for beginning in [Beginning::New, Beginning::Loaded, Beginning::Moved] {
+            let needs_store = expires || can_wake || beginning == Beginning::Loaded;
+            if (needs_store && !is_saved) || (is_finished && beginning == Beginning::New) {
+                continue;
+            }
+            let rules = Rules { is_strict, lingers, expires, can_wake };
+            let setup = Setup { rules, is_saved, rejoins, beginning, is_finished };
+            let mut search = Search { setup, path: Vec::new(), explored: HashMap::new() };
+            search.explore(&World::new(setup), disturbances);
+            states += search.explored.len();
+        }
+    }
+    states
+}
+
+#[test]
+fn no_single_disturbance_breaks_a_rooms_life() {
+    assert!(explore_all(1) > 10_000);
+}
+
+#[test]
+#[ignore = "slow: runs in CI"]
+fn no_three_disturbances_break_a_rooms_life() {
+    assert!(explore_all(3) > 100_000);
+}

@@ -1,0 +1,90 @@
+//! A stored room that ends at an awkward moment neither comes back nor forgets a member.
+
+use std::time::Duration;
+
+use dunlin::{App, Error, Left, Msg, Result, Room, RoomEnded, State, service};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::{Shelf, stop};
+use crate::support::Journal;
+
+#[derive(Clone, Copy)]
+enum Opening {
+    Succeeds,
+    Fails,
+    Closes,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Heat {}
+
+#[service(room, saved = "1s")]
+impl Heat {
+    #[after_init]
+    async fn prepare(&mut self, room: Room, State(opening): State<Opening>) -> Result<()> {
+        match opening {
+            Opening::Succeeds => {}
+            Opening::Fails => return Err(Error::unavailable("the database is down")),
+            Opening::Closes => room.end(),
+        }
+        Ok(())
+    }
+
+    #[request(enter)]
+    async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[request(to)]
+    async fn look(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[every("20s")]
+    async fn finish(&mut self, room: Room) {
+        sleep(Duration::from_secs(3)).await;
+        room.end();
+    }
+
+    #[left]
+    async fn left(&mut self, why: Left, State(journal): State<Journal>) {
+        journal.note(format!("{why:?}"));
+    }
+}
+
+fn heats(shelf: &Shelf, journal: &Journal, opening: Opening) -> App {
+    let app = App::new().rooms_as("Heat", Heat::default, |rooms| rooms.expires(Duration::from_secs(3_600)));
+    app.room_store(shelf.clone()).state(journal.clone()).state(opening)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tick_that_is_running_when_its_node_stops_still_ends_the_room() {
+    let shelf = Shelf::default();
+    let app = heats(&shelf, &Journal::default(), Opening::Succeeds);
+    let ann = app.connect().await.unwrap();
+    ann.request::<()>("Heat.enter", "pond").await.unwrap();
+    sleep(Duration::from_secs(21)).await;
+    stop(app).await;
+    assert_eq!(ann.expect::<RoomEnded>().await.unwrap().reason, "closed");
+    assert!(shelf.lock().rooms.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_member_leaves_once_even_if_its_room_ends_before_its_first_call() {
+    for openings in [&[Opening::Fails, Opening::Succeeds][..], &[Opening::Closes]] {
+        let (shelf, journal) = (Shelf::default(), Journal::default());
+        let app = heats(&shelf, &journal, Opening::Succeeds);
+        let ann = app.connect().await.unwrap();
+        ann.request::<()>("Heat.enter", "pond").await.unwrap();
+        sleep(Duration::from_secs(2)).await;
+        app.local().await.unwrap().abort();
+        for &opening in openings {
+            let app = heats(&shelf, &journal, opening);
+            let looked = app.local().await.unwrap().rooms().call::<()>("Heat.look", "pond").await;
+            assert_eq!(looked.is_ok(), matches!(opening, Opening::Succeeds));
+            stop(app).await;
+        }
+        assert_eq!(journal.entries(), ["Closed"]);
+    }
+}
