@@ -9,13 +9,15 @@
 //! 4. `handle/`: [`Room`], with the node's room tables and each session's memberships.
 //! 5. `inputs/`: numbered inputs from members that predict the state.
 //! 6. `sync/`: synchronized state, sent to members as snapshots and patches.
-//! 7. `actor/`: the room's task, which loads, runs, saves, moves and ends it.
+//! 7. `actor/`: the room's task, which performs the effects of `state/life.rs`.
 //! 8. `call/`: routes a call to its room, and opens the room if necessary.
 //! 9. `rooms/`: [`Rooms`], which lets other services call rooms, list them and reserve seats.
 //! 10. `mount.rs`: adds a room service to the application.
 //!
 //! A room is a serial service that the framework starts and stops. Its mailbox is in `service/serial.rs`, and
 //! its ticks are in `service/ticks.rs`.
+
+#![cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only a cluster moves and checks rooms"))]
 
 mod actor;
 mod call;

@@ -21,7 +21,6 @@ pub(in crate::room) type Work =
     Box<dyn for<'a> FnOnce(&'a mut AnyValue, &'a Room, &'a Call) -> BoxFuture<'a, Result<Reply>> + Send>;
 
 /// The room that a remote session's current call has entered. Kept until its gate receives the response.
-#[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only other gates are notified"))]
 pub(crate) struct EnteredRoom(pub(crate) Room);
 
 /// Which sessions may call a handler.

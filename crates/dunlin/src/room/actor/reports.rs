@@ -48,7 +48,6 @@ impl AppParts {
 
     /// Reports the rooms that couldn't be moved; for saved and durable rooms, only their members.
     /// `is_unmoved` selects the rooms for which another node was available.
-    #[cfg(feature = "cluster")]
     pub(crate) fn report_unmoved_rooms(&self, is_unmoved: impl Fn(&Room) -> bool) {
         let mut members = 0;
         for room in self.rooms.rooms().iter().filter(|room| is_unmoved(room)) {

@@ -25,7 +25,6 @@ pub(in crate::room) fn specs(has_many: bool) -> [RouteSpec; 2] {
 }
 
 /// Returns the key in a `$sync` or `$ack` payload, which the gate uses to pick among the session's rooms.
-#[cfg(feature = "cluster")]
 pub(crate) fn synced_room(call: &Call) -> Option<String> {
     let (_, method) = call.route().rsplit_once('.')?;
     [SYNC_METHOD, ACK_METHOD].contains(&method).then(|| read::<SyncBody>(call).ok()?.room)?

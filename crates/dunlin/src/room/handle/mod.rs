@@ -165,7 +165,6 @@ impl Room {
     }
 
     /// Whether an entering session stays in the service's other rooms.
-    #[cfg(feature = "cluster")]
     pub(crate) fn keeps_others(&self) -> bool {
         self.0.table.options.has_many
     }

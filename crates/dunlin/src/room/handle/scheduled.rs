@@ -199,7 +199,6 @@ fn encode(serializer: &SerializerKind, body: &(impl Serialize + ?Sized)) -> Resu
 }
 
 impl DueCall {
-    #[cfg(feature = "cluster")]
     pub(crate) fn key(&self) -> &str {
         self.room.key()
     }

@@ -24,7 +24,6 @@ impl Followers {
     }
 
     /// Returns the counts, and resets `expelled`.
-    #[cfg(feature = "cluster")]
     pub(crate) fn take(&self) -> FollowerCounts {
         self.change(|counts| FollowerCounts { expelled: std::mem::take(&mut counts.expelled), ..*counts })
     }

@@ -40,7 +40,6 @@ pub(crate) fn no_host(message: &'static str) -> Error {
     refused(Error::UNAVAILABLE, message, "no_host")
 }
 
-#[cfg(feature = "cluster")]
 pub(crate) fn lost() -> Error {
     refused(Error::UNAVAILABLE, "the room's host cannot be reached", "lost")
 }

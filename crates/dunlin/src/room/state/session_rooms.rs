@@ -71,7 +71,6 @@ impl<R: PartialEq> SessionRooms<R> {
     }
 
     /// Replaces a room that has moved. Returns `false` if the session isn't in it.
-    #[cfg(any(feature = "cluster", test))]
     pub(crate) fn replace(&mut self, room: &R, next: R) -> bool {
         let entered = self.rooms.iter_mut().find(|(_, entered)| entered == room);
         entered.map(|(_, entered)| *entered = next).is_some()

@@ -67,7 +67,6 @@ impl Storage {
     }
 
     /// Switches to the cluster's ID for all future holds.
-    #[cfg(feature = "cluster")]
     pub(crate) fn set_holder_id(&self, id: u64) {
         self.holder.lock().id = id;
     }

@@ -381,7 +381,6 @@ pub(super) trait AnyStore: Send + Sync {
     ) -> StoreFuture<'a, Duration>;
     fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>>;
     fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool>;
-    #[cfg(feature = "cluster")]
     fn check<'a>(&'a self, service: &'a str, key: Option<&'a str>) -> StoreFuture<'a, ()>;
     fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()>;
     fn keys<'a>(&'a self, service: &'a str) -> StoreFuture<'a, Vec<String>>;
@@ -441,7 +440,6 @@ impl<T: RoomStore> AnyStore for T {
         Box::pin(RoomStore::contains(self, service, key))
     }
 
-    #[cfg(feature = "cluster")]
     fn check<'a>(&'a self, service: &'a str, key: Option<&'a str>) -> StoreFuture<'a, ()> {
         Box::pin(self.check_health(service, key))
     }

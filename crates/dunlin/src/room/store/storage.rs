@@ -41,7 +41,6 @@ pub(crate) struct Storage {
     /// The room that was last loaded or saved, whose key the store is known to accept.
     accepted: Mutex<Option<RoomKey>>,
     /// Whether the last health check failed.
-    #[cfg(feature = "cluster")]
     is_failing: AtomicBool,
     failures: LogLimit,
     /// The last save number issued, across all rooms.
@@ -74,7 +73,6 @@ impl Storage {
             worked: Mutex::default(),
             has_activity: false.into(),
             accepted: Mutex::default(),
-            #[cfg(feature = "cluster")]
             is_failing: false.into(),
             failures: LogLimit::default(),
             last: AtomicU64::new(0),
@@ -83,7 +81,6 @@ impl Storage {
         }
     }
 
-    #[cfg_attr(not(feature = "cluster"), expect(dead_code, reason = "only a cluster needs a shared store"))]
     pub(in crate::room) const fn is_shared(&self) -> bool {
         self.is_shared
     }
@@ -117,7 +114,6 @@ impl Storage {
     }
 
     /// Runs the store's health check. The timeout is `time` or the load timeout, whichever is shorter.
-    #[cfg(feature = "cluster")]
     pub(in crate::room) async fn check(&self, service: &str, time: Duration) -> Result<(), RoomStoreError> {
         let accepted = self.accepted.lock().clone();
         let (service, key) =
@@ -128,7 +124,6 @@ impl Storage {
         result
     }
 
-    #[cfg(feature = "cluster")]
     pub(in crate::room) fn is_failing(&self) -> bool {
         self.is_failing.load(Ordering::Relaxed)
     }

@@ -50,7 +50,6 @@ impl Stay {
     }
 
     /// The room's host, if it is another node.
-    #[cfg(feature = "cluster")]
     pub(crate) const fn host(&self) -> Option<NodeId> {
         match self {
             Self::Here(_) => None,
@@ -73,14 +72,6 @@ impl Stay {
                 }
             }
         }
-    }
-}
-
-#[cfg(feature = "cluster")]
-impl Session {
-    /// Whether one of the session's rooms passes the test, which runs under the session's lock.
-    pub(crate) fn has_stay(&self, test: impl Fn(&Stay) -> bool) -> bool {
-        self.read_scratch(|rooms: &SessionRooms<Stay>| rooms.all().any(test)) == Some(true)
     }
 }
 
@@ -129,6 +120,11 @@ pub(super) fn record_room(session: &Session, room: &Room) -> Option<Stay> {
 }
 
 impl Session {
+    /// Whether one of the session's rooms passes the test, which runs under the session's lock.
+    pub(crate) fn has_stay(&self, test: impl Fn(&Stay) -> bool) -> bool {
+        self.read_scratch(|rooms: &SessionRooms<Stay>| rooms.all().any(test)) == Some(true)
+    }
+
     /// Leaves the rooms of built-in services, such as channels, when the client has reloaded its page.
     /// The new page doesn't know about them, so it could never leave them.
     pub(crate) fn leave_built_in_rooms(&self) {

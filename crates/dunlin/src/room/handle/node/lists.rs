@@ -5,11 +5,8 @@
 
 use std::sync::Arc;
 
-#[cfg(feature = "cluster")]
-use dunlin_directory::ListMessage;
 use dunlin_directory::limits::LIST_INTERVAL;
-use dunlin_directory::{RoomList, RoomLists, Time};
-#[cfg(feature = "cluster")]
+use dunlin_directory::{ListMessage, RoomList, RoomLists, Time};
 use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
 use tokio::sync::Notify;
@@ -74,7 +71,6 @@ impl RoomHosts {
         Some((state.lists.read(now, service)?, now))
     }
 
-    #[cfg(feature = "cluster")]
     pub(crate) fn handle_list_message(&self, app: &Arc<AppContext>, from: NodeId, message: ListMessage) {
         let mut state = self.lists.state.lock();
         let now = state.now();

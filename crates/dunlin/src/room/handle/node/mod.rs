@@ -1,6 +1,5 @@
 //! [`RoomHosts`]: this node's room services, through which the cluster opens, moves and ends rooms.
 
-#[cfg(feature = "cluster")]
 pub(in crate::room) mod checks;
 pub(in crate::room) mod cluster;
 mod lists;
@@ -32,10 +31,6 @@ pub(crate) type OnOpened = Box<dyn FnOnce(Result<()>) + Send>;
 pub(crate) type OnStopped = Box<dyn FnOnce(Option<Bytes>) + Send>;
 
 /// A room service as seen by the directory, which tracks where each room runs.
-#[cfg_attr(
-    not(feature = "cluster"),
-    expect(dead_code, reason = "only a cluster moves rooms and ends them for later ones")
-)]
 pub(crate) trait HostsRooms: Send + Sync {
     /// Whether two rooms with the same key must never run at the same time.
     fn is_strict(&self) -> bool;
@@ -138,7 +133,6 @@ impl RoomHosts {
     }
 
     /// Whether other nodes cannot load the rooms that this one saves.
-    #[cfg(feature = "cluster")]
     pub(crate) fn are_saved_here_only(&self) -> bool {
         self.storage.as_ref().is_some_and(|storage| !storage.is_shared())
     }
@@ -152,7 +146,6 @@ impl RoomHosts {
     }
 
     /// Returns the time that rooms have spent working since the last call.
-    #[cfg(feature = "cluster")]
     pub(crate) fn take_busy(&self) -> Duration {
         Duration::from_micros(self.busy_us.swap(0, Ordering::Relaxed))
     }
@@ -164,7 +157,6 @@ impl RoomHosts {
 
     /// The rooms of all services that can move to other nodes. While the store is failing, this includes
     /// saved rooms, which would lose their changes if they ended here.
-    #[cfg(feature = "cluster")]
     pub(crate) fn movable(&self) -> Vec<RoomId> {
         let is_failing = self.storage.as_ref().is_some_and(|storage| storage.is_failing());
         let services = self.services(|service| service.may_move() || (is_failing && service.is_saved()));
