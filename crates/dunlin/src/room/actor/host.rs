@@ -3,25 +3,22 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use dunlin_directory::{RoomChange, RoomId, RoomToken};
+use dunlin_directory::RoomToken;
 use dunlin_lock::Mutex;
 
 use crate::context::contain;
 use crate::error::Result;
 use crate::room::handle::Room;
-use crate::room::handle::membership::RemoteRoom;
-use crate::room::handle::membership::logout::OnLogout;
 use crate::room::handle::node::meter::RoomMeter;
 use crate::room::handle::node::table::{Rooms, Table};
-use crate::room::handle::node::{HostsRooms, OnOpened, OnStopped};
+use crate::room::handle::node::{HostsRooms, OnOpened};
 use crate::room::state::codec::Codec;
 use crate::room::state::followers::Followers;
-use crate::room::state::life::Event;
 use crate::room::state::packed::PackedRoom;
-use crate::room::state::{EndReason, Left, refusal};
+use crate::room::state::{Left, refusal};
 use crate::room::sync::SyncSpec;
 use crate::service::{AnyValue, AppParts, BoxFuture, Hooks, Mailbox};
-use crate::session::{Session, SessionId};
+use crate::session::Session;
 
 /// A [`RoomHook`](crate::service::RoomHook) with its type erased.
 pub(in crate::room) type Hook =
@@ -102,20 +99,11 @@ impl RoomHost {
         self.table.count(RoomMeter::add_room);
         Ok(room)
     }
-
-    fn room(&self, key: &str, token: RoomToken) -> Option<Room> {
-        let room = self.table.lock().by_key.get(key).cloned();
-        room.filter(|room| room.token() == token)
-    }
 }
 
 impl HostsRooms for RoomHost {
-    fn is_strict(&self) -> bool {
-        self.table.options.is_strict
-    }
-
-    fn is_saved(&self) -> bool {
-        self.table.is_saved()
+    fn table(&self) -> &Table {
+        &self.table
     }
 
     fn is_stored(&self) -> bool {
@@ -130,78 +118,9 @@ impl HostsRooms for RoomHost {
         self.history_check.as_ref().map(|check| check())
     }
 
-    fn category(&self) -> &'static str {
-        self.table.options.category
-    }
-
-    fn wakes(&self) -> bool {
-        self.is_saved() && self.table.options.wakes
-    }
-
-    fn leaves_at_logout(&self) -> bool {
-        matches!(self.table.options.on_logout, OnLogout::Leave)
-    }
-
     fn open(self: Arc<Self>, key: &Arc<str>, token: RoomToken, on_opened: OnOpened) -> Result<()> {
         let mut rooms = self.table.lock();
         self.open_in(&mut rooms, key.clone(), token, Origin::New(Some(on_opened))).map(drop)
-    }
-
-    fn end(&self, key: &str, token: RoomToken) {
-        if let Some(room) = self.room(key, token) {
-            room.notify(Event::End(EndReason::Superseded));
-        }
-    }
-
-    fn resume(&self, key: &str, token: RoomToken) {
-        if let Some(room) = self.room(key, token) {
-            room.notify(Event::Resumed);
-        }
-    }
-
-    fn take_changes(&self) -> Vec<RoomChange> {
-        let keys = self.table.take_changed();
-        let rooms = self.table.lock();
-        let rooms: Vec<_> = keys.into_iter().map(|key| (rooms.by_key.get(&key).cloned(), key)).collect();
-        rooms.into_iter().map(|(room, key)| (key, room.and_then(|room| room.entry()))).collect()
-    }
-
-    fn forget_changes(&self) {
-        self.table.forget_changes();
-    }
-
-    fn rooms(&self) -> Vec<Room> {
-        self.table.lock().by_key.values().cloned().collect()
-    }
-
-    fn count(&self) -> usize {
-        self.table.lock().by_key.len()
-    }
-
-    fn may_move(&self) -> bool {
-        self.table.options.may_move || (self.table.options.is_store_optional && !self.table.is_saved())
-    }
-
-    fn gathers(&self) -> bool {
-        self.table.options.gathers
-    }
-
-    fn movable(&self) -> Vec<RoomId> {
-        let rooms = self.table.lock();
-        rooms.by_key.values().filter(|room| room.can_move()).map(Room::id).collect()
-    }
-
-    fn stop(&self, key: &str, token: RoomToken, on_stopped: OnStopped) {
-        match self.room(key, token) {
-            Some(room) => room.request_stop(on_stopped),
-            None => on_stopped(None),
-        }
-    }
-
-    fn decide(&self, key: &str, token: RoomToken, next: Option<RemoteRoom>) {
-        if let Some(room) = self.room(key, token) {
-            room.decide(next);
-        }
     }
 
     fn read(&self, key: &Arc<str>, token: RoomToken, state: &[u8]) -> bool {
@@ -232,19 +151,9 @@ impl HostsRooms for RoomHost {
         room.map(|room| room.count_followers(followers)).is_ok()
     }
 
-    fn excuse(&self, key: &str, token: RoomToken, session: SessionId) {
-        if let Some(room) = self.room(key, token) {
-            room.excuse(session);
-        }
-    }
-
     fn discard(&self, key: &Arc<str>, token: RoomToken) {
         // Dropping the value runs application code, so release the lock first.
         let discarded = self.arriving.lock().remove(&(key.clone(), token));
         contain("dropping a room", || drop(discarded));
-    }
-
-    fn follow(&self, key: &str, token: RoomToken, session: &Session) -> Result<()> {
-        self.room(key, token).ok_or_else(refusal::no_room)?.follow(session)
     }
 }

@@ -16,11 +16,15 @@ use dunlin_directory::{Raise, RoomChange, RoomId, RoomToken};
 use dunlin_lock::RwLock;
 
 use self::lists::Lists;
+use self::table::Table;
 use super::Room;
 use super::membership::RemoteRoom;
+use super::membership::logout::OnLogout;
 use crate::context::AppContext;
 use crate::error::{Error, Result};
 use crate::room::state::followers::Followers;
+use crate::room::state::life::Event;
+use crate::room::state::{EndReason, refusal};
 use crate::room::store::storage::Storage;
 use crate::service::{BoxFuture, RoomOrder};
 use crate::session::{Session, SessionId};
@@ -32,10 +36,16 @@ pub(crate) type OnStopped = Box<dyn FnOnce(Option<Bytes>) + Send>;
 
 /// A room service as seen by the directory, which tracks where each room runs.
 pub(crate) trait HostsRooms: Send + Sync {
-    /// Whether two rooms with the same key must never run at the same time.
-    fn is_strict(&self) -> bool;
+    fn table(&self) -> &Table;
 
-    fn is_saved(&self) -> bool;
+    /// Whether two rooms with the same key must never run at the same time.
+    fn is_strict(&self) -> bool {
+        self.table().options.is_strict
+    }
+
+    fn is_saved(&self) -> bool {
+        self.table().is_saved()
+    }
 
     /// Whether a room can continue from the room store or its own database after a crash.
     fn is_stored(&self) -> bool;
@@ -47,47 +57,88 @@ pub(crate) trait HostsRooms: Send + Sync {
     fn check_history_store(&self) -> Option<BoxFuture<'static, Result<(), String>>>;
 
     /// The name that operator tools use for these rooms.
-    fn category(&self) -> &'static str;
+    fn category(&self) -> &'static str {
+        self.table().options.category
+    }
 
     /// Whether the store wakes the rooms for their deadlines.
-    fn wakes(&self) -> bool;
+    fn wakes(&self) -> bool {
+        self.is_saved() && self.table().options.wakes
+    }
 
-    fn leaves_at_logout(&self) -> bool;
+    fn leaves_at_logout(&self) -> bool {
+        matches!(self.table().options.on_logout, OnLogout::Leave)
+    }
 
     /// Opens a room. Unless this returns an error, `on_opened` is called once the room's hooks have run.
     fn open(self: Arc<Self>, key: &Arc<str>, token: RoomToken, on_opened: OnOpened) -> Result<()>;
 
     /// Ends a room that a newer room with the same key has superseded.
-    fn end(&self, key: &str, token: RoomToken);
+    fn end(&self, key: &str, token: RoomToken) {
+        if let Some(room) = self.table().room(key, token) {
+            room.notify(Event::End(EndReason::Superseded));
+        }
+    }
 
     /// Resumes a paused strict room.
-    fn resume(&self, key: &str, token: RoomToken);
+    fn resume(&self, key: &str, token: RoomToken) {
+        if let Some(room) = self.table().room(key, token) {
+            room.notify(Event::Resumed);
+        }
+    }
 
     /// Returns the list entries that changed since the last call. The first call returns all entries.
-    fn take_changes(&self) -> Vec<RoomChange>;
+    fn take_changes(&self) -> Vec<RoomChange> {
+        let keys = self.table().take_changed();
+        let rooms = self.table().lock();
+        let rooms: Vec<_> = keys.into_iter().map(|key| (rooms.by_key.get(&key).cloned(), key)).collect();
+        rooms.into_iter().map(|(room, key)| (key, room.and_then(|room| room.entry()))).collect()
+    }
 
     /// Stops tracking changes, because the list is no longer in use.
-    fn forget_changes(&self);
+    fn forget_changes(&self) {
+        self.table().forget_changes();
+    }
 
     /// All rooms, for operators.
-    fn rooms(&self) -> Vec<Room>;
+    fn rooms(&self) -> Vec<Room> {
+        self.table().lock().by_key.values().cloned().collect()
+    }
 
-    fn count(&self) -> usize;
+    fn count(&self) -> usize {
+        self.table().lock().by_key.len()
+    }
 
     /// Whether the rooms always move when their node shuts down.
-    fn may_move(&self) -> bool;
+    fn may_move(&self) -> bool {
+        self.table().options.may_move || (self.table().options.is_store_optional && !self.table().is_saved())
+    }
 
     /// Whether the rooms invite their members to this node.
-    fn gathers(&self) -> bool;
+    fn gathers(&self) -> bool {
+        self.table().options.gathers
+    }
 
     /// The rooms that are ready to move.
-    fn movable(&self) -> Vec<RoomId>;
+    fn movable(&self) -> Vec<RoomId> {
+        let rooms = self.table().lock();
+        rooms.by_key.values().filter(|room| room.can_move()).map(Room::id).collect()
+    }
 
     /// Stops a room so that it can move. The caller must then call [`decide`](Self::decide).
-    fn stop(&self, key: &str, token: RoomToken, on_stopped: OnStopped);
+    fn stop(&self, key: &str, token: RoomToken, on_stopped: OnStopped) {
+        match self.table().room(key, token) {
+            Some(room) => room.request_stop(on_stopped),
+            None => on_stopped(None),
+        }
+    }
 
     /// Hands a stopped room over to `next`, or resumes it here if that is `None`.
-    fn decide(&self, key: &str, token: RoomToken, next: Option<RemoteRoom>);
+    fn decide(&self, key: &str, token: RoomToken, next: Option<RemoteRoom>) {
+        if let Some(room) = self.table().room(key, token) {
+            room.decide(next);
+        }
+    }
 
     /// Decodes a room that is arriving from another node. Returns `false` on failure.
     fn read(&self, key: &Arc<str>, token: RoomToken, state: &[u8]) -> bool;
@@ -96,13 +147,19 @@ pub(crate) trait HostsRooms: Send + Sync {
     fn begin(self: Arc<Self>, key: &Arc<str>, token: RoomToken, followers: Followers) -> bool;
 
     /// Stops waiting for a member that won't follow its room to this node.
-    fn excuse(&self, key: &str, token: RoomToken, session: SessionId);
+    fn excuse(&self, key: &str, token: RoomToken, session: SessionId) {
+        if let Some(room) = self.table().room(key, token) {
+            room.excuse(session);
+        }
+    }
 
     /// Drops a room that `read` decoded.
     fn discard(&self, key: &Arc<str>, token: RoomToken);
 
     /// Restores the membership of a session that has followed its room to this node.
-    fn follow(&self, key: &str, token: RoomToken, session: &Session) -> Result<()>;
+    fn follow(&self, key: &str, token: RoomToken, session: &Session) -> Result<()> {
+        self.table().room(key, token).ok_or_else(refusal::no_room)?.follow(session)
+    }
 }
 
 /// The application's room services, by name.

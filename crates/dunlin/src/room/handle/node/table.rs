@@ -114,7 +114,7 @@ impl Options {
     };
 }
 
-pub(in crate::room) struct Table {
+pub(crate) struct Table {
     pub(in crate::room) name: Arc<str>,
     pub(in crate::room) value_type: TypeId,
     pub(in crate::room) options: Options,
@@ -207,6 +207,11 @@ impl Table {
 
     pub(in crate::room) fn lock(&self) -> MutexGuard<'_, Rooms> {
         self.rooms.lock()
+    }
+
+    pub(super) fn room(&self, key: &str, token: RoomToken) -> Option<Room> {
+        let room = self.lock().by_key.get(key).cloned();
+        room.filter(|room| room.token() == token)
     }
 
     /// Records that a room's list entry has changed.
