@@ -433,25 +433,13 @@ impl RoomSpec {
     }
 
     fn add_to(self, mut mount: Mount<'_>, mut options: Options) {
-        let Self {
-            value_type,
-            make,
-            hooks,
-            left,
-            synced,
-            mut codec,
-            version,
-            downgrade,
-            history_check,
-            routes,
-            needs,
-        } = self;
+        let Self { make, hooks, left, synced, mut codec, history_check, routes, needs, .. } = self;
         if let Some(codec) = &mut codec {
-            codec.set_version(version, downgrade);
+            codec.set_version(self.version, self.downgrade);
         }
         options.is_store_optional &= options.saved.is_some();
         let may_move = options.may_move || options.is_store_optional;
-        let mut table = Table::new(mount.name().clone(), value_type, options);
+        let mut table = Table::new(mount.name().clone(), self.value_type, options);
         table.order.clone_from(&needs.room_order);
         let host = Arc::new(RoomHost {
             table: Arc::new(table),
@@ -494,7 +482,7 @@ impl Component for RoomComponent {
             let service = self.0.table.name.clone();
             parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;
         }
-        if let Some(storage) = parts.rooms.storage.as_ref().filter(|_| self.0.table.is_saved()) {
+        if let Some(storage) = self.0.table.storage() {
             // These aren't application timers, because a shutdown would wait for those.
             storage.start_renewing.call_once(|| {
                 tokio::spawn(keep_holding(Arc::downgrade(storage), Arc::downgrade(parts)));

@@ -175,37 +175,21 @@ impl<V> PackedRoom<V> {
     }
 
     pub(super) fn with_value<W>(self, value: W) -> PackedRoom<W> {
-        let Self {
-            value: _,
-            version,
-            members,
-            spectators,
-            members_max,
-            tick_waits,
-            scheduled,
-            seats,
-            entry,
-            opening,
-            finished,
-            save_wait,
-            sync,
-            exact,
-        } = self;
         PackedRoom {
             value,
-            version,
-            members,
-            spectators,
-            members_max,
-            tick_waits,
-            scheduled,
-            seats,
-            entry,
-            opening,
-            finished,
-            save_wait,
-            sync,
-            exact,
+            version: self.version,
+            members: self.members,
+            spectators: self.spectators,
+            members_max: self.members_max,
+            tick_waits: self.tick_waits,
+            scheduled: self.scheduled,
+            seats: self.seats,
+            entry: self.entry,
+            opening: self.opening,
+            finished: self.finished,
+            save_wait: self.save_wait,
+            sync: self.sync,
+            exact: self.exact,
         }
     }
 }

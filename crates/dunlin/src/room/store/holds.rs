@@ -73,9 +73,10 @@ impl Storage {
 
     /// Acquires a room's hold. Waits for another holder to expire, but fails as soon as that holder renews.
     pub(super) async fn hold(&self, room: &RoomId) -> Result<(), RoomStoreError> {
-        let mut least = Duration::MAX;
+        let (service, key, mut least) = (&room.key.service, &room.key.key, Duration::MAX);
         loop {
-            let hold = answer(LOAD_TIME, self.store.hold(room, &self.holder())).await?;
+            let hold =
+                answer(LOAD_TIME, self.store.hold_room(service, key, room.token, &self.holder())).await?;
             let Hold::Refused { name, time_left } = hold else { return Ok(()) };
             // More time than a renewal grants means that the store's clock was set back.
             if time_left >= least || time_left > HOLD_TIME {
@@ -90,8 +91,11 @@ impl Storage {
     pub(in crate::room) async fn release(self: Arc<Self>, room: RoomId) {
         // The semaphore is never closed.
         let Ok(_permit) = timeout(SAVE_TIME, self.permits.acquire()).await else { return };
-        if let Err(error) = answer(LOAD_TIME, self.store.release(&room, &self.holder())).await {
-            tracing::debug!(key = &*room.key.key, error = chain(&error), "could not release a stored room");
+        let (service, key, holder) = (&*room.key.service, &*room.key.key, self.holder());
+        if let Err(error) =
+            answer(LOAD_TIME, self.store.release_room(service, key, room.token, &holder)).await
+        {
+            tracing::debug!(key, error = chain(&error), "could not release a stored room");
         }
     }
 
@@ -101,7 +105,7 @@ impl Storage {
     }
 
     pub(in crate::room) async fn renew(&self, time: Duration) {
-        if let Err(error) = answer(RENEW_EVERY * 2, self.store.renew(&self.holder(), time)).await {
+        if let Err(error) = answer(RENEW_EVERY * 2, self.store.renew_holder(&self.holder(), time)).await {
             tracing::debug!(error = chain(&error), "could not renew the holds of stored rooms");
         }
     }

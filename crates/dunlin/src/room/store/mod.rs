@@ -11,10 +11,9 @@ use std::future::Future;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use dunlin_directory::{RoomId, RoomToken};
+use dunlin_directory::RoomToken;
 
 use self::holds::{Hold, RoomHolder};
-use super::limits::WAKE_BATCH_MAX;
 use crate::service::BoxFuture;
 
 /// Persists the rooms of services with `#[service(room, saved = "..")]`. Register your store with
@@ -353,118 +352,36 @@ impl RoomStoreError {
     }
 }
 
-type StoreFuture<'a, T> = BoxFuture<'a, Result<T, RoomStoreError>>;
+/// Declares `AnyStore`, whose methods box the futures of the [`RoomStore`] methods with the same names.
+macro_rules! any_store {
+    ($(fn $name:ident($($arg:ident: $kind:ty),*) -> $output:ty;)*) => {
+        /// The dyn-compatible form of [`RoomStore`].
+        pub(super) trait AnyStore: Send + Sync {
+            $(fn $name<'a>(&'a self, $($arg: $kind),*) -> BoxFuture<'a, Result<$output, RoomStoreError>>;)*
+        }
 
-/// The dyn-compatible form of [`RoomStore`].
-pub(super) trait AnyStore: Send + Sync {
-    fn load<'a>(&'a self, service: &'a str, key: &'a str, token: RoomToken)
-    -> StoreFuture<'a, Option<Bytes>>;
-    fn save<'a>(
-        &'a self,
-        service: &'a str,
-        key: &'a str,
-        id: SaveId,
-        value: Option<Bytes>,
-    ) -> StoreFuture<'a, ()>;
-    fn save_timed<'a>(&'a self, service: &'a str, key: &'a str, save: TimedSave) -> StoreFuture<'a, ()>;
-    fn claim<'a>(
-        &'a self,
-        services: &'a [&'a str],
-        due: SystemTime,
-        retry_at: SystemTime,
-    ) -> StoreFuture<'a, Vec<(String, String)>>;
-    fn pause<'a>(
-        &'a self,
-        services: &'a [&'a str],
-        due: SystemTime,
-        holder: &'a RoomHolder,
-    ) -> StoreFuture<'a, Duration>;
-    fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>>;
-    fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool>;
-    fn check<'a>(&'a self, service: &'a str, key: Option<&'a str>) -> StoreFuture<'a, ()>;
-    fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()>;
-    fn keys<'a>(&'a self, service: &'a str) -> StoreFuture<'a, Vec<String>>;
-    fn origin(&self) -> StoreFuture<'_, Option<String>>;
-    fn hold<'a>(&'a self, room: &'a RoomId, holder: &'a RoomHolder) -> StoreFuture<'a, Hold>;
-    fn release<'a>(&'a self, room: &'a RoomId, holder: &'a RoomHolder) -> StoreFuture<'a, ()>;
-    fn renew<'a>(&'a self, holder: &'a RoomHolder, time: Duration) -> StoreFuture<'a, ()>;
+        impl<T: RoomStore> AnyStore for T {
+            $(fn $name<'a>(&'a self, $($arg: $kind),*) -> BoxFuture<'a, Result<$output, RoomStoreError>> {
+                Box::pin(RoomStore::$name(self, $($arg),*))
+            })*
+        }
+    };
 }
 
-impl<T: RoomStore> AnyStore for T {
-    fn load<'a>(
-        &'a self,
-        service: &'a str,
-        key: &'a str,
-        token: RoomToken,
-    ) -> StoreFuture<'a, Option<Bytes>> {
-        Box::pin(RoomStore::load(self, service, key, token))
-    }
-
-    fn save<'a>(
-        &'a self,
-        service: &'a str,
-        key: &'a str,
-        id: SaveId,
-        value: Option<Bytes>,
-    ) -> StoreFuture<'a, ()> {
-        Box::pin(self.save_in_order(service, key, id, value))
-    }
-
-    fn save_timed<'a>(&'a self, service: &'a str, key: &'a str, save: TimedSave) -> StoreFuture<'a, ()> {
-        Box::pin(self.save_with_wake_time(service, key, save))
-    }
-
-    fn claim<'a>(
-        &'a self,
-        services: &'a [&'a str],
-        due: SystemTime,
-        retry_at: SystemTime,
-    ) -> StoreFuture<'a, Vec<(String, String)>> {
-        Box::pin(self.claim_due_rooms(services, due, retry_at, WAKE_BATCH_MAX))
-    }
-
-    fn pause<'a>(
-        &'a self,
-        services: &'a [&'a str],
-        due: SystemTime,
-        holder: &'a RoomHolder,
-    ) -> StoreFuture<'a, Duration> {
-        Box::pin(self.claim_pause(services, due, holder))
-    }
-
-    fn token<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, Option<RoomToken>> {
-        Box::pin(self.stored_token(service, key))
-    }
-
-    fn contains<'a>(&'a self, service: &'a str, key: &'a str) -> StoreFuture<'a, bool> {
-        Box::pin(RoomStore::contains(self, service, key))
-    }
-
-    fn check<'a>(&'a self, service: &'a str, key: Option<&'a str>) -> StoreFuture<'a, ()> {
-        Box::pin(self.check_health(service, key))
-    }
-
-    fn expire<'a>(&'a self, service: &'a str, before: SystemTime) -> StoreFuture<'a, ()> {
-        Box::pin(RoomStore::expire(self, service, before))
-    }
-
-    fn keys<'a>(&'a self, service: &'a str) -> StoreFuture<'a, Vec<String>> {
-        Box::pin(self.room_keys(service))
-    }
-
-    fn origin(&self) -> StoreFuture<'_, Option<String>> {
-        Box::pin(RoomStore::origin(self))
-    }
-
-    fn hold<'a>(&'a self, room: &'a RoomId, holder: &'a RoomHolder) -> StoreFuture<'a, Hold> {
-        Box::pin(self.hold_room(&room.key.service, &room.key.key, room.token, holder))
-    }
-
-    fn release<'a>(&'a self, room: &'a RoomId, holder: &'a RoomHolder) -> StoreFuture<'a, ()> {
-        Box::pin(self.release_room(&room.key.service, &room.key.key, room.token, holder))
-    }
-
-    fn renew<'a>(&'a self, holder: &'a RoomHolder, time: Duration) -> StoreFuture<'a, ()> {
-        Box::pin(self.renew_holder(holder, time))
-    }
+any_store! {
+    fn load(service: &'a str, key: &'a str, token: RoomToken) -> Option<Bytes>;
+    fn save_in_order(service: &'a str, key: &'a str, id: SaveId, value: Option<Bytes>) -> ();
+    fn save_with_wake_time(service: &'a str, key: &'a str, save: TimedSave) -> ();
+    fn claim_due_rooms(services: &'a [&'a str], due: SystemTime, retry_at: SystemTime, limit: usize)
+        -> Vec<(String, String)>;
+    fn claim_pause(services: &'a [&'a str], due: SystemTime, holder: &'a RoomHolder) -> Duration;
+    fn stored_token(service: &'a str, key: &'a str) -> Option<RoomToken>;
+    fn contains(service: &'a str, key: &'a str) -> bool;
+    fn check_health(service: &'a str, key: Option<&'a str>) -> ();
+    fn expire(service: &'a str, before: SystemTime) -> ();
+    fn room_keys(service: &'a str) -> Vec<String>;
+    fn origin() -> Option<String>;
+    fn hold_room(service: &'a str, key: &'a str, token: RoomToken, holder: &'a RoomHolder) -> Hold;
+    fn release_room(service: &'a str, key: &'a str, token: RoomToken, holder: &'a RoomHolder) -> ();
+    fn renew_holder(holder: &'a RoomHolder, time: Duration) -> ();
 }

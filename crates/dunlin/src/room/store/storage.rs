@@ -19,7 +19,7 @@ use super::{AnyStore, RoomStore, RoomStoreError, SaveId, TimedSave};
 use crate::context::{ms, runtime_unix_ms};
 use crate::room::limits::{
     DEADLINE_NEAR, EXPIRE_EVERY, LAST_SAVE_ATTEMPTS_MAX, LAST_SAVE_PATIENCE, LAST_SAVE_TIME, LOAD_TIME,
-    RETRY_PAUSE_MIN, SAVE_TIME, SAVES_MAX, WAKE_EVERY, WAKE_RETRY,
+    RETRY_PAUSE_MIN, SAVE_TIME, SAVES_MAX, WAKE_BATCH_MAX, WAKE_EVERY, WAKE_RETRY,
 };
 use crate::room::state::saves::{SaveGroups, Saved};
 use crate::service::contain;
@@ -110,7 +110,7 @@ impl Storage {
     }
 
     pub(in crate::room) async fn keys(&self, service: &str) -> Result<Vec<String>, RoomStoreError> {
-        self.limited(SAVE_TIME, self.store.keys(service)).await
+        self.limited(SAVE_TIME, self.store.room_keys(service)).await
     }
 
     /// Runs the store's health check. The timeout is `time` or the load timeout, whichever is shorter.
@@ -119,7 +119,7 @@ impl Storage {
         let (service, key) =
             accepted.as_ref().map_or((service, None), |room| (&*room.service, Some(&*room.key)));
         // Bypass `limited`: a store that responds to this may still be unable to save.
-        let result = answer(time.min(LOAD_TIME), self.store.check(service, key)).await;
+        let result = answer(time.min(LOAD_TIME), self.store.check_health(service, key)).await;
         self.is_failing.store(result.is_err(), Ordering::Relaxed);
         result
     }
@@ -130,7 +130,7 @@ impl Storage {
 
     /// Returns the room's stored token, if the store reports one.
     pub(in crate::room) async fn token(&self, room: &RoomId) -> Result<Option<RoomToken>, RoomStoreError> {
-        self.limited(LOAD_TIME, self.store.token(&room.key.service, &room.key.key)).await
+        self.limited(LOAD_TIME, self.store.stored_token(&room.key.service, &room.key.key)).await
     }
 
     /// Claims the rooms that fall due before the next poll, so that they are open in time.
@@ -139,7 +139,7 @@ impl Storage {
         services: &[&str],
     ) -> Result<Vec<(String, String)>, RoomStoreError> {
         let due = UNIX_EPOCH + Duration::from_millis(runtime_unix_ms()) + WAKE_EVERY;
-        answer(LOAD_TIME, self.store.claim(services, due, due + WAKE_RETRY)).await
+        answer(LOAD_TIME, self.store.claim_due_rooms(services, due, due + WAKE_RETRY, WAKE_BATCH_MAX)).await
     }
 
     /// Returns whether a load or save has begun since the last call.
@@ -152,7 +152,7 @@ impl Storage {
     pub(in crate::room) async fn pause_until_ms(&self, services: &[&str]) -> Option<u64> {
         let (now_ms, holder) = (runtime_unix_ms(), self.holder());
         let due = UNIX_EPOCH + Duration::from_millis(now_ms) + DEADLINE_NEAR;
-        match answer(WAKE_EVERY, self.store.pause(services, due, &holder)).await {
+        match answer(WAKE_EVERY, self.store.claim_pause(services, due, &holder)).await {
             Ok(pause) => (!pause.is_zero()).then_some(now_ms.saturating_add(ms(pause))),
             Err(error) => {
                 tracing::debug!(error = chain(&error), "failed to ask the room store for a polling pause");
@@ -216,9 +216,9 @@ impl Storage {
         let began = Instant::now();
         let saving = match (change.value.clone(), change.wake_at) {
             (Some(value), Some(wake_at)) => {
-                self.store.save_timed(service, key, TimedSave { id, value, wake_at })
+                self.store.save_with_wake_time(service, key, TimedSave { id, value, wake_at })
             }
-            (value, _) => self.store.save(service, key, id, value),
+            (value, _) => self.store.save_in_order(service, key, id, value),
         };
         let result = self.limited(SAVE_TIME, saving).await;
         metrics::histogram!("dunlin_store_seconds", "kind" => "room_store").record(began.elapsed());
