@@ -414,6 +414,8 @@ impl Actor {
             self.instance.room.drop_followers();
         }
         self.instance.room.dismiss(why);
+        // Another thread may have removed a session since the final round.
+        self.send_farewells();
     }
 
     /// Hands all queued calls back to their callers, which look up the room again.

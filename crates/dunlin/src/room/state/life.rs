@@ -164,6 +164,8 @@ pub(in crate::room) struct Life {
     is_evicted: bool,
     must_check_store: bool,
     end: Option<EndReason>,
+    /// Whether a newer room has the key, even if this one was already ending for another reason.
+    is_superseded: bool,
     finished_until: Option<Instant>,
     /// Cleared once the room must release its key on this node, even if it is finished.
     may_linger: bool,
@@ -183,6 +185,7 @@ impl Life {
             is_evicted: false,
             must_check_store: false,
             end: None,
+            is_superseded: false,
             finished_until: None,
             may_linger: true,
             has_moved: false,
@@ -310,6 +313,7 @@ impl Life {
         if self.end.is_none() || (is_race && why == EndReason::Closed) {
             self.end = Some(why);
         }
+        self.is_superseded |= why == EndReason::Superseded;
         self.may_linger &= why == EndReason::Closed;
     }
 
@@ -369,7 +373,7 @@ impl Life {
             return (self.phase, Some(effect));
         }
         // A room that was closed or superseded in the meantime would come back to life on the next node.
-        let may_move = self.has_begun && self.end.is_none_or(|why| why == EndReason::Stopped);
+        let may_move = self.has_begun && !self.is_superseded && self.end != Some(EndReason::Closed);
         (Phase::Running, Some(Effect::Offer(if may_move { Content::Value } else { Content::Nothing })))
     }
 
@@ -496,7 +500,7 @@ impl Life {
     }
 
     pub(in crate::room) fn is_superseded(&self) -> bool {
-        self.end == Some(EndReason::Superseded)
+        self.is_superseded
     }
 
     pub(in crate::room) const fn has_moved(&self) -> bool {

@@ -366,7 +366,9 @@ impl World {
             self.seats.enter(MEMBER);
         } else if beginning == Beginning::Loaded {
             self.seen.stored = Stored::Value(0);
-            rejoins.then(|| self.seats.expect(&MEMBER, now + WAIT));
+            if rejoins {
+                self.seats.expect(&MEMBER, now + WAIT);
+            }
         }
         self.seen.has_player = self.seats.contains(MEMBER);
         let saves = match beginning {
@@ -496,12 +498,12 @@ impl Drop for Search {
     }
 }
 
-/// Returns the number of distinct states.
-fn explore_all(disturbances: u8) -> usize {
+/// Explores each setup with its number of `disturbances`, and returns the number of distinct states.
+fn explore_all(disturbances: impl Fn(Setup) -> u8) -> usize {
     let mut states = 0;
-    for bits in 0..1 << 7 {
+    for bits in (0..128_u8).rev() {
         let [is_strict, lingers, expires, can_wake, is_saved, rejoins, is_finished] =
-            std::array::from_fn(|bit| bits >> bit & 1 == 1);
+            std::array::from_fn(|bit| (bits >> bit) & 1 == 1);
         for beginning in [Beginning::New, Beginning::Loaded, Beginning::Moved] {
             let needs_store = expires || can_wake || beginning == Beginning::Loaded;
             if (needs_store && !is_saved) || (is_finished && beginning == Beginning::New) {
@@ -510,7 +512,7 @@ fn explore_all(disturbances: u8) -> usize {
             let rules = Rules { is_strict, lingers, expires, can_wake };
             let setup = Setup { rules, is_saved, rejoins, beginning, is_finished };
             let mut search = Search { setup, path: Vec::new(), explored: HashMap::new() };
-            search.explore(&World::new(setup), disturbances);
+            search.explore(&World::new(setup), disturbances(setup));
             states += search.explored.len();
         }
     }
@@ -519,11 +521,15 @@ fn explore_all(disturbances: u8) -> usize {
 
 #[test]
 fn no_single_disturbance_breaks_a_rooms_life() {
-    assert!(explore_all(1) > 10_000);
+    assert!(explore_all(|_| 1) > 10_000);
 }
 
 #[test]
 #[ignore = "slow: runs in CI"]
-fn no_three_disturbances_break_a_rooms_life() {
-    assert!(explore_all(3) > 100_000);
+fn no_short_sequence_of_disturbances_breaks_a_rooms_life() {
+    // Each further disturbance costs about ten times as much, so only the richest life gets a third.
+    let is_richest = |Setup { rules, rejoins, .. }| {
+        rules.is_strict && rules.lingers && rules.can_wake && !rules.expires && rejoins
+    };
+    assert!(explore_all(|setup| if is_richest(setup) { 3 } else { 2 }) > 100_000);
 }
