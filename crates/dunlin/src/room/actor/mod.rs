@@ -409,7 +409,7 @@ impl Actor {
         // Send and capture the final state while the members are present and `#[left]` hasn't changed it.
         self.with_syncer(Syncer::finish);
         self.finished = if lingers { self.final_state() } else { None };
-        // No later load will run `#[left]` for the stored members of a room that closes before its first call.
+        // No later load will run `#[left]` for the stored members of a room that closes before any call.
         if why == EndReason::Closed {
             self.instance.room.drop_followers();
         }

@@ -162,7 +162,7 @@ impl Actor {
         }
     }
 
-    /// Lets other servers open a saved room that has ended here. A shutdown releases all rooms at once instead.
+    /// Lets other servers open a saved room that has ended here. A shutdown releases all rooms at once.
     pub(super) fn release(&self) {
         if let Some(storage) = self.host.table.storage().filter(|_| !self.parts.losses.is_stopping()) {
             // The next room with this key need not wait, because it has a greater token.

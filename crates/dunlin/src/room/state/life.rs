@@ -121,7 +121,7 @@ pub(in crate::room) enum Content {
     Nothing,
 }
 
-/// The task's next action. Each is documented at the method of `Actor` that performs it.
+/// The task's next action. The loop in `actor/mod.rs` names the method that performs each one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(in crate::room) enum Effect {
     Load,
@@ -461,7 +461,7 @@ impl Life {
         self.idle = idle;
     }
 
-    /// The save schedule. A room without a successful call has none, since it must leave nothing in the store.
+    /// The save schedule. A room without a successful call has none, because it must not be stored.
     pub(in crate::room) fn saves(&self) -> Option<&Saves> {
         self.saves.as_deref().filter(|_| self.is_used())
     }

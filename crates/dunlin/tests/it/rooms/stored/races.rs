@@ -23,7 +23,7 @@ struct Heat {}
 impl Heat {
     #[after_init]
     async fn prepare(&mut self, room: Room, State(opening): State<Opening>) -> Result<()> {
-        match opening {
+        match *opening {
             Opening::Succeeds => {}
             Opening::Fails => return Err(Error::unavailable("the database is down")),
             Opening::Closes => room.end(),
