@@ -244,7 +244,7 @@ impl World {
                 );
             }
             Effect::Write(Content::Value) => {
-                assert!(!is_over && !seen.has_player, "the last save lacks `#[left]`")
+                assert!(!is_over && !seen.has_player, "the last save lacks `#[left]`");
             }
             Effect::Write(_) => assert!(
                 setup.is_finished || (seen.told == Some(EndReason::Closed) && seen.has_shut_down),
@@ -303,7 +303,7 @@ impl World {
                 return self.report(Event::Began);
             }
             Effect::Serve { .. } | Effect::Wait(_) if is_ok && self.seen.saving.is_some() => {
-                self.finish_save(true)
+                self.finish_save(true);
             }
             Effect::Serve { until: None, .. } => {
                 assert!(
@@ -343,7 +343,7 @@ impl World {
                 self.report(Event::Moved);
             }
             Effect::Quiesce | Effect::Offer(_) | Effect::DeclineMove => {
-                assert!(take(&mut self.seen.wants_move))
+                assert!(take(&mut self.seen.wants_move));
             }
             Effect::Dismiss { why, .. } => self.dismiss(why),
             Effect::Shutdown(_) => self.seen.has_shut_down = true,
@@ -489,7 +489,6 @@ impl Search {
 }
 
 impl Drop for Search {
-    #[expect(clippy::print_stderr, reason = "the path reproduces a failure")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("{:?}", self.setup);
