@@ -113,6 +113,12 @@ impl Cluster {
         faults
     }
 
+    /// Whether this node has marked itself as unfit for lack of links. It knows that before any other node.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        self.report.borrow().faults.iter().any(|fault| fault.is_own && fault.kind() == FaultKind::Links)
+    }
+
     /// Why this node is unfit; `None` if it has no fault of its own.
     #[must_use]
     pub fn unfit_reason(&self) -> Option<String> {

@@ -31,7 +31,7 @@ impl Channel {
         if room.may_be_superseded() {
             return Err(refusal::unconfirmed(
                 "erasure",
-                "the channel's node has lost contact with the registry",
+                "the channel's node has lost contact with the registry or with other nodes",
             ));
         }
         let saving = (namespace.is_saved() && !erased.has_more).then(|| room.save());

@@ -184,7 +184,9 @@ impl RoomCluster for ClusterHost {
     }
 
     fn is_in_doubt(&self) -> bool {
-        self.rooms.node.get().is_some() && self.may_have_been_absent(Instant::now())
+        // Owners also replace the rooms of a host that keeps its lease, but is unfit for lack of links.
+        let is_cut_off = || self.links().is_some_and(dunlin_cluster::Cluster::is_cut_off);
+        self.rooms.node.get().is_some() && (self.may_have_been_absent(Instant::now()) || is_cut_off())
     }
 
     fn lease_lost(&self, room: RoomId) -> BoxFuture<'_, ()> {

@@ -9,8 +9,9 @@ use crate::room::state::refusal;
 
 impl Room {
     /// Returns whether another node may be running a newer room with this key. That is the case if this room
-    /// was superseded, or if its node was paused or cut off from the registry, as all nodes are without a
-    /// quorum. A room that isn't `strict` keeps running, so use this to postpone external side effects.
+    /// was superseded, or if its node was paused, is unfit for lack of links, or lacks the registry, as all
+    /// nodes are without a quorum. A room that isn't `strict` keeps running, so use this to postpone external
+    /// side effects.
     #[must_use]
     pub fn may_be_superseded(&self) -> bool {
         let is_superseded = self.lock().life.is_superseded();
